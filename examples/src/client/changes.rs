@@ -122,6 +122,10 @@ async fn time(sender: &Sender, deadline: Instant) -> ClusterTime {
         let server = sender.servers().best().await;
         match server.status(deadline).await {
             Ok(report) => return ClusterTime::from_micros(report.time),
+            // The change itself will be refused, or not be sent any more.
+            Err(error) if error.is_refused() || Instant::now() >= deadline => {
+                return ClusterTime::ZERO;
+            }
             Err(error) => {
                 sender.servers().note(error.to_string());
                 sender.servers().forget(&server).await;

@@ -202,8 +202,8 @@ async fn ask(
     within: Duration,
 ) -> Result<Option<Bytes>, ClientError> {
     let deadline = Instant::now() + within;
+    let mut last = String::new();
     loop {
-        let mut last = String::new();
         for server in servers {
             match server
                 .ask((Method::GET, path, Bytes::new()), deadline)
@@ -218,6 +218,8 @@ async fn ask(
                 Err(error @ CallError::Outdated { .. }) if servers.len() == 1 => {
                     return Err(ClientError::Refused(error.to_string()));
                 }
+                // The deadline has cut this attempt short, so the failure before it says more.
+                Err(_) if Instant::now() >= deadline && !last.is_empty() => break,
                 Err(error) => last = error.to_string(),
             }
         }
@@ -229,3 +231,21 @@ async fn ask(
 }
 
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// The first attempt fails for a reason, and time runs out during the second one.
+    #[tokio::test]
+    async fn an_attempt_that_the_deadline_cuts_short_does_not_hide_the_reason() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = silent.local_addr().unwrap().to_string();
+        let client = Client::new(["no address", &address]);
+        let read = client.get("key", Duration::from_millis(50)).await;
+        let said = read.unwrap_err().to_string();
+        assert!(said.contains("http://no address: invalid"), "{said}");
+    }
+}

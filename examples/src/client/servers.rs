@@ -8,7 +8,6 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::error::CallError;
 use super::server::{Channel, Server};
 
 /// Every known server. All parts of a client share this.
@@ -109,16 +108,18 @@ impl Servers {
         let mut answers = JoinSet::new();
         for server in self.all.iter().map(Arc::clone) {
             answers.spawn(async move {
-                let report = server.status(deadline).await?;
-                Ok::<_, CallError>((server, report))
+                let report = server.status(deadline).await;
+                (server, report)
             });
         }
         let mut found: Option<(u64, Best)> = None;
+        let mut refusals = 0;
         let (mut end, mut trouble) = (deadline, "no server knows a leader".to_owned());
         while let Ok(Some(answer)) = timeout_at(end, answers.join_next()).await {
             let (server, report) = match answer {
-                Ok(Ok(answer)) => answer,
-                Ok(Err(error)) => {
+                Ok((server, Ok(report))) => (server, report),
+                Ok((_, Err(error))) => {
+                    refusals += usize::from(error.is_refused());
                     trouble = error.to_string();
                     continue;
                 }
@@ -141,6 +142,12 @@ impl Servers {
         }
         if found.is_none() {
             self.note(trouble);
+        }
+        if refusals == self.all.len() {
+            // A client without rights never finds a leader. Any server refuses its request at once, with the reason.
+            let server = Arc::clone(self.all.first()?);
+            let until = Some(Instant::now() + FOLLOWER_FOR);
+            return Some(Best { server, until });
         }
         found.map(|(_, best)| best)
     }
