@@ -1,5 +1,7 @@
 //! The settings of the store.
 
+use std::num::NonZeroUsize;
+
 use raft_core::units::ByteSize;
 use serde::{Deserialize, Serialize};
 
@@ -10,12 +12,21 @@ pub struct WalConfig {
     /// The size at which a new file is begun, approximately. Purged entries are given back one file at a
     /// time, and opening the store reads one file at a time into memory. Default: 16 MiB.
     pub segment: ByteSize,
+    /// The largest number of purged files that are kept to be used again. A used file needs half the writes of a new one.
+    /// A file is created only if none is kept, so the log never takes more space than it has needed before. Default: 20,
+    /// which holds the entries between two snapshots with the default settings of a node.
+    ///
+    /// On Linux a purge or an opening keeps only one file if the disk has room for fewer than 64 segments.
+    pub spare_segments: NonZeroUsize,
 }
+
+const SPARE_SEGMENTS: NonZeroUsize = NonZeroUsize::new(20).expect("it is not zero");
 
 impl Default for WalConfig {
     fn default() -> Self {
         Self {
             segment: ByteSize(16 << 20),
+            spare_segments: SPARE_SEGMENTS,
         }
     }
 }

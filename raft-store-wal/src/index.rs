@@ -122,6 +122,12 @@ impl Index {
         spans.map(|span| span.own_bytes).sum()
     }
 
+    /// The memory that this index takes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let spans: usize = self.runs.iter().map(|run| run.spans.capacity()).sum();
+        self.runs.capacity() * size_of::<Run>() + spans * size_of::<Span>()
+    }
+
     /// The first segment that holds an entry.
     pub(crate) fn first_segment(&self) -> Option<u64> {
         Some(self.runs.front()?.spans.front()?.segment)

@@ -14,6 +14,7 @@
 //!   raft.wal/     the log, term and vote, identity, in segments
 //!     000...1.segment
 //!     spare       the file of the next segment
+//!     spare-0...7 further files that wait to be used again
 //!   floor         the watermark: how far the log had got, see raft_core::store::Watermark
 //!   snapshots/    see raft_core::store::FileSnapshotStore
 //!   snapshots-7/  those of group 7, if it shares the log
@@ -32,12 +33,13 @@
 //! same time share a commit, and so its sync.
 //!
 //! A file grows in steps, ahead of the writes, so that most of them need not store a new size. A segment
-//! whose entries are all purged is used again for the next segment; a second such file is removed. After
+//! whose entries are all purged is used again for a later segment ([`WalConfig::spare_segments`]). After
 //! the entries there is always room for some hundred votes and purges, so a node whose disk is full can
 //! start, vote, and give files back. A group that writes nothing for long would keep the segments of the others. Its
 //! entries are written again to the newest segment if they fit there.
 //!
-//! The index in memory has one item for each 64 KiB of the log, not one for each entry.
+//! The index in memory has one item for each 64 KiB of the log, not one for each entry. Each opening logs its size
+//! (`index_bytes`).
 //!
 //! # After a crash
 //!
@@ -46,7 +48,7 @@
 //! | while the log is created | `raft.wal.tmp` | replaces it; the directory is new |
 //! | before the watermark is created | a log without commits, no file `floor` | creates the watermark |
 //! | during a commit | incomplete frames, or not all of them | ends the log with the commit before; the remaining frames never count |
-//! | while a segment is begun | `spare`, written in part | writes it again |
+//! | while a segment is begun | a spare file, written in part | writes it again |
 //! | after segments were given back | some of their names | ignores them, and gives them back again |
 //! | while the watermark is written | one torn slot | uses the other slot |
 //!
@@ -91,6 +93,7 @@ mod reader;
 mod rebuild;
 mod replay;
 mod segment;
+mod spares;
 mod stable;
 mod state;
 mod synced_file;

@@ -49,7 +49,7 @@ pub(crate) fn open_log(directory: &Path, config: &WalConfig) -> Result<Wal, Stor
     }
     let found = replay(&paths.log)?;
     let watermark = open_watermark(&paths.watermark, found.commits, &lock)?;
-    Wal::open(paths.log, found, config.segment.0, watermark, lock)
+    Wal::open(paths.log, found, config, watermark, lock)
 }
 
 /// The name of the log's directory.

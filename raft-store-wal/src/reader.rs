@@ -305,6 +305,7 @@ mod tests {
         let directory = TempDir::new().unwrap();
         let config = WalConfig {
             segment: ByteSize(0),
+            ..WalConfig::default()
         };
         let mut stores = crate::open_with(directory.path(), &config).unwrap();
         let old = entries_after(ChainLink::ORIGIN, 1, 6);

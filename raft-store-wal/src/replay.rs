@@ -32,8 +32,9 @@ pub(crate) struct Replayed {
 pub(crate) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
     let chain = chain(directory)?;
     let mut found: Option<Replayed> = None;
+    let mut memory = Vec::new();
     for (position, number) in chain.iter().enumerate() {
-        let segment = read(directory, *number)?;
+        let segment = read(directory, *number, memory)?;
         let place = segment.path.display().to_string();
         if let Some(before) = &found {
             check_whole(directory, before, &segment)?;
@@ -41,6 +42,7 @@ pub(crate) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
         let begun = begin(&segment, found, &place)?;
         let is_newest = position + 1 == chain.len();
         found = Some(go_on(&segment, begun, is_newest, &place)?);
+        memory = segment.bytes;
     }
     let place = directory.display().to_string();
     let found =
@@ -111,12 +113,12 @@ fn chain(directory: &Path) -> Result<Vec<u64>, StoreError> {
     Ok(chain)
 }
 
-fn read(directory: &Path, number: u64) -> Result<Segment, StoreError> {
+fn read(directory: &Path, number: u64, memory: Vec<u8>) -> Result<Segment, StoreError> {
     let damaged = || {
         let place = segment::path_of(directory, number).display().to_string();
         StoreError::damaged(place, "the header", &"it is not that of this segment")
     };
-    Segment::read(directory, number)?.ok_or_else(damaged)
+    Segment::read(directory, number, memory)?.ok_or_else(damaged)
 }
 
 /// Begins with a segment. Each segment starts with the state of everything before it: the first one sets
@@ -192,7 +194,7 @@ fn go_on(
 /// The stable records that can still be read from a damaged log: those of the newest intact frame with any.
 pub(crate) fn salvage_stable(directory: &Path) -> Result<StableRecords, StoreError> {
     for number in segment::list(directory)?.into_iter().rev() {
-        let Some(segment) = Segment::read(directory, number)? else {
+        let Some(segment) = Segment::read(directory, number, Vec::new())? else {
             continue;
         };
         let frames = (HEAD_BYTES..segment.bytes.len()).step_by(frame::ALIGNMENT);

@@ -101,11 +101,18 @@ pub(crate) struct Segment {
 
 impl Segment {
     /// Reads the segment with this number. `None` if its header is not intact, or belongs to another
-    /// segment.
-    pub(crate) fn read(directory: &Path, number: u64) -> Result<Option<Self>, StoreError> {
+    /// segment. `bytes` is memory to be used again, which is faster than getting new pages from the system.
+    pub(crate) fn read(
+        directory: &Path,
+        number: u64,
+        mut bytes: Vec<u8>,
+    ) -> Result<Option<Self>, StoreError> {
         let path = path_of(directory, number);
         let place = path.display().to_string();
-        let bytes = fs::read(&path).map_err(StoreError::io(&place, "read"))?;
+        bytes.clear();
+        File::open(&path)
+            .and_then(|mut file| file.read_to_end(&mut bytes))
+            .map_err(StoreError::io(&place, "read"))?;
         if let Some(found) = Head::unknown_version(&bytes) {
             return Err(StoreError::Format {
                 place,
@@ -151,6 +158,14 @@ fn number_of(name: &str) -> Option<u64> {
 
 /// The numbers of the segments in `directory`, the oldest first.
 pub(crate) fn list(directory: &Path) -> Result<Vec<u64>, StoreError> {
+    list_by(directory, number_of)
+}
+
+/// The values that `pick` makes of the names of the files in `directory`, sorted.
+pub(crate) fn list_by<T: Ord>(
+    directory: &Path,
+    pick: impl Fn(&str) -> Option<T>,
+) -> Result<Vec<T>, StoreError> {
     let place = directory.display().to_string();
     let files = match fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotADirectory => {
@@ -158,13 +173,13 @@ pub(crate) fn list(directory: &Path) -> Result<Vec<u64>, StoreError> {
         }
         listed => listed.map_err(StoreError::io(&place, "list"))?,
     };
-    let mut numbers = Vec::new();
+    let mut picked = Vec::new();
     for file in files {
         let name = file.map_err(StoreError::io(&place, "list"))?.file_name();
-        numbers.extend(name.to_str().and_then(number_of));
+        picked.extend(name.to_str().and_then(&pick));
     }
-    numbers.sort_unstable();
-    Ok(numbers)
+    picked.sort_unstable();
+    Ok(picked)
 }
 
 #[cfg(test)]

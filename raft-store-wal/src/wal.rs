@@ -11,6 +11,7 @@ use raft_core::store::{
     DirectoryLock, StoreError, SyncCounter, SyncMark, Watermark, WatermarkRecord, check_ends,
 };
 
+use crate::config::WalConfig;
 use crate::draft::Draft;
 use crate::reader::{self, SpanReader};
 use crate::replay::Replayed;
@@ -64,7 +65,7 @@ impl Wal {
     pub(crate) fn open(
         directory: PathBuf,
         found: Replayed,
-        segment_bytes: u64,
+        config: &WalConfig,
         watermark: Watermark,
         lock: DirectoryLock,
     ) -> Result<Self, StoreError> {
@@ -73,7 +74,15 @@ impl Wal {
         let mark = mark_of(&found);
         watermark.mark().check(&place, mark)?;
         // The watermark counts the commits that were found, so they must be durable first.
-        let writer = Writer::open(&directory, &found, segment_bytes)?;
+        let writer = Writer::open(&directory, &found, config)?;
+        let groups = found.state.groups();
+        let index_bytes: usize = groups.map(|(_, group)| group.index.memory_bytes()).sum();
+        tracing::info!(
+            place,
+            commits = found.commits,
+            index_bytes,
+            "the log is verified"
+        );
         let committer = Committer {
             commits: SyncCounter::open(&place, watermark, mark)?,
             writer,
@@ -315,7 +324,6 @@ mod tests {
     use raft_core::store::StableKey;
 
     use super::*;
-    use crate::config::WalConfig;
     use crate::group::Group;
     use crate::open::open_log;
     use crate::stable::WalStable;

@@ -9,10 +9,12 @@ use raft_core::id::GroupId;
 use raft_core::store::records::StableRecords;
 use raft_core::store::{StoreError, sync_directory};
 
+use crate::config::WalConfig;
 use crate::draft::{Draft, Part};
 use crate::frame::{self, Mark};
 use crate::replay::Replayed;
 use crate::segment::{self, Head};
+use crate::spares;
 use crate::state::{Place, State};
 use crate::synced_file::{BLOCK_BYTES, SyncedFile};
 
@@ -20,7 +22,7 @@ use crate::synced_file::{BLOCK_BYTES, SyncedFile};
 #[derive(Debug)]
 pub(crate) struct Writer {
     directory: PathBuf,
-    segment_bytes: u64,
+    config: WalConfig,
     head: Head,
     file: SyncedFile,
     /// The position of the next commit.
@@ -46,8 +48,6 @@ pub(crate) struct Written {
 const GROWTH_BYTES: (u64, u64) = (64 << 10, 1 << 20);
 /// Room for 500 votes, each in a block of its own. A smaller segment has less.
 const RESERVE_BYTES: u64 = 256 << 10;
-/// The name of the file that will be the next segment.
-const SPARE: &str = "spare";
 
 impl Writer {
     /// Continues at the end of the log that was `found`.
@@ -59,7 +59,7 @@ impl Writer {
     pub(crate) fn open(
         directory: &Path,
         found: &Replayed,
-        segment_bytes: u64,
+        config: &WalConfig,
     ) -> Result<Self, StoreError> {
         let (head, end) = (found.head, found.end);
         let path = segment::path_of(directory, head.number);
@@ -72,12 +72,13 @@ impl Writer {
         write_again(&mut file, found.last_commit..end)
             .map_err(StoreError::io(&place, "write the last commit again"))?;
         file.sync_all().map_err(StoreError::io(&place, "sync"))?;
+        spares::trim(directory, config)?;
         sync_directory(directory)?;
         let file = SyncedFile::open(&path, false).map_err(StoreError::io(&place, "open"))?;
         let room = file.len().map_err(StoreError::io(&place, "look at"))?;
         Ok(Self {
             directory: directory.to_path_buf(),
-            segment_bytes,
+            config: config.clone(),
             head,
             file,
             end,
@@ -103,7 +104,7 @@ impl Writer {
         fill_block(&mut frames);
         let end = self.end + frames.len() as u64;
         let uses_reserve = !has_entries && end <= self.room;
-        let is_full = end > self.segment_bytes && !uses_reserve;
+        let is_full = end > self.config.segment.0 && !uses_reserve;
         let alignment = BLOCK_BYTES as u64;
         if is_full || self.head.alignment != alignment {
             let head = Head {
@@ -193,7 +194,7 @@ impl Writer {
     /// is full. Then nothing has changed.
     pub(crate) fn make_room(&mut self, bytes: u64) -> bool {
         let end = self.end + bytes + self.reserve();
-        if end > self.segment_bytes {
+        if end > self.config.segment.0 {
             return false;
         }
         if end <= self.room {
@@ -210,18 +211,16 @@ impl Writer {
 
     /// The room to leave after entries, for votes and purges on a full disk.
     fn reserve(&self) -> u64 {
-        RESERVE_BYTES.min(self.segment_bytes / 8)
+        RESERVE_BYTES.min(self.config.segment.0 / 8)
     }
 
     /// Writes frames at the end, durably. The file grows if less than `reserve` bytes would be left after them.
     fn append(&mut self, frames: &mut Vec<u8>, reserve: u64) -> Result<(), StoreError> {
-        let path = segment::path_of(&self.directory, self.head.number);
-        let place = path.display().to_string();
         let end = self.end + frames.len() as u64;
         if end + reserve > self.room {
             let (least, most) = GROWTH_BYTES;
             let grown = end + self.room.clamp(least, most);
-            let full = self.segment_bytes.saturating_add(self.reserve());
+            let full = self.config.segment.0.saturating_add(self.reserve());
             let room = grown.min(full).max(end + reserve);
             self.room = room.next_multiple_of(BLOCK_BYTES as u64);
             let length = usize::try_from(self.room - self.end).unwrap_or(frames.len());
@@ -229,19 +228,27 @@ impl Writer {
         }
         self.file
             .write(frames, self.end)
-            .map_err(StoreError::io(&place, "write"))?;
+            .map_err(self.failed("write"))?;
         if frames.len() as u64 > end - self.end {
             // Some versions of Linux (5.5 to 6.6) do not store the new size of an ext4 file with a synced write past the
             // cache.
-            self.file.sync().map_err(StoreError::io(&place, "sync"))?;
+            self.file.sync().map_err(self.failed("sync"))?;
         }
         self.end = end;
         Ok(())
     }
 
+    /// Names the newest segment in an error. A commit that succeeds does not pay for the text.
+    fn failed(&self, operation: &'static str) -> impl FnOnce(io::Error) -> StoreError {
+        move |error| {
+            let path = segment::path_of(&self.directory, self.head.number);
+            StoreError::io(path.display().to_string(), operation)(error)
+        }
+    }
+
     /// Begins the next segment. Its file gets the segment's name when it contains the state.
     fn begin_segment(&mut self, content: &mut Vec<u8>) -> Result<(), StoreError> {
-        let spare = self.directory.join(SPARE);
+        let spare = spares::next(&self.directory)?;
         let place = spare.display().to_string();
         self.file = SyncedFile::open(&spare, true).map_err(StoreError::io(&place, "open"))?;
         let room = self.file.len();
@@ -259,39 +266,19 @@ impl Writer {
         self.has_begun
     }
 
-    /// Gives back the segments before `first`, or all but the newest if that is `None`. One file is kept
-    /// for the next segment, so that a full disk has room for it.
+    /// Gives back the segments before `first`, or all but the newest if that is `None`. Their files are kept
+    /// for the next segments, so that a full disk has room for those.
     pub(crate) fn drop_before(&mut self, first: Option<u64>) -> Result<(), StoreError> {
         self.has_begun = false;
         let first = first.unwrap_or(self.head.number);
         let mut dropped = segment::list(&self.directory)?;
         dropped.retain(|number| *number < first);
-        for number in &dropped {
-            self.drop_segment(*number)?;
-        }
         if dropped.is_empty() {
             return Ok(());
         }
-        // The spare file will be overwritten, so a crash must not restore its old name.
+        spares::keep(&self.directory, &dropped, &self.config)?;
+        // Spare files will be overwritten, so a crash must not restore their old names.
         sync_directory(&self.directory)
-    }
-
-    fn drop_segment(&self, number: u64) -> Result<(), StoreError> {
-        let path = segment::path_of(&self.directory, number);
-        let spare = self.directory.join(SPARE);
-        let place = path.display().to_string();
-        let metadata = fs::metadata(&path).map_err(StoreError::io(&place, "look at"))?;
-        let kept = match fs::metadata(&spare) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            found => Some(found.map_err(StoreError::io(&place, "look for"))?.len()),
-        };
-        // The spare file may be short: the disk was full when it was to become a segment.
-        let has_spare = kept.is_some_and(|bytes| bytes >= metadata.len());
-        // A commit larger than a segment makes a file that is too large to be kept.
-        if has_spare || metadata.len() > self.segment_bytes.saturating_mul(2) {
-            return fs::remove_file(&path).map_err(StoreError::io(&place, "remove"));
-        }
-        fs::rename(&path, &spare).map_err(StoreError::io(&place, "rename"))
     }
 }
 

@@ -12,7 +12,13 @@ use tempfile::TempDir;
 /// Another group writes before each opening, so the frames of both alternate.
 fn beside_another(directory: &Path) -> Result<Stores, StoreError> {
     let segment = ByteSize(4 << 10);
-    let groups = open_groups(directory, &WalConfig { segment })?;
+    let groups = open_groups(
+        directory,
+        &WalConfig {
+            segment,
+            ..WalConfig::default()
+        },
+    )?;
     let mut other = groups.open(GroupId::new(3))?;
     other.stable.set(StableKey::HardState, b"another vote")?;
     let last = other.log.bounds()?.last;

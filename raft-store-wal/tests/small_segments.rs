@@ -10,7 +10,13 @@ use tempfile::TempDir;
 
 fn small(directory: &Path) -> Result<Stores, StoreError> {
     let segment = ByteSize(2 << 10);
-    open_with(directory, &WalConfig { segment })
+    open_with(
+        directory,
+        &WalConfig {
+            segment,
+            ..WalConfig::default()
+        },
+    )
 }
 
 fn backend() -> OnDirectory<TempDir> {

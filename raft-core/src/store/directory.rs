@@ -28,7 +28,7 @@ pub fn sync_directory(directory: &Path) -> Result<(), StoreError> {
 ///
 /// # Errors
 /// [`StoreError::Io`].
-pub(crate) fn free_bytes(directory: &Path) -> Result<Option<u64>, StoreError> {
+pub fn free_bytes(directory: &Path) -> Result<Option<u64>, StoreError> {
     #[cfg(target_os = "linux")]
     {
         let disk = rustix::fs::statvfs(directory).map_err(io::Error::from);

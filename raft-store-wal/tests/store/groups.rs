@@ -100,6 +100,7 @@ fn quiet_groups_do_not_keep_the_segments_of_a_busy_one() {
         let directory = directory();
         let config = WalConfig {
             segment: ByteSize(segment),
+            ..WalConfig::default()
         };
         let open = || open_groups(directory.path(), &config).expect("open");
         let groups = open();

@@ -8,7 +8,7 @@ use raft_core::store::StableKey;
 use raft_core::units::ByteSize;
 use raft_store_wal::{WalConfig, open_with};
 
-use crate::used::{SMALL, Used, VOTE, open_small};
+use crate::used::{SMALL, Used, VOTE, open_small, small};
 
 pub(crate) fn stored_bytes(directory: &Path) -> u64 {
     let files = fs::read_dir(directory.join("raft.wal")).expect("the log");
@@ -51,6 +51,57 @@ fn a_segment_is_used_again() {
     assert_eq!(number(&used.newest()), first);
     drop(stores);
     used.verify().expect("it opens");
+}
+
+#[test]
+fn no_file_is_created_while_purged_ones_wait() {
+    let mut used = Used::new(60);
+    let mut stores = used.open();
+    let (segments, before) = (used.segments().len(), files(&used));
+    used.purge(&mut stores, 55);
+    assert!(segments - used.segments().len() > 2, "several are purged");
+    assert_eq!(files(&used), before);
+    drop(stores);
+    let mut stores = used.open();
+    while used.segments().len() < segments {
+        used.append(&mut stores, 1, 1, 20);
+    }
+    assert_eq!(files(&used), before);
+    drop(stores);
+    used.verify().expect("no old entry has come back");
+}
+
+#[test]
+fn purged_files_beyond_the_limit_are_removed() {
+    let mut used = Used::new(60);
+    let config = WalConfig {
+        spare_segments: 2.try_into().expect("not zero"),
+        ..small()
+    };
+    let mut stores = open_with(used.path(), &config).expect("open");
+    used.purge(&mut stores, 55);
+    assert_eq!(files(&used), used.segments().len() + 2);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn an_opening_gives_spare_files_back_to_a_disk_that_is_getting_full() {
+    let mut used = Used::new(60);
+    let mut stores = used.open();
+    used.purge(&mut stores, 55);
+    drop(stores);
+    assert!(files(&used) > used.segments().len() + 1);
+    // No disk has room for many segments of this size.
+    let segment = ByteSize(1 << 60);
+    open_with(used.path(), &WalConfig { segment, ..small() }).expect("open");
+    assert_eq!(files(&used), used.segments().len() + 1);
+}
+
+/// The number of segments and spare files.
+fn files(used: &Used) -> usize {
+    fs::read_dir(used.path().join("raft.wal"))
+        .expect("the log")
+        .count()
 }
 
 /// A disk that was full when a segment was to begin leaves a short file.
@@ -104,7 +155,10 @@ fn the_file_of_a_large_commit_is_not_kept() {
 fn the_size_of_segments_may_change() {
     let mut used = Used::new(20);
     for segment in [ByteSize(0), ByteSize(16 << 20), ByteSize(1 << 10)] {
-        let config = WalConfig { segment };
+        let config = WalConfig {
+            segment,
+            ..WalConfig::default()
+        };
         let mut stores = open_with(used.path(), &config).expect("open");
         for _ in 0..10 {
             used.append(&mut stores, 1, 1, 50);

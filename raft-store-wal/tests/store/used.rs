@@ -16,7 +16,10 @@ pub(crate) const SMALL: u64 = 8 << 10;
 
 pub(crate) fn small() -> WalConfig {
     let segment = ByteSize(SMALL);
-    WalConfig { segment }
+    WalConfig {
+        segment,
+        ..WalConfig::default()
+    }
 }
 
 pub(crate) fn open_small(directory: &Path) -> Result<Stores, StoreError> {

@@ -5,6 +5,7 @@
 
 use raft_conformance::cost::{Load, work};
 use raft_conformance::directory;
+use raft_core::entry::HEADER_BYTES;
 use raft_core::units::ByteSize;
 use raft_store_wal::{WalConfig, open_with};
 
@@ -22,6 +23,19 @@ fn a_log_is_written_little_more_than_once() {
     assert!(cost.memory < 8 << 20, "{cost}");
 }
 
+/// One client of a node: each commit has one entry, and each purge frees many segments.
+#[test]
+fn single_entries_of_4_kib_are_written_less_than_twice() {
+    let load = Load {
+        entry_bytes: 4 << 10,
+        commit_entries: 1,
+        kept_bytes: 2 << 20,
+        bytes: 32 << 20,
+    };
+    let cost = load.cost("written::child", 256 << 10);
+    assert!((100..150).contains(&cost.written_per_hundred), "{cost}");
+}
+
 /// The opposite case: a commit of one small entry is a whole block of the disk, and a mark in the watermark. Disks
 /// write nothing smaller.
 #[test]
@@ -33,7 +47,8 @@ fn a_small_entry_by_itself_is_little_more_than_a_block() {
         bytes: 1 << 20,
     };
     let cost = load.cost("written::child", 64 << 10);
-    let block = 512 * 100 / 128;
+    // The cost is that of whole records.
+    let block = 512 * 100 / (HEADER_BYTES + 128);
     assert!(
         (block..block * 3 / 2).contains(&cost.written_per_hundred),
         "{cost}"
@@ -47,6 +62,13 @@ fn child() {
     let directory = directory();
     work(|segment| {
         let segment = ByteSize(segment as u64);
-        open_with(directory.path(), &WalConfig { segment }).expect("open")
+        open_with(
+            directory.path(),
+            &WalConfig {
+                segment,
+                ..WalConfig::default()
+            },
+        )
+        .expect("open")
     });
 }
