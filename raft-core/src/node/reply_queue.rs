@@ -176,8 +176,10 @@ impl ReplyQueues {
 async fn deliver(mut queue: mpsc::UnboundedReceiver<Vec<Answer>>) {
     while let Some(answers) = queue.recv().await {
         drop(answers);
-        // The woken callers have their turn.
-        tokio::task::yield_now().await;
+        // The woken callers have their turn. With an empty queue they get it anyway, and to yield costs a system call.
+        if !queue.is_empty() {
+            tokio::task::yield_now().await;
+        }
     }
 }
 

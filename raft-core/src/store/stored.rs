@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::{LogBounds, StoreError};
-use crate::entry::Entry;
+use crate::entry::{Entry, HEADER_BYTES, RecordError};
 use crate::id::{ChainLink, LogIndex};
 
 /// The entry `index`, decoded from the record that the database has for it. The entry must exist.
@@ -20,8 +20,15 @@ pub fn stored_entry(
     let Some(record) = record else {
         return Err(missing(place, index));
     };
-    let entry = Entry::decode(&Bytes::copy_from_slice(record))
-        .map_err(|error| StoreError::damaged(place, name(index), &error))?;
+    // Only the payload is copied, because to cut it out of a copy would cost a second allocation.
+    let entry = match record.split_first_chunk() {
+        Some((header, payload)) => Entry::from_parts(header, Bytes::copy_from_slice(payload)),
+        None => Err(RecordError::Short {
+            have: record.len(),
+            need: HEADER_BYTES,
+        }),
+    };
+    let entry = entry.map_err(|error| StoreError::damaged(place, name(index), &error))?;
     if entry.index() == index {
         return Ok(entry);
     }

@@ -29,6 +29,10 @@ use crate::time::Timestamp;
 struct Proposals {
     conditions: Conditions,
     batch: Vec<Proposal>,
+    /// The number of proposals that have left the queue, including dropped ones.
+    taken: usize,
+    /// The size of the proposals that have left the queue.
+    taken_bytes: usize,
 }
 
 /// The reads of one turn.
@@ -95,7 +99,8 @@ impl EventLoop {
         responder: Responder,
         proposals: &mut Proposals,
     ) {
-        self.shared.gate.leave(1, proposal.len());
+        proposals.taken += 1;
+        proposals.taken_bytes += proposal.len();
         if responder
             .deadline
             .is_some_and(|deadline| deadline <= self.now)
@@ -110,9 +115,16 @@ impl EventLoop {
     }
 
     fn step_proposals(&mut self, proposals: &mut Proposals) {
-        let batch = std::mem::take(&mut proposals.batch);
+        let Proposals {
+            conditions,
+            batch,
+            taken,
+            taken_bytes,
+        } = std::mem::take(proposals);
+        // Once for all, because the callers' threads write to the same counters.
+        self.shared.gate.leave(taken, taken_bytes);
         if !batch.is_empty() {
-            self.step(Event::Proposed(proposals.conditions, batch));
+            self.step(Event::Proposed(conditions, batch));
         }
     }
 

@@ -1,6 +1,7 @@
 //! The sources of input that can wake the event loop.
 
 use std::pin::Pin;
+use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep};
@@ -33,13 +34,15 @@ pub(super) struct Batch {
     pub(super) deserted: bool,
 }
 
-/// The only timer. It is moved only to an earlier time. A follower's deadline moves away with every
-/// message, and costs nothing until the old one fires.
+/// The only timer. A follower's deadline moves away with every message. The timer follows it only in steps: to
+/// move it each time would slow a busy node, and to leave it would wake an idle node for nothing.
 pub(super) struct Timer {
     sleep: Pin<Box<Sleep>>,
     armed: Option<Timestamp>,
 }
 
+/// The timer is moved to a later time if the deadline is this far after it.
+const TIMER_STEP: Duration = Duration::from_millis(50);
 /// The number of messages that one turn takes from a lane before it looks at the others again.
 const MESSAGES_A_TURN: usize = 256;
 /// The number of requests that one turn takes. Larger batches are cheaper for each request.
@@ -126,9 +129,12 @@ impl Timer {
     /// Makes the timer fire at `due` or earlier.
     pub(super) fn arm(&mut self, clock: &Clock, due: Option<Timestamp>) {
         if let Some(due) = due
-            && self.armed.is_none_or(|armed| due < armed)
+            && self
+                .armed
+                .is_none_or(|armed| due < armed || due > armed + TIMER_STEP)
         {
-            self.sleep.as_mut().reset(clock.instant(due));
+            // After a `reset` to a later time, the runtime would still wake at the earlier one.
+            self.sleep.set(tokio::time::sleep_until(clock.instant(due)));
             self.armed = Some(due);
         }
     }
