@@ -6,7 +6,7 @@ use std::time::Duration;
 use raft_core::config::Config;
 use raft_core::consensus::RoleName;
 use raft_core::id::{ClusterId, LogIndex};
-use raft_core::membership::Membership;
+use raft_core::membership::{Membership, Priority};
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, NodeBuilder, ReadMode};
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,8 @@ pub(super) struct Shape {
     pub(super) setting: Setting,
     /// The number of nodes that found the group.
     pub(super) nodes: u16,
+    /// The founder with a higher priority than the others, if there is one.
+    pub(super) preferred_leader: Option<u64>,
     pub(super) config: Config,
     /// The size of the state machine's snapshots.
     pub(super) state_bytes: u64,
@@ -61,6 +63,7 @@ impl Shape {
         Self {
             setting,
             nodes,
+            preferred_leader: None,
             config: Config::default(),
             state_bytes: 8,
         }
@@ -211,7 +214,10 @@ impl Place {
             .cluster(ClusterId::from_name(CLUSTER))
             .config(self.shape.config.clone());
         if self.founders.iter().any(|(id, _)| *id == self.id) {
-            let members = Membership::of_voters(self.founders.clone());
+            let mut members = Membership::of_voters(self.founders.clone());
+            if let Some(leader) = self.shape.preferred_leader {
+                members = members.and_then(|all| all.with_priority(leader, Priority::new(u8::MAX)));
+            }
             builder = builder.initial_membership(members.or_fail(|| "members".into())?);
         }
         let node = builder.start().await;

@@ -1,22 +1,15 @@
 //! The time without writes after the loss of a leader.
 
-use std::io::Read;
-use std::process::{Child, Command, Stdio};
-
 use raft_core::consensus::TransferTarget;
 use raft_core::node::{Node, ProposeOptions};
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, Place, Shape};
+use super::cluster::{Cluster, Shape};
 use super::options::BenchOptions;
+use super::process::NodeProcess;
 use super::report::{Fact, Report};
 use super::setting::Setting;
 use crate::failure::{Failure, OrFail};
-
-/// A node in a process of its own, so that it can be killed.
-struct Victim {
-    process: Child,
-}
 
 /// Kills leaders, and transfers leaderships.
 pub(super) async fn failover(
@@ -42,7 +35,7 @@ pub(super) async fn failover(
 /// Returns the milliseconds to the first write after each loss.
 async fn lose_leader(setting: Setting) -> Result<(f64, f64), Failure> {
     let mut cluster = Cluster::prepare(Shape::new(setting, 3))?;
-    let mut victim = Victim::start(&cluster.place(VICTIM)?)?;
+    let victim = NodeProcess::start(&cluster.place(VICTIM)?)?;
     for id in [2, 3] {
         cluster.start_node(id).await?;
     }
@@ -51,7 +44,7 @@ async fn lose_leader(setting: Setting) -> Result<(f64, f64), Failure> {
     give_leadership(&cluster, &observer).await?;
 
     let killed = Instant::now();
-    victim.kill();
+    drop(victim);
     let leader = cluster.leader().await?;
     write(&leader).await?;
     let after_kill = killed.elapsed();
@@ -91,51 +84,6 @@ async fn write(leader: &Node) -> Result<(), Failure> {
     let written = leader.propose("after").await;
     written.or_fail(|| "the write after the loss".into())?;
     Ok(())
-}
-
-impl Victim {
-    fn start(place: &Place) -> Result<Self, Failure> {
-        let place = serde_json::to_string(place).or_fail(|| "the node's place".into())?;
-        let program = std::env::current_exe().or_fail(|| "this program".into())?;
-        let process = Command::new(program)
-            .args(["--victim", &place])
-            // Its end tells the victim that this process is gone.
-            .stdin(Stdio::piped())
-            .spawn();
-        let process = process.or_fail(|| "cannot start a process".into())?;
-        Ok(Self { process })
-    }
-
-    fn kill(&mut self) {
-        // Fails if the process has ended by itself. Waiting then removes its entry.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-impl Drop for Victim {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
-/// Runs a node until the standard input ends.
-pub(super) fn run_victim(place: &str) -> Result<(), Failure> {
-    let place: Place = serde_json::from_str(place).or_fail(|| "the node's place".into())?;
-    let (store, transport) = place.setting().backends();
-    let transport = transport.ok_or_else(|| Failure::new("a victim needs a network"))?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .or_fail(|| "cannot start".into())?;
-    let node = runtime.block_on(async {
-        let builder = place.on_sockets(store, transport)?;
-        place.start(builder).await
-    })?;
-    let mut rest = Vec::new();
-    // An error is an end, too.
-    let _ = std::io::stdin().read_to_end(&mut rest);
-    runtime.block_on(async { node.shutdown().await.or_fail(|| "the node".into()) })
 }
 
 /// The node that is killed.

@@ -57,7 +57,7 @@ impl Figure {
             Self::Calls => "read_and_write_calls",
             Self::Messages => "messages",
             Self::Syncs => "syncs_a_node",
-            Self::DiskBytes => "disk_bytes_a_payload_byte",
+            Self::DiskBytes => "disk_bytes_a_node_and_payload_byte",
             Self::Failed => "failed",
             Self::Others => "cores_used_by_others",
         }
@@ -98,7 +98,9 @@ impl Figure {
             Self::Calls => each(usage.calls as f64),
             Self::Messages => each(measured.counts.messages as f64),
             Self::Syncs => each(measured.counts.syncs as f64) / f64::from(nodes),
-            Self::DiskBytes => each(usage.disk_bytes as f64) / payload.max(1) as f64,
+            Self::DiskBytes => {
+                each(usage.disk_bytes as f64) / payload.max(1) as f64 / f64::from(nodes)
+            }
             Self::Failed => measured.failed as f64,
             Self::Others => usage.machine_cpu.saturating_sub(usage.cpu).as_secs_f64() / took,
         }

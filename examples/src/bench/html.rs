@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::chart::{Chart, Series, escape};
 use super::figures::{Figure, Spread, short};
 use super::load::Load;
-use super::report::{COLUMNS, Line, NOT_MEASURED, OURS, Report};
+use super::report::{COLUMNS, Line, NOT_MEASURED, OURS, Report, baseline};
 use crate::terminal::thousands;
 
 /// The whole page. Ratios come first, because absolute figures depend on the machine and its load.
@@ -90,14 +90,14 @@ fn advantages(report: &Report) -> String {
             })
             .collect();
         if !cells.is_empty() {
-            let title = escape(&title);
+            let title = format!("Against {}: {}", baseline(&lines), escape(&title));
             let _ = write!(rows, "<tr><th>{title}</th>{}</tr>", cells.concat());
         }
     }
     match rows.is_empty() {
         true => rows,
         false => format!(
-            "<section><h2>Throughput, as a multiple of the best peer's</h2><div class=\"wide\">\
+            "<section><h2>Throughput, as a multiple of that of others</h2><div class=\"wide\">\
              <table class=\"advantages\">{rows}</table></div></section>"
         ),
     }
@@ -108,7 +108,10 @@ fn overview(report: &Report) -> String {
     let usual = |line: &&Line| {
         let subject = &line.subject;
         let is_usual = subject.calls == "writes" && (subject.nodes, subject.payload) == (3, 256);
-        is_usual && line.library == OURS && matches!(subject.load, Load::Callers(_))
+        is_usual
+            && !subject.processes
+            && line.library == OURS
+            && matches!(subject.load, Load::Callers(_))
     };
     let lines: Vec<&Line> = report.lines.iter().filter(usual).collect();
     let (first, second) = (

@@ -21,8 +21,8 @@ pub(super) trait Operation: Send + Sync + 'static {
     fn call(&self) -> impl Future<Output = Result<(), CallError>> + Send;
 
     /// The counters of the nodes, if they have any.
-    fn counts(&self) -> impl Future<Output = Counts> + Send {
-        async { Counts::default() }
+    fn counts(&self) -> impl Future<Output = Result<Counts, String>> + Send {
+        async { Ok(Counts::default()) }
     }
 }
 
@@ -42,6 +42,8 @@ pub(super) struct Counts {
     pub(super) syncs: u64,
     /// Messages between the nodes.
     pub(super) messages: u64,
+    /// The costs of nodes that have processes of their own.
+    pub(super) other_processes: Usage,
 }
 
 /// When calls begin.
@@ -66,7 +68,7 @@ pub(super) struct Measured {
     pub(super) p50: Duration,
     pub(super) p99: Duration,
     pub(super) p99_9: Duration,
-    /// The costs of the whole process: all nodes and all callers.
+    /// The costs of all nodes and all callers.
     pub(super) usage: Usage,
     pub(super) counts: Counts,
 }
@@ -125,17 +127,17 @@ pub(super) async fn measure_during<T>(
         }
     }
     sleep(warm_up).await;
-    let counts = shared.operation.counts().await;
+    let counts = shared.operation.counts().await?;
     let (started, usage) = (Instant::now(), Usage::now());
     shared.phase.store(MEASURING, Ordering::Relaxed);
     let done = work.await;
     shared.phase.store(DONE, Ordering::Relaxed);
     let (took, usage) = (started.elapsed(), Usage::now().since(usage));
-    let counts = shared.operation.counts().await.since(counts);
+    let counts = shared.operation.counts().await?.since(counts);
     while let Some(caller) = callers.join_next().await {
         caller.map_err(|error| error.to_string())??;
     }
-    let measured = shared.measured(took, usage, counts);
+    let measured = shared.measured(took, usage.with(counts.other_processes), counts);
     if measured.calls == 0 {
         let last = shared.last_failure.lock();
         let last = last.unwrap_or_else(PoisonError::into_inner);
@@ -277,6 +279,7 @@ impl Counts {
         Self {
             syncs: self.syncs.saturating_sub(earlier.syncs),
             messages: self.messages.saturating_sub(earlier.messages),
+            other_processes: self.other_processes.since(earlier.other_processes),
         }
     }
 }

@@ -4,12 +4,14 @@ mod chart;
 mod cluster;
 mod failover;
 mod figures;
+mod floor;
 mod html;
 mod idle;
 mod load;
 mod machine;
 mod options;
 mod peers;
+mod process;
 mod reads;
 mod report;
 mod restart;
@@ -25,11 +27,13 @@ pub use setting::Setting;
 
 use std::process::ExitCode;
 
-use self::failover::{failover, run_victim};
+use self::failover::failover;
+use self::floor::measure_floor;
 use self::idle::idle;
 use self::peers::{PEERS, Peers};
+use self::process::run_node;
 use self::reads::reads;
-use self::report::{OURS, Report, Subject};
+use self::report::{FLOOR, OURS, Report, Subject};
 use self::restart::restart;
 use self::snapshot::snapshot;
 use self::writes::{measure_writes, subjects};
@@ -38,8 +42,8 @@ use crate::terminal::{complain, say};
 
 /// Runs the benchmark, and prints its figures.
 pub fn run(options: &BenchOptions) -> ExitCode {
-    let done = match &options.victim {
-        Some(place) => run_victim(place),
+    let done = match &options.node {
+        Some(place) => in_runtime(run_node(place)),
         None => measure_all(options),
     };
     match done {
@@ -84,8 +88,12 @@ fn measure_in_turn(
     report: &mut Report,
 ) -> Result<(), Failure> {
     for _ in 0..options.runs {
-        let measured = in_runtime(measure_writes(subject, options.time()))?;
+        let measured = in_runtime(measure_writes(subject, options))?;
         report.add(subject, OURS, measured);
+        if subject.setting.is_durable() && !subject.processes {
+            let measured = in_runtime(measure_floor(subject, options.time()))?;
+            report.add(subject, FLOOR, measured);
+        }
         if let Some(peers) = peers
             && Peers::take_part_in(subject)
         {
@@ -100,30 +108,27 @@ fn measure_in_turn(
 
 /// Everything but writes.
 fn other_work(options: &BenchOptions, report: &mut Report) {
-    let has_network = |setting: Setting| setting.backends().1.is_some();
     // All settings with a network would be the same, unless they are asked for.
     let first = |settings: Vec<Setting>| match options.only.is_empty() {
         true => settings.into_iter().take(1).collect(),
         false => settings,
     };
     if options.includes(Work::Reads) {
-        for setting in first(options.settings(has_network)) {
+        for setting in first(options.settings(Setting::has_network)) {
             announce(format_args!("reads; {}", setting.title()));
             let done = in_runtime(reads(setting, options, report));
             report.note("reads", done);
         }
     }
     if options.includes(Work::Failover) {
-        for setting in first(options.settings(has_network)) {
+        for setting in first(options.settings(Setting::has_network)) {
             announce(format_args!("failover; {}", setting.title()));
             let done = in_runtime(failover(setting, options, report));
             report.note("failover", done);
         }
     }
     if options.includes(Work::Idle) {
-        for setting in
-            first(options.settings(|setting| has_network(setting) && setting.is_durable()))
-        {
+        for setting in first(options.settings(Setting::is_durable)) {
             announce(format_args!("idle; {}", setting.title()));
             let done = in_runtime(idle(setting, options, report));
             report.note("idle", done);

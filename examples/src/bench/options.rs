@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
+use raft_core::units::HumanDuration;
 
 use super::setting::Setting;
 
@@ -33,6 +34,17 @@ pub struct BenchOptions {
     /// How many nodes the group has.
     #[arg(long, value_delimiter = ',', default_values_t = [3], value_parser = clap::value_parser!(u16).range(1..=7))]
     pub nodes: Vec<u16>,
+    /// Measure writes with each node in a process of its own. The writers are in that of the leader. Settings without a
+    /// network are left out.
+    #[arg(long)]
+    pub processes: bool,
+    /// Before durable writes are measured, write until the log was purged several times, as on nodes that have run for a while.
+    /// Otherwise the files of the store are still growing.
+    #[arg(long)]
+    pub aged: bool,
+    /// The election timeout while writes are measured, for machines that pause for longer than the default one.
+    #[arg(long)]
+    pub election_timeout: Option<HumanDuration>,
     /// How long to measure in each run, after half as long to warm up.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=600))]
     pub seconds: u64,
@@ -55,9 +67,9 @@ pub struct BenchOptions {
     /// Print JSON, for programs.
     #[arg(long)]
     pub json: bool,
-    /// Run a node in this process, for a parent that kills it.
+    /// Run a node in this process, for the benchmark that has started it.
     #[arg(long, hide = true)]
-    pub victim: Option<String>,
+    pub node: Option<String>,
 }
 
 /// A kind of work.
@@ -75,7 +87,7 @@ pub enum Work {
     Restart,
     /// A large snapshot that a new member gets, with the latency of writes meanwhile.
     Snapshot,
-    /// Everything, also other payloads, larger groups and a fixed rate. Takes about ten minutes.
+    /// Everything, also other payloads, larger groups, processes and a fixed rate. Takes about ten minutes.
     All,
 }
 

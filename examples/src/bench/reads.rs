@@ -58,6 +58,7 @@ pub(super) async fn reads(
                     setting,
                     nodes: 3,
                     payload: 0,
+                    processes: false,
                     load: Load::Callers(readers),
                 };
                 for _ in 0..options.runs {
@@ -84,8 +85,8 @@ impl Operation for Read {
         }
     }
 
-    async fn counts(&self) -> Counts {
-        counts(&self.nodes).await
+    async fn counts(&self) -> Result<Counts, String> {
+        Ok(counts(&self.nodes).await)
     }
 }
 

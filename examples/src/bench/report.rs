@@ -40,6 +40,8 @@ pub(super) struct Subject {
     pub(super) setting: Setting,
     pub(super) nodes: u16,
     pub(super) payload: usize,
+    /// Whether each node has a process of its own.
+    pub(super) processes: bool,
     pub(super) load: Load,
 }
 
@@ -68,6 +70,8 @@ pub(super) struct Fact {
 
 /// The name of this library in a comparison.
 pub(super) const OURS: &str = "raft-core";
+/// The name of the replicator without Raft, with which durable writes are compared.
+pub(super) const FLOOR: &str = "floor";
 
 impl Report {
     pub(super) fn begin(options: &BenchOptions) -> Self {
@@ -222,7 +226,8 @@ impl Subject {
             bytes => format!(" of {} bytes", thousands(bytes as u64)),
         };
         let (calls, nodes, setting) = (self.calls, self.nodes, self.setting.title());
-        format!("{calls}{payload}{load}, {nodes} nodes; {setting}")
+        let place = if self.processes { " as processes" } else { "" };
+        format!("{calls}{payload}{load}, {nodes} nodes{place}; {setting}")
     }
 
     /// The kind and the load.
@@ -269,9 +274,10 @@ impl fmt::Display for Report {
 impl Report {
     fn table(&self, lines: &[&Line]) -> Table {
         let has_peers = lines.iter().any(|line| line.library != OURS);
+        let ratio = format!("times {}", baseline(lines));
         let mut headings = vec!["load", "runs"];
         if has_peers {
-            headings.extend(["library", "times the best peer"]);
+            headings.extend(["library", &ratio]);
         }
         headings.extend(Figure::ALL.map(Figure::heading));
         let mut table = Table::new(headings);
@@ -286,6 +292,14 @@ impl Report {
             table.row(row);
         }
         table
+    }
+}
+
+/// The contender to which the ratios of these lines refer.
+pub(super) fn baseline(lines: &[&Line]) -> &'static str {
+    match lines.iter().any(|line| line.library == FLOOR) {
+        true => "the floor",
+        false => "the best peer",
     }
 }
 
@@ -326,8 +340,9 @@ impl fmt::Display for Load {
 pub(super) const COLUMNS: &str = "The latencies are those of the callers. The columns from `CPU us` on are \
 the costs of one call, for all nodes and callers together: CPU time; context switches; system calls that \
 read or write, without send and recv; messages between nodes; syncs of the log, here for each node; bytes \
-written to the disk, by any program, for each byte of payload. `noise` is the number of cores that other \
-programs used meanwhile: figures with more than 0.1 are worth little.";
+written to the disk, by any program, for each node and byte of payload. `noise` is the number of cores that other \
+programs used meanwhile: figures with more than 0.1 are worth little. The `floor` copies the same writes to \
+the files of a majority, without Raft. Only raft-core counts its messages and syncs.";
 
 pub(super) const NOT_MEASURED: &str = "callers on another machine or in another process, real networks, and a disk of \
 its own for each node: all nodes share one machine.";

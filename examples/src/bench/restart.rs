@@ -60,7 +60,7 @@ pub(super) async fn restart(
 
 /// Appends `entries` commands of `payload` bytes, and returns the index of the last one. Takes the handle,
 /// because stores stay open as long as there is one.
-async fn fill(leader: Node, entries: u64, payload: usize) -> Result<LogIndex, Failure> {
+pub(super) async fn fill(leader: Node, entries: u64, payload: usize) -> Result<LogIndex, Failure> {
     let payload = Bytes::from(vec![0x5a; payload]);
     let batch_max = (BATCH_BYTES / payload.len().max(1)).clamp(1, 1000) as u64;
     let (mut left, mut batches) = (entries, JoinSet::new());

@@ -87,6 +87,11 @@ impl Setting {
         }
     }
 
+    /// Whether the nodes talk over sockets.
+    pub fn has_network(self) -> bool {
+        self.backends().1.is_some()
+    }
+
     /// Whether the nodes keep their data on a disk.
     pub fn is_durable(self) -> bool {
         self.backends().0 != StoreKind::Memory

@@ -45,6 +45,16 @@ impl Usage {
         }
     }
 
+    /// Adds the costs of another process. The figures of the whole machine contain those already.
+    pub(super) fn with(self, other: Self) -> Self {
+        Self {
+            cpu: self.cpu + other.cpu,
+            switches: self.switches + other.switches,
+            calls: self.calls + other.calls,
+            ..self
+        }
+    }
+
     /// The costs since `earlier`.
     pub(super) fn since(self, earlier: Self) -> Self {
         Self {

@@ -1,14 +1,16 @@
 //! Writes at the leader.
 
-use std::time::Duration;
-
 use bytes::Bytes;
+use raft_core::entry::HEADER_BYTES;
 use raft_core::node::Node;
+use tokio::sync::Mutex;
 
 use super::cluster::{Cluster, Shape, counts};
 use super::load::{CallError, Counts, Load, Measured, Operation, measure};
 use super::options::{BenchOptions, Work};
+use super::process::NodeProcess;
 use super::report::Subject;
+use super::restart::fill;
 use super::setting::Setting;
 use crate::failure::Failure;
 
@@ -16,6 +18,8 @@ use crate::failure::Failure;
 pub(super) struct Write {
     leader: Node,
     nodes: Vec<Node>,
+    /// The nodes that do not run in this process.
+    processes: Mutex<Vec<NodeProcess>>,
     payload: Bytes,
 }
 
@@ -27,15 +31,17 @@ pub(super) fn subjects(options: &BenchOptions) -> Vec<Subject> {
         setting,
         nodes,
         payload,
+        processes: options.processes,
         load,
     };
+    let can_use = |setting: Setting| setting.has_network() || !options.processes;
     let loads: Vec<Load> = match (options.rate.as_slice(), options.writers.as_slice()) {
         ([], []) => WRITERS.map(Load::Callers).to_vec(),
         ([], writers) => writers.iter().copied().map(Load::Callers).collect(),
         (rates, _) => rates.iter().copied().map(Load::Rate).collect(),
     };
     let mut subjects = Vec::new();
-    for setting in options.settings(|_| true) {
+    for setting in options.settings(can_use) {
         for &nodes in &options.nodes {
             for &payload in &options.payload {
                 let subjects_here = loads.iter().map(|load| of(setting, nodes, payload, *load));
@@ -46,23 +52,66 @@ pub(super) fn subjects(options: &BenchOptions) -> Vec<Subject> {
     if !options.work.contains(&Work::All) {
         return subjects;
     }
-    let varied = options.settings(|setting| VARIED.contains(&setting));
+    let varied = options.settings(|setting| VARIED.contains(&setting) && can_use(setting));
     let payloads = [16, 4096, 65_536];
     for setting in varied {
         subjects.push(of(setting, 3, 256, Load::Rate(10_000)));
         subjects.extend(payloads.map(|payload| of(setting, 3, payload, Load::Callers(64))));
         subjects.extend([5, 7].map(|nodes| of(setting, nodes, 256, Load::Callers(64))));
+        if setting.has_network() && !options.processes {
+            subjects.extend([1, 64, 1024].map(|writers| Subject {
+                processes: true,
+                ..of(setting, 3, 256, Load::Callers(writers))
+            }));
+        }
     }
     subjects
 }
 
 /// Measures one run of writes.
-pub(super) async fn measure_writes(subject: &Subject, time: Duration) -> Result<Measured, Failure> {
-    let cluster = Cluster::start(Shape::new(subject.setting, subject.nodes)).await?;
-    let write = Write::at_leader(&cluster, subject.payload).await?;
-    let measured = measure(write, subject.load, time).await;
+pub(super) async fn measure_writes(
+    subject: &Subject,
+    options: &BenchOptions,
+) -> Result<Measured, Failure> {
+    let mut shape = Shape::new(subject.setting, subject.nodes);
+    if let Some(timeout) = options.election_timeout {
+        shape.config.election_timeout = timeout.0;
+        shape.config.disk_stall_timeout = timeout.0.saturating_mul(10);
+    }
+    let (cluster, processes) = match subject.processes && subject.nodes > 1 {
+        true => start_processes(shape).await?,
+        false => (Cluster::start(shape).await?, Vec::new()),
+    };
+    let write = Write {
+        processes: Mutex::new(processes),
+        ..Write::at_leader(&cluster, subject.payload).await?
+    };
+    if options.aged && subject.setting.is_durable() {
+        age(&write.leader, subject.payload).await?;
+    }
+    let measured = measure(write, subject.load, options.time()).await;
     cluster.stop().await?;
     measured.map_err(Failure::new)
+}
+
+/// Writes the entries of several snapshots, so that the files of the store have reached their size.
+async fn age(leader: &Node, payload: usize) -> Result<(), Failure> {
+    let config = leader.config();
+    let by_size = config.snapshot_bytes / (HEADER_BYTES + payload) as u64;
+    let between_snapshots = config.snapshot_entries.min(by_size);
+    fill(leader.clone(), between_snapshots * AGE_SNAPSHOTS, payload).await?;
+    Ok(())
+}
+
+/// Starts the first node in this process, as the preferred leader, and each of the others in a process of its own.
+async fn start_processes(mut shape: Shape) -> Result<(Cluster, Vec<NodeProcess>), Failure> {
+    shape.preferred_leader = Some(1);
+    let others = 2..=u64::from(shape.nodes);
+    let mut cluster = Cluster::prepare(shape)?;
+    cluster.start_node(1).await?;
+    let processes = others.map(|id| NodeProcess::start(&cluster.place(id)?));
+    let processes = processes.collect::<Result<_, _>>()?;
+    Ok((cluster, processes))
 }
 
 impl Write {
@@ -70,6 +119,7 @@ impl Write {
         Ok(Self {
             leader: cluster.leader().await?,
             nodes: cluster.nodes(),
+            processes: Mutex::default(),
             payload: Bytes::from(vec![0x5a; payload]),
         })
     }
@@ -84,11 +134,20 @@ impl Operation for Write {
         }
     }
 
-    async fn counts(&self) -> Counts {
-        counts(&self.nodes).await
+    async fn counts(&self) -> Result<Counts, String> {
+        let mut all = counts(&self.nodes).await;
+        for process in self.processes.lock().await.iter_mut() {
+            let one = process.counts();
+            let one = one.map_err(|error| format!("the process of a node has failed: {error}"))?;
+            all.syncs += one.syncs;
+            all.messages += one.messages;
+            all.other_processes = all.other_processes.with(one.other_processes);
+        }
+        Ok(all)
     }
 }
 
+const AGE_SNAPSHOTS: u64 = 6;
 const WRITERS: [u16; 5] = [1, 16, 64, 256, 1024];
 /// The settings in which everything is measured also with other payloads and larger groups.
 const VARIED: [Setting; 2] = [Setting::MemoryTwoThreads, Setting::Wal];

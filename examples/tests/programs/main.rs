@@ -13,6 +13,8 @@ mod addresses;
 mod admin;
 mod api;
 mod bad_input;
+#[cfg(all(feature = "wal", feature = "tcp"))]
+mod bench;
 mod changes;
 mod commands;
 mod common;
