@@ -1,6 +1,6 @@
 # Three nodes, each on a machine of its own if there are as many:
 #   kv certs --cluster orders --node 1,2,3 --operator ann --directory certs
-#   kubectl create secret generic kv-certs $(ls certs/* | grep -v authority.key | sed 's/^/--from-file=/')
+#   kubectl create secret generic kv-certs $(ls certs/authority.pem certs/node-* | sed 's/^/--from-file=/')
 #   kubectl apply -f examples/deploy/kubernetes.yaml
 # More nodes join by themselves: put their certificates (--node 4,5) into the secret, and scale the set to 5. Before you
 # scale it down, remove its last nodes: raftctl remove 5

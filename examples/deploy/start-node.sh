@@ -37,6 +37,7 @@ raft = \"$host:7001\"
 http = \"$host:8001\"
 "
 fi
+umask 077 # The file below contains the tokens.
 mkdir -p "$data"
 cat >"$data/node.toml" <<END
 cluster = "$CLUSTER"
