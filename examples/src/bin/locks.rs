@@ -23,9 +23,11 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{delete, get};
 use axum::{Json, Router};
+use raft_admin::autopilot::Autopilot;
+use raft_admin::failure::{Failure, OrFail as _};
 use raft_admin::http::HttpServer;
 use raft_admin::reload::reload_on_hangup;
-use raft_admin::server::{AccessConfig, AdminOptions, router};
+use raft_admin::server::{Access, AccessConfig, AdminOptions, CurrentAccess, router};
 use raft_admin::signals::stop_signal;
 use raft_backends::{Address, BackendConfig, read_toml};
 use raft_core::id::ClusterId;
@@ -55,7 +57,10 @@ struct Settings {
     /// The clients that may change the group over HTTPS.
     #[serde(default)]
     access: AccessConfig,
-    /// Where other nodes do. One that runs is enough, because the nodes tell each other the rest.
+    /// Whether dead voters are replaced without an operator.
+    #[serde(default)]
+    autopilot: Autopilot,
+    /// Where other nodes listen for clients. One that runs is enough, because the nodes tell each other the rest.
     #[serde(default)]
     others: Vec<Address>,
     /// Where the first nodes listen for each other: node 1, node 2, and so on. A node without them asks
@@ -196,13 +201,22 @@ async fn serve() -> Result<(), Box<dyn Error>> {
         node = node.initial_membership(Membership::of_voters((1_u64..).zip(founders))?);
     }
     let node = node.start().await?;
-    // At SIGHUP, the node takes the new settings of the file.
-    let tuning = move || read_toml(&path).map(|settings: Settings| settings.raft.tuning);
-    tokio::spawn(reload_on_hangup((*node).clone(), tuning));
+    let rights = CurrentAccess::new(settings.access.rule(cluster, settings.https)?);
+    let access = Access::Current(rights.clone());
+    // At SIGHUP, the node takes the new settings and rights of the file.
+    let reread = move || {
+        let file: Settings = read_toml(&path).or_fail(|| "cannot reload".into())?;
+        let rule = file.access.rule(cluster, settings.https);
+        rights.set(rule.or_fail(|| path.clone())?);
+        eprintln!("node {}: clients have the rights of the file", settings.id);
+        Ok::<_, Failure>(file.raft.tuning)
+    };
+    tokio::spawn(reload_on_hangup((*node).clone(), reread));
     // The admin API and its page. `raftctl` uses it. Without HTTPS it is for programs on this machine alone.
     let scheme = if settings.https { "https" } else { "http" };
     let url = |http: &Address| format!("{scheme}://{http}/raft");
-    let admin = AdminOptions::new(settings.access.rule(cluster, settings.https)?)
+    let admin = AdminOptions::new(access)
+        .autopilot(settings.autopilot)
         .url(url(&settings.http))
         .others(settings.others.iter().map(url))
         .credentials(certificate.clone())

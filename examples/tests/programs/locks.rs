@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use raft_backends::{StoreKind, TransportKind};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -97,8 +98,14 @@ impl Server {
     }
 
     fn leader(&self) -> u64 {
-        let (_, status) = self.ask("GET", "/raft/status", &Value::Null);
-        status["leader"].as_u64().unwrap()
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let (_, status) = self.ask("GET", "/raft/status", &Value::Null);
+            if let Some(leader) = status["leader"].as_u64() {
+                return leader;
+            }
+            assert!(Instant::now() < deadline, "{status}");
+        }
     }
 }
 
@@ -261,4 +268,31 @@ fn a_dead_machine_of_the_lock_service_is_replaced_by_another() {
     // The new machine takes part: it knows the lease, and answers requests.
     let held = json!({"held_by": {"owner": "bob"}});
     assert_eq!(servers[2].acquire("ann"), (409, held));
+}
+
+#[test]
+fn a_token_of_the_lock_service_is_revoked_without_a_restart() {
+    let place = tempfile::tempdir().unwrap();
+    set_up(place.path(), StoreKind::default(), TransportKind::Tls);
+    let file = place.path().join("1.toml");
+    let plain = std::fs::read_to_string(&file).unwrap();
+    let grant = |token: &str| {
+        let first = format!("https = true\nautopilot.mode = 'on'\naccess.read_token = '{token}'");
+        std::fs::write(&file, format!("{first}\n{plain}")).unwrap();
+    };
+    grant("old");
+    let server = Server::start(place.path(), 1);
+    let admits = |token: &str| {
+        let node = format!("--nodes https://{}/raft", server.http);
+        let look = format!("raftctl settings {node} --ca certs/authority.pem --token {token}");
+        bash(place.path(), &look).output().unwrap().status.success()
+    };
+    assert!(admits("old") && !admits("new"));
+    grant("new");
+    kill_process(Pid::from_child(&server.process), Signal::HUP).unwrap();
+    let deadline = Instant::now() + PATIENCE;
+    while !admits("new") {
+        assert!(Instant::now() < deadline, "the new token is not valid");
+    }
+    assert!(!admits("old"));
 }
