@@ -150,7 +150,11 @@ impl Autopilot {
             });
         }
         // Of the remaining voters, a majority must be alive after the loss of `tolerance` more.
-        let is_enough = alive > self.tolerance + others / 2;
+        // A voter that is getting its vote back cannot take the place of one of them yet.
+        let has_vote =
+            |voter: &MemberReport| voter.progress.as_ref().is_none_or(|it| it.vote_counts);
+        let voting = voters().filter(|voter| silence(voter) < ALIVE_MILLIS && has_vote(voter));
+        let is_enough = voting.count() > self.tolerance + others / 2;
         Some(match is_enough {
             true => Decision::Remove { dead, silent },
             false => Decision::NeedsSpare { dead, silent },
@@ -246,6 +250,7 @@ mod tests {
             progress: Some(ProgressReport {
                 matched: 10_000 - lag,
                 last_contact,
+                vote_counts: voter,
                 ..ProgressReport::default()
             }),
             ..MemberReport::default()
@@ -290,6 +295,10 @@ mod tests {
             (5, true, DEAD, 0),
         ];
         assert_eq!(decide(&five).as_deref(), Some("raftctl remove 5"));
+        let mut rebuilding = leader(&five);
+        rebuilding.members[1].progress.as_mut().unwrap().vote_counts = false;
+        let decision = Autopilot::default().decide(&rebuilding).unwrap();
+        assert_eq!(decision.change(), None, "node 2 has no vote yet");
         let three = [(2, true, 0, 0), (3, true, DEAD, 0)];
         let needed = decide(&three).unwrap();
         assert!(needed.starts_with("raftctl replace 3"), "{needed}");

@@ -48,16 +48,20 @@ const DAY_SECONDS: u64 = 24 * 60 * 60;
 const SLOW_MACHINE_MILLIS: u64 = 3_000;
 
 /// How many more voters may fail, whichever they are, before the group of this leader can commit nothing.
+///
+/// A leader does not know whose disk is full. [`Health::of`] has the reports of all nodes, and counts those as failed, too.
 pub fn tolerance(leader: &NodeReport) -> u64 {
-    let works = |id: &u64| {
-        let member = leader.members.iter().find(|member| member.id == *id);
-        member.is_some_and(|member| trouble_of(member, leader.last).is_none())
-    };
+    spare_voters(leader, |voter| trouble_of(voter, leader.last).is_none()).unwrap_or(0)
+}
+
+/// How many more voters work than a majority needs. `None` if they are no majority.
+fn spare_voters(leader: &NodeReport, works: impl Fn(&MemberReport) -> bool) -> Option<u64> {
     let each = leader.voter_sets.iter().map(|voters| {
-        let working = voters.iter().filter(|id| works(id)).count();
-        working.saturating_sub(voters.len() / 2 + 1) as u64
+        let members = leader.members.iter();
+        let working = members.filter(|member| voters.contains(&member.id) && works(member));
+        working.count().checked_sub(voters.len() / 2 + 1)
     });
-    each.min().unwrap_or(0)
+    each.min().flatten().map(|spare| spare as u64)
 }
 
 /// Why a voter does not help its group at present, and the remedy. `None` if it does. `last` is the last entry of the
@@ -198,11 +202,28 @@ impl Health {
         troubles.extend(removed);
         let given_up = reports.iter().filter_map(|report| given_up(report, leader));
         troubles.extend(given_up);
+        // A voter with a full disk answers its leader, but stores no commands.
+        let has_room = |voter: &MemberReport| {
+            !reports
+                .iter()
+                .any(|report| report.id == voter.id && report.disk_is_full)
+        };
+        let is_heard = |voter: &MemberReport| {
+            voter
+                .progress
+                .as_ref()
+                .is_none_or(|it| it.last_contact < SILENT_MILLIS)
+        };
+        let storing = spare_voters(leader, |voter| has_room(voter) && is_heard(voter));
+        let spare = spare_voters(leader, |voter| {
+            has_room(voter) && trouble_of(voter, leader.last).is_none()
+        });
         let state = match troubles.is_empty() {
             true => HealthState::Healthy,
+            false if storing.is_none() => HealthState::Unavailable,
             false => HealthState::Degraded,
         };
-        Self::new(state, tolerance(leader), troubles)
+        Self::new(state, spare.unwrap_or(0), troubles)
     }
 
     fn without_report_of_leader(reports: &[&NodeReport]) -> Self {

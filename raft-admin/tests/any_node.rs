@@ -8,6 +8,7 @@
 #![cfg(all(feature = "server", feature = "certs"))]
 
 mod common;
+mod settings;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,12 +29,13 @@ use raft_admin::server::{
 use raft_core::id::ClusterId;
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
-use raft_core::node::Node;
+use raft_core::node::{Node, ReadMode};
 use raft_core::units::HumanDuration;
 use serde::de::DeserializeOwned;
+use settings::unhurried;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// Nodes with certificates. Each knows only the URL of the node before it.
 struct Group {
@@ -82,7 +84,9 @@ impl Group {
         more: impl FnOnce(AdminOptions) -> AdminOptions,
     ) {
         let (stores, transport) = (MemoryStores::new().open(), self.network.transport(id));
-        let mut builder = Node::builder(id, stores, transport, Nothing).cluster(CLUSTER);
+        let mut builder = Node::builder(id, stores, transport, Nothing)
+            .config(unhurried())
+            .cluster(CLUSTER);
         if let Some(founders) = founders {
             builder = builder.initial_membership(founders);
         }
@@ -128,12 +132,14 @@ impl Group {
         at: usize,
         is_complete: impl Fn(&ClusterReport) -> bool,
     ) -> ClusterReport {
+        let began = Instant::now();
         loop {
             let request = Request::get("/cluster").body(Body::empty()).unwrap();
             let (_, report) = self.ask::<ClusterReport>(at, request).await;
             if is_complete(&report) {
                 return report;
             }
+            assert!(began.elapsed() < 6 * SOON, "{report:?}");
         }
     }
 }
@@ -141,6 +147,10 @@ impl Group {
 fn post(path: &str, body: &str) -> Request {
     let request = Request::post(path).header(CONTENT_TYPE, "application/json");
     request.body(Body::from(body.to_owned())).unwrap()
+}
+
+fn three_are_healthy(report: &ClusterReport) -> bool {
+    reports(report) == 3 && report.health.state == HealthState::Healthy
 }
 
 fn reports(report: &ClusterReport) -> usize {
@@ -155,8 +165,7 @@ fn reports(report: &ClusterReport) -> usize {
 async fn every_node_answers_for_all() {
     let mut group = Group::of_three().await;
     for at in 0..3 {
-        let report = group.cluster(at, |report| reports(report) == 3).await;
-        assert_eq!(report.health.state, HealthState::Healthy);
+        let report = group.cluster(at, three_are_healthy).await;
         assert_eq!(report.nodes[1].address, "b:1");
         let events = report.nodes.iter().flat_map(|node| &node.events);
         let mut kinds = events.map(|event| event.kind.as_str());
@@ -175,6 +184,11 @@ async fn every_node_answers_for_all() {
         .ask::<serde_json::Value>(2, post("/members", joins))
         .await;
     assert_eq!(status, StatusCode::OK);
+    // The others may have committed the change without node 2.
+    group.nodes[1]
+        .read_barrier(ReadMode::Linearizable)
+        .await
+        .unwrap();
     let report = group.cluster(1, |report| reports(report) == 4).await;
     assert_eq!(report.nodes[3].address, "d:1");
     let members = &report.nodes[1].report.as_ref().unwrap().members;
@@ -188,7 +202,7 @@ async fn every_node_answers_for_all() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_line_proves_its_rights_by_a_certificate() {
     let group = Group::of_three().await;
-    group.cluster(1, |report| reports(report) == 3).await;
+    group.cluster(1, three_are_healthy).await;
     let files = group.certificates.path();
     let raftctl = async |arguments: &[&str]| {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_raftctl"));

@@ -121,6 +121,22 @@ async fn idle_clients_make_room_for_new_ones() {
 }
 
 #[tokio::test]
+async fn clients_that_never_finish_their_handshake_make_room_for_new_ones() {
+    let place = tempfile::tempdir().unwrap();
+    make("orders", &[1], place.path(), 30).unwrap();
+    let credentials = Credentials::load(section(place.path(), 1)).unwrap();
+    let one = limits(|limits| {
+        limits.connections_max = 1;
+        limits.handshake_timeout = HumanDuration::from_millis(3_600_000);
+    });
+    let (address, _stop, _) = start(Router::new(), |server| one(server).tls(credentials)).await;
+    let silent = TcpStream::connect(address).await.unwrap();
+    let _waiting = TcpStream::connect(address).await.unwrap();
+    let closed = tokio::time::timeout(std::time::Duration::from_secs(60), rest(silent));
+    assert_eq!(closed.await.unwrap(), "");
+}
+
+#[tokio::test]
 async fn silent_and_unread_connections_end() {
     let flood = get(|| async { Body::from(vec![0; 64 << 20]) });
     let eat = post(|body: Body| async {

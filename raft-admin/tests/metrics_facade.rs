@@ -4,6 +4,7 @@
 #![cfg(feature = "metrics")]
 
 mod common;
+mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -23,6 +24,7 @@ use raft_core::consensus::TransferTarget;
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::Node;
+use settings::unhurried;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -128,7 +130,7 @@ impl HistogramFn for Place {
 async fn started(network: &Network, id: u64) -> Node {
     let founders = Membership::of_voters([(1, "a:1"), (2, "b:1"), (3, "c:1")]).unwrap();
     let stores = MemoryStores::new().open();
-    let builder = Node::builder(id, stores, network.transport(id), Nothing);
+    let builder = Node::builder(id, stores, network.transport(id), Nothing).config(unhurried());
     builder.initial_membership(founders).start().await.unwrap()
 }
 

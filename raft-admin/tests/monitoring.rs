@@ -4,6 +4,7 @@
 #![cfg(all(feature = "server", feature = "certs", feature = "wal"))]
 
 mod common;
+mod settings;
 
 use std::collections::BTreeSet;
 
@@ -18,6 +19,7 @@ use raft_backends::{StoreConfig, StoreKind};
 use raft_core::membership::Membership;
 use raft_core::memory::Network;
 use raft_core::node::{Node, ReadMode};
+use settings::unhurried;
 use tokio::net::TcpListener;
 
 const ALERTS: &str = include_str!("../alerts.yml");
@@ -33,7 +35,7 @@ async fn metrics() -> String {
     for id in 1..=3_u64 {
         let directory = place.path().join(id.to_string());
         let stores = StoreConfig::new(StoreKind::Wal, directory).open().unwrap();
-        let builder = Node::builder(id, stores, network.transport(id), Nothing);
+        let builder = Node::builder(id, stores, network.transport(id), Nothing).config(unhurried());
         let started = builder.initial_membership(founders.clone()).start().await;
         nodes.push(started.unwrap());
     }

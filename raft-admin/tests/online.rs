@@ -7,10 +7,14 @@
 )]
 #![cfg(feature = "client")]
 
+mod settings;
+
 use std::io::{BufRead as _, BufReader, Read};
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use axum::Router;
 use bytes::Bytes;
@@ -20,8 +24,10 @@ use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, ReadMode};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use settings::unhurried;
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
+use tokio::time::Instant;
 
 /// Keeps the last command.
 #[derive(Clone, Default)]
@@ -66,16 +72,21 @@ impl Group {
         for id in 1..=3 {
             group.start(id, Some(founders.clone()), access).await;
         }
-        let mut leadership = group.nodes[0].0.watch();
-        let has_leader = leadership.wait_for(|now| now.leader.is_some());
-        has_leader.await.unwrap();
+        let began = Instant::now();
+        let status = ["status", "--token", "look"];
+        while !group.raftctl(&status).await.stdout.starts_with(b"healthy") {
+            assert!(
+                began.elapsed() < Duration::from_secs(60),
+                "the group is not healthy"
+            );
+        }
         group
     }
 
     async fn start(&mut self, id: u64, founders: Option<Membership>, access: &Access) {
         let (state, transport) = (Last::default(), self.network.transport(id));
         let stores = MemoryStores::new().open();
-        let mut builder = Node::builder(id, stores, transport, state.clone());
+        let mut builder = Node::builder(id, stores, transport, state.clone()).config(unhurried());
         if let Some(founders) = founders {
             builder = builder.initial_membership(founders);
         }
@@ -145,8 +156,10 @@ async fn a_group_is_looked_after() {
     group.done(&["remove", "3"], "node 3 is removed").await;
     let refused = group.raftctl(&["remove", "3"]).await;
     says(&refused, 1, "node 3 is no member");
-    let late = ["remove", "2", "--unchanged-since", "1.1"];
+    let late = ["remove", "4", "--unchanged-since", "1.1"];
     says(&group.raftctl(&late).await, 1, "look at it again");
+    let leader = group.nodes[3].0.watch().borrow().leader;
+    assert_eq!(leader, Some(4.into()), "a refused change moves no leader");
     group.start(5, None, &Access::Loopback).await;
     group
         .done(&["replace", "2", "5", "e:1"], "in the place of node 2")
@@ -167,6 +180,8 @@ async fn a_group_is_looked_after() {
     let file = place.path().join("backup");
     let file = file.to_str().unwrap();
     group.done(&["backup", file], "wrote").await;
+    let mode = std::fs::metadata(file).unwrap().permissions().mode();
+    assert_eq!(mode & 0o077, 0, "only the owner reads a backup");
     group.propose("after").await;
     group.done(&["restore", file], "nothing was changed").await;
     assert_eq!(group.state(3).await, "after");
@@ -198,17 +213,17 @@ async fn settings_of_running_nodes_are_shown_and_changed() {
     let one = ["settings", "snapshot_interval=5m", "reads_max=7"];
     let expected = "node 1: reads_max 65536 -> 7, snapshot_interval off -> 5m";
     group.done(&one, expected).await;
-    let slower = ["settings", "--all", "election_timeout=900ms", "reads_max=7"];
+    let slower = ["settings", "--all", "election_timeout=3s", "reads_max=7"];
     let done = group
         .done(&slower, "this lasts until a node restarts")
         .await;
     assert!(
-        done.contains("node 1: election_timeout 300ms -> 900ms\n"),
+        done.contains("node 1: election_timeout 2s -> 3s\n"),
         "{done}"
     );
     for (node, _) in &group.nodes {
         assert_eq!(node.config().reads_max, 7);
-        assert_eq!(node.config().election_timeout.as_millis(), 900);
+        assert_eq!(node.config().election_timeout.as_secs(), 3);
     }
 
     let refused = |change| {
@@ -223,7 +238,7 @@ async fn settings_of_running_nodes_are_shown_and_changed() {
         "unknown field `elections`",
     );
     says(
-        &refused("heartbeat_interval=1s").await,
+        &refused("heartbeat_interval=2s").await,
         1,
         "must be at least 3 times",
     );
@@ -282,7 +297,7 @@ async fn a_group_without_a_majority_is_called_unavailable() {
     let is_alone = leadership.wait_for(|now| now.leader.is_none());
     is_alone.await.unwrap();
     says(&group.raftctl(&["status"]).await, 1, "UNAVAILABLE");
-    let change = group.raftctl(&["remove", "2", "--within", "1s"]).await;
+    let change = group.raftctl(&["remove", "2", "--within", "5s"]).await;
     says(&change, 1, "none of these nodes leads");
 }
 
@@ -294,7 +309,15 @@ async fn a_token_for_looking_changes_nothing() {
         ..Tokens::default()
     });
     let group = Group::of_three(&access).await;
-    says(&group.raftctl(&["status"]).await, 1, "send a token");
+    for command in [
+        &["status"][..],
+        &["drain", "1"],
+        &["restore", "/dev/null", "--yes"],
+    ] {
+        let said = says(&group.raftctl(command).await, 1, "send a token");
+        let blames_group = said.contains("UNAVAILABLE") || said.contains("leads");
+        assert!(!blames_group, "{said}");
+    }
     group.done(&["status", "--token", "look"], "healthy").await;
     let refused = group.raftctl(&["remove", "3", "--token", "look"]).await;
     says(&refused, 1, "this token may look, and change nothing");
@@ -307,7 +330,23 @@ async fn a_token_for_looking_changes_nothing() {
 async fn a_change_that_takes_too_long_is_not_said_to_be_undone() {
     let group = Group::of_three(&Access::Loopback).await;
     // Nobody runs node 9, so it never catches up.
-    let late = ["add", "9", "i:1", "--within", "1s"];
+    let late = ["add", "9", "i:1", "--within", "5s"];
     says(&group.raftctl(&late).await, 1, "may still be carried out");
     group.done(&["abort"], "the change is aborted").await;
+}
+
+/// The system accepts the connections of a frozen process, and nothing answers them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_command_waits_for_a_frozen_node_for_ever() {
+    let mut group = Group::of_three(&Access::Loopback).await;
+    let frozen = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/raft", frozen.local_addr().unwrap());
+    group.addresses.insert(0, url);
+    let place = tempfile::tempdir().unwrap();
+    let file = place.path().join("backup");
+    let backup = ["backup", file.to_str().unwrap()];
+    let (backup, change) = tokio::join!(group.raftctl(&backup), group.raftctl(&["remove", "3"]));
+    says(&backup, 0, "wrote");
+    says(&change, 1, "no sign of life");
+    says(&change, 1, "may still be carried out");
 }

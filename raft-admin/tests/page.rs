@@ -12,6 +12,7 @@
 #![cfg(feature = "client")]
 
 mod common;
+mod settings;
 
 use std::error::Error;
 use std::io::{BufRead as _, BufReader};
@@ -34,6 +35,7 @@ use raft_core::membership::{Membership, Priority};
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::Node;
 use serde_json::{Value, json};
+use settings::unhurried;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -49,7 +51,8 @@ async fn group(founders: u64, access: Access) -> (Vec<Node>, String) {
     let (mut nodes, mut urls) = (Vec::new(), Vec::new());
     for id in 1..=founders + 2 {
         let stores = MemoryStores::new().open();
-        let mut builder = Node::builder(id, stores, network.transport(id), Nothing);
+        let mut builder =
+            Node::builder(id, stores, network.transport(id), Nothing).config(unhurried());
         if id <= founders {
             builder = builder.initial_membership(membership.clone());
         }
@@ -76,6 +79,8 @@ struct Browser {
 
 /// The name of an element's id in the protocol.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
+/// The key, as the protocol writes it.
+const ENTER: char = '\u{e007}';
 
 impl Browser {
     fn start() -> Self {
@@ -252,8 +257,7 @@ async fn a_person_watches_a_group_and_changes_it() {
         let browser = Browser::start();
         browser.open(&url);
         browser.sees("#question", "asks for a token");
-        browser.write("#fields input", "look");
-        browser.click("#do");
+        browser.write("#fields input", &format!("look{ENTER}"));
         browser.sees("#health", "healthy, can lose 1 more node");
         browser.sees("#events", &format!("node {leader} leads"));
         // This token gives the right to look only.
@@ -315,7 +319,7 @@ fn change_members(browser: &Browser) {
     browser.sees("#result", "Node 4: reads_max");
     browser.change("4", "configure");
     browser.sees("#fields", "reads_max: 77");
-    browser.click("#dialog button[value='']");
+    browser.click("#cancel");
 
     // Nobody runs node 9, so it never catches up.
     browser.click("button[data-action='add']");
@@ -359,10 +363,8 @@ async fn every_action_can_be_done_on_the_page() {
         browser
     });
     let browser = browser.await.unwrap();
-    let leader = leader(&nodes).await;
-    let leader = nodes.iter().find(|node| node.id() == leader).unwrap();
     let other = MembershipChange::new().set_priority(5, Priority::new(80));
-    leader.change_membership(other).await.unwrap();
+    nodes[4].change_membership(other).await.unwrap();
     let browser = spawn_blocking(move || {
         browser.click("#do");
         browser.sees("#result.failed", "look at it again");

@@ -1,11 +1,32 @@
 //! The admin API of `kv`, for operators and monitoring.
 
-use super::common::{PATIENCE, http, running};
+use axum::body::Body;
+use axum::extract::Request;
+use futures_util::StreamExt as _;
+use raft_admin::http::HttpClient;
+use raft_examples::local::LocalCluster;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::time::{Instant, timeout};
+
+use super::common::{PATIENCE, await_status, http, running, unhurried};
+
+/// The leader of a group of three and one follower, as soon as the group is healthy.
+async fn roles(cluster: &LocalCluster) -> (u64, u64) {
+    await_status(&cluster.config_path(1), "healthy");
+    let leader = cluster.client().leader(PATIENCE).await.unwrap();
+    let leader = cluster.id_at(&leader).unwrap();
+    (leader, leader % 3 + 1)
+}
+
+fn signal(cluster: &LocalCluster, id: u64, signal: Signal) {
+    let (_, process) = cluster.processes().find(|(node, _)| *node == id).unwrap();
+    kill_process(Pid::from_raw(process.cast_signed()).unwrap(), signal).unwrap();
+}
 
 #[tokio::test]
 async fn a_server_tells_operators_and_monitoring_how_it_is() {
     let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, |_| {}).await;
+    let mut cluster = running(directory.path(), 3, unhurried).await;
     let client = cluster.client();
     client.put("city", b"Delft", PATIENCE).await.unwrap();
     let leader = client.leader(PATIENCE).await.unwrap();
@@ -15,10 +36,110 @@ async fn a_server_tells_operators_and_monitoring_how_it_is() {
     let metrics = get("metrics");
     for metric in [
         "raft_has_leader{",
+        "raft_peer_connections{",
         "raft_failure_tolerance{",
         "raft_member_lag_entries{",
     ] {
         assert!(metrics.contains(metric), "{metric} is not in\n{metrics}");
     }
+    cluster.stop_all().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_node_without_a_leader_is_alive_and_not_ready() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = running(directory.path(), 3, |_| {}).await;
+    cluster.kill(2);
+    cluster.kill(3);
+    await_status(&cluster.config_path(1), "UNAVAILABLE");
+    let get = |path: &str| http(("GET", &format!("{}/raft/{path}", cluster.url(1))), &[], "");
+    assert_eq!(get("healthz").0, 200);
+    let (status, _, reason) = get("readyz");
+    assert_eq!((status, reason.as_str()), (503, "no leader is known"));
+}
+
+#[tokio::test]
+async fn a_leader_hands_over_at_sigterm_and_the_stream_of_events_tells() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = running(directory.path(), 3, unhurried).await;
+    let (leader, follower) = roles(&cluster).await;
+    let mut streams = Vec::new();
+    for id in [follower, 6 - leader - follower] {
+        let request = Request::get(format!("{}/raft/events", cluster.url(id)));
+        let answer = HttpClient::new()
+            .send(request.body(Body::empty()).unwrap())
+            .await;
+        streams.push(answer.unwrap().into_body().into_data_stream());
+    }
+    signal(&cluster, leader, Signal::TERM);
+    let mut events = futures_util::stream::select_all(streams);
+    let mut told = String::new();
+    while !told.contains("handed") {
+        let next = timeout(PATIENCE, events.next()).await.expect(&told);
+        told += &String::from_utf8_lossy(&next.unwrap().unwrap());
+    }
+    // Fails unless every process ends with the code zero.
+    cluster.stop_all().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_request_that_is_passed_on_to_a_frozen_node_ends_as_unknown() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = running(directory.path(), 3, unhurried).await;
+    let (leader, follower) = roles(&cluster).await;
+    let url = format!("{}/raft/snapshot?node={follower}", cluster.url(leader));
+    // The leader may not know the URL of the follower yet.
+    let began = Instant::now();
+    while http(("POST", &url), &[], "null").0 == 404 {
+        assert!(began.elapsed() < PATIENCE, "{url}");
+    }
+    signal(&cluster, follower, Signal::STOP);
+    // The signal takes a moment.
+    await_status(&cluster.config_path(leader), "works");
+    let (status, _, problem) = http(("POST", &url), &[], "null");
+    assert_eq!(status, 504, "{problem}");
+    assert!(problem.contains(r#""code":"unknown""#), "{problem}");
+}
+
+#[cfg(feature = "wal")]
+#[tokio::test]
+async fn full_disks_count_as_lost_nodes_until_they_have_room_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = running(directory.path(), 3, unhurried).await;
+    let (leader, follower) = roles(&cluster).await;
+    let followers = [follower, 6 - leader - follower];
+    // No disk has as much free space as the first reserve.
+    let (full, room) = ("1000000GiB", "1MiB");
+    let reserve = |id: u64, size: &str| {
+        let url = format!("{}/raft/settings", cluster.url(id));
+        let (status, _, said) = http(
+            ("POST", &url),
+            &[],
+            &format!(r#"{{"disk_reserve": "{size}"}}"#),
+        );
+        assert_eq!(status, 200, "{said}");
+    };
+    let config = cluster.config_path(leader);
+    reserve(followers[0], full);
+    assert!(
+        await_status(&config, "works, cannot lose another node")
+            .status
+            .success()
+    );
+    reserve(followers[1], full);
+    assert!(
+        !await_status(&config, "UNAVAILABLE\n  the disk of node")
+            .status
+            .success()
+    );
+    for id in followers {
+        reserve(id, room);
+    }
+    await_status(&config, "healthy, can lose 1 more node");
+    cluster
+        .client()
+        .put("city", b"Delft", PATIENCE)
+        .await
+        .unwrap();
     cluster.stop_all().await.unwrap();
 }

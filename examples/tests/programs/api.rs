@@ -195,7 +195,7 @@ async fn over_https_a_client_needs_a_certificate_or_a_token() {
     let url = cluster.url(2);
     assert!(url.starts_with("https://"), "{url}");
     let authority = file("authority.pem");
-    let servers = ["--within", "5s", "--servers", &url, "--ca", &authority];
+    let servers = ["--within", "60s", "--servers", &url, "--ca", &authority];
     let run = |command: &[&str], proof: &[&str]| {
         let (output, errors) = texts(&kv(&[command, &servers, proof].concat()));
         format!("{output}{errors}")
@@ -212,16 +212,20 @@ async fn over_https_a_client_needs_a_certificate_or_a_token() {
     for reader in [&ann[..], &bob, &token] {
         assert_eq!(run(&get, reader), "Utrecht\n");
     }
-    for (command, proof) in [(&put[..], &bob[..]), (&put, &token), (&get, &[])] {
+    for (command, proof) in [
+        (&put[..], &bob[..]),
+        (&put, &token),
+        (&put, &[]),
+        (&get, &[]),
+    ] {
         let said = run(command, proof);
+        assert!(!said.contains("majority"), "{said}");
         assert!(
             said.contains("certificate") || said.contains("token"),
             "{said}"
         );
     }
     // The node's own file has all that a command on its machine needs.
-    let config = cluster.config_path(1).display().to_string();
-    let (status, said) = texts(&kv(&["status", "--config", &config]));
-    assert!(status.starts_with("healthy"), "{status}{said}");
+    crate::common::await_status(&cluster.config_path(1), "healthy");
     cluster.stop_all().await.unwrap();
 }

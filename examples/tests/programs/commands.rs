@@ -1,6 +1,6 @@
 //! The commands of `kv` through the real binary: what they print, and how they end.
 
-use crate::common::{KV, PATIENCE, kv, running, texts, unhurried};
+use crate::common::{KV, PATIENCE, await_status, kv, running, texts, unhurried};
 use raft_examples::config::StoreKind;
 use raft_examples::local::free_ports;
 
@@ -53,12 +53,8 @@ async fn the_status_is_a_table_for_people_and_json_for_programs() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = running(directory.path(), 3, unhurried).await;
     let config = cluster.config_path(1);
+    let (table, _) = texts(&await_status(&config, "healthy, can lose 1 more node"));
     let config = config.to_str().unwrap();
-    let (table, said) = texts(&kv(&["status", "--config", config]));
-    assert!(
-        table.starts_with("healthy, can lose 1 more node"),
-        "{table}{said}"
-    );
     assert_eq!(table.matches("follower").count(), 2, "{table}");
     cluster.kill(3);
     let (json, _) = texts(&kv(&["status", "--json", "--config", config]));

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use raft_examples::config::ServerConfig;
 use raft_examples::local::{LocalCluster, NodeProcess, free_ports};
+use tokio::time::Instant;
 
 /// The real `kv` binary.
 pub(crate) const KV: &str = env!("CARGO_BIN_EXE_kv");
@@ -63,6 +64,18 @@ pub(crate) fn kv(arguments: &[&str]) -> Output {
     Command::new(KV).args(arguments).output().unwrap()
 }
 
+/// Runs `kv status` with the file of a node until its output begins with these words.
+pub(crate) fn await_status(config: &Path, words: &str) -> Output {
+    let began = Instant::now();
+    loop {
+        let status = kv(&["status", "--config", config.to_str().unwrap()]);
+        if status.stdout.starts_with(words.as_bytes()) {
+            return status;
+        }
+        assert!(began.elapsed() < PATIENCE, "{words:?}: {status:?}");
+    }
+}
+
 /// Starts a server that must fail, and returns its exit code and its output.
 pub(crate) async fn refused(config: &Path) -> (Option<i32>, String) {
     let log = config.with_extension("refused.log");
@@ -110,7 +123,7 @@ pub(crate) fn texts(output: &Output) -> (String, String) {
 /// Much longer than any test takes, even on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The leading digits of two ranges of ten ports. The ports that end with 1 to 4 are free, and given to no
+/// The leading digits of two ranges of ten ports. The ports that end with 1 to 6 are free, and given to no
 /// other test.
 pub(crate) fn free_decades() -> (u16, u16) {
     let mut free = Vec::new();
@@ -119,7 +132,7 @@ pub(crate) fn free_decades() -> (u16, u16) {
         let ports = free_ports(PORTS_TRIED).unwrap();
         let mut decades: Vec<u16> = ports.iter().map(|port| port / 10).collect();
         decades.dedup();
-        decades.retain(|decade| (1..=4).all(|digit| ports.contains(&(decade * 10 + digit))));
+        decades.retain(|decade| (1..=6).all(|digit| ports.contains(&(decade * 10 + digit))));
         free.extend(decades);
     }
     (free[0], free[1])

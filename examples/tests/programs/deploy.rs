@@ -4,9 +4,10 @@
 use std::path::Path;
 use std::process::{Child, Command};
 
+use raft_examples::config::ServerConfig;
 use tokio::time::Instant;
 
-use super::common::{KV, PATIENCE, kv};
+use super::common::{KV, PATIENCE, await_status, kv};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/start-node.sh");
 /// Addresses of this machine that no other test uses, so that all nodes can have the same ports.
@@ -88,6 +89,7 @@ fn containers_form_a_cluster_and_come_back_without_their_disk() {
     operate(place, &["put", "color", "green"]);
     // One container after the other is replaced, and the first one has lost its volume.
     for name in NODES {
+        await_status(&place.join(name).join("node.toml"), "healthy");
         containers.remove(0);
         if name == NODES[0] {
             std::fs::remove_dir_all(place.join(name)).unwrap();
@@ -100,6 +102,25 @@ fn containers_form_a_cluster_and_come_back_without_their_disk() {
     let deadline = Instant::now() + PATIENCE;
     while !operate(place, &["status"]).contains(&format!("4       {FOURTH}:7001  yes")) {
         assert!(Instant::now() < deadline, "the fourth node has joined");
+    }
+}
+
+/// The names of pods do not resolve here, so this stops at the configuration that the script writes.
+#[test]
+fn pods_are_numbered_from_zero_and_later_ones_join() {
+    let place = tempfile::tempdir().unwrap();
+    let script = std::fs::read_to_string(SCRIPT).unwrap();
+    let (script, _) = script.split_once("exec kv serve").unwrap();
+    for (pod, id, joins) in [("kv-0", 1, false), ("kv-2", 3, false), ("kv-3", 4, true)] {
+        let written = Command::new("sh")
+            .args(["-c", script])
+            .envs([("CLUSTER", "orders"), ("NAME", pod)])
+            .env("NODES", "kv-0.kv kv-1.kv kv-2.kv")
+            .env("DATA", place.path())
+            .status();
+        assert!(written.unwrap().success());
+        let config = ServerConfig::read(&place.path().join("node.toml")).unwrap();
+        assert_eq!((config.id, !config.join.is_empty()), (id, joins), "{pod}");
     }
 }
 

@@ -8,7 +8,7 @@ use raft_examples::client::Client;
 use raft_examples::config::{Address, ServerConfig};
 use raft_examples::local::{LocalCluster, NodeProcess, certified, free_ports};
 
-use crate::common::{KV, PATIENCE, running};
+use crate::common::{KV, PATIENCE, running, unhurried};
 
 /// The configuration of a node that knows one member by name, and nothing else of the cluster.
 fn newcomer(cluster: &LocalCluster, directory: &Path, id: u64, file: &str) -> ServerConfig {
@@ -40,7 +40,7 @@ fn start(config: &ServerConfig) -> NodeProcess {
 #[tokio::test]
 async fn a_node_joins_by_the_name_of_any_member_and_comes_back_without_its_data() {
     let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, |_| {}).await;
+    let mut cluster = running(directory.path(), 3, unhurried).await;
     let client = cluster.client();
     client.put("city", b"Delft", PATIENCE).await.unwrap();
 

@@ -66,7 +66,7 @@ fn a_server_takes_what_may_change_and_names_the_rest() {
     let status = ["status", "--servers", &url, "--ca", authority, "--token"];
     let (said, _) = texts(&kv(&[&status[..], &["secret"]].concat()));
     assert!(said.contains("no node leads"), "{said}");
-    let (refused, _) = texts(&kv(&[&status[..], &["another"]].concat()));
+    let (_, refused) = texts(&kv(&[&status[..], &["another"]].concat()));
     assert!(refused.contains("send a token"), "{refused}");
     drop(server.stdin.take());
     assert!(server.wait().unwrap().success());

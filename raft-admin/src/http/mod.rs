@@ -35,6 +35,7 @@ mod limits;
 mod server;
 mod socket;
 mod streams;
+pub(crate) mod watchdog;
 mod write_limit;
 
 pub(crate) use client::{ConnectTo, host_and_port};

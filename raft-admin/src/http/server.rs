@@ -81,7 +81,7 @@ struct Client {
     certificate: Option<ClientCertificate>,
 }
 
-/// The time that a new client has for its first request when the server stops.
+/// The time that a new client has for its first request when the server stops, and for its handshake when others wait.
 const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
 /// The first byte of a TLS record that begins a handshake.
 const HANDSHAKE: u8 = 22;
@@ -173,7 +173,8 @@ async fn accept(listener: &TcpListener, shared: &Arc<Shared>, open: &mut JoinSet
         };
         while open.len() >= shared.connections_max() {
             shared.crowded.notify_waiters();
-            open.join_next().await;
+            // Connections that are too young to be closed now are asked again.
+            let _ = timeout(FIRST_REQUEST_WITHIN, open.join_next()).await;
         }
         shared.serve(stream, address, open);
     }
@@ -208,7 +209,14 @@ impl Shared {
                 .await;
         };
         let within = self.limits.borrow().handshake_timeout.0;
-        let secured = timeout(within, secure(stream, credentials)).await;
+        let must_make_room = async {
+            sleep(FIRST_REQUEST_WITHIN).await;
+            self.crowded.notified().await;
+        };
+        let secured = tokio::select! {
+            secured = timeout(within, secure(stream, credentials)) => secured,
+            () = must_make_room => return Ok(()),
+        };
         let Some(stream) = secured.map_err(|_| io::ErrorKind::TimedOut)?? else {
             return Ok(());
         };

@@ -28,11 +28,14 @@ pub(super) async fn change(
 
 /// Shows at a terminal how much of the log the new members have, until it is dropped.
 async fn show_progress(session: &Session<'_>, change: &ChangeRequest) {
-    let joining: Vec<u64> = change.add.iter().map(|member| member.id).collect();
+    let added = change.add.iter().map(|member| member.id);
+    let joining: Vec<u64> = added.chain(change.promote.iter().copied()).collect();
     let bar = progress("entries to new members", 0);
     loop {
         sleep(LOOK_EVERY).await;
-        let (cluster, _) = session.cluster().await;
+        let Ok((cluster, _)) = session.cluster().await else {
+            continue;
+        };
         let Some(leader) = cluster.leader() else {
             continue;
         };
@@ -47,7 +50,7 @@ async fn show_progress(session: &Session<'_>, change: &ChangeRequest) {
 }
 
 pub(super) async fn status(session: &Session<'_>) -> Result<(), Failure> {
-    let (cluster, failures) = session.cluster().await;
+    let (cluster, failures) = session.cluster().await?;
     let mut text = format!(
         "{}\n\n{}",
         cluster.health,
@@ -65,9 +68,10 @@ pub(super) async fn status(session: &Session<'_>) -> Result<(), Failure> {
 }
 
 pub(super) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure> {
-    let (before, _) = session.cluster().await;
-    let members = before.newest().map(|report| report.members.as_slice());
-    let member = members.and_then(|members| members.iter().find(|member| member.id == id));
+    let (before, _) = session.cluster().await?;
+    let report = before.newest();
+    let report = report.ok_or_else(|| Failure::new(before.health.to_string()))?;
+    let member = report.members.iter().find(|member| member.id == id);
     let member = member.ok_or_else(|| Failure::new(format!("node {id} is no member")))?;
     let lowest = ChangeRequest {
         set_priority: vec![(id, Priority::LEAST)],

@@ -2,14 +2,17 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write as _};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_LENGTH;
+use axum::response::Response;
 use futures_util::StreamExt as _;
 use futures_util::stream::iter;
 use indicatif::ProgressBar;
+use raft_core::store::publish;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -22,34 +25,48 @@ const PIECE_BYTES: usize = 256 << 10;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Writes the backup to another name, syncs it, and renames it. So a file with this name is always
-/// complete.
+/// complete. Only its owner may read it.
 pub(super) async fn backup(session: &Session<'_>, file: &Path) -> Result<(), Failure> {
     if file.exists() {
         return Err(Failure::new(format!("{} is there already", file.display())));
     }
-    let answer = session.download("/backup").await?;
+    let part = std::path::absolute(file).or_fail(|| file.display().to_string())?;
+    let mut part = part.into_os_string();
+    part.push(".part");
+    let part = Path::new(&part);
+    let bytes = session
+        .download("/backup", async |answer| receive(answer, part).await)
+        .await?;
+    let published = publish(part, &part.with_extension(""));
+    published.or_fail(|| format!("cannot write {}", file.display()))?;
+    session.tell(
+        &json!({ "file": file, "bytes": bytes }),
+        &format_args!("wrote {} ({} bytes)", file.display(), thousands(bytes)),
+    )
+}
+
+/// Copies the body of the answer to a file, and returns its size in bytes.
+async fn receive(answer: Response, file: &Path) -> Result<u64, Failure> {
+    let cannot = || format!("cannot write {}", file.display());
+    // The rest of an earlier attempt may have other permissions. If it stays, the next call says so.
+    let _ = std::fs::remove_file(file);
+    let out = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(file);
+    let mut out = out.or_fail(cannot)?;
     let total = answer.headers().get(CONTENT_LENGTH);
     let total = total.and_then(|total| total.to_str().ok()?.parse().ok());
     let bar = progress_of_bytes("receiving the backup", total.unwrap_or_default());
     let mut data = answer.into_body().into_data_stream();
-    let mut name = file.as_os_str().to_owned();
-    name.push(".part");
-    let part = PathBuf::from(name);
-    let cannot = || format!("cannot write {}", part.display());
-    let mut out = File::create(&part).or_fail(cannot)?;
     while let Some(piece) = data.next().await {
         let piece = piece.or_fail(|| "the backup broke off".into())?;
         out.write_all(&piece).or_fail(cannot)?;
         bar.inc(piece.len() as u64);
     }
-    out.sync_all().or_fail(cannot)?;
-    std::fs::rename(&part, file).or_fail(|| format!("cannot rename {}", part.display()))?;
     bar.finish_and_clear();
-    let bytes = thousands(bar.position());
-    session.tell(
-        &json!({ "file": file, "bytes": bar.position() }),
-        &format_args!("wrote {} ({bytes} bytes)", file.display()),
-    )
+    Ok(bar.position())
 }
 
 pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Result<(), Failure> {
@@ -106,8 +123,9 @@ fn pieces(data: File, bar: ProgressBar) -> impl Iterator<Item = io::Result<Bytes
 async fn show_rest(session: &Session<'_>, bar: &ProgressBar) {
     loop {
         sleep(LOOK_EVERY).await;
-        if bar.length().is_some_and(|total| bar.position() >= total) {
-            let (cluster, _) = session.cluster().await;
+        if bar.length().is_some_and(|total| bar.position() >= total)
+            && let Ok((cluster, _)) = session.cluster().await
+        {
             show_text(bar, rest(&cluster));
         }
     }

@@ -9,7 +9,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::request::Builder;
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use clap::Args;
 use futures_util::future::join_all;
@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::failure::{Failure, OrFail as _};
+use crate::http::watchdog::{SILENCE_MAX, while_alive};
 use crate::http::{HttpClient, TlsConfig};
 use crate::server::{ClusterReport, Problem};
 use crate::terminal::say;
@@ -70,6 +71,24 @@ enum Answer<T> {
     Elsewhere(Failure),
     /// No node will carry out the request.
     Refused(Failure),
+}
+
+impl<T> Answer<T> {
+    fn into_result(self) -> Result<T, Failure> {
+        match self {
+            Self::Done(value) => Ok(value),
+            Self::Elsewhere(failure) | Self::Refused(failure) => Err(failure),
+        }
+    }
+
+    /// Goes on with the value, if there is one.
+    async fn and_then<U>(self, next: impl AsyncFnOnce(T) -> Answer<U>) -> Answer<U> {
+        match self {
+            Self::Done(value) => next(value).await,
+            Self::Elsewhere(failure) => Answer::Elsewhere(failure),
+            Self::Refused(failure) => Answer::Refused(failure),
+        }
+    }
 }
 
 /// The time for looking at a node.
@@ -144,20 +163,27 @@ impl ClientProof {
 
 impl Session<'_> {
     /// The group as all these nodes see it, and the nodes that have not answered.
-    pub(super) async fn cluster(&self) -> (ClusterReport, Vec<(&str, Failure)>) {
+    ///
+    /// Fails if the nodes refuse to tell, for instance for a wrong token. That says nothing about the group.
+    pub(super) async fn cluster(&self) -> Result<(ClusterReport, Vec<(&str, Failure)>), Failure> {
         let nodes = self.options.nodes.iter();
         let asked = nodes.map(async |node| {
-            let report = self.look::<ClusterReport>(node, "/cluster").await;
+            let report = self.get::<ClusterReport>(node, "/cluster").await;
             (node.as_str(), report)
         });
+        let answers = join_all(asked).await;
+        let is_known = answers.iter().any(|(_, it)| matches!(it, Answer::Done(_)));
         let (mut views, mut failures) = (Vec::new(), Vec::new());
-        for (node, report) in join_all(asked).await {
-            match report {
-                Ok(report) => views.extend(report.nodes),
-                Err(failure) => failures.push((node, failure)),
+        for (node, answer) in answers {
+            match answer {
+                Answer::Done(report) => views.extend(report.nodes),
+                Answer::Refused(failure) if !is_known => return Err(failure),
+                Answer::Elsewhere(failure) | Answer::Refused(failure) => {
+                    failures.push((node, failure));
+                }
             }
         }
-        (ClusterReport::new(views), failures)
+        Ok((ClusterReport::new(views), failures))
     }
 
     /// Whether the results are for a program.
@@ -203,29 +229,36 @@ impl Session<'_> {
         request: &impl Serialize,
     ) -> Result<T, Failure> {
         let body = serde_json::to_vec(request).or_fail(|| "cannot encode the request".into())?;
-        match self.exchange(node, path, Bytes::from(body)).await {
-            Answer::Done(value) => Ok(value),
-            Answer::Elsewhere(failure) | Answer::Refused(failure) => Err(failure),
-        }
+        self.exchange(node, path, Bytes::from(body))
+            .await
+            .into_result()
     }
 
-    /// Sends a request to one node, and waits for the whole answer.
+    /// Sends JSON to one node, and waits for the whole answer.
     async fn exchange<T: DeserializeOwned>(
         &self,
         node: &str,
         path: &str,
         body: Bytes,
     ) -> Answer<T> {
+        let request = Request::post(path).header(CONTENT_TYPE, "application/json");
+        self.change(node, request, Body::from(body)).await
+    }
+
+    /// Sends a request that changes something, and waits for the whole answer.
+    async fn change<T: DeserializeOwned>(
+        &self,
+        node: &str,
+        request: Builder,
+        body: Body,
+    ) -> Answer<T> {
         let exchange = async {
-            let request = Request::post(path).header(CONTENT_TYPE, "application/json");
-            match self.send(node, request, Body::from(body)).await {
-                Answer::Done(answer) => match json(node, answer).await {
-                    Ok(value) => Answer::Done(value),
-                    Err(failure) => Answer::Refused(failure),
-                },
-                Answer::Elsewhere(failure) => Answer::Elsewhere(failure),
-                Answer::Refused(failure) => Answer::Refused(failure),
-            }
+            let read = async |answer| {
+                json(node, answer)
+                    .await
+                    .map_or_else(Answer::Refused, Answer::Done)
+            };
+            self.send(node, request, body).await.and_then(read).await
         };
         // A new member may need hours for all data.
         let Some(HumanDuration(within)) = self.options.within else {
@@ -244,32 +277,37 @@ impl Session<'_> {
         path: &str,
         body: Body,
     ) -> Result<T, Failure> {
-        let finds_leader = async |node: &str| match self
-            .look::<ClusterReport>(node, "/cluster")
-            .await
-        {
+        let finds_leader = async |node: &str| {
             // Only the leader itself, and a node that can pass requests on to it, have its report.
-            Ok(cluster) if cluster.leader().is_some() => Answer::Done(node.to_owned()),
-            Ok(_) => Answer::Elsewhere(Failure::new(format!("{node} does not reach the leader"))),
-            Err(failure) => Answer::Elsewhere(failure),
+            let reaches = async |cluster: ClusterReport| match cluster.leader() {
+                Some(_) => Answer::Done(node.to_owned()),
+                None => {
+                    Answer::Elsewhere(Failure::new(format!("{node} does not reach the leader")))
+                }
+            };
+            self.get(node, "/cluster").await.and_then(reaches).await
         };
         let node = self.at_the_leader(finds_leader).await?;
-        match self.send(&node, Request::post(path), body).await {
-            Answer::Done(answer) => json(&node, answer).await,
-            Answer::Elsewhere(failure) | Answer::Refused(failure) => Err(failure),
-        }
+        self.change(&node, Request::post(path), body)
+            .await
+            .into_result()
     }
 
-    /// Returns the first node's answer, whose body follows.
-    pub(super) async fn download(&self, path: &str) -> Result<Response, Failure> {
-        let mut last = None;
-        for node in &self.options.nodes {
-            match self.send(node, Request::get(path), Body::empty()).await {
-                Answer::Done(answer) => return Ok(answer),
-                Answer::Elsewhere(failure) | Answer::Refused(failure) => last = Some(failure),
-            }
-        }
-        Err(last.unwrap_or_else(|| Failure::new("name a node to ask")))
+    /// Lets `receive` read the answer of the first node that gives one. Fails if that node freezes meanwhile.
+    pub(super) async fn download<T>(
+        &self,
+        path: &str,
+        receive: impl AsyncFnOnce(Response) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let begin = async |node: &str| {
+            let answer = self.send(node, Request::get(path), Body::empty()).await;
+            answer
+                .and_then(async |answer| Answer::Done((node.to_owned(), answer)))
+                .await
+        };
+        let (node, answer) = self.at_the_leader(begin).await?;
+        let received = while_alive(&self.http, &node, receive(answer)).await;
+        received.or_fail(|| "the answer has broken off".into())?
     }
 
     /// Returns what one node shows.
@@ -278,16 +316,25 @@ impl Session<'_> {
         node: &str,
         path: &str,
     ) -> Result<T, Failure> {
+        self.get(node, path).await.into_result()
+    }
+
+    async fn get<T: DeserializeOwned>(&self, node: &str, path: &str) -> Answer<T> {
         let exchange = async {
-            match self.send(node, Request::get(path), Body::empty()).await {
-                Answer::Done(answer) => json(node, answer).await,
-                Answer::Elsewhere(failure) | Answer::Refused(failure) => Err(failure),
-            }
+            let read = async |answer| {
+                json(node, answer)
+                    .await
+                    .map_or_else(Answer::Elsewhere, Answer::Done)
+            };
+            self.send(node, Request::get(path), Body::empty())
+                .await
+                .and_then(read)
+                .await
         };
         let answer = timeout(LOOK_WITHIN, exchange).await;
         answer.unwrap_or_else(|_| {
             let text = format!("{node} has not answered within {LOOK_WITHIN:?}");
-            Err(Failure::new(text))
+            Answer::Elsewhere(Failure::new(text))
         })
     }
 
@@ -332,22 +379,31 @@ impl Session<'_> {
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
         }
-        match self.http.send(request).await {
-            Ok(answer) if answer.status() == StatusCode::OK => Answer::Done(answer),
-            Ok(answer) => refusal(node, answer).await,
-            Err(error) if error.is_unsent => Answer::Elsewhere(Failure::of(&error)),
-            Err(error) => {
-                let text = format!("{}. {MAY_BE_DONE}", Failure::of(&error));
-                Answer::Refused(Failure::new(text))
-            }
+        let only_reads = request.method() == Method::GET;
+        let lost = match while_alive(&self.http, node, Box::pin(self.http.send(request))).await {
+            Ok(Ok(answer)) if answer.status() == StatusCode::OK => return Answer::Done(answer),
+            Ok(Ok(answer)) => return refusal(node, answer, only_reads).await,
+            Ok(Err(error)) if error.is_unsent => return Answer::Elsewhere(Failure::of(&error)),
+            Ok(Err(error)) => Failure::of(&error),
+            Err(frozen) => Failure::of(&frozen),
+        };
+        match only_reads {
+            true => Answer::Elsewhere(lost),
+            false => Answer::Refused(Failure::new(format!("{lost}. {MAY_BE_DONE}"))),
         }
     }
 }
 
 const MAY_BE_DONE: &str = "What was asked for may still be carried out: see `status`";
 
-async fn refusal<T>(node: &str, answer: Response) -> Answer<T> {
+async fn refusal<T>(node: &str, answer: Response, only_reads: bool) -> Answer<T> {
     let status = answer.status();
+    // One node may be unable to show what another one can. Rights are the same everywhere.
+    let lacks_right = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+    let failed = match only_reads && !lacks_right {
+        true => Answer::Elsewhere,
+        false => Answer::Refused,
+    };
     match json::<Problem>(node, answer).await {
         Ok(problem)
             if matches!(
@@ -357,18 +413,19 @@ async fn refusal<T>(node: &str, answer: Response) -> Answer<T> {
         {
             Answer::Elsewhere(Failure::of(&problem))
         }
-        Ok(problem) => Answer::Refused(Failure::of(&problem)),
+        Ok(problem) => failed(Failure::of(&problem)),
         Err(_) => {
             let text =
                 format!("{node} answers with {status}: is that the address of the admin API?");
-            Answer::Refused(Failure::new(text))
+            failed(Failure::new(text))
         }
     }
 }
 
 async fn json<T: DeserializeOwned>(node: &str, answer: Response) -> Result<T, Failure> {
-    let body = to_bytes(answer.into_body(), ANSWER_BYTES_MAX).await;
-    let body = body.or_fail(|| format!("the answer of {node} has broken off"))?;
+    let body = timeout(SILENCE_MAX, to_bytes(answer.into_body(), ANSWER_BYTES_MAX)).await;
+    let broken = || format!("the answer of {node} has broken off");
+    let body = body.or_fail(broken)?.or_fail(broken)?;
     serde_json::from_slice(&body)
         .or_fail(|| format!("{node} has given another answer than expected"))
 }

@@ -22,7 +22,7 @@ pub(super) async fn events(session: &Session<'_>, follow: bool) -> Result<(), Fa
     // The events of each node at its last answer.
     let mut known: BTreeMap<u64, Vec<EventReport>> = BTreeMap::new();
     loop {
-        let (cluster, failures) = session.cluster().await;
+        let (cluster, failures) = session.cluster().await?;
         if cluster.newest().is_none() && known.is_empty() {
             let first = failures.into_iter().next();
             return Err(first.map_or_else(|| Failure::new("no node answers"), |(_, first)| first));

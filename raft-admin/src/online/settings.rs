@@ -85,7 +85,7 @@ pub(super) async fn change(
     let settings: SettingValues = settings.collect();
     let mut nodes = reports(session, among).await?;
     if among == Among::All {
-        let (cluster, _) = session.cluster().await;
+        let (cluster, _) = session.cluster().await?;
         let leader = cluster.leader().map(|leader| leader.id);
         let leads = |report: &SettingsReport| Some(report.node) == leader;
         // A leader must not send fewer heartbeats than its followers expect at any time.
@@ -130,7 +130,7 @@ async fn reports(
     let urls = match among {
         Among::One => session.nodes().to_vec(),
         Among::All => {
-            let (cluster, _) = session.cluster().await;
+            let (cluster, _) = session.cluster().await?;
             let members = cluster.newest().map_or(&[][..], |report| &report.members);
             let is_member = |node: &&NodeView| members.iter().any(|member| member.id == node.id);
             let nodes: Vec<&NodeView> = cluster.nodes.iter().filter(is_member).collect();

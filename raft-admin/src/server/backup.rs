@@ -27,8 +27,7 @@ pub(super) async fn snapshot(State(node): State<Node>) -> Result<Json<Value>, Pr
 
 /// Sends the state with every write that was answered before the request.
 pub(super) async fn backup(State(node): State<Node>) -> Result<impl IntoResponse, Problem> {
-    let barrier = node.read_barrier(ReadMode::Linearizable).await;
-    barrier.map_err(|error| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "refused", &error))?;
+    node.read_barrier(ReadMode::Linearizable).await?;
     let (meta, data) = node.backup().await?;
     let described = serde_json::to_vec(&meta);
     let mut first = described

@@ -68,7 +68,7 @@ async fn pass_on(api: &Api, mut request: Request, leader: Option<NodeId>, url: &
         }
     }
     request.headers_mut().insert(HEADER, next);
-    api.send(request).await.into_response()
+    api.pass_on(request).await.into_response()
 }
 
 impl Hops {
@@ -107,7 +107,7 @@ impl Hops {
         let request = Request::post(url).header(HEADER, self.next());
         let request = request.header(CONTENT_TYPE, "application/json");
         let body = Body::from(serde_json::to_vec(body).ok()?);
-        Some(api.send(request.body(body).ok()?).await)
+        Some(api.pass_on(request.body(body).ok()?).await)
     }
 }
 

@@ -116,9 +116,15 @@ pub(super) async fn change(
     let node = &api.node;
     let own = node.id();
     let leaves = [&request.remove, &request.demote].map(|nodes| nodes.contains(&own.get()));
-    let leads = node.watch().borrow().leader == Some(own);
+    let raft = node.status().await?.raft;
+    let leads = raft.leadership.leader == Some(own);
+    // A change by an old view will be refused, and must not cost the leadership.
+    let is_current = request
+        .unchanged_since
+        .is_none_or(|entry| entry == raft.membership_at);
     // The next leader can tell the caller how the change has ended. This node could not.
     if leads
+        && is_current
         && leaves.contains(&true)
         && let Ok(next) = node.transfer_leadership(TransferTarget::Best).await
     {

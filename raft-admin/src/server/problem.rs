@@ -154,6 +154,13 @@ impl From<TransferLeadershipError> for Problem {
             TransferLeadershipError::Failed(TransferError::NotLeader(leader)) => {
                 Self::not_leader(leader, &error)
             }
+            TransferLeadershipError::Failed(TransferError::InProgress(_)) => {
+                Self::unavailable(&error)
+            }
+            // This node has given up its leadership, so something has changed.
+            TransferLeadershipError::Failed(
+                TransferError::OtherLeader(_) | TransferError::Unknown(_),
+            ) => Self::unknown(&error),
             other => Self::refused(&other),
         }
     }

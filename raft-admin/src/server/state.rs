@@ -25,6 +25,7 @@ use super::options::AdminOptions;
 use super::problem::Problem;
 use super::status::NodeReport;
 use super::stored_bytes::StoredBytes;
+use crate::http::watchdog::while_alive;
 use crate::http::{ConnectTo, HttpClient, OpenConnections};
 
 /// One admin API. Clones are handles to it.
@@ -141,8 +142,19 @@ impl Shared {
         Ok(measured.metrics())
     }
 
+    /// Passes a request on to another node, and waits as long as that node is not frozen.
+    pub(super) async fn pass_on(&self, request: Request) -> Result<Response, Problem> {
+        let url = request.uri().to_string();
+        let api = url.rsplit_once('/').map_or(url.as_str(), |(api, _)| api);
+        let answer = while_alive(&self.client, api, self.send(request)).await;
+        answer.map_err(|frozen| {
+            let text = format!("{frozen}. The request may still be carried out: see `status`");
+            Problem::new(StatusCode::GATEWAY_TIMEOUT, "unknown", &text)
+        })?
+    }
+
     /// Sends a request to another node, in the name of this one.
-    pub(super) async fn send(&self, mut request: Request) -> Result<Response, Problem> {
+    async fn send(&self, mut request: Request) -> Result<Response, Problem> {
         // This node has checked the rights of the client, and answers for it.
         request.headers_mut().remove(AUTHORIZATION);
         request.headers_mut().remove(ORIGIN);

@@ -15,16 +15,16 @@ function make(tag, properties, ...children) {
 let token = sessionStorage.getItem("raft-token") ?? "";
 
 /** A body is sent as JSON, and a file as it is. */
-async function call(path, body) {
-  return (await send(path, body)).json();
+async function call(path, body, signal) {
+  return (await send(path, body, signal)).json();
 }
 
 /** Returns the answer, or fails with the message of the node. */
-async function send(path, body) {
+async function send(path, body, signal) {
   const headers = token ? { Authorization: `Bearer ${token}` } : {};
   const isFile = body instanceof File;
   if (body && !isFile) headers["Content-Type"] = "application/json";
-  const request = { headers, method: body ? "POST" : "GET", body: isFile ? body : body && JSON.stringify(body) };
+  const request = { headers, signal, method: body ? "POST" : "GET", body: isFile ? body : body && JSON.stringify(body) };
   const response = await fetch(path, request);
   if (response.ok) return response;
   const problem = await response.json().catch(() => ({}));
@@ -429,6 +429,7 @@ function act(name, ...values) {
 for (const button of document.querySelectorAll("button[data-action]")) {
   button.addEventListener("click", () => act(button.dataset.action));
 }
+$("cancel").addEventListener("click", () => $("dialog").close());
 $("filter").addEventListener("change", () => view && showEvents(view.nodes));
 $("result").addEventListener("click", () => ($("result").hidden = true));
 
@@ -449,7 +450,8 @@ $("backup").addEventListener("click", (event) => {
 
 async function look() {
   try {
-    show(await call("cluster"));
+    // A frozen node keeps its connections, and the page would go on showing its last answer.
+    show(await call("cluster", undefined, AbortSignal.timeout(PATIENCE)));
     $("token").hidden = token === "";
   } catch (failure) {
     if (failure.status === 401) {
