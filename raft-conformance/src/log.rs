@@ -45,6 +45,7 @@ macro_rules! log_conformance {
             a_read_beyond_the_end_is_misuse,
             a_reader_goes_on_during_truncation_and_purge,
             a_reader_reads_on_while_the_log_grows,
+            an_outline_has_no_replaced_entry,
             readers_see_whole_entries_while_another_thread_writes,
             a_long_log_is_kept_and_found,
         ] }

@@ -70,6 +70,27 @@ pub fn a_read_beyond_the_end_is_misuse(backend: &mut dyn Backend) {
     }
 }
 
+/// An [outline](raft_core::store::LogStore::outline) may lack any entry, but must not contradict the log.
+pub fn an_outline_has_no_replaced_entry(backend: &mut dyn Backend) {
+    let (stores, mut entries) = filled(backend, 9);
+    drop(stores);
+    let mut stores = backend.open();
+    truncate(&mut stores, 4);
+    entries.truncate(3);
+    entries.extend(entries_after(last_link(&entries), 2, 4));
+    append(&mut stores, &entries[3..]);
+    sync(&mut stores);
+    let check = |mut stores: Stores| {
+        let outline = stores.log.outline().expect("the outline");
+        for link in entries.iter().map(Entry::link) {
+            let outlined = outline.checksum(link.id.index).unwrap_or(link.checksum);
+            assert_eq!(outlined, link.checksum, "the outline of {link}");
+        }
+    };
+    check(stores);
+    check(backend.open());
+}
+
 /// A leader serves a lagging follower with one reader, while new entries are written. The reader sees each of them, wherever
 /// the one before it ends.
 pub fn a_reader_reads_on_while_the_log_grows(backend: &mut dyn Backend) {

@@ -45,6 +45,7 @@ pub(crate) enum Fault {
     EndsInSilence,
     RemembersWhatItRead,
     CallsNewEntriesDamaged,
+    OutlinesReplacedEntries,
     ShowsGarbageUntilTheSync,
     CountsIndexesInSixteenBits,
     // Faults of the stable records.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use raft_core::entry::{Entry, Payload, Proposal};
+use raft_core::entry::{Entry, LogOutline, Payload, Proposal};
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
 use raft_core::store::{LogBounds, LogReader, LogStore, StoreError};
 
@@ -125,6 +125,20 @@ impl LogStore for BrokenLog {
         let mut memory = self.remembered.get();
         (memory.synced, memory.is_dirty) = (bounds, false);
         Ok(())
+    }
+
+    fn outline(&mut self) -> Result<LogOutline, StoreError> {
+        let keeps_replaced = self.remembered.is(Fault::OutlinesReplacedEntries);
+        let mut outline = LogOutline::default();
+        for entry in &self.remembered.get().appended {
+            if !keeps_replaced || outline.checksum(entry.index()).is_none() {
+                outline.add(
+                    entry.index(),
+                    &[&entry.header(), entry.payload().bytes()].concat(),
+                );
+            }
+        }
+        Ok(outline)
     }
 
     fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {

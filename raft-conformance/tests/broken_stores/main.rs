@@ -84,6 +84,7 @@ mod table {
             EndsInSilence => reading::a_read_beyond_the_end_is_misuse,
             RemembersWhatItRead => reading::a_reader_goes_on_during_truncation_and_purge,
             CallsNewEntriesDamaged => reading::a_reader_reads_on_while_the_log_grows,
+            OutlinesReplacedEntries => reading::an_outline_has_no_replaced_entry,
             ShowsGarbageUntilTheSync => reading::readers_see_whole_entries_while_another_thread_writes,
             RemembersWhatItRead => reading::readers_see_whole_entries_while_another_thread_writes,
             CountsIndexesInSixteenBits => reading::a_long_log_is_kept_and_found,

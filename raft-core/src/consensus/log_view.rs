@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::event::IndexRange;
-use crate::entry::{Batches, Entries, Entry};
+use crate::entry::{Batches, Entries, Entry, OutlinedEntry};
 use crate::id::{ChainLink, LogId, LogIndex, Term};
 use crate::queue::{pop_back_if, pop_front_if};
 use crate::time::ClusterTime;
@@ -152,6 +152,20 @@ impl LogView {
             self.note(entry);
         }
         self.newest.push(entries);
+    }
+
+    /// Adds durable entries of the last entry's term at the end of a durable log, without their content.
+    pub(super) fn append_outlined(&mut self, entries: &[OutlinedEntry]) {
+        let Some(last) = entries.last() else { return };
+        let checksums = entries.iter().map(|entry| entry.checksum);
+        self.checksums.extend(checksums);
+        let sizes = entries.iter().map(|entry| entry.record_bytes);
+        self.sizes.extend(sizes);
+        self.last.id.index = self.last.id.index.plus(entries.len() as u64);
+        self.last.checksum = last.checksum;
+        self.durable = self.last.id.index;
+        // The entries in memory must reach the end of the log.
+        self.newest = Batches::default();
     }
 
     /// Notes term, checksum and size of the next entry.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::log_view::LogView;
 use super::memberships::Memberships;
 use crate::config::Config;
-use crate::entry::{Entry, Payload};
+use crate::entry::{Entry, OutlinedEntry, Payload};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
 use crate::id::{ChainLink, LogId, LogIndex, RecoveryEpoch};
@@ -151,6 +151,12 @@ impl Recovery {
         // The entry was read from the disk, so it is durable, and may leave the memory again.
         self.log.set_durable(through);
         Ok(())
+    }
+
+    /// Adds the next entries of the stored log by their outline. The entry before them was replayed, and the entry after
+    /// them must be: its checksum chain proves that the outline belongs to this log.
+    pub(crate) fn skip(&mut self, entries: &[OutlinedEntry]) {
+        self.log.append_outlined(entries);
     }
 
     /// The index through which everything is known to be committed. Each entry contains the commit index of

@@ -32,10 +32,13 @@
 
 mod batches;
 mod entries;
+mod outline;
 mod proposal;
 
 pub(crate) use batches::Batches;
 pub use entries::Entries;
+pub use outline::LogOutline;
+pub(crate) use outline::OutlinedEntry;
 pub use proposal::Proposal;
 
 use std::fmt;
@@ -468,6 +471,7 @@ impl fmt::Debug for Entry {
 }
 
 /// A header whose checksum holds, taken apart.
+#[derive(Clone, Debug)]
 struct Fields {
     version: u8,
     kind: u8,

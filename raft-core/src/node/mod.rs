@@ -64,6 +64,7 @@ pub(crate) mod reply_queue;
 mod request;
 mod restore;
 pub(crate) mod results;
+mod scan;
 mod settings;
 mod snapshots;
 pub(crate) mod snapshotting;

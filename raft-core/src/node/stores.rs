@@ -14,16 +14,17 @@
 //!    it, its data is read before anything relies on it.
 //! 4. A log that does not hold the base's last entry (the node was killed between receiving the snapshot
 //!    and purging the log) continues right after it.
-//! 5. Every entry is read once, verified against its predecessor, and passed to the core.
+//! 5. Every entry is verified against its predecessor, and passed to the core (`node/scan.rs`).
 //! 6. The state machine restores the base, unless it has a later state on its own disk.
 
 use std::sync::Arc;
 
-use super::applier::{Applier, Position, open};
+use super::applier::{Applier, open};
 use super::error::StartError;
 use super::restore::InitialState;
+use super::scan::{LOG, SCAN_BYTES, Scan};
 use crate::config::Config;
-use crate::consensus::{Gathering, Recovery};
+use crate::consensus::Recovery;
 use crate::entry::{Entry, Payload, Proposal};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
@@ -36,8 +37,8 @@ use crate::state_machine::{CommandVersions, RestoreCheck, StateMachine};
 use crate::store::contents::contents;
 use crate::store::rng::entropy;
 use crate::store::{
-    LogBounds, LogReader, LogStore, MigrationMarker, ProtectiveStop, SnapshotStore, StableRecord,
-    StableStore, StoreError, Stores, finish_new_incarnation,
+    LogReader, LogStore, MigrationMarker, ProtectiveStop, SnapshotStore, StableRecord, StableStore,
+    StoreError, Stores, finish_new_incarnation,
 };
 use crate::time::ClusterTime;
 
@@ -86,11 +87,6 @@ pub struct Recovered {
     pub command_versions: CommandVersions,
 }
 
-/// The size of the pieces in which the log is read.
-const SCAN_BYTES: usize = 1 << 20;
-/// The name of the log in errors about contradictions in it.
-const LOG: &str = "log";
-
 /// Prepares the stores and the state machine. Blocks.
 pub(crate) fn recover(
     who: &Who,
@@ -137,7 +133,7 @@ pub(crate) fn recover(
     };
     let recovery = Recovery::new(config, hard_state, base.clone(), bounds.purged)?;
     let mut scan = Scan::new(recovery.after(former), base.as_ref(), kept);
-    scan.read_all(reader.as_mut(), &bounds)?;
+    scan.read_all(reader.as_mut(), &bounds, &log.outline()?)?;
     let recovery = scan.recovery.of_epoch(identity.epoch);
     let applied = scan.position.last.id.index;
     let begin = (scan.position, scan.gathering);
@@ -342,72 +338,4 @@ fn align(
         log.sync()?;
     }
     Ok(())
-}
-
-/// The single pass over the stored log.
-struct Scan {
-    recovery: Recovery,
-    /// The position of the state machine, as far as the log was read.
-    position: Position,
-    /// A restoration in progress at that position.
-    gathering: Gathering,
-    /// The last command that the state machine has stored itself.
-    kept: Option<LogId>,
-}
-
-impl Scan {
-    /// Begins after the snapshot `base`, with a machine that has stored everything through `kept`.
-    fn new(recovery: Recovery, base: Option<&SnapshotMeta>, kept: Option<LogId>) -> Self {
-        Self {
-            recovery,
-            position: base.map_or_else(Position::default, |base| Position::after(&base.header)),
-            gathering: Gathering::default(),
-            kept,
-        }
-    }
-
-    fn read_all(
-        &mut self,
-        reader: &mut dyn LogReader,
-        bounds: &LogBounds,
-    ) -> Result<(), StartError> {
-        if let Some(machine) = self.kept.filter(|id| id.index > bounds.last.id.index) {
-            let last = bounds.last.id;
-            return Err(StartError::MachineAhead { machine, last });
-        }
-        let mut range = bounds.range();
-        let mut last = bounds.purged;
-        while !range.is_empty() {
-            let entries = reader.read(range.clone(), SCAN_BYTES)?;
-            if entries.is_empty() {
-                let what = format!("entry {}", range.start);
-                return Err(StoreError::damaged(LOG, what, &"it is not there").into());
-            }
-            for entry in entries {
-                range.start = range.start.next();
-                last = entry.link();
-                self.see(entry, bounds.last.id)?;
-            }
-        }
-        if last != bounds.last {
-            let detail = format!("entry {last} was read there");
-            return Err(StoreError::damaged(LOG, bounds.last.to_string(), &detail).into());
-        }
-        Ok(())
-    }
-
-    fn see(&mut self, entry: Entry, last: LogId) -> Result<(), StartError> {
-        if let Some(machine) = self.kept {
-            if entry.index() == machine.index && entry.id() != machine {
-                return Err(StartError::MachineAhead { machine, last });
-            }
-            let at = entry.index();
-            if at <= machine.index && at > self.position.last.id.index {
-                self.position.advance(&entry);
-                // A complete restoration is in the machine already.
-                let _ = self.gathering.take(&entry);
-            }
-        }
-        Ok(self.recovery.replay(entry)?)
-    }
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::StoreError;
-use crate::entry::{Entries, Entry};
+use crate::entry::{Entries, Entry, LogOutline};
 use crate::id::{ChainLink, LogIndex};
 
 /// Stores the entries of one group's log.
@@ -77,6 +77,18 @@ pub trait LogStore: Send + 'static {
     /// # Errors
     /// [`StoreError`] if no reader can be opened.
     fn reader(&self) -> Result<Box<dyn LogReader>, StoreError>;
+
+    /// The outline of the durable log, or of its beginning. A node calls this once while it starts, and then reads only
+    /// a few of the outlined entries. The default outline is empty, which is always right.
+    ///
+    /// Implement this if the store sees every record while it opens, or can look at records without copying them. The
+    /// outline must not contain an entry that another one has replaced.
+    ///
+    /// # Errors
+    /// [`StoreError`] of the medium.
+    fn outline(&mut self) -> Result<LogOutline, StoreError> {
+        Ok(LogOutline::default())
+    }
 
     /// Whether calls may block on a device. If this returns false, the node calls the store on its event
     /// loop, which saves two hops between threads for each write.
