@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedbConfig {
-    /// The largest amount of memory for cached pages. Default: 64 MiB. That holds the inner pages of a log
-    /// of some 10 GiB, and the entries that a slow follower is likely to need. Recent entries are in the
-    /// node's own cache.
+    /// The largest amount of memory for cached pages. Default: 16 MiB. That holds the inner pages of a log
+    /// of about 1 GiB. Recent entries are in the node's own cache, and older ones in that of the system. A larger
+    /// cache makes a start slower, because every page passes through it.
     pub cache: ByteSize,
 }
 
 impl Default for RedbConfig {
     fn default() -> Self {
         Self {
-            cache: ByteSize(64 << 20),
+            cache: ByteSize(16 << 20),
         }
     }
 }

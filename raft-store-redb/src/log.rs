@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use raft_core::entry::Entry;
+use raft_core::entry::{Entry, LogOutline};
 use raft_core::id::{ChainLink, LogIndex};
 use raft_core::store::{
     LogBounds, LogReader, LogStore, StoreError, SyncMark, WriteBuffer, records,
@@ -13,7 +13,7 @@ use redb::WriteTransaction;
 use crate::database::{self, Change, Database};
 use crate::error::Failure;
 use crate::layout::{self, ENTRIES, GROUP, RecordsTable};
-use crate::reader::{RedbReader, read_entry};
+use crate::reader::{RedbReader, outline, read_entry};
 
 /// Keeps calls in memory until the sync, which is one commit.
 #[derive(Debug)]
@@ -65,6 +65,10 @@ impl LogStore for RedbLog {
         self.database.commit("sync the log", &change)?;
         self.unsynced.committed();
         Ok(())
+    }
+
+    fn outline(&mut self) -> Result<LogOutline, StoreError> {
+        self.database.read("read entries", outline)
     }
 
     fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
-use raft_core::entry::Entry;
+use raft_core::entry::{Entry, LogOutline};
 use raft_core::id::LogIndex;
 use raft_core::store::{LogReader, StoreError, StoredRange, stored_entry};
 use redb::{ReadOnlyTable, ReadTransaction, ReadableTable};
@@ -64,6 +64,17 @@ pub(crate) fn read_range(
         }
     }
     Ok(read.into_entries())
+}
+
+/// Outlines the log from the records in redb's pages, which is faster than to make entries of them.
+pub(crate) fn outline(transaction: &ReadTransaction, _: &str) -> Result<LogOutline, Failure> {
+    let mut outline = LogOutline::default();
+    for stored in transaction.open_table(ENTRIES)?.iter()? {
+        let (key, record) = stored?;
+        let (_, index) = key.value();
+        outline.add(LogIndex::new(index), record.value());
+    }
+    Ok(outline)
 }
 
 /// Reads and verifies an entry that must exist.

@@ -1,8 +1,9 @@
-//! A medium that notices every changed byte while the database is open.
+//! A medium that notices every changed byte while the database is open, and reads consecutive pages together.
 
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use redb::{BackendError, StorageBackend};
 
@@ -15,6 +16,7 @@ use redb::{BackendError, StorageBackend};
 #[derive(Debug)]
 pub(crate) struct Verified<B> {
     medium: B,
+    ahead: ReadAhead,
     /// The checksums by block. `None` if the block was never read or written as a whole.
     checksums: RwLock<Vec<Option<u32>>>,
 }
@@ -27,6 +29,7 @@ impl<B> Verified<B> {
     pub(crate) fn new(medium: B) -> Self {
         Self {
             medium,
+            ahead: ReadAhead::default(),
             checksums: RwLock::default(),
         }
     }
@@ -100,7 +103,7 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.medium.read(offset, out)?;
+        self.ahead.read(&self.medium, offset, out)?;
         let Some(first) = whole_blocks(offset, out.len()) else {
             return Ok(());
         };
@@ -111,7 +114,7 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.medium.set_len(length)?;
+        self.ahead.change(|| self.medium.set_len(length))?;
         self.write_checksums().truncate(block_at(length));
         Ok(())
     }
@@ -123,7 +126,7 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         // redb does not read a page while it writes it, so these steps need not be atomic.
         forget(&mut self.write_checksums(), offset, data.len());
-        self.medium.write(offset, data)?;
+        self.ahead.change(|| self.medium.write(offset, data))?;
         if let Some(first) = whole_blocks(offset, data.len()) {
             learn(&mut self.write_checksums(), first, data);
         }
@@ -160,5 +163,116 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
 
     fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
         self.medium.query_lock_range(start, end)
+    }
+}
+
+/// The part of a medium that was read before redb has asked for it. The pages of a log mostly lie in the order of their
+/// entries, and a start goes through all of them.
+#[derive(Debug, Default)]
+struct ReadAhead {
+    /// No thread waits for this lock, so a reader cannot delay a commit.
+    window: Mutex<Window>,
+    /// The number of changes of the medium so far.
+    changes: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Window {
+    /// The position of `bytes` in the medium. `None` if they are not valid.
+    start: Option<u64>,
+    bytes: Vec<u8>,
+    /// The number of changes before `bytes` were read.
+    changes: u64,
+    /// The position after the last read.
+    next: u64,
+    /// The number of reads in a row that began where the one before had ended.
+    in_order: u32,
+}
+
+const WINDOW_BYTES: usize = 128 << 10;
+/// Fewer reads in order may be chance.
+const IN_ORDER_MIN: u32 = 4;
+
+impl ReadAhead {
+    /// As [`StorageBackend::read`].
+    fn read(&self, medium: &dyn StorageBackend, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let Ok(mut window) = self.window.try_lock() else {
+            return medium.read(offset, out);
+        };
+        let changes = self.changes.load(Ordering::SeqCst);
+        if window.changes != changes {
+            (window.changes, window.start, window.in_order) = (changes, None, 0);
+        }
+        window.in_order = match offset == window.next {
+            true => window.in_order.saturating_add(1),
+            false => 0,
+        };
+        window.next = offset.saturating_add(out.len() as u64);
+        let is_worthwhile = window.in_order >= IN_ORDER_MIN && out.len() <= WINDOW_BYTES / 4;
+        if is_worthwhile
+            && window.get(offset, out.len()).is_none()
+            && window.fill(medium, offset).is_err()
+        {
+            // The error may concern pages that are not needed. Otherwise the exact read reports it.
+            window.in_order = 0;
+        }
+        let Some(bytes) = window.get(offset, out.len()) else {
+            drop(window);
+            return medium.read(offset, out);
+        };
+        out.copy_from_slice(bytes);
+        Ok(())
+    }
+
+    /// Changes the medium, and then forgets the bytes that were read before or meanwhile.
+    fn change(&self, change: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let changed = change();
+        self.changes.fetch_add(1, Ordering::SeqCst);
+        changed
+    }
+}
+
+impl Window {
+    fn get(&self, offset: u64, length: usize) -> Option<&[u8]> {
+        let at = usize::try_from(offset.checked_sub(self.start?)?).ok()?;
+        self.bytes.get(at..)?.get(..length)
+    }
+
+    fn fill(&mut self, medium: &dyn StorageBackend, offset: u64) -> io::Result<()> {
+        self.start = None;
+        let left = usize::try_from(medium.len()?.saturating_sub(offset));
+        self.bytes
+            .resize(left.unwrap_or(usize::MAX).min(WINDOW_BYTES), 0);
+        medium.read(offset, &mut self.bytes)?;
+        self.start = Some(offset);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use redb::backends::InMemoryBackend;
+
+    use super::*;
+
+    #[test]
+    fn pages_in_order_are_read_ahead_until_the_medium_changes() {
+        let (medium, ahead) = (InMemoryBackend::new(), ReadAhead::default());
+        let content: Vec<u8> = (0..100).flat_map(|page| [page; 4096]).collect();
+        medium.set_len(content.len() as u64).unwrap();
+        medium.write(0, &content).unwrap();
+        let read = |page: u8| {
+            let mut out = [0; 4096];
+            ahead
+                .read(&medium, u64::from(page) * 4096, &mut out)
+                .map(|()| out[0])
+        };
+        assert!((0..90).all(|page| read(page).unwrap() == page));
+        medium.write(90 * 4096, &[200]).unwrap();
+        assert_eq!(read(90).unwrap(), 90, "it was read ahead");
+        ahead.change(|| medium.write(91 * 4096, &[201])).unwrap();
+        assert_eq!(read(91).unwrap(), 201);
+        assert!((92..100).all(|page| read(page).unwrap() == page));
+        assert!(read(100).is_err(), "it is after the end");
     }
 }
