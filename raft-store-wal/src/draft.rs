@@ -5,6 +5,7 @@ use raft_core::id::{ChainLink, GroupId, LogIndex};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{LogBounds, StoreError};
 
+use crate::blocks::Blocks;
 use crate::frame::{self, Kind};
 
 /// The changes of one group as frames that are not sealed yet. Its own thread makes them, while another group
@@ -12,7 +13,7 @@ use crate::frame::{self, Kind};
 #[derive(Debug)]
 pub(crate) struct Draft {
     pub(crate) group: GroupId,
-    pub(crate) frames: Vec<u8>,
+    pub(crate) frames: Blocks,
     /// One for each frame, in order.
     pub(crate) parts: Vec<Part>,
     /// The new stable records, if they change.
@@ -44,7 +45,7 @@ impl Draft {
     pub(crate) fn new(group: GroupId) -> Self {
         Self {
             group,
-            frames: Vec::new(),
+            frames: Blocks::default(),
             parts: Vec::new(),
             stable: None,
             purges: false,
@@ -58,7 +59,7 @@ impl Draft {
         place: &str,
         (stable, sealed): (StableRecords, Vec<u8>),
     ) -> Result<(), StoreError> {
-        let length = frame::put(&mut self.frames, |out| {
+        let length = frame::put(self.frames.end(), |out| {
             frame::put_record(out, Kind::Stable, self.group, |out| out.extend(sealed));
         });
         self.stable = Some(stable);
@@ -67,7 +68,7 @@ impl Draft {
 
     /// Removes the group.
     pub(crate) fn remove(&mut self, place: &str) -> Result<(), StoreError> {
-        let length = frame::put(&mut self.frames, |out| {
+        let length = frame::put(self.frames.end(), |out| {
             frame::put_record(out, Kind::Removal, self.group, |_| {});
         });
         (self.removes, self.purges) = (true, true);
@@ -91,7 +92,7 @@ impl Draft {
                 ..bounds
             };
             let group = self.group;
-            let length = frame::put(&mut self.frames, |out| {
+            let length = frame::put(self.frames.end(), |out| {
                 put_log(out, group, bounds);
                 put_entries(out, group, now);
             });

@@ -110,7 +110,7 @@ impl Header {
     }
 }
 
-/// Appends a frame to `out`, whose length is a multiple of [`ALIGNMENT`]. `write` appends the records. The frame
+/// Appends a frame to `out`, padded to a multiple of [`ALIGNMENT`]. `write` appends the records. The frame
 /// counts only after [`seal`]. Returns its size. If the body has 4 GiB or more, returns `None` and leaves `out`
 /// as it was.
 pub(crate) fn put(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) -> Option<usize> {
@@ -123,7 +123,7 @@ pub(crate) fn put(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) -> Option
         out.truncate(start);
         return None;
     };
-    out.resize(out.len().next_multiple_of(ALIGNMENT), 0);
+    out.resize(start + (out.len() - start).next_multiple_of(ALIGNMENT), 0);
     let frame = out.get_mut(start..).unwrap_or_default();
     set(frame, 0, &MAGIC.to_le_bytes());
     set(frame, LENGTH_AT, &length.to_le_bytes());

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, GroupId, LogIndex};
 use raft_core::store::records::{self, StableRecords};
-use raft_core::store::{LogBounds, StoreError, WriteBuffer};
+use raft_core::store::{LogBounds, LogReader, StoreError, WriteBuffer};
 
 use crate::draft::Draft;
-use crate::reader::{SpanReader, WalReader};
+use crate::reader::WalReader;
 use crate::wal::Wal;
 
 /// A group of an open log.
@@ -33,7 +33,7 @@ impl Group {
 
     /// The bounds of the log.
     pub(crate) fn bounds(&self) -> LogBounds {
-        self.wal.look(self.id, |group| group.bounds)
+        self.wal.look(self.id, |group| group.log.bounds)
     }
 
     /// The stable records.
@@ -76,8 +76,7 @@ impl Group {
 
     /// The link of a durable entry.
     pub(crate) fn link(&self, index: LogIndex) -> Result<ChainLink, StoreError> {
-        let mut spans = SpanReader::new(self.id);
-        let found = self.wal.read(&mut spans, index..index.next(), 1)?;
+        let found = self.reader().read(index..index.next(), 1)?;
         let missing = || self.bounds().missing(index, self.place());
         found.first().map(Entry::link).ok_or_else(missing)
     }

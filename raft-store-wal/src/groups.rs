@@ -87,8 +87,9 @@ impl WalGroups {
             shared.commit_stable("create a group")?;
         }
         open.insert(group, Arc::downgrade(&shared));
+        let outline = self.wal.take_outline(group);
         Ok(Stores {
-            log: Box::new(WalLog::new(Arc::clone(&shared))),
+            log: Box::new(WalLog::new(Arc::clone(&shared), outline)),
             stable: Box::new(WalStable::new(shared)),
             snapshots: Arc::new(snapshots),
         })

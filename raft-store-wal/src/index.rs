@@ -3,27 +3,26 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 
 use raft_core::id::LogIndex;
 
-/// The places of all entries of one log.
+/// The places of all entries of one log. A clone shares all spans but the newest few, so each commit can give one to the
+/// readers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Index {
-    runs: VecDeque<Run>,
-}
-
-/// Entries that were appended one after the other, without a truncation between them.
-#[derive(Clone, Debug)]
-struct Run {
-    /// The entries that are valid. Later ones in the same frames were replaced.
+    /// The entries that are valid. The first spans may hold only purged ones.
     entries: Range<LogIndex>,
-    /// Their places, in order. At least one.
-    spans: VecDeque<Span>,
-    /// Whether entries were cut off at the end. The next entry then begins another run.
+    /// The spans before `newest`, in chunks of [`CHUNK_SPANS`].
+    older: Arc<VecDeque<Arc<[Span]>>>,
+    /// The last spans. At least one if there are entries.
+    newest: Vec<Span>,
+    /// Whether entries were cut off at the end. The next entry then begins another span.
     is_cut: bool,
 }
 
-/// Consecutive frames of one segment, which hold entries from `first` on.
+/// Consecutive frames of one segment, which hold entries from `first` on. Those that the next span holds too were
+/// replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Span {
     pub(crate) first: LogIndex,
@@ -38,117 +37,113 @@ pub(crate) struct Span {
 
 /// A span ends after about this many bytes. To read one entry, its whole span is read.
 const SPAN_BYTES: u64 = 64 << 10;
+const CHUNK_SPANS: usize = 16;
 
 impl Index {
     /// Keeps only the entries in `kept`. Returns whether entries at the end were removed.
     pub(crate) fn keep(&mut self, kept: &Range<LogIndex>) -> bool {
-        let mut is_truncated = false;
-        while let Some(last) = self.runs.back_mut() {
-            if last.entries.end <= kept.end {
-                break;
-            }
-            is_truncated = true;
-            if last.entries.start < kept.end {
-                last.cut(kept.end);
-                break;
-            }
-            self.runs.pop_back();
+        let is_truncated = kept.end < self.entries.end;
+        self.entries = self.entries.start.max(kept.start)..self.entries.end.min(kept.end);
+        if self.entries.is_empty() {
+            *self = Self::default();
+            return is_truncated;
         }
-        while let Some(first) = self.runs.front_mut() {
-            if first.entries.end > kept.start {
-                first.begin_at(kept.start);
-                break;
-            }
-            self.runs.pop_front();
+        if is_truncated {
+            self.cut();
+        }
+        while self
+            .chunks()
+            .nth(1)
+            .is_some_and(|next| begins_by(next, kept.start))
+        {
+            Arc::make_mut(&mut self.older).pop_front();
         }
         is_truncated
     }
 
-    /// Adds entries that are all in one frame. `place.first` is the first of them, and `end` is the index
-    /// after the last.
-    pub(crate) fn extend(&mut self, end: LogIndex, place: Span) {
-        if let Some(run) = self.runs.back_mut()
-            && !run.is_cut
-            && run.entries.end == place.first
+    /// Removes the spans after the last entry.
+    fn cut(&mut self) {
+        let last = self.entries.end.previous();
+        while !begins_by(&self.newest, last)
+            && let Some(chunk) = Arc::make_mut(&mut self.older).pop_back()
         {
-            run.entries.end = end;
-            match run.spans.back_mut() {
-                Some(span) if span.goes_on_with(&place) => {
-                    span.length = place.offset + place.length - span.offset;
-                    span.own_bytes += place.own_bytes;
-                }
-                Some(_) | None => run.spans.push_back(place),
-            }
+            self.newest = chunk.to_vec();
+        }
+        self.newest.retain(|span| span.first <= last);
+        self.is_cut = true;
+    }
+
+    /// Adds entries that are all in one frame. `place.first` is the first of them, and `end` is the index
+    /// after the last. If they do not follow the last entry, the index begins with them.
+    pub(crate) fn extend(&mut self, end: LogIndex, place: Span) {
+        if self.entries.end != place.first {
+            *self = Self::default();
+            self.entries.start = place.first;
+        }
+        self.entries.end = end;
+        if !std::mem::take(&mut self.is_cut)
+            && let Some(span) = self.newest.last_mut()
+            && span.goes_on_with(&place)
+        {
+            span.length = place.offset + place.length - span.offset;
+            span.own_bytes += place.own_bytes;
             return;
         }
-        self.runs.push_back(Run {
-            entries: place.first..end,
-            spans: VecDeque::from([place]),
-            is_cut: false,
-        });
+        if self.newest.len() == CHUNK_SPANS {
+            Arc::make_mut(&mut self.older).push_back(self.newest.drain(..).collect());
+        }
+        self.newest.push(place);
     }
 
     /// The span that holds the entry `index`, and the index of the first entry after that span.
     pub(crate) fn find(&self, index: LogIndex) -> Option<(Span, LogIndex)> {
-        let run = self.runs.partition_point(|run| run.entries.end <= index);
-        let run = self
-            .runs
-            .get(run)
-            .filter(|run| run.entries.contains(&index))?;
-        let after = run.spans.partition_point(|span| span.first <= index);
-        let span = run.spans.get(after.checked_sub(1)?)?;
-        let end = run
-            .spans
-            .get(after)
-            .map_or(run.entries.end, |next| next.first);
+        let mut spans = self.spans_from(index);
+        let span = spans.next().filter(|_| self.entries.contains(&index))?;
+        let end = spans.next().map_or(self.entries.end, |next| next.first);
         Some((*span, end))
     }
 
     /// The first range of `entries` without a place. `None` if all have one.
     pub(crate) fn first_gap(&self, entries: Range<LogIndex>) -> Option<Range<LogIndex>> {
-        let mut next = entries.start;
-        for run in &self.runs {
-            if run.entries.start > next {
-                return Some(next..run.entries.start.min(entries.end));
-            }
-            next = next.max(run.entries.end);
-        }
-        (next < entries.end).then_some(next..entries.end)
+        let before = entries.start..self.entries.start.min(entries.end);
+        let after = self.entries.end.max(entries.start)..entries.end;
+        [before, after].into_iter().find(|gap| !gap.is_empty())
     }
 
     /// The size of the frames that hold the entries.
     pub(crate) fn bytes(&self) -> u64 {
-        let spans = self.runs.iter().flat_map(|run| &run.spans);
+        let spans = self.spans_from(self.entries.start);
         spans.map(|span| span.own_bytes).sum()
     }
 
-    /// The memory that this index takes.
+    /// The memory that the spans take.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let spans: usize = self.runs.iter().map(|run| run.spans.capacity()).sum();
-        self.runs.capacity() * size_of::<Run>() + spans * size_of::<Span>()
+        self.chunks().map(size_of_val).sum()
     }
 
     /// The first segment that holds an entry.
     pub(crate) fn first_segment(&self) -> Option<u64> {
-        Some(self.runs.front()?.spans.front()?.segment)
+        Some(self.spans_from(self.entries.start).next()?.segment)
+    }
+
+    fn chunks(&self) -> impl Iterator<Item = &[Span]> {
+        let older = self.older.iter().map(AsRef::as_ref);
+        older.chain([self.newest.as_slice()])
+    }
+
+    /// The last span that begins at or before `index`, and all later ones.
+    fn spans_from(&self, index: LogIndex) -> impl Iterator<Item = &Span> {
+        let begun = self.older.partition_point(|chunk| begins_by(chunk, index));
+        let older = self.older.range(begun.saturating_sub(1)..);
+        let spans = older.flat_map(|chunk| chunk.iter()).chain(&self.newest);
+        let begun = spans.clone().take_while(|span| span.first <= index);
+        spans.skip(begun.count().saturating_sub(1))
     }
 }
 
-impl Run {
-    fn cut(&mut self, end: LogIndex) {
-        self.entries.end = end;
-        self.is_cut = true;
-        while self.spans.len() > 1 && self.spans.back().is_some_and(|span| span.first >= end) {
-            self.spans.pop_back();
-        }
-    }
-
-    fn begin_at(&mut self, start: LogIndex) {
-        self.entries.start = self.entries.start.max(start);
-        while self.spans.get(1).is_some_and(|next| next.first <= start) {
-            self.spans.pop_front();
-        }
-    }
+/// Whether the first of these spans begins at or before `index`.
+fn begins_by(spans: &[Span], index: LogIndex) -> bool {
+    spans.first().is_some_and(|span| span.first <= index)
 }
 
 impl Span {
@@ -207,6 +202,35 @@ mod tests {
             Some((span(5, 2, 100, 50), index(7)))
         );
         assert_eq!(entries.first_gap(index(1)..index(7)), None);
+    }
+
+    /// The range that is kept begins and ends at every position of several chunks.
+    #[test]
+    fn any_range_can_be_kept_and_a_clone_stays_as_it_was() {
+        // Each span has two entries, and a segment of its own.
+        let place = |entry: u64| span(entry / 2 * 2, entry / 2, 0, 1);
+        let all = 2..6 * CHUNK_SPANS as u64 + 6;
+        let mut whole = Index::default();
+        for first in all.clone().step_by(2) {
+            whole.extend(index(first + 2), place(first));
+        }
+        let ranges = all
+            .clone()
+            .flat_map(|start| (start + 1..=all.end).map(move |end| start..end));
+        for kept in ranges {
+            let mut part = whole.clone();
+            let is_truncated = part.keep(&(index(kept.start)..index(kept.end)));
+            assert_eq!(is_truncated, kept.end < all.end);
+            let spans = kept.end.div_ceil(2) - kept.start / 2;
+            assert_eq!(part.bytes(), spans);
+            assert!(part.chunks().count() as u64 <= spans / CHUNK_SPANS as u64 + 2);
+            assert_eq!(part.first_segment(), Some(kept.start / 2));
+            for entry in 0..=all.end {
+                let end = index(kept.end.min(entry / 2 * 2 + 2));
+                let expected = kept.contains(&entry).then_some((place(entry), end));
+                assert_eq!(part.find(index(entry)), expected, "{entry} of {kept:?}");
+            }
+        }
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! [`LogStore`](raft_core::store::LogStore) and [`StableStore`](raft_core::store::StableStore) of raft-core
-//! on an append-only log: pure Rust, and one synced write for each commit (several above 1 MiB).
+//! on an append-only log: pure Rust, and one synced write for each commit.
 //!
 //! ```no_run
 //! let stores = raft_store_wal::open("data/node-1")?;
@@ -32,14 +32,24 @@
 //! Every record names its group, and one log serves all groups of a node ([`open_groups`]). Groups that write at the
 //! same time share a commit, and so its sync.
 //!
+//! An entry is copied once, into the memory from which the disk fetches the commit. It is copied again only if several groups
+//! share the commit, or if the commit begins or enlarges a file.
+//!
 //! A file grows in steps, ahead of the writes, so that most of them need not store a new size. A segment
-//! whose entries are all purged is used again for a later segment ([`WalConfig::spare_segments`]). After
-//! the entries there is always room for some hundred votes and purges, so a node whose disk is full can
-//! start, vote, and give files back. A group that writes nothing for long would keep the segments of the others. Its
+//! whose entries are all purged is used again for a later segment ([`WalConfig::spare_segments`]).
+//!
+//! On Linux the log takes the disk space for its newest segment and for a spare one in advance, so even a new log uses
+//! 33 MiB. If other programs fill the disk, the log goes on in that space. And on every system there is room for some hundred
+//! votes and purges after the entries, so a node whose disk is full can start, vote, and give files back.
+//!
+//! A group that writes nothing for long would keep the segments of the others. Its
 //! entries are written again to the newest segment if they fit there.
 //!
 //! The index in memory has one item for each 64 KiB of the log, not one for each entry. Each opening logs its size
-//! (`index_bytes`).
+//! (`index_bytes`). Each commit gives the readers a new version of the index, so they take no lock.
+//!
+//! A start reads the log once before the node can vote. While the opening verifies the entries, it collects their
+//! [outline](raft_core::entry::LogOutline) for the node. The entries after the snapshot are read again to be applied.
 //!
 //! # After a crash
 //!
@@ -80,6 +90,7 @@
 //! stays. If the first assumption is wrong, a loss of power can lose acknowledged entries. The
 //! watermark finds such a loss if it reached the disk itself.
 
+mod blocks;
 mod config;
 mod draft;
 mod frame;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_core::entry::Entry;
+use raft_core::entry::{Entry, LogOutline};
 use raft_core::id::{ChainLink, LogIndex};
 use raft_core::store::{LogBounds, LogReader, LogStore, StoreError, WriteBuffer};
 
@@ -13,12 +13,18 @@ use crate::group::Group;
 pub(crate) struct WalLog {
     group: Arc<Group>,
     unsynced: WriteBuffer,
+    /// The outline that the opening has made. Empty once it was taken, or the log has changed.
+    outline: LogOutline,
 }
 
 impl WalLog {
-    pub(crate) fn new(group: Arc<Group>) -> Self {
+    pub(crate) fn new(group: Arc<Group>, outline: LogOutline) -> Self {
         let unsynced = WriteBuffer::new(group.bounds());
-        Self { group, unsynced }
+        Self {
+            group,
+            unsynced,
+            outline,
+        }
     }
 }
 
@@ -40,9 +46,14 @@ impl LogStore for WalLog {
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
+        self.outline = LogOutline::default();
         self.group.commit_log(&self.unsynced)?;
         self.unsynced.committed();
         Ok(())
+    }
+
+    fn outline(&mut self) -> Result<LogOutline, StoreError> {
+        Ok(std::mem::take(&mut self.outline))
     }
 
     fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {

@@ -14,7 +14,7 @@ use raft_core::store::{
 use crate::open::{Paths, exists, missing_watermark};
 use crate::reader::{SpanReader, read_range};
 use crate::replay::replay;
-use crate::state::{FIRST_GROUP, GroupState};
+use crate::state::{FIRST_GROUP, GroupLog};
 use crate::wal::{check, mark_of};
 
 /// Opens the stores in `directory` for reading. No node may have them open, or can open them before the
@@ -64,16 +64,16 @@ pub fn open_group_read_only(
             detail: format!("group {group} is not here, but {}", groups.join(", ")),
         });
     }
-    let state = found.state.of(group, GroupState::clone);
-    let mut named = state.stable.clone();
+    let log = found.state.of(group, |group| group.log.clone());
+    let mut named = found.state.of(group, |group| group.stable.clone());
     let known = StableKey::ALL.into_iter();
     let records = known.filter_map(|key| Some((key, named.remove(key.name())?)));
     let records = records.collect();
     let snapshots = Arc::new(ReadOnlySnapshots::open(paths.snapshots_of(group))?);
-    let bounds = state.bounds;
+    let bounds = log.bounds;
     let looking = Looking {
         directory: paths.log,
-        state,
+        log,
         spans: SpanReader::new(group),
         _lock: lock,
     };
@@ -88,20 +88,19 @@ pub fn open_group_read_only(
 /// The log as it was found. It is never written.
 struct Looking {
     directory: PathBuf,
-    state: GroupState,
+    log: GroupLog,
     spans: SpanReader,
     _lock: DirectoryLock,
 }
 
 impl LogReader for Looking {
     fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
-        let Self {
-            directory,
-            state,
-            spans,
-            ..
-        } = self;
-        let look = |with: &mut dyn FnMut(&GroupState)| with(state);
-        read_range(directory, spans, look, range, bytes_max)
+        read_range(
+            &self.directory,
+            &mut self.spans,
+            &self.log,
+            range,
+            bytes_max,
+        )
     }
 }

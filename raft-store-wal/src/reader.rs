@@ -6,20 +6,22 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
+use arc_swap::ArcSwap;
 use raft_core::entry::{self, Entry};
 use raft_core::id::{GroupId, LogIndex};
-use raft_core::store::{LogBounds, LogReader, StoreError, StoredRange};
+use raft_core::store::{LogReader, StoreError, StoredRange};
 
 use crate::frame::{self, HEADER_BYTES, Header, Kind};
 use crate::index::Span;
 use crate::segment::{self, Head};
-use crate::state::{GroupState, split_first_index};
+use crate::state::{GroupLog, split_first_index};
 use crate::wal::Wal;
 
-/// Between two calls it keeps the open file and the frames that it has read last, and no lock.
+/// Takes no lock. Between two calls it keeps the open file and the frames that it has read last.
 #[derive(Debug)]
 pub(crate) struct WalReader {
     wal: Weak<Wal>,
+    log: Arc<ArcSwap<GroupLog>>,
     spans: SpanReader,
 }
 
@@ -56,6 +58,7 @@ impl WalReader {
     pub(crate) fn new(wal: &Arc<Wal>, group: GroupId) -> Self {
         Self {
             wal: Arc::downgrade(wal),
+            log: wal.look(group, |group| Arc::clone(&group.published)),
             spans: SpanReader::new(group),
         }
     }
@@ -69,59 +72,49 @@ impl LogReader for WalReader {
                 detail: "the store was closed".to_owned(),
             });
         };
-        let read = wal.read(&mut self.spans, range, bytes_max);
+        let log = || self.log.load_full();
+        let read = read_changing(wal.directory(), &mut self.spans, log, range, bytes_max);
         self.spans.rest();
         read
     }
 }
 
-/// Reads entries of the log that `state` describes. `state` is called several times, and its result may
-/// change meanwhile.
-pub(crate) fn read_range(
+/// Reads entries of a log that may change meanwhile. `latest` returns its latest state.
+fn read_changing(
     directory: &Path,
     spans: &mut SpanReader,
-    state: impl Fn(&mut dyn FnMut(&GroupState)),
+    latest: impl Fn() -> Arc<GroupLog>,
     range: Range<LogIndex>,
     bytes_max: usize,
 ) -> Result<Vec<Entry>, StoreError> {
-    let look = || {
-        let mut found = (LogBounds::default(), 0);
-        state(&mut |state| found = (state.bounds, state.truncations));
-        found
-    };
     loop {
-        let (bounds, truncations) = look();
-        let place = |index| {
-            let mut found = None;
-            state(&mut |state| found = state.index.find(index));
-            found
+        let log = latest();
+        let error = match read_range(directory, spans, &log, range.clone(), bytes_max) {
+            Ok(entries) => return Ok(entries),
+            Err(error) => error,
         };
-        let read = read_once(directory, spans, bounds, place, (range.clone(), bytes_max));
-        let (now, truncations_now) = look();
-        if read.is_err() {
-            // The entry was purged meanwhile, and its file is used again. That is no damage.
-            now.check_not_purged(range.start)?;
-        }
-        // A truncation in between has replaced entries, which do not fit the old ones. That is no damage
-        // either.
-        if read.is_ok() || truncations == truncations_now {
-            return read;
+        // If the entries were purged, replaced or written again meanwhile, their file may be gone. That is no damage.
+        let now = latest();
+        now.bounds.check_not_purged(range.start)?;
+        if now.truncations == log.truncations {
+            return Err(error);
         }
     }
 }
 
-fn read_once(
+/// Reads entries of `log`, as [`LogReader::read`].
+pub(crate) fn read_range(
     directory: &Path,
     spans: &mut SpanReader,
-    bounds: LogBounds,
-    place: impl Fn(LogIndex) -> Option<(Span, LogIndex)>,
-    (range, bytes_max): (Range<LogIndex>, usize),
+    log: &GroupLog,
+    range: Range<LogIndex>,
+    bytes_max: usize,
 ) -> Result<Vec<Entry>, StoreError> {
-    let log = directory.display().to_string();
+    let place = directory.display().to_string();
     let mut next = range.start;
-    let mut read = StoredRange::new(&log, bounds, range, bytes_max)?;
+    let mut read = StoredRange::new(&place, log.bounds, range, bytes_max)?;
     while read.wants_more()? {
-        let Some((span, end)) = place(next) else {
+        let Some((span, end)) = log.index.find(next) else {
             read.take(None)?; // Returns the error that names the missing entry.
             break;
         };
@@ -144,10 +137,6 @@ impl SpanReader {
         Self { group, file, span }
     }
 
-    pub(crate) fn group(&self) -> GroupId {
-        self.group
-    }
-
     /// The frames of a span. They are read if they are not kept from the last call.
     fn read(&mut self, directory: &Path, span: &Span) -> Result<&Frames, StoreError> {
         let is_same =
@@ -168,8 +157,8 @@ impl SpanReader {
             frames.bytes.resize(length, 0);
             let missing = frames.bytes.get_mut(known..).unwrap_or_default();
             let offset = span.offset + known as u64;
-            let alignment = self.fill(directory, span.segment, offset, missing)?;
-            frames.verify(directory, self.group, alignment)?;
+            let head = self.fill(directory, span.segment, offset, missing)?;
+            frames.verify(directory, self.group, head)?;
         }
         Ok(self.span.insert(frames))
     }
@@ -180,14 +169,14 @@ impl SpanReader {
         self.span = self.span.take().filter(is_small);
     }
 
-    /// Reads a part of a segment. Returns the alignment of the commits in it.
+    /// Reads a part of a segment. Returns the header that the segment had when its file was opened.
     fn fill(
         &mut self,
         directory: &Path,
         number: u64,
         offset: u64,
         bytes: &mut [u8],
-    ) -> Result<u64, StoreError> {
+    ) -> Result<Head, StoreError> {
         let path = segment::path_of(directory, number);
         let place = path.display().to_string();
         let mut segment = match self.file.take().filter(|open| open.head.number == number) {
@@ -212,9 +201,9 @@ impl SpanReader {
             return Err(StoreError::damaged(place, frame, &"the file is cut short"));
         }
         read.map_err(StoreError::io(&place, "read"))?;
-        let alignment = segment.head.alignment;
+        let head = segment.head;
         self.file = Some(segment);
-        Ok(alignment)
+        Ok(head)
     }
 }
 
@@ -227,15 +216,12 @@ impl Frames {
     }
 
     /// Verifies the new frames, and finds their entries.
-    fn verify(
-        &mut self,
-        directory: &Path,
-        group: GroupId,
-        alignment: u64,
-    ) -> Result<(), StoreError> {
+    fn verify(&mut self, directory: &Path, group: GroupId, head: Head) -> Result<(), StoreError> {
         while let Some(rest) = self.bytes.get(self.next..).filter(|rest| !rest.is_empty()) {
             let at = self.next;
-            let intact = Header::parse(rest).and_then(|header| Some((header, header.body(rest)?)));
+            // With another salt, the open file has become a later segment.
+            let header = Header::parse(rest).filter(|header| header.salt == head.salt);
+            let intact = header.and_then(|header| Some((header, header.body(rest)?)));
             let Some((header, body)) = intact else {
                 let place = segment::path_of(directory, self.segment);
                 let place = place.display().to_string();
@@ -249,7 +235,7 @@ impl Frames {
             self.next += header.frame_bytes();
             if header.is_last {
                 let end = self.offset + self.next as u64;
-                let gap = end.next_multiple_of(alignment) - end;
+                let gap = end.next_multiple_of(head.alignment) - end;
                 self.next += usize::try_from(gap).unwrap_or_default();
             }
         }
@@ -314,7 +300,11 @@ mod tests {
             stores.log.sync().unwrap();
         }
         let log = directory.path().join("raft.wal");
-        let state_of = |found: Replayed| found.state.of(FIRST_GROUP, GroupState::clone);
+        let state_of = |found: Replayed| {
+            found
+                .state
+                .of(FIRST_GROUP, |group| Arc::new(group.log.clone()))
+        };
         let before = state_of(replay(&log).unwrap());
         stores.log.truncate_suffix(LogIndex::new(3)).unwrap();
         let new = entries_after(old[1].link(), 2, 4);
@@ -323,22 +313,72 @@ mod tests {
         let after = state_of(replay(&log).unwrap());
         for looks_before in 0..10 {
             let looks = Cell::new(0);
-            let state = |with: &mut dyn FnMut(&GroupState)| {
+            let state = || {
                 looks.set(looks.get() + 1);
-                with(if looks.get() > looks_before {
+                Arc::clone(if looks.get() > looks_before {
                     &after
                 } else {
                     &before
-                });
+                })
             };
             let range = LogIndex::new(1)..LogIndex::new(7);
             let mut spans = SpanReader::new(FIRST_GROUP);
-            let found = read_range(&log, &mut spans, state, range, usize::MAX).unwrap();
+            let found = read_changing(&log, &mut spans, state, range, usize::MAX).unwrap();
             assert_eq!(found[..2], old[..2]);
             assert!(
                 found[2..] == old[2..] || found[2..] == new,
                 "{looks_before}"
             );
         }
+    }
+
+    #[test]
+    fn a_reader_whose_files_were_given_back_reads_the_new_entries() {
+        let directory = TempDir::new().unwrap();
+        let config = WalConfig {
+            segment: ByteSize(0),
+            ..WalConfig::default()
+        };
+        let mut stores = crate::open_with(directory.path(), &config).unwrap();
+        let log = directory.path().join("raft.wal");
+        let range = LogIndex::new(1)..LogIndex::new(4);
+        let [old, new] = [1, 2].map(|term| {
+            stores.log.truncate_suffix(range.start).unwrap();
+            let entries = entries_after(ChainLink::ORIGIN, term, 3);
+            stores.log.append(&entries).unwrap();
+            stores.log.sync().unwrap();
+            let state = replay(&log).unwrap().state;
+            Arc::new(GroupLog {
+                truncations: term,
+                ..state.of(FIRST_GROUP, |group| group.log.clone())
+            })
+        });
+        let mut spans = SpanReader::new(FIRST_GROUP);
+        let old = Cell::new(Some(old));
+        let latest = || old.take().unwrap_or_else(|| Arc::clone(&new));
+        let found = read_changing(&log, &mut spans, latest, range, usize::MAX).unwrap();
+        assert_eq!(found, entries_after(ChainLink::ORIGIN, 2, 3));
+    }
+
+    #[test]
+    fn frames_of_another_segment_in_an_open_file_are_not_read() {
+        let directories = [1, 2].map(|term| {
+            let directory = TempDir::new().unwrap();
+            let mut log = crate::open(directory.path()).unwrap().log;
+            log.append(&entries_after(ChainLink::ORIGIN, term, 3))
+                .unwrap();
+            log.sync().unwrap();
+            directory
+        });
+        let [ours, other] = directories.each_ref().map(|it| it.path().join("raft.wal"));
+        let log = replay(&ours)
+            .unwrap()
+            .state
+            .of(FIRST_GROUP, |group| group.log.clone());
+        let mut spans = SpanReader::new(FIRST_GROUP);
+        spans.fill(&ours, 1, 0, &mut [0]).unwrap();
+        std::fs::copy(segment::path_of(&other, 1), segment::path_of(&ours, 1)).unwrap();
+        let read = read_range(&ours, &mut spans, &log, log.bounds.range(), usize::MAX);
+        assert!(read.unwrap_err().is_damage());
     }
 }

@@ -47,7 +47,8 @@ pub(crate) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
     let place = directory.display().to_string();
     let found =
         found.ok_or_else(|| StoreError::damaged(&place, "the log", &"no segment is there"))?;
-    let gaps = |(_, group): (GroupId, &GroupState)| group.index.first_gap(group.bounds.range());
+    let gaps =
+        |(_, group): (GroupId, &GroupState)| group.log.index.first_gap(group.log.bounds.range());
     let Some(gap) = found.state.groups().find_map(gaps) else {
         return Ok(found);
     };
@@ -80,7 +81,7 @@ fn stored_and_lost(place: &str, offset: u64, found: &Replayed, later: &[u8]) -> 
     let entries = last_in(later).map_or(String::new(), |(group, reached)| {
         let first = found
             .state
-            .of(group, |group| group.bounds.last.id.index.next());
+            .of(group, |group| group.log.bounds.last.id.index.next());
         match reached >= first {
             true => format!(", and with it some of the entries {first} to {reached}"),
             false => String::new(),

@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 
 use raft_core::store::StoreError;
 
+use crate::blocks::BLOCK_BYTES;
 use crate::frame::{ALIGNMENT, Fields, Header};
-use crate::synced_file::BLOCK_BYTES;
 
 /// The first bytes of a segment's file. The last character is the version.
 const MAGIC: &[u8; 8] = b"raftwal2";

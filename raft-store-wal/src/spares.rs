@@ -1,4 +1,4 @@
-//! The files of purged segments, which become the next segments.
+//! The files that become the next segments: those of purged segments, or else an empty one whose space is allocated.
 //!
 //! A new file is written twice: with zeros, and with entries. A used one is written once. A purge frees all segments
 //! since the snapshot before, and as many are needed until the next one, so one spare file would not be enough.
@@ -7,10 +7,11 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use raft_core::store::{StoreError, free_bytes};
+use raft_core::store::{StoreError, file_bytes, free_bytes};
 
 use crate::config::WalConfig;
 use crate::segment;
+use crate::synced_file::SyncedFile;
 
 /// The name of the file that is used first. Further ones have a hyphen and their former number after it.
 const FIRST: &str = "spare";
@@ -21,6 +22,24 @@ const FREE_SEGMENTS_MIN: u64 = 64;
 pub(crate) fn next(directory: &Path) -> Result<PathBuf, StoreError> {
     let existing = list(directory)?.into_iter().next();
     Ok(existing.unwrap_or_else(|| directory.join(FIRST)))
+}
+
+/// Makes sure that the file at `path` exists, and takes disk space for `bytes` of it unless that would fill the disk. A
+/// crash may undo this, so each opening does it again.
+pub(crate) fn allocate(path: &Path, bytes: u64) -> Result<(), StoreError> {
+    let place = path.display().to_string();
+    let file = SyncedFile::open(path, true).map_err(StoreError::io(&place, "open"))?;
+    let metadata = fs::metadata(path).map_err(StoreError::io(&place, "look at"))?;
+    let missing = bytes.saturating_sub(file_bytes(&metadata));
+    if missing == 0 {
+        return Ok(());
+    }
+    // An allocation that fails would keep all the space that it has found.
+    let allocated = match free_bytes(path)? {
+        Some(free) if free / 2 < missing => Err(io::ErrorKind::StorageFull.into()),
+        Some(_) | None => file.allocate(bytes),
+    };
+    allocated.map_err(StoreError::io(place, "allocate"))
 }
 
 /// Keeps the files of these segments as spare ones, and removes those beyond the limit. The caller syncs the directory.
@@ -65,7 +84,7 @@ fn keep_one(directory: &Path, number: u64, config: &WalConfig) -> Result<(), Sto
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         found => Some(found.map_err(StoreError::io(&place, "look for"))?.len()),
     };
-    // The first file may be short: the disk was full when it was to become a segment.
+    // A used file replaces one that was never written to its end.
     let name = match first_bytes.is_some_and(|bytes| bytes >= metadata.len().min(config.segment.0))
     {
         true => format!("{FIRST}-{number:016x}"),

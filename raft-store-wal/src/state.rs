@@ -2,7 +2,10 @@
 //! store is opened.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use arc_swap::ArcSwap;
+use raft_core::entry::LogOutline;
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{LogBounds, StoreError};
@@ -14,16 +17,26 @@ use crate::index::{Index, Span};
 pub(crate) const FIRST_GROUP: GroupId = GroupId::new(0);
 
 /// The whole state except the entries themselves.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct State {
     groups: BTreeMap<GroupId, GroupState>,
 }
 
 /// The state of one group.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct GroupState {
-    pub(crate) bounds: LogBounds,
+    pub(crate) log: GroupLog,
     pub(crate) stable: StableRecords,
+    /// A copy of `log` for the readers, which take no lock.
+    pub(crate) published: Arc<ArcSwap<GroupLog>>,
+    /// The outline of the log as it was found, until the group is opened.
+    pub(crate) outline: LogOutline,
+}
+
+/// The bounds of one group's log, and the places of its entries.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct GroupLog {
+    pub(crate) bounds: LogBounds,
     pub(crate) index: Index,
     /// The number of times that entries at the end were replaced. Data read before and after such a change
     /// do not fit together.
@@ -72,9 +85,15 @@ impl State {
         self.groups.entry(group).or_default()
     }
 
-    /// Forgets a group.
+    /// Forgets a group. Its readers see an empty log.
     pub(crate) fn remove(&mut self, group: GroupId) {
-        self.groups.remove(&group);
+        if let Some(mut removed) = self.groups.remove(&group) {
+            removed.log = GroupLog {
+                truncations: removed.log.truncations + 1,
+                ..GroupLog::default()
+            };
+            removed.publish();
+        }
     }
 
     /// The first segment that holds an entry.
@@ -82,14 +101,14 @@ impl State {
         let firsts = self
             .groups
             .values()
-            .map(|group| group.index.first_segment());
+            .map(|group| group.log.index.first_segment());
         firsts.flatten().min()
     }
 
     /// Whether both have the same logs and stable records.
     pub(crate) fn agrees_with(&self, other: &Self) -> bool {
         let same = |(one, other): (&GroupState, &GroupState)| {
-            one.bounds == other.bounds && one.stable == other.stable
+            one.log.bounds == other.log.bounds && one.stable == other.stable
         };
         self.groups.keys().eq(other.groups.keys())
             && self.groups.values().zip(other.groups.values()).all(same)
@@ -99,7 +118,7 @@ impl State {
     pub(crate) fn encode(&self, place: &str) -> Result<Vec<u8>, StoreError> {
         let mut out = Vec::new();
         for (group, state) in self.groups() {
-            let log = records::encode_log(group, state.bounds);
+            let log = records::encode_log(group, state.log.bounds);
             frame::put_record(&mut out, Kind::Log, group, |out| out.extend(log));
             let stable = records::encode_stable(place, group, &state.stable)?;
             frame::put_record(&mut out, Kind::Stable, group, |out| out.extend(stable));
@@ -129,15 +148,19 @@ impl State {
             {
                 let state = self.group_mut(*group);
                 match kind {
-                    Kind::Log => state.bounds = records::decode_log(file, *group, bytes)?,
+                    Kind::Log => state.log.bounds = records::decode_log(file, *group, bytes)?,
                     Kind::Stable => state.stable = records::decode_stable(file, *group, bytes)?,
-                    Kind::Entries => first = Some(split_first_index(bytes).ok_or_else(unknown)?.0),
+                    Kind::Entries => {
+                        let (index, entries) = split_first_index(bytes).ok_or_else(unknown)?;
+                        state.outline.add(index, entries);
+                        first = Some(index);
+                    }
                     Kind::Removal => is_removed = true,
                 }
             }
             match records.first() {
                 Some(record) if is_removed => self.remove(record.group),
-                Some(record) => self.group_mut(record.group).locate(first, place),
+                Some(record) => self.group_mut(record.group).log.locate(first, place),
                 None => {}
             }
         }
@@ -146,6 +169,13 @@ impl State {
 }
 
 impl GroupState {
+    /// Shows the present log to the readers.
+    pub(crate) fn publish(&self) {
+        self.published.store(Arc::new(self.log.clone()));
+    }
+}
+
+impl GroupLog {
     /// Records the place of a frame that holds entries from `first` on, if it holds any. The bounds are
     /// already those after the frame.
     pub(crate) fn locate(&mut self, first: Option<LogIndex>, place: Place) {

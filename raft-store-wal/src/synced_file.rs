@@ -7,28 +7,15 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// The file is written in whole blocks of this size, at multiples of it. Nearly every disk accepts them. Otherwise the
-/// writes go through the cache.
-pub(crate) const BLOCK_BYTES: usize = 512;
+use crate::blocks::{BLOCK_BYTES, Blocks};
 
 /// An open file. Only one thread writes.
 #[derive(Debug)]
 pub(crate) struct SyncedFile {
     file: File,
-    /// The memory for writes past the cache. `None` if they go through it.
-    direct: Option<Aligned>,
+    /// Whether writes go past the cache.
+    is_direct: bool,
 }
-
-/// Memory whose address suits every disk.
-#[derive(Debug, Default)]
-struct Aligned {
-    memory: Vec<u8>,
-    start: usize,
-}
-
-/// More than this is written in several calls.
-const CALL_BYTES: usize = 1 << 20;
-const MEMORY_ALIGNMENT: usize = 4096;
 
 impl SyncedFile {
     /// Opens the file at `path`. With `create`, the file is created if it is missing.
@@ -51,40 +38,23 @@ impl SyncedFile {
 
     /// Writes whole blocks at the multiple `at` of their size, durably. After an error, some of them may have been
     /// written.
-    pub(crate) fn write(&mut self, blocks: &[u8], mut at: u64) -> io::Result<()> {
-        for part in blocks.chunks(CALL_BYTES) {
-            let written = match &mut self.direct {
-                Some(memory) => system::write(&self.file, memory.holding(part), at),
-                None => system::write(&self.file, part, at),
-            };
-            match written {
-                // The disk has larger blocks, or the file system cannot do it after all.
-                Err(error)
-                    if self.direct.is_some() && error.kind() == io::ErrorKind::InvalidInput =>
-                {
-                    self.direct = None;
-                    system::use_cache(&self.file)?;
-                    system::write(&self.file, part, at)?;
-                }
-                written => written?,
+    pub(crate) fn write(&mut self, blocks: &Blocks, at: u64) -> io::Result<()> {
+        debug_assert!(blocks.is_aligned(), "the last block was not filled");
+        match system::write(&self.file, blocks, at) {
+            // The disk has larger blocks, or the file system cannot do it after all.
+            Err(error) if self.is_direct && error.kind() == io::ErrorKind::InvalidInput => {
+                self.is_direct = false;
+                system::use_cache(&self.file)?;
+                system::write(&self.file, blocks, at)
             }
-            at += part.len() as u64;
+            written => written,
         }
-        Ok(())
     }
-}
 
-impl Aligned {
-    /// A copy of these bytes.
-    fn holding(&mut self, bytes: &[u8]) -> &[u8] {
-        if self.memory.len() < bytes.len() + MEMORY_ALIGNMENT {
-            self.memory = vec![0; bytes.len().next_power_of_two() + MEMORY_ALIGNMENT];
-            self.start = self.memory.as_ptr().align_offset(MEMORY_ALIGNMENT);
-        }
-        let place = self.memory.get_mut(self.start..self.start + bytes.len());
-        let place = place.unwrap_or_default();
-        place.copy_from_slice(bytes);
-        place
+    /// Takes disk space for the first `bytes` of the file, so that other programs cannot. The size and the content of
+    /// the file stay as they are. Does nothing on systems that cannot do this.
+    pub(crate) fn allocate(&self, bytes: u64) -> io::Result<()> {
+        system::allocate(&self.file, bytes)
     }
 }
 
@@ -95,31 +65,45 @@ mod system {
     use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
     use std::path::Path;
 
-    use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+    use rustix::fs::{
+        FallocateFlags, FsWord, OFlags, fallocate, fcntl_getfl, fcntl_setfl, fstatfs,
+    };
+    use rustix::io::Errno;
 
-    use super::{Aligned, SyncedFile};
+    use super::SyncedFile;
+
+    /// The type of a file system in memory (`man 2 statfs`).
+    const TMPFS: FsWord = 0x0102_1994;
 
     pub(super) fn open(options: &mut OpenOptions, path: &Path) -> io::Result<SyncedFile> {
-        let mut with = |flags: OFlags| {
-            // The system's flags fit into the type that it expects.
-            options.custom_flags(flags.bits().cast_signed());
-            options.open(path)
-        };
-        match with(OFlags::DSYNC | OFlags::DIRECT) {
+        // `OFlags::DSYNC` of rustix 1.1 has the value of `O_SYNC`, with which a commit also waits for the file's times.
+        let mut with = |flags| options.custom_flags(flags).open(path);
+        match with(libc::O_DSYNC | libc::O_DIRECT) {
             // A file system in memory, for example.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(SyncedFile {
-                file: with(OFlags::DSYNC)?,
-                direct: None,
+                file: with(libc::O_DSYNC)?,
+                is_direct: false,
             }),
             opened => Ok(SyncedFile {
                 file: opened?,
-                direct: Some(Aligned::default()),
+                is_direct: true,
             }),
         }
     }
 
     pub(super) fn write(file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
         file.write_all_at(bytes, at)
+    }
+
+    pub(super) fn allocate(file: &File, bytes: u64) -> io::Result<()> {
+        // A file system in memory would take the memory at once.
+        if fstatfs(file)?.f_type == TMPFS {
+            return Ok(());
+        }
+        match fallocate(file, FallocateFlags::KEEP_SIZE, 0, bytes) {
+            Err(Errno::OPNOTSUPP) => Ok(()),
+            allocated => Ok(allocated?),
+        }
     }
 
     pub(super) fn use_cache(file: &File) -> io::Result<()> {
@@ -137,13 +121,20 @@ mod system {
 
     pub(super) fn open(options: &mut OpenOptions, path: &Path) -> io::Result<SyncedFile> {
         let file = options.open(path)?;
-        Ok(SyncedFile { file, direct: None })
+        Ok(SyncedFile {
+            file,
+            is_direct: false,
+        })
     }
 
     pub(super) fn write(mut file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
         file.seek(SeekFrom::Start(at))?;
         file.write_all(bytes)?;
         file.sync_data()
+    }
+
+    pub(super) fn allocate(_: &File, _: u64) -> io::Result<()> {
+        Ok(())
     }
 
     pub(super) fn use_cache(_: &File) -> io::Result<()> {
@@ -155,18 +146,27 @@ mod system {
 mod tests {
     use super::*;
 
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_write_waits_for_its_data_and_not_for_the_times_of_the_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let synced = SyncedFile::open(&directory.path().join("file"), true).unwrap();
+        let flags = rustix::fs::fcntl_getfl(&synced.file).unwrap();
+        assert_eq!(flags.bits().cast_signed() & libc::O_SYNC, libc::O_DSYNC);
+    }
+
     #[test]
     fn blocks_are_written_where_they_belong_with_and_without_the_cache() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
-        let large = [vec![1; CALL_BYTES], vec![2; BLOCK_BYTES]].concat();
+        let large = Blocks::from([vec![1; 1 << 20], vec![2; BLOCK_BYTES]].concat());
         for past_cache in [true, false] {
             let mut file = SyncedFile::open(&path, true).unwrap();
             if !past_cache {
-                file.direct = None;
+                file.is_direct = false;
                 system::use_cache(&file.file).unwrap();
             }
-            file.write(&[7; 3 * BLOCK_BYTES], 0).unwrap();
+            file.write(&vec![7; 3 * BLOCK_BYTES].into(), 0).unwrap();
             file.write(&large, BLOCK_BYTES as u64).unwrap();
             let expected = [&[7; BLOCK_BYTES][..], &large].concat();
             assert!(std::fs::read(&path).unwrap() == expected);

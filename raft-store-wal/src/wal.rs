@@ -1,12 +1,13 @@
 //! The open log, which the stores and readers of all its groups share.
 
 use std::fmt;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{
+    Condvar, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+};
 
-use raft_core::entry::Entry;
-use raft_core::id::{GroupId, LogIndex};
+use raft_core::entry::{Entry, LogOutline};
+use raft_core::id::GroupId;
 use raft_core::store::{
     DirectoryLock, StoreError, SyncCounter, SyncMark, Watermark, WatermarkRecord, check_ends,
 };
@@ -28,7 +29,7 @@ pub(crate) struct Wal {
     committed: Condvar,
     /// Used only by the thread whose turn it is.
     committer: Mutex<Committer>,
-    /// Locked only for as long as a look-up takes.
+    /// Readers of entries do not use it, but its [published](GroupState::published) part.
     state: RwLock<State>,
     _lock: DirectoryLock,
 }
@@ -75,8 +76,11 @@ impl Wal {
         watermark.mark().check(&place, mark)?;
         // The watermark counts the commits that were found, so they must be durable first.
         let writer = Writer::open(&directory, &found, config)?;
+        found.state.groups().for_each(|(_, group)| group.publish());
         let groups = found.state.groups();
-        let index_bytes: usize = groups.map(|(_, group)| group.index.memory_bytes()).sum();
+        let index_bytes: usize = groups
+            .map(|(_, group)| group.log.index.memory_bytes())
+            .sum();
         tracing::info!(
             place,
             commits = found.commits,
@@ -101,6 +105,16 @@ impl Wal {
     /// The log's directory, for errors.
     pub(crate) fn place(&self) -> &str {
         &self.place
+    }
+
+    /// The directory of the segments.
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// The outline of a group that is in the log, as it was found. Later calls get an empty one.
+    pub(crate) fn take_outline(&self, group: GroupId) -> LogOutline {
+        std::mem::take(&mut self.state_mut().group_mut(group).outline)
     }
 
     /// The groups that are in the log.
@@ -176,13 +190,14 @@ impl Wal {
         };
         commits.commit(operation, mark, |number| {
             let written = writer.write(number, &mut drafts, &self.state())?;
-            let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.state_mut();
             for frame in written {
-                let group = state.group_mut(frame.group);
-                group.bounds = frame.part.bounds.unwrap_or(group.bounds);
-                group.locate(frame.part.first, frame.place);
+                let log = &mut state.group_mut(frame.group).log;
+                log.bounds = frame.part.bounds.unwrap_or(log.bounds);
+                log.locate(frame.part.first, frame.place);
             }
             for draft in drafts {
+                state.of(draft.group, GroupState::publish);
                 if draft.removes {
                     state.remove(draft.group);
                 } else if let Some(stable) = draft.stable {
@@ -209,25 +224,28 @@ impl Wal {
     fn write_idle_groups_again(&self, committer: &mut Committer) -> Result<(), StoreError> {
         let newest = committer.writer.newest_segment();
         let is_idle = |group: &GroupState| {
-            let first = group.index.first_segment();
+            let first = group.log.index.first_segment();
             first.is_some_and(|first| first + IDLE_SEGMENTS <= newest)
         };
         let idle: Vec<_> = {
             let state = self.state();
             let idle = state.groups().filter(|(_, group)| is_idle(group));
-            idle.map(|(id, group)| (id, group.bounds, group.index.bytes()))
-                .collect()
+            idle.map(|(id, group)| (id, group.log.clone())).collect()
         };
         let mut drafts = Vec::new();
         let mut bytes = 0;
-        for (group, bounds, group_bytes) in idle {
-            if !committer.writer.make_room(bytes + group_bytes) {
+        for (group, log) in idle {
+            let (bounds, group_bytes) = (log.bounds, log.index.bytes());
+            let make_room = || committer.writer.make_room(bytes + group_bytes);
+            if !committer.commits.tidy("enlarge a segment", make_room)? {
                 continue;
             }
             bytes += group_bytes;
             let mut spans = SpanReader::new(group);
+            let all = bounds.range();
+            let read = reader::read_range(&self.directory, &mut spans, &log, all, usize::MAX);
             // A damaged entry is reported when its group needs it.
-            let Ok(entries) = self.read(&mut spans, bounds.range(), usize::MAX) else {
+            let Ok(entries) = read else {
                 continue;
             };
             let entries: Vec<&Entry> = entries.iter().collect();
@@ -239,18 +257,6 @@ impl Wal {
             true => Ok(()),
             false => self.write(committer, "write idle groups again", drafts),
         }
-    }
-
-    /// Reads entries of the reader's group, as [`raft_core::store::LogReader::read`].
-    pub(crate) fn read(
-        &self,
-        spans: &mut SpanReader,
-        range: Range<LogIndex>,
-        bytes_max: usize,
-    ) -> Result<Vec<Entry>, StoreError> {
-        let group = spans.group();
-        let look = |with: &mut dyn FnMut(&GroupState)| self.look(group, with);
-        reader::read_range(&self.directory, spans, look, range, bytes_max)
     }
 
     /// A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing more.
@@ -273,6 +279,10 @@ impl Wal {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn state(&self) -> RwLockReadGuard<'_, State> {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -288,21 +298,20 @@ impl Drop for Turn<'_> {
 pub(crate) fn mark_of(found: &Replayed) -> WatermarkRecord {
     WatermarkRecord {
         commits: found.commits,
-        last: found.state.of(FIRST_GROUP, |group| group.bounds.last),
+        last: found.state.of(FIRST_GROUP, |group| group.log.bounds.last),
     }
 }
 
-/// Checks that the first and the last entry of each group are those that its bounds name. A node reads all
-/// others when it starts.
+/// Checks that the first and the last entry of each group are those that its bounds name. A node checks the chain
+/// between them when it starts.
 pub(crate) fn check(directory: &Path, state: &State) -> Result<(), StoreError> {
     let place = directory.display().to_string();
     state.groups().try_for_each(|(id, group)| {
-        check_ends(&place, "the log", &group.bounds, |index| {
-            let look = |with: &mut dyn FnMut(&GroupState)| with(group);
+        check_ends(&place, "the log", &group.log.bounds, |index| {
             let range = index..index.next();
             let mut spans = SpanReader::new(id);
-            let found = reader::read_range(directory, &mut spans, look, range, 1)?;
-            let missing = || group.bounds.missing(index, &place);
+            let found = reader::read_range(directory, &mut spans, &group.log, range, 1)?;
+            let missing = || group.log.bounds.missing(index, &place);
             found.into_iter().next().ok_or_else(missing)
         })
     })
@@ -325,8 +334,30 @@ mod tests {
 
     use super::*;
     use crate::group::Group;
+    use crate::log::WalLog;
     use crate::open::open_log;
     use crate::stable::WalStable;
+
+    #[test]
+    fn a_reader_needs_none_of_the_locks() {
+        use raft_core::store::LogStore;
+        let directory = tempfile::tempdir().unwrap();
+        let wal = Arc::new(open_log(directory.path(), &WalConfig::default()).unwrap());
+        let group = Arc::new(Group::new(Arc::clone(&wal), FIRST_GROUP));
+        let mut log = WalLog::new(group, LogOutline::default());
+        let mut reader = log.reader().unwrap();
+        let entries = raft_conformance::entries_after(log.bounds().unwrap().last, 1, 3);
+        log.append(&entries).unwrap();
+        log.sync().unwrap();
+        let range = log.bounds().unwrap().range();
+        let (sender, read) = std::sync::mpsc::channel();
+        thread::scope(|scope| {
+            let _locks = (wal.queue(), wal.committer(), wal.state_mut());
+            scope.spawn(move || sender.send(reader.read(range, usize::MAX).unwrap()));
+            let patience = std::time::Duration::from_secs(60);
+            assert_eq!(read.recv_timeout(patience), Ok(entries));
+        });
+    }
 
     /// Six groups write while a commit is in progress. The next commit serves all that wait.
     #[test]

@@ -9,6 +9,7 @@ use raft_core::id::GroupId;
 use raft_core::store::records::StableRecords;
 use raft_core::store::{StoreError, sync_directory};
 
+use crate::blocks::{BLOCK_BYTES, Blocks};
 use crate::config::WalConfig;
 use crate::draft::{Draft, Part};
 use crate::frame::{self, Mark};
@@ -16,7 +17,7 @@ use crate::replay::Replayed;
 use crate::segment::{self, Head};
 use crate::spares;
 use crate::state::{Place, State};
-use crate::synced_file::{BLOCK_BYTES, SyncedFile};
+use crate::synced_file::SyncedFile;
 
 /// The end of the log, and its file. Only one thread writes.
 #[derive(Debug)]
@@ -76,7 +77,7 @@ impl Writer {
         sync_directory(directory)?;
         let file = SyncedFile::open(&path, false).map_err(StoreError::io(&place, "open"))?;
         let room = file.len().map_err(StoreError::io(&place, "look at"))?;
-        Ok(Self {
+        let writer = Self {
             directory: directory.to_path_buf(),
             config: config.clone(),
             head,
@@ -85,7 +86,27 @@ impl Writer {
             previous: found.check,
             room,
             has_begun: false,
-        })
+        };
+        writer.allocate_ahead();
+        Ok(writer)
+    }
+
+    /// Takes the disk space for the rest of the newest segment, and for a spare one. A disk that is full already is no
+    /// error: the log goes on in the space that it has, and tries again after the next purge.
+    fn allocate_ahead(&self) {
+        let allocate = |path: PathBuf| spares::allocate(&path, self.full_bytes());
+        let newest = allocate(segment::path_of(&self.directory, self.head.number));
+        if let Err(error) = newest.and_then(|()| allocate(spares::next(&self.directory)?)) {
+            tracing::warn!(%error, "the log cannot take space for its next segment in advance");
+        }
+    }
+
+    /// The size of the file of a full segment.
+    fn full_bytes(&self) -> u64 {
+        let bytes = self.config.segment.0.saturating_add(self.reserve());
+        bytes
+            .checked_next_multiple_of(BLOCK_BYTES as u64)
+            .unwrap_or(bytes)
     }
 
     /// Writes a commit durably. `state` is the state before it.
@@ -101,7 +122,6 @@ impl Writer {
             .flat_map(|draft| draft.parts.iter().map(|part| (draft.group, *part)))
             .collect();
         let mut frames = joined(drafts);
-        fill_block(&mut frames);
         let end = self.end + frames.len() as u64;
         let uses_reserve = !has_entries && end <= self.room;
         let is_full = end > self.config.segment.0 && !uses_reserve;
@@ -122,7 +142,8 @@ impl Writer {
             };
             let mut content = self.beginning(head, known, state)?;
             let start = content.len();
-            content.append(&mut frames);
+            content.reserve(frames.len());
+            content.end().extend_from_slice(&frames);
             (self.head, self.end) = (head, 0);
             let written = self.seal(commit, &parts, &mut content, start);
             self.begin_segment(&mut content)?;
@@ -135,7 +156,7 @@ impl Writer {
     }
 
     /// The header of a segment, and the frame with the state before it.
-    fn beginning(&mut self, head: Head, known: Mark, state: &State) -> Result<Vec<u8>, StoreError> {
+    fn beginning(&mut self, head: Head, known: Mark, state: &State) -> Result<Blocks, StoreError> {
         let place = self.directory.display().to_string();
         let records = state.encode(&place)?;
         let mut content = head.encode();
@@ -146,8 +167,7 @@ impl Writer {
             return Err(StoreError::Misuse { place, detail });
         }
         self.previous = frame::seal(content.get_mut(start..).unwrap_or_default(), known);
-        fill_block(&mut content);
-        Ok(content)
+        Ok(content.into())
     }
 
     /// Marks the frames of a commit, which begin at `start` of `content`. That will be written at the end of
@@ -192,21 +212,23 @@ impl Writer {
 
     /// Makes room for frames of this size in the newest segment. Returns false if they do not fit, or if the disk
     /// is full. Then nothing has changed.
-    pub(crate) fn make_room(&mut self, bytes: u64) -> bool {
+    pub(crate) fn make_room(&mut self, bytes: u64) -> Result<bool, StoreError> {
         let end = self.end + bytes + self.reserve();
         if end > self.config.segment.0 {
-            return false;
+            return Ok(false);
         }
         if end <= self.room {
-            return true;
+            return Ok(true);
         }
-        let mut zeros = vec![0; usize::try_from(end - self.room).unwrap_or(usize::MAX)];
-        fill_block(&mut zeros);
-        let has_grown = self.file.write(&zeros, self.room).is_ok();
-        if has_grown {
-            self.room += zeros.len() as u64;
+        let mut zeros = Blocks::default();
+        zeros.fill_to(usize::try_from(end - self.room).unwrap_or(usize::MAX));
+        match self.file.write(&zeros, self.room) {
+            Err(error) if is_lack_of_space(&error) => return Ok(false),
+            written => written.map_err(self.failed("write"))?,
         }
-        has_grown
+        self.file.sync().map_err(self.failed("sync"))?;
+        self.room += zeros.len() as u64;
+        Ok(true)
     }
 
     /// The room to leave after entries, for votes and purges on a full disk.
@@ -215,16 +237,15 @@ impl Writer {
     }
 
     /// Writes frames at the end, durably. The file grows if less than `reserve` bytes would be left after them.
-    fn append(&mut self, frames: &mut Vec<u8>, reserve: u64) -> Result<(), StoreError> {
+    fn append(&mut self, frames: &mut Blocks, reserve: u64) -> Result<(), StoreError> {
         let end = self.end + frames.len() as u64;
         if end + reserve > self.room {
             let (least, most) = GROWTH_BYTES;
             let grown = end + self.room.clamp(least, most);
-            let full = self.config.segment.0.saturating_add(self.reserve());
-            let room = grown.min(full).max(end + reserve);
+            let room = grown.min(self.full_bytes()).max(end + reserve);
             self.room = room.next_multiple_of(BLOCK_BYTES as u64);
             let length = usize::try_from(self.room - self.end).unwrap_or(frames.len());
-            frames.resize(length, 0);
+            frames.fill_to(length);
         }
         self.file
             .write(frames, self.end)
@@ -247,7 +268,7 @@ impl Writer {
     }
 
     /// Begins the next segment. Its file gets the segment's name when it contains the state.
-    fn begin_segment(&mut self, content: &mut Vec<u8>) -> Result<(), StoreError> {
+    fn begin_segment(&mut self, content: &mut Blocks) -> Result<(), StoreError> {
         let spare = spares::next(&self.directory)?;
         let place = spare.display().to_string();
         self.file = SyncedFile::open(&spare, true).map_err(StoreError::io(&place, "open"))?;
@@ -273,13 +294,19 @@ impl Writer {
         let first = first.unwrap_or(self.head.number);
         let mut dropped = segment::list(&self.directory)?;
         dropped.retain(|number| *number < first);
-        if dropped.is_empty() {
-            return Ok(());
+        if !dropped.is_empty() {
+            spares::keep(&self.directory, &dropped, &self.config)?;
+            // Spare files will be overwritten, so a crash must not restore their old names.
+            sync_directory(&self.directory)?;
         }
-        spares::keep(&self.directory, &dropped, &self.config)?;
-        // Spare files will be overwritten, so a crash must not restore their old names.
-        sync_directory(&self.directory)
+        self.allocate_ahead();
+        Ok(())
     }
+}
+
+fn is_lack_of_space(error: &io::Error) -> bool {
+    use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+    matches!(error.kind(), FileTooLarge | QuotaExceeded | StorageFull)
 }
 
 /// Writes the bytes that are there already. A crash meanwhile leaves the same bytes.
@@ -291,20 +318,17 @@ fn write_again(file: &mut File, place: Range<u64>) -> io::Result<()> {
     file.write_all(&bytes)
 }
 
-/// Adds zeros until the bytes are whole blocks.
-fn fill_block(bytes: &mut Vec<u8>) {
-    bytes.resize(bytes.len().next_multiple_of(BLOCK_BYTES), 0);
-}
-
-/// The frames of all drafts, one after the other.
-fn joined(drafts: &mut [Draft]) -> Vec<u8> {
-    let mut all = drafts
-        .iter_mut()
-        .map(|draft| std::mem::take(&mut draft.frames));
-    let mut joined = all.next().unwrap_or_default();
-    for mut frames in all {
-        joined.append(&mut frames);
+/// The frames of all drafts, one after the other, in whole blocks.
+fn joined(drafts: &mut [Draft]) -> Blocks {
+    let Some((first, others)) = drafts.split_first_mut() else {
+        return Blocks::default();
+    };
+    let mut joined = std::mem::take(&mut first.frames);
+    joined.reserve(others.iter().map(|draft| draft.frames.len()).sum());
+    for draft in others {
+        joined.end().extend_from_slice(&draft.frames);
     }
+    joined.fill_block();
     joined
 }
 
@@ -343,8 +367,7 @@ pub(crate) fn create(
     let start = bytes.len();
     frame::put(&mut bytes, |out| out.extend(records));
     frame::seal(bytes.get_mut(start..).unwrap_or_default(), known);
-    fill_block(&mut bytes);
     let path = segment::path_of(directory, head.number);
     let place = path.display().to_string();
-    fs::write(&path, bytes).map_err(StoreError::io(place, "write"))
+    fs::write(&path, &*Blocks::from(bytes)).map_err(StoreError::io(place, "write"))
 }

@@ -1,4 +1,8 @@
-//! Two groups of one process keep their data in one log.
+//! Nodes that keep their data in the log.
+
+#[cfg(target_os = "linux")]
+#[path = "store/io.rs"]
+mod io;
 
 use std::io::Read;
 use std::path::Path;
@@ -73,4 +77,41 @@ async fn each_node_has_its_own_commands_after_a_restart() {
         one.shutdown().await.expect("an orderly end");
         two.shutdown().await.expect("an orderly end");
     }
+}
+
+/// The other test of this process reads only a few MiB.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_start_reads_the_log_once() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let stores = || raft_store_wal::open(directory.path()).expect("open");
+    // Without a membership the node applies nothing.
+    let start_and_stop = async || {
+        let node = Node::builder(
+            1,
+            stores(),
+            Network::new().transport(1),
+            Text(String::new()),
+        );
+        let node = node.start().await.expect("it starts");
+        node.shutdown().await.expect("an orderly end");
+    };
+    start_and_stop().await;
+    let mut log = stores().log;
+    let (entries, entry_bytes) = (5_000, 8 << 10);
+    for count in 1..=entries {
+        let entry = raft_conformance::sized(log.bounds().expect("the bounds").last, 0, entry_bytes);
+        log.append(&[entry]).expect("append");
+        if count % 10 == 0 {
+            log.sync().expect("sync");
+        }
+    }
+    drop(log);
+    let before = io::read_bytes();
+    start_and_stop().await;
+    let (read, stored) = (io::read_bytes() - before, entries * entry_bytes);
+    assert!(
+        (stored..stored * 5 / 4).contains(&read),
+        "{read} bytes read of {stored}"
+    );
 }

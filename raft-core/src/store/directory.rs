@@ -58,12 +58,21 @@ pub(crate) fn stored_bytes(directory: &Path) -> Result<u64, StoreError> {
         let item = item.map_err(StoreError::io(&place, "list"))?;
         bytes += match item.metadata() {
             Ok(found) if found.is_dir() => stored_bytes(&item.path())?,
-            Ok(found) => found.len(),
+            Ok(found) => file_bytes(&found),
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             Err(error) => return Err(StoreError::io(&place, "measure the files")(error)),
         };
     }
     Ok(bytes)
+}
+
+/// The size of a file, or the disk space that it has taken if that is more.
+pub fn file_bytes(file: &fs::Metadata) -> u64 {
+    #[cfg(unix)]
+    let allocated = std::os::unix::fs::MetadataExt::blocks(file).saturating_mul(512);
+    #[cfg(not(unix))]
+    let allocated = 0;
+    file.len().max(allocated)
 }
 
 /// Puts a finished file, or a finished directory of files, in place durably: syncs `aside`, renames it to

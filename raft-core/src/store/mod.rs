@@ -20,7 +20,9 @@ mod sync_counter;
 mod watermark;
 mod write_buffer;
 
-pub use directory::{DirectoryLock, create_directory, free_bytes, publish, sync_directory};
+pub use directory::{
+    DirectoryLock, create_directory, file_bytes, free_bytes, publish, sync_directory,
+};
 pub use error::StoreError;
 pub(crate) use file_snapshot::marks;
 pub use file_snapshot::{FileSnapshotStore, ReadOnlySnapshots};

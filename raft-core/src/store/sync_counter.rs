@@ -83,15 +83,15 @@ impl SyncCounter {
     ///
     /// # Errors
     /// Those of `change`. As after a failed commit, every further commit fails.
-    pub fn tidy(
+    pub fn tidy<T>(
         &mut self,
         operation: &'static str,
-        change: impl FnOnce() -> Result<(), StoreError>,
-    ) -> Result<(), StoreError> {
+        change: impl FnOnce() -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
         self.begin(operation)?;
-        change()?;
+        let changed = change()?;
         self.failed = false;
-        Ok(())
+        Ok(changed)
     }
 
     /// Marks the store as failed until the operation has ended, so that an early return or a panic leaves
@@ -195,7 +195,7 @@ mod commits_tests {
         let mut commits = SyncCounter::open("database", opened, mark(4)).unwrap();
         commits.tidy("drop", || Ok(())).unwrap();
         let full = || StoreError::io("database", "drop")(io::ErrorKind::StorageFull.into());
-        assert!(commits.tidy("drop", || Err(full())).is_err());
+        assert!(commits.tidy::<()>("drop", || Err(full())).is_err());
         let refused = commits.commit("write", SyncMark::default(), |_| Ok(()));
         let text = refused.unwrap_err().to_string();
         assert!(text.contains("an earlier commit failed"), "{text}");

@@ -99,7 +99,7 @@ impl Watermark {
         }
         let at = (mark.commits % 2) * SLOT_BYTES as u64;
         write_at(&mut self.file, at, &slot(mark))
-            .map_err(StoreError::io(self.path.display().to_string(), "write"))?;
+            .map_err(|error| StoreError::io(self.path.display().to_string(), "write")(error))?;
         self.mark = mark;
         Ok(())
     }
@@ -162,7 +162,8 @@ const SLOT_BYTES: usize = 4096;
 const MARK_BYTES: usize = MAGIC.len() + 4 + 8 + 8 + 8 + 4 + 4;
 
 fn slot(mark: WatermarkRecord) -> Vec<u8> {
-    let mut slot = MAGIC.to_vec();
+    let mut slot = Vec::with_capacity(MARK_BYTES);
+    slot.extend_from_slice(&MAGIC);
     slot.extend_from_slice(&VERSION.to_le_bytes());
     slot.extend_from_slice(&mark.commits.to_le_bytes());
     slot.extend_from_slice(&mark.last.id.index.get().to_le_bytes());

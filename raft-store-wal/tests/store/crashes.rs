@@ -76,9 +76,7 @@ fn frames_that_a_file_held_before_do_not_count() {
     let spare = used.path().join("raft.wal/spare");
     used.purge(&mut stores, 50);
     assert!(spare.exists());
-    while spare.exists() {
-        used.append(&mut stores, 1, 1, 20);
-    }
+    used.begin_segment(&mut stores);
     drop(stores);
     used.verify().expect("it opens");
     let found = fs::read(used.newest()).expect("read");
@@ -216,9 +214,8 @@ fn whatever_stands_in_the_spare_is_written_over() {
     for content in [&newest[..], b"", b"my notes", &[0xff; 5_000]] {
         fs::write(&spare, content).expect("write");
         let mut stores = used.open();
-        while spare.exists() {
-            used.append(&mut stores, 1, 1, 50);
-        }
+        used.begin_segment(&mut stores);
+        assert_eq!(fs::read(&spare).expect("read"), b"", "it is a new file");
         drop(stores);
         used.verify().expect("it opens");
     }

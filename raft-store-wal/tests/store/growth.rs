@@ -45,9 +45,7 @@ fn a_segment_is_used_again() {
     used.purge(&mut stores, 55);
     let spare = used.path().join("raft.wal/spare");
     assert_eq!(number(&spare), first);
-    while spare.exists() {
-        used.append(&mut stores, 1, 1, 20);
-    }
+    used.begin_segment(&mut stores);
     assert_eq!(number(&used.newest()), first);
     drop(stores);
     used.verify().expect("it opens");
@@ -97,10 +95,41 @@ fn an_opening_gives_spare_files_back_to_a_disk_that_is_getting_full() {
     assert_eq!(files(&used), used.segments().len() + 1);
 }
 
-/// The number of segments and spare files.
+/// The space counts as used, so no other program can fill the disk so far that votes and purges fail.
+#[cfg(target_os = "linux")]
+#[test]
+fn the_newest_segment_and_a_spare_one_have_their_disk_space_from_the_start() {
+    use std::os::unix::fs::MetadataExt;
+    let mut used = Used::new(0);
+    used.directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let disk = rustix::fs::statfs(used.path()).expect("the file system");
+    let (ext4, xfs) = (0xef53, 0x5846_5342);
+    if ![ext4, xfs].contains(&disk.f_type) {
+        return println!("not tested: this file system may not allocate space in advance");
+    }
+    let segment = ByteSize(1 << 20);
+    let mut stores = open_with(used.path(), &WalConfig { segment, ..small() }).expect("open");
+    while used.segments().len() < 4 {
+        for path in [used.newest(), used.path().join("raft.wal/spare")] {
+            let allocated = fs::metadata(&path).expect("a file").blocks() * 512;
+            assert!(allocated > segment.0, "{allocated} bytes of {path:?}");
+        }
+        used.append(&mut stores, 1, 1, 100 << 10);
+    }
+}
+
+/// The number of segments and spare files that have been written to.
 fn files(used: &Used) -> usize {
     fs::read_dir(used.path().join("raft.wal"))
         .expect("the log")
+        .filter(|file| {
+            file.as_ref()
+                .expect("a file")
+                .metadata()
+                .expect("a size")
+                .len()
+                > 0
+        })
         .count()
 }
 

@@ -6,6 +6,8 @@ mod crashes;
 mod damage;
 mod groups;
 mod growth;
+#[cfg(target_os = "linux")]
+mod io;
 mod read_only;
 mod reading;
 mod rebuilding;

@@ -34,26 +34,18 @@ fn child() {
     let log_bytes = 64 * 32 * 1_024;
     for bytes_max in [1, 10_000, 100_000, usize::MAX] {
         let mut reader = stores.log.reader().expect("a reader");
-        let before = read_bytes();
+        let before = crate::io::read_bytes();
         let mut next = range.start;
         while next < range.end {
             let found = reader.read(next..range.end, bytes_max).expect("read");
             next = found.last().expect("at least one").index().next();
         }
-        let read = read_bytes() - before;
+        let read = crate::io::read_bytes() - before;
         assert!(
             (log_bytes..log_bytes * 5 / 4).contains(&read),
             "{read} bytes read of {log_bytes}, at most {bytes_max} at a time"
         );
     }
-}
-
-/// The number of bytes that this process has read, according to Linux.
-#[cfg(target_os = "linux")]
-fn read_bytes() -> usize {
-    let text = std::fs::read_to_string("/proc/self/io").expect("Linux tells");
-    let line = text.lines().find_map(|line| line.strip_prefix("rchar: "));
-    line.expect("it is there").parse().expect("a number")
 }
 
 /// Entries are truncated, purged and appended while another thread reads. The reader gets consecutive

@@ -71,6 +71,14 @@ impl Used {
         append(stores, &self.entries[self.entries.len() - count..]);
     }
 
+    /// Appends small entries until another segment has begun.
+    pub(crate) fn begin_segment(&mut self, stores: &mut Stores) {
+        let newest = self.newest();
+        while self.newest() == newest {
+            self.append(stores, 1, 1, 50);
+        }
+    }
+
     pub(crate) fn purge(&mut self, stores: &mut Stores, count: usize) {
         self.purged = self.entries[count - 1].link();
         self.entries.drain(..count);

@@ -1,0 +1,96 @@
+//! The memory in which a commit is put together.
+
+use std::ops::{Deref, DerefMut};
+
+/// Files are written in whole blocks of this size, at multiples of it. Nearly every disk accepts them. Otherwise the
+/// writes go through the cache.
+pub(crate) const BLOCK_BYTES: usize = 512;
+/// A disk that accepts such blocks can fetch them from an address that is a multiple of this.
+const MEMORY_ALIGNMENT: usize = BLOCK_BYTES;
+
+/// Bytes that the disk can fetch from where they are, as long as they stay within the reserved capacity.
+#[derive(Debug, Default)]
+pub(crate) struct Blocks {
+    /// Padding, and then the bytes.
+    memory: Vec<u8>,
+    padding: usize,
+}
+
+impl Blocks {
+    /// Makes room for `additional` bytes and the rest of their last block, at an address that suits the disk.
+    pub(crate) fn reserve(&mut self, additional: usize) {
+        let needed = (self.len() + additional).next_multiple_of(BLOCK_BYTES);
+        if self.padding + needed <= self.memory.capacity() && self.is_aligned() {
+            return;
+        }
+        let mut memory: Vec<u8> = Vec::with_capacity(MEMORY_ALIGNMENT + needed);
+        let padding = memory.as_ptr().addr().wrapping_neg() % MEMORY_ALIGNMENT;
+        memory.resize(padding, 0);
+        memory.extend_from_slice(self);
+        *self = Self { memory, padding };
+    }
+
+    /// A vector that ends with the bytes, to append further ones.
+    pub(crate) fn end(&mut self) -> &mut Vec<u8> {
+        &mut self.memory
+    }
+
+    /// Adds zeros until there are at least `length` bytes, in whole blocks. Afterwards the address suits the disk.
+    pub(crate) fn fill_to(&mut self, length: usize) {
+        let length = length.max(self.len()).next_multiple_of(BLOCK_BYTES);
+        self.reserve(length - self.len());
+        self.memory.resize(self.padding + length, 0);
+    }
+
+    /// Fills the last block with zeros. Afterwards the address suits the disk.
+    pub(crate) fn fill_block(&mut self) {
+        self.fill_to(0);
+    }
+
+    /// Whether the address suits the disk.
+    pub(crate) fn is_aligned(&self) -> bool {
+        self.as_ptr().addr().is_multiple_of(MEMORY_ALIGNMENT)
+    }
+}
+
+impl From<Vec<u8>> for Blocks {
+    /// Adds zeros until the bytes are whole blocks.
+    fn from(memory: Vec<u8>) -> Self {
+        let mut blocks = Self { memory, padding: 0 };
+        blocks.fill_block();
+        blocks
+    }
+}
+
+impl Deref for Blocks {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        self.memory.get(self.padding..).unwrap_or_default()
+    }
+}
+
+impl DerefMut for Blocks {
+    fn deref_mut(&mut self) -> &mut [u8] {
+        self.memory.get_mut(self.padding..).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_move_only_if_they_outgrow_the_reserved_room() {
+        let mut blocks = Blocks::default();
+        blocks.reserve(700);
+        let address = blocks.as_ptr();
+        blocks.end().extend([1; 700]);
+        blocks.fill_block();
+        assert!(blocks.is_aligned() && blocks.as_ptr() == address);
+        blocks.end().extend([2; 10_000]);
+        blocks.fill_block();
+        assert!(blocks.is_aligned());
+        assert!(*blocks == [&[1; 700][..], &[0; 324], &[2; 10_000], &[0; 240]].concat());
+    }
+}
