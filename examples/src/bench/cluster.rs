@@ -39,7 +39,7 @@ pub(super) struct Shape {
 /// The nodes, and the values that must exist as long as they run.
 pub(super) struct Cluster {
     shape: Shape,
-    /// The founders, and then the address of one node that may join.
+    /// The founders, and then the addresses of two nodes that may join.
     addresses: Vec<(u64, String)>,
     directory: TempDir,
     network: Network,
@@ -74,7 +74,7 @@ impl Cluster {
     /// A group of which no node runs yet.
     pub(super) fn prepare(shape: Shape) -> Result<Self, Failure> {
         let directory = tempfile::tempdir().or_fail(|| "no temporary directory".into())?;
-        let ports = free_ports(usize::from(shape.nodes) + 1)?;
+        let ports = free_ports(usize::from(shape.nodes) + 2)?;
         let addresses = (1..).zip(ports);
         let thread = (shape.setting == Setting::MemoryTwoThreads)
             .then(|| RuntimeThread::start("nodes"))
@@ -104,7 +104,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts a founder, or the node that comes after them.
+    /// Starts a founder, or one of the nodes that come after them.
     pub(super) async fn start_node(&mut self, id: u64) -> Result<Node, Failure> {
         let place = self.place(id)?;
         let builder = match self.shape.setting.backends() {

@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use raft_core::change::MembershipChange;
+use raft_core::id::LogIndex;
+use raft_core::node::Node;
 
 use super::cluster::{Cluster, Shape, applied};
-use super::load::{Load, Measured, measure, measure_during};
+use super::load::{Load, measure, measure_during};
 use super::options::BenchOptions;
 use super::report::{Fact, Report};
 use super::setting::Setting;
+use super::usage::Usage;
 use super::writes::Write;
 use crate::failure::{Failure, OrFail};
 
@@ -35,23 +38,17 @@ pub(super) async fn snapshot(
     let quiet = quiet.map_err(Failure::new)?;
 
     let write = Write::at_leader(&cluster, payload).await?;
-    let take = leader.snapshot();
-    let taken = measure_during(write, load, WARM_UP, take).await;
+    let taken = measure_during(write, load, WARM_UP, take(&leader)).await;
     let (taking, taken) = taken.map_err(Failure::new)?;
-    let through = taken.or_fail(|| "the snapshot".into())?.id().index;
+    let through = taken?;
 
     let learner = cluster.start_node(NEW).await?;
-    let address = cluster.address(NEW)?;
     let write = Write::at_leader(&cluster, payload).await?;
-    let install = async {
-        let change = MembershipChange::new().add_learner(NEW, address);
-        let changed = leader.change_membership(change).await;
-        changed.or_fail(|| "the new member".into())?;
-        applied(&learner, through).await
-    };
-    let installed = measure_during(write, load, WARM_UP, install).await;
+    let installation = install(&cluster, &learner, through);
+    let installed = measure_during(write, load, WARM_UP, installation).await;
     let (installing, installed) = installed.map_err(Failure::new)?;
     installed?;
+    let [take_cpu, install_cpu] = cpu_without_writes(&mut cluster).await?;
     cluster.stop().await?;
 
     let about = format!("snapshot of {} MiB, {load}", options.snapshot_mib);
@@ -60,14 +57,10 @@ pub(super) async fn snapshot(
     };
     add("p99 of writes before", "ms", millis(quiet.p99));
     add("time to take it", "s", taking.took.as_secs_f64());
-    add("CPU time to take it", "s", extra_cpu(&taking, &quiet));
+    add("CPU time to take it", "s", take_cpu);
     add("p99 of writes meanwhile", "ms", millis(taking.p99));
     add("time to install it", "s", installing.took.as_secs_f64());
-    add(
-        "CPU time to install it",
-        "s",
-        extra_cpu(&installing, &quiet),
-    );
+    add("CPU time to install it", "s", install_cpu);
     add(
         "p99 of writes during the installation",
         "ms",
@@ -76,11 +69,32 @@ pub(super) async fn snapshot(
     Ok(())
 }
 
-/// The CPU seconds of a measurement without those that its writes cost anyway.
-fn extra_cpu(measured: &Measured, quiet: &Measured) -> f64 {
-    let usual = quiet.usage.cpu.as_secs_f64() / quiet.took.as_secs_f64().max(1e-9);
-    let all = measured.usage.cpu.as_secs_f64();
-    (all - usual * measured.took.as_secs_f64()).max(0.0)
+/// The CPU seconds to take another snapshot, and to install it on another member. Nothing is written meanwhile: writes
+/// get cheaper on a busy machine, so their cost cannot be subtracted.
+async fn cpu_without_writes(cluster: &mut Cluster) -> Result<[f64; 2], Failure> {
+    let learner = cluster.start_node(NEW + 1).await?;
+    let leader = cluster.leader().await?;
+    let begun = Usage::now();
+    let through = take(&leader).await?;
+    let taken = Usage::now();
+    install(cluster, &learner, through).await?;
+    let costs = [taken.since(begun), Usage::now().since(taken)];
+    Ok(costs.map(|usage| usage.cpu.as_secs_f64()))
+}
+
+/// Takes a snapshot, and returns its last index.
+async fn take(leader: &Node) -> Result<LogIndex, Failure> {
+    let taken = leader.snapshot().await.or_fail(|| "the snapshot".into())?;
+    Ok(taken.id().index)
+}
+
+/// Adds a learner, and waits until it has the state through an index.
+async fn install(cluster: &Cluster, learner: &Node, through: LogIndex) -> Result<(), Failure> {
+    let address = cluster.address(learner.id().get())?;
+    let change = MembershipChange::new().add_learner(learner.id(), address);
+    let changed = cluster.leader().await?.change_membership(change).await;
+    changed.or_fail(|| "the new member".into())?;
+    applied(learner, through).await
 }
 
 fn millis(time: Duration) -> f64 {
