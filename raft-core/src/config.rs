@@ -26,7 +26,7 @@ use crate::units::{duration, optional_duration, size};
 ///
 /// | setting | while the node runs |
 /// |---|---|
-/// | [`lease_reads`](Self::lease_reads) | fixed |
+/// | [`lease_reads`](Self::lease_reads), [`blocking_sync_timeout`](Self::blocking_sync_timeout) | fixed |
 /// | [`election_timeout`](Self::election_timeout) | fixed with lease reads. Otherwise the wait for a leader begins again |
 /// | [`heartbeat_interval`](Self::heartbeat_interval) | if it grows beyond a sixth of another member's election timeout, that member campaigns: first raise the timeouts of all members |
 /// | [`entry_bytes_max`](Self::entry_bytes_max), [`append_bytes_max`](Self::append_bytes_max) | limited by the largest message of the transport, which is fixed |
@@ -55,6 +55,18 @@ pub struct Config {
     /// Default 2 s, at least the election timeout.
     #[serde(with = "duration")]
     pub disk_stall_timeout: Duration,
+    /// Lets each sync of entries or votes block the event loop for at most this long. One thread then receives, stores and
+    /// acknowledges an entry, which saves two hops between threads on each node. Durability is the same.
+    ///
+    /// Default off, because it weakens rule 7: heartbeats, votes and reads may wait for the sync in progress and for the
+    /// next one. If a sync takes longer, another thread runs the event loop until a sync is fast again. So a disk that
+    /// hangs is still noticed. Try 5 ms on a disk that syncs in well under a millisecond. At most a fifth of
+    /// [`Config::heartbeat_interval`].
+    ///
+    /// Has no effect on a node that runs on a [runtime of the application](crate::node::NodeBuilder::runtime), or whose
+    /// stores never block.
+    #[serde(with = "optional_duration", skip_serializing_if = "Option::is_none")]
+    pub blocking_sync_timeout: Option<Duration>,
     /// Whether a node that starts on empty stores, though the group knows it, gets its vote back without an
     /// operator. The leader takes the vote from the lost disk and gives it to the new one once that has
     /// caught up. It does so for one node at a time, and only while a majority without that node is intact.
@@ -147,6 +159,7 @@ impl Default for Config {
             heartbeat_interval: Duration::from_millis(50),
             election_timeout: Duration::from_millis(300),
             disk_stall_timeout: Duration::from_secs(2),
+            blocking_sync_timeout: None,
             rejoin_with_empty_stores: true,
             lease_reads: false,
             clock_drift_max_percent: 10,
@@ -176,6 +189,11 @@ impl Config {
     /// # Errors
     /// [`ConfigError`] names the field, its value and what to set.
     pub fn validate(&self) -> Result<(), ConfigError> {
+        self.validate_times()?;
+        self.validate_limits()
+    }
+
+    fn validate_times(&self) -> Result<(), ConfigError> {
         let fail = |text: String| Err(ConfigError(text));
         if self.heartbeat_interval < Duration::from_millis(1) {
             return fail("heartbeat_interval must be at least 1 ms".into());
@@ -196,6 +214,12 @@ impl Config {
                 self.disk_stall_timeout, self.election_timeout
             ));
         }
+        if self.blocking_sync_timeout > Some(self.heartbeat_interval / 5) {
+            return fail(format!(
+                "blocking_sync_timeout must be at most a fifth of heartbeat_interval ({:?}), or off",
+                self.heartbeat_interval
+            ));
+        }
         if self.clock_drift_max_percent > 40 {
             return fail(
                 "clock_drift_max_percent must be at most 40: no lease would be left".into(),
@@ -210,6 +234,11 @@ impl Config {
                 self.election_timeout
             ));
         }
+        Ok(())
+    }
+
+    fn validate_limits(&self) -> Result<(), ConfigError> {
+        let fail = |text: String| Err(ConfigError(text));
         if self.entry_bytes_max > ENTRY_BYTES_LIMIT {
             return fail(format!(
                 "entry_bytes_max must be at most {ENTRY_BYTES_LIMIT}"
@@ -295,6 +324,17 @@ mod tests {
         assert!(error.0.contains("snapshot_interval"), "{error}");
         config.snapshot_interval = Some(config.election_timeout);
         assert_eq!(config.validate(), Ok(()));
+    }
+
+    #[test]
+    fn syncs_may_not_block_for_so_long_that_heartbeats_are_missed() {
+        let blocking = |millis| Config {
+            blocking_sync_timeout: Some(Duration::from_millis(millis)),
+            ..Config::default()
+        };
+        assert_eq!(blocking(10).validate(), Ok(()));
+        let error = blocking(11).validate().unwrap_err();
+        assert!(error.0.contains("blocking_sync_timeout"), "{error}");
     }
 
     #[test]

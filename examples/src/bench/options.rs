@@ -45,6 +45,9 @@ pub struct BenchOptions {
     /// The election timeout while writes are measured, for machines that pause for longer than the default one.
     #[arg(long)]
     pub election_timeout: Option<HumanDuration>,
+    /// Measure writes with this `blocking_sync_timeout`: syncs block the event loops for at most so long.
+    #[arg(long)]
+    pub blocking_sync_timeout: Option<HumanDuration>,
     /// How long to measure in each run, after half as long to warm up.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=600))]
     pub seconds: u64,

@@ -74,6 +74,7 @@ pub(super) async fn measure_writes(
     options: &BenchOptions,
 ) -> Result<Measured, Failure> {
     let mut shape = Shape::new(subject.setting, subject.nodes);
+    shape.config.blocking_sync_timeout = options.blocking_sync_timeout.map(|timeout| timeout.0);
     if let Some(timeout) = options.election_timeout {
         shape.config.election_timeout = timeout.0;
         shape.config.disk_stall_timeout = timeout.0.saturating_mul(10);

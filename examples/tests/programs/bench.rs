@@ -35,3 +35,10 @@ fn nodes_in_other_processes_are_counted() {
     let syncs = lines[0]["figures"]["syncs_a_node"]["median"].as_f64();
     assert!(syncs.unwrap() > 0.5, "{lines:?}");
 }
+
+#[test]
+fn nodes_whose_syncs_block_their_event_loops_sync_every_write() {
+    let lines = writes(&["--processes", "--blocking-sync-timeout", "10ms"]);
+    let syncs = lines[0]["figures"]["syncs_a_node"]["median"].as_f64();
+    assert!(syncs.unwrap() > 0.5, "{lines:?}");
+}

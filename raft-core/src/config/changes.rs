@@ -1,6 +1,7 @@
 //! The settings by name, and which of them a running node may change.
 
 use std::fmt;
+use std::time::Duration;
 
 use super::Config;
 use crate::units::{ByteSize, HumanDuration};
@@ -34,13 +35,15 @@ impl Config {
     /// All settings, in the order of the fields.
     ///
     /// A running node may change every setting ([`Node::set_config`](crate::node::Node::set_config)), except
-    /// [`Config::lease_reads`], and with lease reads also [`Config::election_timeout`].
+    /// [`Config::blocking_sync_timeout`] and [`Config::lease_reads`], and with lease reads also
+    /// [`Config::election_timeout`].
     pub fn settings(&self) -> Vec<Setting> {
         // Names every field, so that none can be forgotten when one is added.
         let Self {
             heartbeat_interval,
             election_timeout,
             disk_stall_timeout,
+            blocking_sync_timeout,
             rejoin_with_empty_stores,
             lease_reads,
             clock_drift_max_percent,
@@ -61,8 +64,6 @@ impl Config {
             catch_up_bytes,
             snapshots_retained,
         } = self;
-        let snapshot_interval =
-            snapshot_interval.map(|interval| HumanDuration(interval).to_string());
         vec![
             free("heartbeat_interval", HumanDuration(*heartbeat_interval)),
             // The leases of other members rely on it.
@@ -71,6 +72,10 @@ impl Config {
                 ..free("election_timeout", HumanDuration(*election_timeout))
             },
             free("disk_stall_timeout", HumanDuration(*disk_stall_timeout)),
+            Setting {
+                needs_restart: true,
+                ..free("blocking_sync_timeout", or_off(*blocking_sync_timeout))
+            },
             free("rejoin_with_empty_stores", rejoin_with_empty_stores),
             Setting {
                 needs_restart: true,
@@ -88,10 +93,7 @@ impl Config {
             free("snapshot_entries", snapshot_entries),
             free("snapshot_bytes", ByteSize(*snapshot_bytes)),
             free("disk_reserve", ByteSize(*disk_reserve)),
-            free(
-                "snapshot_interval",
-                snapshot_interval.as_deref().unwrap_or("off"),
-            ),
+            free("snapshot_interval", or_off(*snapshot_interval)),
             free("trailing_entries", trailing_entries),
             free("trailing_bytes", ByteSize(*trailing_bytes)),
             free("catch_up_bytes", ByteSize(*catch_up_bytes)),
@@ -119,6 +121,10 @@ impl fmt::Display for SettingChange {
         let Self { name, from, to, .. } = self;
         write!(f, "{name} {from} -> {to}")
     }
+}
+
+fn or_off(duration: Option<Duration>) -> String {
+    duration.map_or("off".to_owned(), |it| HumanDuration(it).to_string())
 }
 
 /// A setting that may change while the node runs.
@@ -150,7 +156,8 @@ mod tests {
     #[test]
     fn every_setting_is_named_as_in_a_file() {
         let config = Config {
-            snapshot_interval: Some(std::time::Duration::from_secs(300)),
+            snapshot_interval: Some(Duration::from_secs(300)),
+            blocking_sync_timeout: Some(Duration::from_millis(5)),
             ..Config::default()
         };
         let file = serde_json::to_value(&config).unwrap();
@@ -175,15 +182,18 @@ mod tests {
             fixed.map(|setting| setting.name).collect()
         };
         let mut config = Config::default();
-        assert_eq!(fixed(&config), ["lease_reads"]);
+        assert_eq!(fixed(&config), ["blocking_sync_timeout", "lease_reads"]);
         config.lease_reads = true;
-        assert_eq!(fixed(&config), ["election_timeout", "lease_reads"]);
+        assert_eq!(
+            fixed(&config),
+            ["election_timeout", "blocking_sync_timeout", "lease_reads"]
+        );
     }
 
     #[test]
     fn a_change_names_both_values() {
         let next = Config {
-            snapshot_interval: Some(std::time::Duration::from_secs(300)),
+            snapshot_interval: Some(Duration::from_secs(300)),
             cached_bytes_max: 1 << 20,
             ..Config::default()
         };

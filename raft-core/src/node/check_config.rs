@@ -12,15 +12,23 @@ pub enum SetConfigError {
     #[error("invalid configuration: {0}")]
     Invalid(#[from] ConfigError),
     /// These settings are fixed while the node runs.
-    #[error(
-        "{} needs a restart: leases rely on equal values on all members, so set the new value on every \
-         member, and stop all of them before you start the first",
-        list(.0)
-    )]
+    #[error("{} needs a restart: {}", list(.0), how_to_restart(.0))]
     NeedsRestart(Vec<SettingChange>),
     /// The node has stopped, or did so meanwhile.
     #[error("{0}")]
     Stopped(StopReason),
+}
+
+fn how_to_restart(fixed: &[SettingChange]) -> &'static str {
+    match fixed {
+        [only] if only.name == "blocking_sync_timeout" => {
+            "start this node again with the new value"
+        }
+        _ => {
+            "leases rely on equal values on all members, so set the new value on every member, and stop all of \
+             them before you start the first"
+        }
+    }
 }
 
 /// Checks new settings for a node that runs with `present`, and returns what they change.

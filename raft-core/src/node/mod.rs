@@ -18,7 +18,8 @@
 //!
 //! Calls that never block are made on the event loop itself, so a write to stores in memory needs no other
 //! thread. A thread takes all queued work at once, and is woken once for it. Nothing waits for a batch to
-//! fill.
+//! fill. With [`blocking_sync_timeout`](crate::config::Config::blocking_sync_timeout), the log thread also runs the event
+//! loop as long as the disk is fast.
 //!
 //! # The simulated part
 //!
@@ -38,6 +39,7 @@
 
 pub(crate) mod applier;
 mod backup;
+mod blocking_sync;
 mod builder;
 mod check_config;
 mod clock;

@@ -15,6 +15,7 @@ use tokio::runtime::{self, Handle};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tracing::Instrument;
 
+use super::blocking_sync::{RuntimeLoan, SharedRuntime};
 use super::check_config::inbox_bytes_max;
 use super::clock::Clock;
 use super::completion::Completion;
@@ -84,9 +85,10 @@ fn run(parts: NodeParts, runtime: Option<Handle>, started: Started) {
         Ok(recovered) => recovered,
         Err(error) => return refuse(started, error),
     };
-    let node = |started| serve(recovered, config, transport, started);
+    let sync_timeout = config.blocking_sync_timeout;
+    let node = |loan, started| serve(recovered, config, transport, loan, started);
     if let Some(runtime) = runtime {
-        let node = node(started);
+        let node = node(None, started);
         runtime.spawn(async move {
             let ended = node.await;
             // If the runtime ends first, the threads end by themselves.
@@ -96,9 +98,9 @@ fn run(parts: NodeParts, runtime: Option<Handle>, started: Started) {
     }
     match runtime::Builder::new_current_thread().enable_all().build() {
         Ok(own) => {
-            let ended = own.block_on(node(started));
-            own.shutdown_timeout(RUNTIME_END_MAX);
-            ended.join();
+            let own = SharedRuntime::new(own);
+            let loan = sync_timeout.map(|timeout| own.loan(timeout));
+            own.run(node(loan, started), RUNTIME_END_MAX).join();
         }
         Err(error) => refuse(started, StartError::Thread(error)),
     }
@@ -109,11 +111,12 @@ async fn serve(
     recovered: Recovered,
     config: Config,
     transport: Arc<dyn Transport>,
+    loan: Option<RuntimeLoan>,
     started: Started,
 ) -> Ended {
     let identity = recovered.identity;
     let span = tracing::info_span!("raft", node = %identity.node, group = %identity.group);
-    let (mut threads, completions) = Threads::new(identity.node, span.clone());
+    let (mut threads, completions) = Threads::new(identity.node, span.clone(), loan);
     let stop_notifier = StopNotifier::new();
     let assembled = assemble(
         recovered,

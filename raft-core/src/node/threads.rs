@@ -9,6 +9,7 @@ use std::thread::{Builder, JoinHandle};
 use tokio::sync::mpsc;
 use tracing::Span;
 
+use super::blocking_sync::RuntimeLoan;
 use super::completion::Completion;
 use super::error::StopReason;
 use super::panic::panic_message;
@@ -21,21 +22,32 @@ pub(super) struct Threads {
     /// Keeps the channel of the completions open, even if no thread uses it.
     completions: mpsc::UnboundedSender<Completion>,
     stopping: Arc<AtomicBool>,
+    loan: Option<RuntimeLoan>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Threads {
     /// No threads yet. The receiver gets the reports of later ones.
-    pub(super) fn new(node: NodeId, span: Span) -> (Self, mpsc::UnboundedReceiver<Completion>) {
+    pub(super) fn new(
+        node: NodeId,
+        span: Span,
+        loan: Option<RuntimeLoan>,
+    ) -> (Self, mpsc::UnboundedReceiver<Completion>) {
         let (completions, reported) = mpsc::unbounded_channel();
         let threads = Self {
             node,
             span,
             completions,
             stopping: Arc::default(),
+            loan,
             threads: Vec::new(),
         };
         (threads, reported)
+    }
+
+    /// The access to the runtime for the log thread. `None` unless its syncs may block the event loop.
+    pub(super) fn take_loan(&mut self) -> Option<RuntimeLoan> {
+        self.loan.take()
     }
 
     /// Becomes true when the node stops, because no caller waits for a long job then.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 use super::applier::Applier;
+use super::blocking_sync::RuntimeLoan;
 use super::clock::Clock;
 use super::completion::Completion;
 use super::disk_space::DiskSpace;
@@ -60,7 +61,8 @@ impl Workers {
                     Err(error) => Err(StopReason::Store(Arc::new(error))),
                 }
             };
-            threads.start("log", move |done| run(queue, done, write))?;
+            let loan = threads.take_loan();
+            threads.start("log", move |done| run(queue, done, loan.as_ref(), write))?;
             let (fetches, queue) = mpsc::unbounded_channel();
             threads.start("reader", move |done| log_reader::run(reader, queue, done))?;
             (Worker::to_thread(writes), Worker::to_thread(fetches))
@@ -70,7 +72,7 @@ impl Workers {
         let applier = if applier.may_block() {
             let (jobs, queue) = mpsc::unbounded_channel();
             let apply = move |jobs| applier.perform(jobs).map(Completion::Applied);
-            threads.start("apply", move |done| run(queue, done, apply))?;
+            threads.start("apply", move |done| run(queue, done, None, apply))?;
             Worker::to_thread(jobs)
         } else {
             Worker::in_place(Box::new(applier))
@@ -93,23 +95,36 @@ impl Workers {
 }
 
 /// The log thread and the apply thread: takes all queued jobs, and reports once. A failure is the last
-/// report.
+/// report. With a `loan`, the thread runs the event loop while it waits for jobs.
 fn run<Job>(
     mut queue: mpsc::UnboundedReceiver<Vec<Job>>,
     completions: &mpsc::UnboundedSender<Completion>,
+    loan: Option<&RuntimeLoan>,
     mut perform: impl FnMut(Vec<Job>) -> Result<Completion, StopReason>,
 ) {
-    while let Some(mut jobs) = queue.blocking_recv() {
+    // If the event loop has ended, the queue ends as well.
+    let report = |completion| drop(completions.send(completion));
+    let mut next = queue.blocking_recv();
+    while let Some(mut jobs) = next {
         while let Ok(more) = queue.try_recv() {
             jobs.extend(more);
         }
-        let done = perform(jobs);
-        let has_failed = done.is_err();
-        // If the event loop has ended, the queue ends as well.
-        let _ = completions.send(done.unwrap_or_else(Completion::Failed));
-        if has_failed {
-            return;
-        }
+        next = match (perform(jobs), loan) {
+            (Err(reason), _) => return report(Completion::Failed(reason)),
+            (Ok(done), None) => {
+                report(done);
+                queue.blocking_recv()
+            }
+            (Ok(done), Some(loan)) => {
+                // From inside the runtime, the report needs no call to the system.
+                let received = loan.between_writes(async {
+                    report(done);
+                    queue.recv().await
+                });
+                // The last writes of an event loop that has ended are still performed.
+                received.unwrap_or_else(|| queue.blocking_recv())
+            }
+        };
     }
 }
 

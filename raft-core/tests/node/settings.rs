@@ -14,6 +14,7 @@ fn with_another(config: &Config, name: &str) -> Config {
     let mut file = serde_json::to_value(config).unwrap();
     let value = &mut file[name];
     *value = match &*value {
+        Value::Null if name.ends_with("_timeout") => json!("5ms"),
         Value::Null => json!("5m"),
         Value::Bool(is_on) => json!(!is_on),
         Value::Number(number) => json!(number.as_u64().unwrap() + 1),

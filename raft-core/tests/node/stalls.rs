@@ -92,7 +92,21 @@ struct Member {
 }
 
 async fn start_three(network: &Network) -> Vec<Member> {
+    start_three_with(network, Config::default()).await
+}
+
+/// Three nodes whose syncs block their event loops, after enough fast writes for that.
+async fn start_three_blocking(network: &Network) -> Vec<Member> {
     let mut config = Config::default();
+    config.blocking_sync_timeout = Some(Duration::from_millis(10));
+    let group = start_three_with(network, config).await;
+    for _ in 0..20 {
+        write(&group, usize::MAX, "early").await;
+    }
+    group
+}
+
+async fn start_three_with(network: &Network, mut config: Config) -> Vec<Member> {
     config.disk_stall_timeout = config.election_timeout;
     let mut started = Vec::new();
     for id in 1..=3_u64 {
@@ -176,8 +190,15 @@ async fn a_write_through_a_node_whose_disk_hangs_is_answered_by_the_leader() {
 /// Syncs run on a thread of their own, so the event loop notices that they do not end.
 #[tokio::test]
 async fn a_leader_whose_disk_hangs_is_replaced_and_comes_back() {
-    let network = Network::new();
-    let group = start_three(&network).await;
+    hang_the_disk_of_the_leader(start_three(&Network::new()).await).await;
+}
+
+#[tokio::test]
+async fn a_leader_whose_blocking_sync_hangs_is_replaced_and_comes_back() {
+    hang_the_disk_of_the_leader(start_three_blocking(&Network::new()).await).await;
+}
+
+async fn hang_the_disk_of_the_leader(group: Vec<Member>) {
     let old = write(&group, usize::MAX, "first").await;
     group[old].gate.close();
     let node = group[old].node.clone();
@@ -235,8 +256,15 @@ async fn a_read_does_not_wait_for_the_disk_of_a_follower() {
 /// The second sync would succeed, but would not show what the first one has lost.
 #[tokio::test]
 async fn a_sync_that_has_failed_is_not_tried_again() {
-    let network = Network::new();
-    let group = start_three(&network).await;
+    fail_a_sync_of_a_follower(start_three(&Network::new()).await).await;
+}
+
+#[tokio::test]
+async fn a_blocking_sync_that_has_failed_stops_the_node() {
+    fail_a_sync_of_a_follower(start_three_blocking(&Network::new()).await).await;
+}
+
+async fn fail_a_sync_of_a_follower(group: Vec<Member>) {
     let leader = write(&group, usize::MAX, "first").await;
     let at = (leader + 1) % 3;
     let sick = &group[at];

@@ -1,15 +1,19 @@
 //! Nodes with threads of their own, and stores that may block. These tests run in real time.
 
+use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::consensus::RoleName;
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogIndex};
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, Outcome, StopReason};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_core::store::{LogBounds, LogReader, LogStore, StoreError, Stores};
 
 use crate::support::{Book, members, soon};
@@ -174,4 +178,54 @@ async fn a_panicking_store_is_a_reason_to_stop_and_not_a_hang() {
         matches!(reason, StopReason::Panicked { place: "log", .. }),
         "{reason}"
     );
+}
+
+/// Runs on the event loop, and answers each command with the name of the thread.
+struct ThreadName;
+
+impl StateMachine for ThreadName {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        let name = std::thread::current().name().unwrap().to_owned();
+        Ok(vec![name.into(); batch.len()])
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::of_bytes(""))
+    }
+
+    fn restore(&mut self, _: &SnapshotMeta, _: &mut dyn Read) -> Result<(), StateMachineError> {
+        Ok(())
+    }
+
+    fn may_block(&self) -> bool {
+        false
+    }
+}
+
+#[tokio::test]
+async fn the_log_thread_runs_the_event_loop_only_if_syncs_may_block_it() {
+    for timeout in [
+        Config::default().blocking_sync_timeout,
+        Some(Duration::from_millis(10)),
+    ] {
+        let stores = MemoryStores::new().open();
+        let syncs_left = Arc::new(AtomicUsize::new(usize::MAX));
+        let log = Box::new(Slow {
+            log: stores.log,
+            syncs_left,
+        });
+        let mut config = Config::default();
+        config.blocking_sync_timeout = timeout;
+        let stores = Stores { log, ..stores };
+        let builder = Node::builder(1, stores, Network::new().transport(1), ThreadName);
+        let builder = builder.config(config).initial_membership(members(1));
+        let nodes = [builder.start().await.unwrap()];
+        let node = leader(&nodes).await;
+        let mut on_log_thread = false;
+        for _ in 0..200 {
+            on_log_thread |= soon(node.propose("x")).await.unwrap().response == "raft-1-log";
+        }
+        assert_eq!(on_log_thread, timeout.is_some());
+        soon(node.shutdown()).await.unwrap();
+    }
 }
