@@ -11,7 +11,7 @@ use raft_core::entry::{self, Entry};
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::{LogReader, StoreError, StoredRange};
 
-use crate::frame::{self, HEADER_BYTES, Header, Kind};
+use crate::frame::{self, HEADER_BYTES, Kind};
 use crate::index::Span;
 use crate::segment::{self, Head};
 use crate::state::{GroupLog, split_first_index};
@@ -219,10 +219,8 @@ impl Frames {
     fn verify(&mut self, directory: &Path, group: GroupId, head: Head) -> Result<(), StoreError> {
         while let Some(rest) = self.bytes.get(self.next..).filter(|rest| !rest.is_empty()) {
             let at = self.next;
-            // With another salt, the open file has become a later segment.
-            let header = Header::parse(rest).filter(|header| header.salt == head.salt);
-            let intact = header.and_then(|header| Some((header, header.body(rest)?)));
-            let Some((header, body)) = intact else {
+            // The open file may have become a later segment.
+            let Some((header, body)) = head.frame(rest) else {
                 let place = segment::path_of(directory, self.segment);
                 let place = place.display().to_string();
                 let frame = format!("the frame at byte {}", self.offset + at as u64);
@@ -276,41 +274,47 @@ mod tests {
 
     use raft_conformance::entries_after;
     use raft_core::id::ChainLink;
+    use raft_core::store::Stores;
     use raft_core::units::ByteSize;
     use tempfile::TempDir;
 
     use super::*;
     use crate::config::WalConfig;
-    use crate::replay::{Replayed, replay};
+    use crate::replay::replay;
     use crate::state::FIRST_GROUP;
 
-    /// The log may change between any two calls. The result has the entries from before a truncation or
-    /// those from after it, and never a mixture.
-    #[test]
-    fn a_truncation_while_entries_are_read_is_no_damage() {
+    fn with_a_segment_for_each_commit() -> (TempDir, Stores) {
         let directory = TempDir::new().unwrap();
         let config = WalConfig {
             segment: ByteSize(0),
             ..WalConfig::default()
         };
-        let mut stores = crate::open_with(directory.path(), &config).unwrap();
+        let stores = crate::open_with(directory.path(), &config).unwrap();
+        (directory, stores)
+    }
+
+    fn replayed(log: &Path) -> GroupLog {
+        let state = replay(log).unwrap().state;
+        state.of(FIRST_GROUP, |group| group.log.clone())
+    }
+
+    /// The log may change between any two calls. The result has the entries from before a truncation or
+    /// those from after it, and never a mixture.
+    #[test]
+    fn a_truncation_while_entries_are_read_is_no_damage() {
+        let (directory, mut stores) = with_a_segment_for_each_commit();
         let old = entries_after(ChainLink::ORIGIN, 1, 6);
         for entry in &old {
             stores.log.append(std::slice::from_ref(entry)).unwrap();
             stores.log.sync().unwrap();
         }
         let log = directory.path().join("raft.wal");
-        let state_of = |found: Replayed| {
-            found
-                .state
-                .of(FIRST_GROUP, |group| Arc::new(group.log.clone()))
-        };
-        let before = state_of(replay(&log).unwrap());
+        let before = Arc::new(replayed(&log));
         stores.log.truncate_suffix(LogIndex::new(3)).unwrap();
         let new = entries_after(old[1].link(), 2, 4);
         stores.log.append(&new).unwrap();
         stores.log.sync().unwrap();
-        let after = state_of(replay(&log).unwrap());
+        let after = Arc::new(replayed(&log));
         for looks_before in 0..10 {
             let looks = Cell::new(0);
             let state = || {
@@ -334,12 +338,7 @@ mod tests {
 
     #[test]
     fn a_reader_whose_files_were_given_back_reads_the_new_entries() {
-        let directory = TempDir::new().unwrap();
-        let config = WalConfig {
-            segment: ByteSize(0),
-            ..WalConfig::default()
-        };
-        let mut stores = crate::open_with(directory.path(), &config).unwrap();
+        let (directory, mut stores) = with_a_segment_for_each_commit();
         let log = directory.path().join("raft.wal");
         let range = LogIndex::new(1)..LogIndex::new(4);
         let [old, new] = [1, 2].map(|term| {
@@ -347,10 +346,9 @@ mod tests {
             let entries = entries_after(ChainLink::ORIGIN, term, 3);
             stores.log.append(&entries).unwrap();
             stores.log.sync().unwrap();
-            let state = replay(&log).unwrap().state;
             Arc::new(GroupLog {
                 truncations: term,
-                ..state.of(FIRST_GROUP, |group| group.log.clone())
+                ..replayed(&log)
             })
         });
         let mut spans = SpanReader::new(FIRST_GROUP);
@@ -371,10 +369,7 @@ mod tests {
             directory
         });
         let [ours, other] = directories.each_ref().map(|it| it.path().join("raft.wal"));
-        let log = replay(&ours)
-            .unwrap()
-            .state
-            .of(FIRST_GROUP, |group| group.log.clone());
+        let log = replayed(&ours);
         let mut spans = SpanReader::new(FIRST_GROUP);
         spans.fill(&ours, 1, 0, &mut [0]).unwrap();
         std::fs::copy(segment::path_of(&other, 1), segment::path_of(&ours, 1)).unwrap();

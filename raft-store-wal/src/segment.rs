@@ -61,6 +61,12 @@ impl Head {
         Ok(Self::decode(&bytes).filter(|head| head.number == number))
     }
 
+    /// The frame at the beginning of `bytes`, if it is intact and belongs to this segment.
+    pub(crate) fn frame(self, bytes: &[u8]) -> Option<(Header, &[u8])> {
+        let header = Header::parse(bytes).filter(|header| header.salt == self.salt)?;
+        Some((header, header.body(bytes)?))
+    }
+
     /// The part of an intact header before its checksum.
     fn checked(bytes: &[u8]) -> Option<&[u8]> {
         let (checked, rest) = bytes.split_at_checked(HEAD_BYTES - 8)?;
@@ -126,9 +132,7 @@ impl Segment {
 
     /// The frame at `offset`, if an intact one of this segment is there.
     pub(crate) fn frame(&self, offset: usize) -> Option<(Header, &[u8])> {
-        let rest = self.bytes.get(offset..)?;
-        let header = Header::parse(rest).filter(|header| header.salt == self.head.salt)?;
-        Some((header, header.body(rest)?))
+        self.head.frame(self.bytes.get(offset..)?)
     }
 
     /// The body of the last intact frame from `offset` on that belongs to a commit after `commit`. If there

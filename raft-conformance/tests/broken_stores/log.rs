@@ -132,10 +132,9 @@ impl LogStore for BrokenLog {
         let mut outline = LogOutline::default();
         for entry in &self.remembered.get().appended {
             if !keeps_replaced || outline.checksum(entry.index()).is_none() {
-                outline.add(
-                    entry.index(),
-                    &[&entry.header(), entry.payload().bytes()].concat(),
-                );
+                let mut record = Vec::new();
+                entry.encode_into(&mut record);
+                outline.add(entry.index(), &record);
             }
         }
         Ok(outline)

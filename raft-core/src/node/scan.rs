@@ -8,12 +8,8 @@ use crate::consensus::{Gathering, Recovery};
 use crate::entry::{Entry, LogOutline};
 use crate::id::{LogId, LogIndex};
 use crate::snapshot::SnapshotMeta;
-use crate::store::{LogBounds, LogReader, StoreError};
-
-/// The size of the pieces in which the log is read.
-pub(super) const SCAN_BYTES: usize = 1 << 20;
-/// The name of the log in errors about contradictions in it.
-pub(super) const LOG: &str = "log";
+use crate::store::walk::{check_last, for_each_entry};
+use crate::store::{LogBounds, LogReader};
 
 /// The single pass over the stored log.
 pub(super) struct Scan {
@@ -60,36 +56,13 @@ impl Scan {
             let stop = ahead.map(|id| id.index.next()).fold(end, LogIndex::min);
             let unread = outline.first_skippable(&(start.next()..stop));
             let unread = unread.unwrap_or(stop);
-            self.read(reader, start..unread, bounds.last.id)?;
+            for_each_entry(reader, start..unread, |entry| {
+                self.see(entry, bounds.last.id)
+            })?;
             self.recovery.skip(outline.skippable(&(unread..stop)));
             start = self.recovery.last().id.index.next();
         }
-        let last = self.recovery.last();
-        if last != bounds.last {
-            let detail = format!("entry {last} was read there");
-            return Err(StoreError::damaged(LOG, bounds.last.to_string(), &detail).into());
-        }
-        Ok(())
-    }
-
-    fn read(
-        &mut self,
-        reader: &mut dyn LogReader,
-        mut range: Range<LogIndex>,
-        last: LogId,
-    ) -> Result<(), StartError> {
-        while !range.is_empty() {
-            let entries = reader.read(range.clone(), SCAN_BYTES)?;
-            if entries.is_empty() {
-                let what = format!("entry {}", range.start);
-                return Err(StoreError::damaged(LOG, what, &"it is not there").into());
-            }
-            for entry in entries {
-                range.start = range.start.next();
-                self.see(entry, last)?;
-            }
-        }
-        Ok(())
+        Ok(check_last(bounds, self.recovery.last())?)
     }
 
     fn see(&mut self, entry: Entry, last: LogId) -> Result<(), StartError> {
@@ -123,6 +96,7 @@ mod tests {
     use crate::membership::Membership;
     use crate::restoration::Restoration;
     use crate::snapshot::SnapshotHeader;
+    use crate::store::StoreError;
     use crate::time::ClusterTime;
 
     /// A stored log that counts the entries that are read.
@@ -179,7 +153,9 @@ mod tests {
     }
 
     fn record(entry: &Entry) -> Vec<u8> {
-        [&entry.header(), entry.payload().bytes()].concat()
+        let mut record = Vec::new();
+        entry.encode_into(&mut record);
+        record
     }
 
     fn outline_of(written: &[Entry]) -> LogOutline {

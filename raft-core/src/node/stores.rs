@@ -22,7 +22,7 @@ use std::sync::Arc;
 use super::applier::{Applier, open};
 use super::error::StartError;
 use super::restore::InitialState;
-use super::scan::{LOG, SCAN_BYTES, Scan};
+use super::scan::Scan;
 use crate::config::Config;
 use crate::consensus::Recovery;
 use crate::entry::{Entry, Payload, Proposal};
@@ -36,6 +36,7 @@ use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{CommandVersions, RestoreCheck, StateMachine};
 use crate::store::contents::contents;
 use crate::store::rng::entropy;
+use crate::store::walk::{LOG, SCAN_BYTES};
 use crate::store::{
     LogReader, LogStore, MigrationMarker, ProtectiveStop, SnapshotStore, StableRecord, StableStore,
     StoreError, Stores, finish_new_incarnation,

@@ -15,6 +15,7 @@ use crate::id::{ChainLink, LogId, LogIndex};
 use crate::membership::Membership;
 use crate::restoration::Restoration;
 use crate::snapshot::SnapshotMeta;
+use crate::store::walk::{LOG, SCAN_BYTES, check_last, for_each_entry};
 use crate::store::{
     LogBounds, LogReader, MigrationMarker, ReadOnlyStores, SnapshotStore, StableRecord, StoreError,
     Stores,
@@ -64,10 +65,6 @@ impl Found {
         self.committed.next()..self.last.id.index.next()
     }
 }
-
-/// The largest part of the log that is read at once.
-const SCAN_BYTES: usize = 1 << 20;
-const LOG: &str = "log";
 
 /// Reads and verifies everything.
 pub(super) fn survey(stores: &Stores) -> Result<Found, RecoverError> {
@@ -239,25 +236,8 @@ impl Scan {
         reader: &mut dyn LogReader,
         bounds: &LogBounds,
     ) -> Result<(), RecoverError> {
-        let mut range = bounds.range();
-        while !range.is_empty() {
-            let entries = reader.read(range.clone(), SCAN_BYTES)?;
-            if entries.is_empty() {
-                let what = format!("entry {}", range.start);
-                return Err(StoreError::damaged(LOG, what, &"it is not there").into());
-            }
-            for entry in entries {
-                range.start = range.start.next();
-                self.see(entry)?;
-            }
-        }
-        let last = self.recovery.last();
-        if last != bounds.last {
-            let detail = format!("entry {last} was read there");
-            let what = bounds.last.to_string();
-            return Err(StoreError::damaged(LOG, what, &detail).into());
-        }
-        Ok(())
+        for_each_entry(reader, bounds.range(), |entry| self.see(entry))?;
+        Ok(check_last(bounds, self.recovery.last())?)
     }
 
     fn see(&mut self, entry: Entry) -> Result<(), RecoverError> {

@@ -17,6 +17,7 @@ mod stable;
 mod stable_record;
 mod stored;
 mod sync_counter;
+pub(crate) mod walk;
 mod watermark;
 mod write_buffer;
 

@@ -11,9 +11,12 @@ use raft_store_wal::{WalConfig, open_with};
 use crate::used::{SMALL, Used, VOTE, open_small, small};
 
 pub(crate) fn stored_bytes(directory: &Path) -> u64 {
+    file_sizes(directory).sum()
+}
+
+fn file_sizes(directory: &Path) -> impl Iterator<Item = u64> {
     let files = fs::read_dir(directory.join("raft.wal")).expect("the log");
-    let sizes = files.map(|file| file.expect("a file").metadata().expect("a size").len());
-    sizes.sum()
+    files.map(|file| file.expect("a file").metadata().expect("a size").len())
 }
 
 #[test]
@@ -120,17 +123,7 @@ fn the_newest_segment_and_a_spare_one_have_their_disk_space_from_the_start() {
 
 /// The number of segments and spare files that have been written to.
 fn files(used: &Used) -> usize {
-    fs::read_dir(used.path().join("raft.wal"))
-        .expect("the log")
-        .filter(|file| {
-            file.as_ref()
-                .expect("a file")
-                .metadata()
-                .expect("a size")
-                .len()
-                > 0
-        })
-        .count()
+    file_sizes(used.path()).filter(|bytes| *bytes > 0).count()
 }
 
 /// A disk that was full when a segment was to begin leaves a short file.

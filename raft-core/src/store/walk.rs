@@ -1,0 +1,41 @@
+//! Goes through a stored log entry by entry, for the start of a node and for the survey of its stores.
+
+use std::ops::Range;
+
+use super::{LogBounds, LogReader, StoreError};
+use crate::entry::Entry;
+use crate::id::{ChainLink, LogIndex};
+
+/// The size of the pieces in which the log is read.
+pub(crate) const SCAN_BYTES: usize = 1 << 20;
+/// The name of the log in errors about contradictions in it.
+pub(crate) const LOG: &str = "log";
+
+/// Passes the entries of `range` to `see`, in order. A missing entry is damage.
+pub(crate) fn for_each_entry<E: From<StoreError>>(
+    reader: &mut dyn LogReader,
+    mut range: Range<LogIndex>,
+    mut see: impl FnMut(Entry) -> Result<(), E>,
+) -> Result<(), E> {
+    while !range.is_empty() {
+        let entries = reader.read(range.clone(), SCAN_BYTES)?;
+        if entries.is_empty() {
+            let what = format!("entry {}", range.start);
+            return Err(StoreError::damaged(LOG, what, &"it is not there").into());
+        }
+        for entry in entries {
+            range.start = range.start.next();
+            see(entry)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the `last` entry that was read is the one that the bounds name.
+pub(crate) fn check_last(bounds: &LogBounds, last: ChainLink) -> Result<(), StoreError> {
+    if last == bounds.last {
+        return Ok(());
+    }
+    let detail = format!("entry {last} was read there");
+    Err(StoreError::damaged(LOG, bounds.last.to_string(), &detail))
+}
