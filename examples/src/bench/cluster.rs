@@ -6,7 +6,7 @@ use std::time::Duration;
 use raft_core::config::Config;
 use raft_core::consensus::RoleName;
 use raft_core::id::{ClusterId, LogIndex};
-use raft_core::membership::{Membership, Priority};
+use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, NodeBuilder, ReadMode};
 use serde::{Deserialize, Serialize};
@@ -29,8 +29,6 @@ pub(super) struct Shape {
     pub(super) setting: Setting,
     /// The number of nodes that found the group.
     pub(super) nodes: u16,
-    /// The founder with a higher priority than the others, if there is one.
-    pub(super) preferred_leader: Option<u64>,
     pub(super) config: Config,
     /// The size of the state machine's snapshots.
     pub(super) state_bytes: u64,
@@ -63,7 +61,6 @@ impl Shape {
         Self {
             setting,
             nodes,
-            preferred_leader: None,
             config: Config::default(),
             state_bytes: 8,
         }
@@ -152,10 +149,12 @@ impl Cluster {
                 leads.is_ok().then_some(node)
             });
         }
-        let first = timeout(ELECT_WITHIN, elections.join_next()).await;
+        let election = self.shape.config.election_timeout;
+        let within = election.saturating_mul(ELECTIONS).max(ELECT_WITHIN_MIN);
+        let first = timeout(within, elections.join_next()).await;
         match first {
             Ok(Some(Ok(Some(leader)))) => Ok(leader),
-            _ => Err(Failure::new(format!("no leader within {ELECT_WITHIN:?}"))),
+            _ => Err(Failure::new(format!("no leader within {within:?}"))),
         }
     }
 
@@ -214,10 +213,7 @@ impl Place {
             .cluster(ClusterId::from_name(CLUSTER))
             .config(self.shape.config.clone());
         if self.founders.iter().any(|(id, _)| *id == self.id) {
-            let mut members = Membership::of_voters(self.founders.clone());
-            if let Some(leader) = self.shape.preferred_leader {
-                members = members.and_then(|all| all.with_priority(leader, Priority::new(u8::MAX)));
-            }
+            let members = Membership::of_voters(self.founders.clone());
             builder = builder.initial_membership(members.or_fail(|| "members".into())?);
         }
         let node = builder.start().await;
@@ -258,4 +254,6 @@ pub(super) async fn counts(nodes: &[Node]) -> Counts {
 const CLUSTER: &str = "bench";
 const APPLY_WITHIN: Duration = Duration::from_secs(300);
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
-const ELECT_WITHIN: Duration = Duration::from_secs(20);
+/// The number of election timeouts that the benchmark waits for a leader.
+const ELECTIONS: u32 = 30;
+const ELECT_WITHIN_MIN: Duration = Duration::from_secs(20);

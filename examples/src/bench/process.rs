@@ -5,12 +5,22 @@
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use raft_core::consensus::{Leadership, RoleName, TransferTarget};
+use raft_core::node::Node;
+use tokio::time::sleep;
 
 use super::cluster::{Place, counts};
 use super::load::Counts;
+use super::thread::RuntimeThread;
 use super::usage::Usage;
 use crate::failure::{Failure, OrFail};
 use crate::terminal::say;
+
+/// The node in the process of the callers. The others transfer the leadership to it.
+pub(super) const LEADER: u64 = 1;
+const TRANSFER_AGAIN: Duration = Duration::from_millis(10);
 
 /// The process of a node. Dropping this value kills the process.
 pub(super) struct NodeProcess {
@@ -55,6 +65,8 @@ pub(super) async fn run_node(place: &str) -> Result<(), Failure> {
     let (store, transport) = place.setting().backends();
     let transport = transport.ok_or_else(|| Failure::new("a process needs a network"))?;
     let node = place.start(place.on_sockets(store, transport)?).await?;
+    let thread = RuntimeThread::start("transfer").or_fail(|| "cannot start a thread".into())?;
+    thread.handle().spawn(never_lead(node.clone()));
     for _ in io::stdin().lines().map_while(Result::ok) {
         let counts = Counts {
             other_processes: Usage::now(),
@@ -63,5 +75,19 @@ pub(super) async fn run_node(place: &str) -> Result<(), Failure> {
         let line = serde_json::to_string(&counts).or_fail(|| "the node's costs".into())?;
         say(format_args!("{line}"));
     }
+    thread.stop();
     node.shutdown().await.or_fail(|| "the node".into())
+}
+
+/// Transfers the leadership to [`LEADER`] whenever `node` is elected. A priority would not be enough: another node may
+/// still win an election, and then leads for ten election timeouts.
+async fn never_lead(node: Node) {
+    let mut leadership = node.watch();
+    let leads = |now: &Leadership| now.role == RoleName::Leader;
+    while leadership.wait_for(leads).await.is_ok() {
+        let successor = TransferTarget::Node(LEADER.into());
+        if node.transfer_leadership(successor).await.is_err() {
+            sleep(TRANSFER_AGAIN).await;
+        }
+    }
 }

@@ -8,7 +8,7 @@ use tokio::sync::Mutex;
 use super::cluster::{Cluster, Shape, counts};
 use super::load::{CallError, Counts, Load, Measured, Operation, measure};
 use super::options::{BenchOptions, Work};
-use super::process::NodeProcess;
+use super::process::{LEADER, NodeProcess};
 use super::report::Subject;
 use super::restart::fill;
 use super::setting::Setting;
@@ -104,12 +104,11 @@ async fn age(leader: &Node, payload: usize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Starts the first node in this process, as the preferred leader, and each of the others in a process of its own.
-async fn start_processes(mut shape: Shape) -> Result<(Cluster, Vec<NodeProcess>), Failure> {
-    shape.preferred_leader = Some(1);
-    let others = 2..=u64::from(shape.nodes);
+/// Starts the future leader in this process, and each of the others in a process of its own.
+async fn start_processes(shape: Shape) -> Result<(Cluster, Vec<NodeProcess>), Failure> {
+    let others = LEADER + 1..=u64::from(shape.nodes);
     let mut cluster = Cluster::prepare(shape)?;
-    cluster.start_node(1).await?;
+    cluster.start_node(LEADER).await?;
     let processes = others.map(|id| NodeProcess::start(&cluster.place(id)?));
     let processes = processes.collect::<Result<_, _>>()?;
     Ok((cluster, processes))
