@@ -9,7 +9,7 @@ use super::event::IndexRange;
 use super::leadership::LeadershipReason;
 use super::progress::{Progress, Replication};
 use super::quorum;
-use super::role::{Leader, PreferredLeader, ReadOrigin, UnconfirmedReads};
+use super::role::{Leader, PreferredLeader, ReadOrigin, ReadQuorum, UnconfirmedReads};
 use super::snapshot_attempts::SnapshotAttempts;
 use super::state::{Freshness, NodeState, ReadBatch};
 use super::timer::Timer;
@@ -29,6 +29,8 @@ pub(super) enum LeaderCheck {
 
 /// A group is at rest if nothing was written for this many election timeouts.
 const REST_AFTER_TIMEOUTS: u32 = 10;
+/// The pause between the heartbeats of a group at rest, in percent of the heartbeat interval.
+const REST_PAUSE_PERCENT: u32 = 280;
 
 impl Leader {
     /// Makes a leader that was elected by these voters, each with its incarnation. `predecessor` is the
@@ -55,6 +57,7 @@ impl Leader {
             snapshots: SnapshotAttempts::default(),
             round: Round::default(),
             unconfirmed_reads: UnconfirmedReads::default(),
+            read_quorum: ReadQuorum::default(),
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,
             elected_at: state.now,
@@ -87,7 +90,7 @@ impl Leader {
             self.unconfirmed_reads
                 .push(ReadOrigin::Local(reads), self.first, next, self.first);
         }
-        self.start_round(state, out);
+        self.start_full_round(state, out);
         self.replicate_to_all(state, out);
         self.confirm_reads(state, out);
     }
@@ -101,9 +104,6 @@ impl Leader {
     ) {
         let mut accepted: Vec<Proposal> = Vec::with_capacity(batch.len());
         let next = state.log.last().id.index.next();
-        // After a rest, the followers learn of the commit as soon as under load.
-        let heartbeat = state.now + state.config.heartbeat_interval;
-        state.timers.bring_forward(Timer::Heartbeat, heartbeat);
         // `run` has the indexes of accepted commands that are not reported yet.
         let (mut run, mut bytes) = (next..next, 0);
         for proposal in batch {
@@ -132,6 +132,7 @@ impl Leader {
         if commands.is_empty() {
             return;
         }
+        Self::end_rest(state);
         // The end of a restoration has the time of the restored state.
         for time in commands.iter().filter_map(Proposal::not_before) {
             self.advance_time_to(state, time);
@@ -259,20 +260,22 @@ impl Leader {
 
     /// Records that `node` is to be told as soon as the entry at `index` is committed.
     pub(super) fn add_commit_notice(&mut self, node: NodeId, index: LogIndex) {
-        self.commit_notices.insert(node, index);
+        let awaited = self.commit_notices.entry(node).or_default();
+        *awaited = index.max(*awaited);
     }
 
     /// Sends an additional heartbeat to each node that waits for a commit, if its entry is committed and
     /// stored there. So the node need not wait for the next regular heartbeat.
     fn send_commit_notices(&mut self, state: &NodeState, out: &mut Effects) {
-        let (round, peers) = (self.round, &self.peers);
+        let (round, peers) = (self.round, &mut self.peers);
         self.commit_notices.retain(|node, index| {
-            let Some(progress) = peers.get(node) else {
+            let Some(progress) = peers.get_mut(node) else {
                 return false;
             };
             let through = state.committed.min(progress.matched);
             let is_due = through >= *index;
             if is_due {
+                progress.noticed = through;
                 state.send(*node, heartbeat(state, round, progress, through), out);
             }
             !is_due
@@ -313,7 +316,7 @@ impl Leader {
         }
         let pause = self.heartbeat_pause(state);
         state.timers.set(Timer::Heartbeat, state.now + pause);
-        self.start_round(state, out);
+        self.start_full_round(state, out);
         for progress in self.peers.values_mut() {
             if let Replication::Probe { awaiting_reply, .. } = &mut progress.state {
                 // One probe with each heartbeat, because the last one may have been lost.
@@ -331,18 +334,29 @@ impl Leader {
         LeaderCheck::Stay
     }
 
-    /// The time until the next heartbeat. While nothing is written, there are half as many, so that idle groups cost
-    /// little. Three within an election timeout are enough to keep the followers from campaigning.
+    /// The time until the next heartbeat. While nothing is written it is longer, so that idle groups cost little. Two such
+    /// pauses are still shorter than an election timeout, so the loss of one heartbeat makes no follower campaign.
     fn heartbeat_pause(&self, state: &NodeState) -> Duration {
         let (interval, timeout) = (
             state.config.heartbeat_interval,
             state.config.election_timeout,
         );
-        let at_rest = self.cluster_time(state).since(state.log.last_time());
-        match at_rest >= REST_AFTER_TIMEOUTS * timeout && timeout >= 2 * 3 * interval {
-            true => 2 * interval,
+        let unwritten = self.cluster_time(state).since(state.log.last_time());
+        // The steps of a transfer are repeated with each heartbeat, and a stalled disk is noticed then.
+        let is_busy = state.transfer.is_some() || state.pending.waiting_since().is_some();
+        let is_at_rest = unwritten >= REST_AFTER_TIMEOUTS * timeout && !is_busy;
+        // A leader without answers must notice in time that it has lost its quorum.
+        let is_answered = self.answered_round(state) == Some(self.round);
+        match is_at_rest && is_answered && timeout >= 6 * interval {
+            true => interval * REST_PAUSE_PERCENT / 100,
             false => interval,
         }
+    }
+
+    /// Makes the next heartbeat come within the usual interval, also if the group was at rest.
+    pub(super) fn end_rest(state: &mut NodeState) {
+        let heartbeat = state.now + state.config.heartbeat_interval;
+        state.timers.bring_forward(Timer::Heartbeat, heartbeat);
     }
 
     /// Whether this leader has heard no majority of the voters for an election timeout (thesis §6.2).
@@ -414,6 +428,12 @@ impl Leader {
         out: &mut Effects,
     ) {
         if lease && self.has_lease(state) {
+            // No round of heartbeats tells the reader the commit index, and without it the reader applies nothing.
+            let noticed = self.peers.get(&from).map(|progress| progress.noticed);
+            if noticed < Some(state.committed) {
+                self.add_commit_notice(from, state.committed);
+                self.send_commit_notices(state, out);
+            }
             let index = Some(state.committed);
             return state.send(from, Body::ReadIndexReply { read, index }, out);
         }
@@ -438,12 +458,24 @@ impl Leader {
         // A new leader does not know yet what earlier leaders have committed. It knows when it has committed
         // `first`, its own first entry (thesis §6.4). So the reads wait at least until `first` is applied.
         let index = state.committed.max(self.first);
+        if let ReadOrigin::Remote(reader, _) = origin {
+            self.notice_after_round(state, reader, index.max(timed_by));
+        }
         let is_idle = self.unconfirmed_reads.is_empty();
         let round = Round(self.round.0 + 1);
         self.unconfirmed_reads.push(origin, index, round, timed_by);
         if is_idle {
-            self.start_round(state, out);
+            self.start_read_round(state, out);
             self.confirm_reads(state, out); // A single voter needs no reply.
+        }
+    }
+
+    /// A read on another node waits for the entry at `index`. The heartbeat of its round can tell the reader of the commit
+    /// only if the entry is committed and stored there by now. Otherwise the reader needs a notice.
+    fn notice_after_round(&mut self, state: &NodeState, reader: NodeId, index: LogIndex) {
+        let stored = self.peers.get(&reader).map(|progress| progress.matched);
+        if stored.min(Some(state.committed)) < Some(index) {
+            self.add_commit_notice(reader, index);
         }
     }
 
@@ -465,21 +497,22 @@ impl Leader {
         let Some(confirmed) = self.answered_round(state) else {
             return;
         };
+        self.choose_read_quorum(state, confirmed);
         self.unconfirmed_reads.confirm(confirmed, state, out);
         if self
             .unconfirmed_reads
             .newest_round()
             .is_some_and(|round| round > self.round)
         {
-            self.start_round(state, out);
+            self.start_read_round(state, out);
         }
     }
 
-    /// Begins a round of heartbeats to all peers.
-    fn start_round(&mut self, state: &mut NodeState, out: &mut Effects) {
+    /// Begins a round of heartbeats to the peers that `read_quorum` has chosen, usually all.
+    pub(super) fn start_round(&mut self, state: &mut NodeState, out: &mut Effects) {
         self.round = Round(self.round.0 + 1);
         self.record_sent_round(state);
-        for (peer, progress) in &self.peers {
+        for (peer, progress) in self.peers.iter().filter(|(peer, _)| self.asks(**peer)) {
             let heartbeat = heartbeat(state, self.round, progress, state.committed);
             state.send(*peer, heartbeat, out);
         }

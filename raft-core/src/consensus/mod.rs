@@ -18,7 +18,7 @@
 //! | snapshots | `compaction`: when to take one; `snapshot_attempts`, `unreadable_snapshot`: sending one |
 //! | membership | `reconfigure`: the steps of a change; `memberships`: the one in force; `removal`: how a removed node learns of it |
 //! | disks | `full_disk`: a node without room for commands; `incarnations`: whose votes and acknowledgements count; `founding`: the first election of a group; `repair`: how a rebuilt node gets its vote back; `lost_entries`: a disk that is an old copy |
-//! | reads | `read`, `lease`; `group_time`: the time in the log |
+//! | reads | `read`, `read_quorum`, `lease`; `group_time`: the time in the log |
 //! | proposals | `forward`: from a follower to its leader; `dedup`; `command_versions`; `restore`: a backup in the log |
 //! | the choice of a leader | `transfer`, `priority`; `lost_leader`, `leadership`, `obstacle`: the reasons that people are told |
 //! | start, time and checks | `recovery`: the contents of the disk; `config_change`: settings that change while the node runs; `timer`; `term_jump`: terms that no election has reached; `invariants`: the conditions that hold in every state and across every step; `status`, `checker_view` |
@@ -72,6 +72,7 @@ mod priority;
 mod progress;
 mod quorum;
 mod read;
+mod read_quorum;
 mod reconfigure;
 mod recovery;
 mod removal;

@@ -40,6 +40,8 @@ pub(super) struct Progress {
     /// The index through which the follower has compared its log with the leader's, according to its replies
     /// to heartbeats. The entries have arrived, but may not be on its disk yet.
     pub(super) verified: LogIndex,
+    /// The commit index in the last commit notice to the follower.
+    pub(super) noticed: LogIndex,
     /// The latest version of commands that the follower's state machine knows, according to its last reply to
     /// a heartbeat. `None` before the first reply.
     pub(super) command_version: Option<u16>,
@@ -119,6 +121,7 @@ impl Progress {
             last_contact: now,
             round: Round::default(),
             verified: LogIndex::ZERO,
+            noticed: LogIndex::ZERO,
             command_version: None,
             last_progress: Timestamp::ZERO,
             asked_at: None,

@@ -95,6 +95,21 @@ impl UnconfirmedReads {
         self.queue.back().map(|newest| newest.round)
     }
 
+    /// Whether a read waits for `round` or an earlier one.
+    pub(super) fn waits_for(&self, round: Round) -> bool {
+        self.queue
+            .front()
+            .is_some_and(|oldest| oldest.round <= round)
+    }
+
+    /// Whether a read that was requested on `peer` waits for `round` or a later one.
+    pub(super) fn has_read_of(&self, peer: NodeId, round: Round) -> bool {
+        let newest_first = self.queue.iter().rev();
+        newest_first
+            .take_while(|read| read.round >= round)
+            .any(|read| matches!(read.origin, ReadOrigin::Remote(node, _) if node == peer))
+    }
+
     /// A majority has answered `round`, so this node was still the leader when the round began. That confirms
     /// the reads that were queued before it.
     pub(super) fn confirm(&mut self, round: Round, state: &mut NodeState, out: &mut Effects) {

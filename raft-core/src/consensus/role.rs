@@ -69,6 +69,8 @@ pub(super) struct Leader {
     pub(super) round: Round,
     /// The reads that wait until a round of heartbeats has confirmed the leadership.
     pub(super) unconfirmed_reads: UnconfirmedReads,
+    /// The voters that are asked to confirm frequent reads.
+    pub(super) read_quorum: ReadQuorum,
     /// Proposals that this node's state machine has not applied yet: the last index and the bytes of each
     /// batch.
     pub(super) unapplied: VecDeque<(LogIndex, usize)>,
@@ -85,8 +87,8 @@ pub(super) struct Leader {
     pub(super) sent_rounds: VecDeque<(Round, Timestamp)>,
     /// The progress of nodes that are to get a vote.
     pub(super) catching_up: BTreeMap<NodeId, CatchUp>,
-    /// The nodes that have forwarded proposals, each with the last entry that was made from them. A node is
-    /// told as soon as that entry is committed.
+    /// The nodes that have forwarded proposals, each with the last entry that was made from them, and the nodes
+    /// whose reads wait for an entry. A node is told as soon as that entry is committed.
     pub(super) commit_notices: BTreeMap<NodeId, LogIndex>,
     /// The search for a voter that is preferred as leader.
     pub(super) preferred: PreferredLeader,
@@ -124,6 +126,15 @@ pub(super) struct UnconfirmedReads {
     pub(super) queue: VecDeque<UnconfirmedRead>,
     /// Reads for which the round is over, but whose `timed_by` is not committed yet.
     pub(super) uncommitted: Vec<UnconfirmedRead>,
+}
+
+/// A leader's choice of the peers that confirm reads (`read_quorum`).
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct ReadQuorum {
+    /// The number of rounds that reads have needed since the choice began again. It stops where reads count as frequent.
+    pub(super) rounds: u32,
+    /// The voters that have made a majority with the leader first. `None` while all peers are asked.
+    pub(super) chosen: Option<Vec<NodeId>>,
 }
 
 /// Reads that were requested together on one node. A round of heartbeats must confirm them.

@@ -182,6 +182,11 @@ impl Raft {
             self.note_leader_lost(reason);
             self.become_follower(self.state.term(), None, out);
         }
+        if self.state.timers.take_due(Timer::ReadQuorum, now).is_some()
+            && let Role::Leader(leader) = &mut self.role
+        {
+            leader.on_read_quorum_late(&mut self.state, out);
+        }
         if self.state.timers.take_due(Timer::Transfer, now).is_some() {
             self.on_transfer_timeout(out);
         }

@@ -20,6 +20,8 @@ pub(super) enum Timer {
     Transfer,
     /// Reads that were forwarded to the leader are sent again, or given up.
     Reads,
+    /// The leader asks all peers to confirm reads, because the chosen voters are late.
+    ReadQuorum,
     /// Proposals that were forwarded to the leader are given up.
     Forwards,
     /// Applied entries should be in a snapshot.

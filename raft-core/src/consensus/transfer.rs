@@ -101,6 +101,7 @@ impl Leader {
         state.transfer = Some(Transfer { to, stage });
         let patience = ASKING_TIMEOUTS * state.config.election_timeout;
         state.timers.set(Timer::Transfer, state.now + patience);
+        Self::end_rest(state);
         self.replicate_to(to, state, out);
         self.continue_transfer(state, out);
     }

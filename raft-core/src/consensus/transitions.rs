@@ -63,6 +63,7 @@ impl Raft {
         match std::mem::replace(&mut self.role, Role::Follower(follower)) {
             Role::Leader(leader) => {
                 self.state.timers.stop(Timer::Heartbeat);
+                self.state.timers.stop(Timer::ReadQuorum);
                 leader.resign(&mut self.state, out);
                 self.state.restart_election_timer();
             }

@@ -77,7 +77,9 @@ pub struct ReadPoint {
 #[non_exhaustive]
 pub enum ReadMode {
     /// Sees every write that was acknowledged before the read began, by any node (read index, thesis §6.4).
-    /// Costs one round of messages, which all waiting reads share.
+    /// Costs one round of messages, which all waiting reads share. While reads are frequent, the leader asks only
+    /// the majority that answers first. If one of those voters stalls, reads wait a tenth of
+    /// [`heartbeat_interval`](crate::config::Config::heartbeat_interval) before the others are asked.
     #[default]
     Linearizable,
     /// As [`ReadMode::Linearizable`], and returns the group's time

@@ -27,7 +27,7 @@ stories! {
         a_follower_with_a_slow_disk_keeps_its_leader
         a_granted_pre_vote_buys_nobody_time
         a_greater_term_ends_a_leadership
-        a_group_at_rest_has_half_as_many_heartbeats
+        a_group_at_rest_has_fewer_heartbeats
         a_late_grant_does_not_make_a_candidate_of_a_disk_that_stands_still
         a_leader_of_an_earlier_term_is_told
         a_leader_that_hears_nobody_does_not_hold_its_followers
@@ -194,20 +194,25 @@ stories! {
         a_lease_counts_from_when_its_question_was_sent
         a_lease_ends_with_its_term
         a_lease_outlives_a_transfer_that_fails
+        a_lease_read_at_a_follower_waits_for_no_regular_heartbeat
         a_lost_connection_breaks_no_promise
         a_lost_question_is_asked_again
         a_new_leader_has_no_lease_before_it_commits
         a_new_leader_serves_the_reads_it_had_forwarded
         a_question_of_an_earlier_term_is_refused
         a_question_that_nobody_answers_times_out
+        a_read_does_not_wait_long_for_a_chosen_voter
         a_read_is_told_the_time_of_a_committed_entry
         a_read_may_wait_for_an_entry
         a_read_waits_for_a_commit_of_this_term
         a_read_waits_for_the_state_machine
+        a_reader_that_lacks_a_committed_entry_waits_for_no_regular_heartbeat
         a_restarted_node_keeps_the_silence_it_may_have_promised
         a_snapshot_may_bring_what_a_read_waits_for
         a_state_machine_that_stands_still_fails_its_reads
+        a_timed_read_at_a_follower_waits_for_no_regular_heartbeat
         an_answer_of_a_former_leader_is_ignored
+        frequent_reads_ask_only_a_majority
         nobody_is_elected_inside_a_lease
         one_voter_confirms_itself
         only_voters_of_this_term_confirm_a_read
@@ -314,7 +319,6 @@ stories! {
     }
 
     transfer {
-        a_target_needs_voters_that_hear_the_leader
         a_change_waits_for_a_transfer
         a_late_order_does_no_harm
         a_leader_hands_over_to_who_is_wanted_more
@@ -327,6 +331,8 @@ stories! {
         a_preferred_leader_whose_state_machine_stands_still_is_left_alone
         a_quick_return_ends_a_transfer
         a_successor_that_catches_up_holds_up_no_timed_read
+        a_target_needs_voters_that_hear_the_leader
+        a_transfer_ends_the_rest_of_a_group
         an_order_of_an_earlier_term_is_ignored
         another_leader_than_was_meant_is_told
         leadership_goes_to_the_best_voter
