@@ -31,7 +31,8 @@ pub struct TransportConfig {
     pub backoff_max: HumanDuration,
     /// A peer that has not answered for this long, although there are messages for it, is dialed again. So
     /// after a failure of the network nothing waits until the system repeats lost packets. If the old
-    /// connection is answered before the new one is ready, it stays. Default 500 ms.
+    /// connection is answered before the new one is ready, it stays. If only one direction fails, it can take twice as
+    /// long to notice that. Default 500 ms.
     pub answer_timeout: HumanDuration,
     /// The interval at which an idle connection shows that it is alive. Default 10 s.
     pub keepalive: HumanDuration,

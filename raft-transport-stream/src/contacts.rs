@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raft_core::id::NodeId;
+use raft_core::wire::FrameKind;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -20,6 +21,16 @@ pub(crate) struct Contact {
     known: watch::Sender<Known>,
     /// The problems that were logged since the peer was last reached.
     told: Mutex<BTreeSet<String>>,
+    heard: Mutex<Heard>,
+}
+
+/// The last frames on the control lane from a peer to this node.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Heard {
+    /// The arrival of the last message, if there was one.
+    pub(crate) message: Option<Instant>,
+    /// The arrival of the last request for a sign of life, if there was one.
+    pub(crate) question: Option<Instant>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -60,10 +71,14 @@ impl Contacts {
         });
     }
 
+    /// The contact with `peer`, if there is one already.
+    pub(crate) fn find(&self, peer: NodeId) -> Option<Arc<Contact>> {
+        self.lock().get(&peer).map(Arc::clone)
+    }
+
     /// The address that `peer` has stated, if any.
     pub(crate) fn address(&self, peer: NodeId) -> Option<String> {
-        let contact = self.lock().get(&peer).map(Arc::clone);
-        contact?.other_than("")
+        self.find(peer)?.other_than("")
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Arc<Contact>>> {
@@ -128,8 +143,24 @@ impl Contact {
         !std::mem::take(&mut *self.told()).is_empty()
     }
 
+    /// The last frames from the peer, to read or to update.
+    pub(crate) fn heard(&self) -> MutexGuard<'_, Heard> {
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn told(&self) -> MutexGuard<'_, BTreeSet<String>> {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Heard {
+    /// A frame of this kind has arrived now.
+    pub(crate) fn note(&mut self, kind: FrameKind) {
+        if kind == FrameKind::Message {
+            self.message = Some(Instant::now());
+        } else if kind == FrameKind::Ping {
+            self.question = Some(Instant::now());
+        }
     }
 }
 

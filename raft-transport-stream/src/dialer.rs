@@ -129,7 +129,7 @@ impl Dialer {
         let due = link.renewals.clone().due();
         let stale = self.stale();
         tokio::pin!(idle, due, stale);
-        let mut silence = Silence::new(config.answer_timeout.0);
+        let mut silence = Silence::new(&self.contact, config.answer_timeout.0);
         let mut unused_ticks = 0;
         let mut batch = Vec::new();
         loop {

@@ -173,12 +173,17 @@ impl IncomingStreams {
                 () = &mut due => Err(LinkError::Refused(renewed())),
             };
         }
+        let contact = self.context.contacts.find(hello.from.node);
+        let contact = contact.filter(|_| hello.lane == Lane::Control);
         loop {
             let frame = tokio::select! {
                 biased;
                 () = &mut due => return self.see_off(link, hello).await,
                 frame = link.next_frame() => frame?,
             };
+            if let Some(contact) = &contact {
+                contact.heard().note(frame.kind());
+            }
             self.take(link, hello, &frame).await?;
         }
     }

@@ -7,6 +7,7 @@ use raft_core::id::GroupId;
 use tokio::time::{Instant, sleep_until};
 
 use crate::connection::{Connection, LinkError};
+use crate::contacts::Contact;
 
 /// Asks for signs of life while there are messages to send, and makes a new connection if none comes.
 ///
@@ -14,7 +15,11 @@ use crate::connection::{Connection, LinkError};
 /// attempt. A new connection does not wait for that. The old one may be answered first, for instance
 /// because the other end was only busy. Then the new one is given up before it has sent anything, and
 /// nothing is lost.
+///
+/// Two nodes that hear each other's messages ask nothing, so an idle group sends little but heartbeats. If one
+/// direction fails, its receiver hears nothing and begins to ask. Those questions make the sender ask, too.
 pub(crate) struct Silence<'a> {
+    contact: &'a Contact,
     within: Duration,
     /// The time of the oldest question without an answer.
     asked: Option<Instant>,
@@ -35,8 +40,9 @@ pub(crate) type Successor<'a> = (Connection<'a>, Instant);
 impl<'a> Silence<'a> {
     /// For a connection that was just made. It counts as silent if there is no answer for longer than
     /// `within`.
-    pub(crate) fn new(within: Duration) -> Self {
+    pub(crate) fn new(contact: &'a Contact, within: Duration) -> Self {
         Self {
+            contact,
             within,
             asked: None,
             is_due: false,
@@ -47,13 +53,31 @@ impl<'a> Silence<'a> {
 
     /// Called before a write. Adds a question if it is time for one.
     pub(crate) fn ask(&mut self, link: &mut Connection<'_>, group: GroupId) {
-        let now = Instant::now();
-        self.is_due = true;
-        if self.asked.is_none() && now >= self.next {
+        if self.asks_now() {
             link.out.put_ping(group);
+        }
+    }
+
+    /// Records a write, and decides whether a question goes with it.
+    fn asks_now(&mut self) -> bool {
+        let now = Instant::now();
+        let asks = self.asked.is_none() && now >= self.next_question();
+        if asks {
             self.asked = Some(now);
             self.next = now + self.within / 2;
-            self.is_due = false;
+        }
+        self.is_due = !asks;
+        asks
+    }
+
+    /// The earliest time for another question.
+    fn next_question(&self) -> Instant {
+        let heard = *self.contact.heard();
+        // An earlier question may be the peer's reaction to ours. To react to that would never end.
+        let peer_asks = heard.question >= Some(self.next);
+        match heard.message {
+            Some(message) if !peer_asks => self.next.max(message + self.within / 2),
+            Some(_) | None => self.next,
         }
     }
 
@@ -79,7 +103,7 @@ impl<'a> Silence<'a> {
                 return std::future::pending().await;
             }
             // A question that goes with the next message, such as a heartbeat, costs no write of its own.
-            sleep_until(self.next + self.within / 2).await;
+            sleep_until(self.next_question() + self.within / 2).await;
             return Ok(None);
         };
         sleep_until(asked + self.within).await;
@@ -99,5 +123,55 @@ impl<'a> Silence<'a> {
             Ok(successor) => Ok((successor, asked)),
             Err(error) => Err(LinkError::Silent(error.into())),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::wire::FrameKind;
+    use tokio::time::advance;
+
+    use super::*;
+
+    const WITHIN: Duration = Duration::from_millis(500);
+
+    /// Two nodes write to each other every 100 ms. `arrives` says whether the frames of a node arrive in a turn.
+    /// Returns the turns in which each node has asked.
+    async fn questions(arrives: impl Fn(usize, u32) -> bool) -> [Vec<u32>; 2] {
+        let contacts = [Contact::default(), Contact::default()];
+        let mut nodes = contacts.each_ref().map(|it| Silence::new(it, WITHIN));
+        let mut asked = [Vec::new(), Vec::new()];
+        for turn in 0..20 {
+            for (node, silence) in nodes.iter_mut().enumerate() {
+                let asks = silence.asks_now();
+                asked[node].extend(asks.then_some(turn));
+                if arrives(node, turn) {
+                    let mut heard = contacts[1 - node].heard();
+                    heard.note(FrameKind::Message);
+                    if asks {
+                        heard.note(FrameKind::Ping);
+                        silence.is_broken();
+                    }
+                }
+            }
+            advance(Duration::from_millis(100)).await;
+        }
+        asked
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nodes_that_hear_each_other_stop_asking() {
+        assert_eq!(questions(|_, _| true).await, [[0], [0]]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn both_nodes_ask_when_the_network_fails() {
+        assert_eq!(questions(|_, turn| turn < 10).await, [[0, 12], [0, 12]]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_is_not_heard_asks_although_it_hears_its_peer() {
+        let [unheard, _] = questions(|node, turn| node == 1 || turn < 10).await;
+        assert_eq!(unheard, [0, 13]);
     }
 }

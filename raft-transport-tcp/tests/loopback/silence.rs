@@ -129,3 +129,29 @@ async fn a_connection_whose_other_end_was_only_slow_stays() {
     let stats = one.transport.stats();
     assert_eq!((stats.dialed, stats.dials_failed), (1, 0));
 }
+
+#[tokio::test]
+async fn a_silent_connection_is_replaced_although_the_peer_is_heard() {
+    let (mut one, mut two) = (patient(1), patient(2));
+    let way = Way::to(&two).await;
+    let (to_one, to_two) = (one.peer(), way.peer(&two));
+    one.beat(&to_two, 1);
+    assert_eq!(two.round().await, 1);
+    // A later round, so that the first question of each node has its answer.
+    two.beat(&to_one, 1);
+    one.round().await;
+    one.beat(&to_two, 2);
+    assert_eq!(two.round().await, 2);
+    way.carrying.send_replace(1..usize::MAX);
+    one.beat(&to_two, 3);
+    let heard = async {
+        while one.transport.stats().dialed < 2 {
+            two.beat(&to_one, 2);
+            one.round().await;
+        }
+    };
+    let replaced = tokio::time::timeout(PATIENCE, heard).await;
+    replaced.expect("no other connection was begun");
+    one.beat(&to_two, 4);
+    while two.round().await < 4 {}
+}
