@@ -40,7 +40,8 @@ use crate::units::{duration, optional_duration, size};
 #[non_exhaustive]
 pub struct Config {
     /// The interval at which a leader sends heartbeats. Default 50 ms: six chances within one election
-    /// timeout. While nothing is written, the leader sends half as many if three chances remain.
+    /// timeout. After ten election timeouts without a write, the leader waits 2.8 intervals, which leaves two
+    /// chances. It does so only while a majority answers, and if the election timeout is at least six intervals.
     #[serde(with = "duration")]
     pub heartbeat_interval: Duration,
     /// A follower that has heard no leader for a random time between one and two election timeouts
@@ -67,6 +68,13 @@ pub struct Config {
     /// stores never block.
     #[serde(with = "optional_duration", skip_serializing_if = "Option::is_none")]
     pub blocking_sync_timeout: Option<Duration>,
+    /// When a node has answered callers on other threads and has nothing else to do, it waits this long for their next
+    /// calls before its thread sleeps. To sleep and be woken takes about as much time, and as much CPU time.
+    ///
+    /// The thread spins meanwhile. It does so ever more rarely while the callers do not come back in time, down to once in
+    /// a thousand answers, and never in a group without work. Default 50 microseconds, at most 1 ms. Zero turns it off.
+    #[serde(with = "duration")]
+    pub spin_timeout: Duration,
     /// Whether a node that starts on empty stores, though the group knows it, gets its vote back without an
     /// operator. The leader takes the vote from the lost disk and gives it to the new one once that has
     /// caught up. It does so for one node at a time, and only while a majority without that node is intact.
@@ -160,6 +168,7 @@ impl Default for Config {
             election_timeout: Duration::from_millis(300),
             disk_stall_timeout: Duration::from_secs(2),
             blocking_sync_timeout: None,
+            spin_timeout: Duration::from_micros(50),
             rejoin_with_empty_stores: true,
             lease_reads: false,
             clock_drift_max_percent: 10,
@@ -219,6 +228,11 @@ impl Config {
                 "blocking_sync_timeout must be at most a fifth of heartbeat_interval ({:?}), or off",
                 self.heartbeat_interval
             ));
+        }
+        if self.spin_timeout > Duration::from_millis(1) {
+            return fail(
+                "spin_timeout must be at most 1 ms, because messages wait meanwhile".into(),
+            );
         }
         if self.clock_drift_max_percent > 40 {
             return fail(
@@ -335,6 +349,18 @@ mod tests {
         assert_eq!(blocking(10).validate(), Ok(()));
         let error = blocking(11).validate().unwrap_err();
         assert!(error.0.contains("blocking_sync_timeout"), "{error}");
+    }
+
+    #[test]
+    fn a_node_may_not_spin_for_so_long_that_messages_are_late() {
+        let spinning = |micros| Config {
+            spin_timeout: Duration::from_micros(micros),
+            ..Config::default()
+        };
+        assert_eq!(spinning(0).validate(), Ok(()));
+        assert_eq!(spinning(1_000).validate(), Ok(()));
+        let error = spinning(1_001).validate().unwrap_err();
+        assert!(error.0.contains("spin_timeout"), "{error}");
     }
 
     #[test]

@@ -44,6 +44,7 @@ impl Config {
             election_timeout,
             disk_stall_timeout,
             blocking_sync_timeout,
+            spin_timeout,
             rejoin_with_empty_stores,
             lease_reads,
             clock_drift_max_percent,
@@ -76,6 +77,7 @@ impl Config {
                 needs_restart: true,
                 ..free("blocking_sync_timeout", or_off(*blocking_sync_timeout))
             },
+            free("spin_timeout", HumanDuration(*spin_timeout)),
             free("rejoin_with_empty_stores", rejoin_with_empty_stores),
             Setting {
                 needs_restart: true,

@@ -53,6 +53,13 @@ impl Clock {
     }
 }
 
+/// Returns a function that tells the real time since this call. That time also passes if a test has paused the runtime's.
+#[expect(clippy::disallowed_methods, reason = "this file reads the clock")]
+pub(super) fn stopwatch() -> impl Fn() -> Duration {
+    let start = std::time::Instant::now();
+    move || start.elapsed()
+}
+
 impl Asleep {
     fn start(before: Duration) -> Self {
         let since = Arc::default();

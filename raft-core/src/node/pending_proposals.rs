@@ -48,6 +48,11 @@ impl PendingProposals {
         self.accepted.len()
     }
 
+    /// Whether reads wait.
+    pub(super) fn has_reads(&self) -> bool {
+        !self.reads.is_empty()
+    }
+
     /// Called before a proposal is stepped. The step answers proposals in the same order.
     pub fn propose(&mut self, responder: Responder) {
         self.proposed.push_back(responder);

@@ -125,6 +125,11 @@ impl PendingRequests {
         self.proposals.proposals() + self.forwarding.count()
     }
 
+    /// Whether no caller waits for a proposal or a read.
+    pub(super) fn is_empty(&self) -> bool {
+        self.proposals() == 0 && !self.proposals.has_reads()
+    }
+
     /// The time at which [`PendingRequests::expire`] is to be called.
     pub fn deadline(&self) -> Option<Timestamp> {
         let deadlines = [self.proposals.deadline(), self.forwarding.deadline()];

@@ -17,15 +17,31 @@ use super::results::{ProposeResult, ReadResult};
 #[derive(Debug)]
 pub struct ReplySender<T> {
     caller: oneshot::Sender<T>,
-    /// The runtime of the caller. `None` if the caller is woken directly.
-    runtime: Option<runtime::Id>,
+    route: Route,
+}
+
+/// The way in which an answer reaches its caller.
+#[derive(Clone, Copy, Debug)]
+enum Route {
+    /// The caller shares the runtime of the event loop, and is woken directly.
+    SameRuntime,
+    /// The caller runs elsewhere, and is woken directly.
+    Direct,
+    /// The caller is woken by a task of its own runtime.
+    Queued(runtime::Id),
 }
 
 /// To the task that wakes the callers on one runtime.
 type ReplyQueue = mpsc::UnboundedSender<Vec<Answer>>;
 
-/// The answers of a turn for each runtime.
-type Answers = Vec<(runtime::Id, Vec<Answer>)>;
+/// The answers of a turn.
+#[derive(Default)]
+struct Answers {
+    /// The answers that wait for the end of the turn, for each runtime.
+    queued: Vec<(runtime::Id, Vec<Answer>)>,
+    /// The number of all answers to callers that do not share the runtime of the event loop.
+    elsewhere: usize,
+}
 
 thread_local! {
     /// The answers of the present turn. `None` if no event loop has its turn on this thread. Each answer costs no more than
@@ -60,24 +76,27 @@ where
     /// Sends the answer, at the end of the turn if there is one.
     pub fn send(self, answer: T) {
         let answer = Delivery(Some((self.caller, answer))).into();
-        let now = match self.runtime {
-            Some(runtime) => TURN.with_borrow_mut(|turn| keep(turn.as_mut(), runtime, answer)),
+        let now = TURN.with_borrow_mut(|turn| match turn {
+            Some(answers) => answers.add(self.route, answer),
             None => Some(answer),
-        };
+        });
         drop(now);
     }
 }
 
-/// Keeps an answer until the end of the turn. Returns it if there is no turn.
-fn keep(turn: Option<&mut Answers>, runtime: runtime::Id, answer: Answer) -> Option<Answer> {
-    let Some(turn) = turn else {
-        return Some(answer);
-    };
-    match turn.iter_mut().find(|(other, _)| *other == runtime) {
-        Some((_, answers)) => answers.push(answer),
-        None => turn.push((runtime, vec![answer])),
+impl Answers {
+    /// Counts an answer. Keeps it until the end of the turn, or returns it if the caller is woken directly.
+    fn add(&mut self, route: Route, answer: Answer) -> Option<Answer> {
+        self.elsewhere += usize::from(!matches!(route, Route::SameRuntime));
+        let Route::Queued(runtime) = route else {
+            return Some(answer);
+        };
+        match self.queued.iter_mut().find(|(other, _)| *other == runtime) {
+            Some((_, answers)) => answers.push(answer),
+            None => self.queued.push((runtime, vec![answer])),
+        }
+        None
     }
-    None
 }
 
 /// Wakes the caller directly.
@@ -85,7 +104,7 @@ impl<T> From<oneshot::Sender<T>> for ReplySender<T> {
     fn from(caller: oneshot::Sender<T>) -> Self {
         Self {
             caller,
-            runtime: None,
+            route: Route::Direct,
         }
     }
 }
@@ -130,25 +149,32 @@ impl ReplyQueues {
     /// A channel for the answer to the task that calls this.
     pub(super) fn channel<T>(&self) -> (ReplySender<T>, oneshot::Receiver<T>) {
         let (caller, answer) = oneshot::channel();
-        let runtime = self.runtime_of_caller();
-        (ReplySender { caller, runtime }, answer)
+        let route = self.route_to_caller();
+        (ReplySender { caller, route }, answer)
     }
 
-    /// Does the work of a turn, and then sends its answers, also if the work panics.
-    pub(super) fn in_turn(&self, work: impl FnOnce()) {
-        TURN.set(Some(Vec::new()));
+    /// Does the work of a turn, and then sends its answers, also if the work panics. Returns the number of answers to
+    /// callers that do not share the runtime of the event loop.
+    pub(super) fn in_turn(&self, work: impl FnOnce()) -> usize {
+        TURN.set(Some(Answers::default()));
         let _turn = Turn(self);
         work();
+        TURN.with_borrow(|turn| turn.as_ref().map_or(0, |answers| answers.elsewhere))
     }
 
-    /// The runtime of the present task, if there is a queue to it. `None` if the caller is woken directly. That is so
-    /// outside of a task, because the runtime may not be running.
-    fn runtime_of_caller(&self) -> Option<runtime::Id> {
-        tokio::task::try_id()?;
-        let runtime = Handle::try_current().ok()?;
+    /// The route to the code that calls this.
+    fn route_to_caller(&self) -> Route {
+        let Ok(runtime) = Handle::try_current() else {
+            return Route::Direct;
+        };
         let id = runtime.id();
-        if id == self.own || runtime.runtime_flavor() != RuntimeFlavor::CurrentThread {
-            return None;
+        if id == self.own {
+            return Route::SameRuntime;
+        }
+        // Outside of a task, the runtime may not be running.
+        let is_task = tokio::task::try_id().is_some();
+        if !is_task || runtime.runtime_flavor() != RuntimeFlavor::CurrentThread {
+            return Route::Direct;
         }
         let others = self.others.read().unwrap_or_else(PoisonError::into_inner);
         let is_known = others.iter().any(|(other, _)| *other == id);
@@ -156,7 +182,7 @@ impl ReplyQueues {
         if !is_known {
             self.begin(&runtime);
         }
-        Some(id)
+        Route::Queued(id)
     }
 
     /// Begins a queue to `runtime`, unless another thread has just done so.
@@ -188,7 +214,7 @@ struct Turn<'a>(&'a ReplyQueues);
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let answers = TURN.take().unwrap_or_default();
+        let answers = TURN.take().unwrap_or_default().queued;
         if answers.is_empty() {
             return;
         }
@@ -270,6 +296,19 @@ mod tests {
                 _ => Poll::Pending,
             }
         }));
+    }
+
+    #[test]
+    fn a_turn_counts_the_answers_that_leave_its_runtime() {
+        let (own, other) = (one_thread(), one_thread());
+        let queues = Arc::new(own.block_on(async { ReplyQueues::new() }));
+        let on = |runtime| {
+            let queues = Arc::clone(&queues);
+            in_task(runtime, move || queues.channel::<ReadResult>())
+        };
+        let callers = [on(&own), on(&other), queues.channel()];
+        let counts = callers.map(|(reply, _)| queues.in_turn(|| reply.send(Ok(point(1)))));
+        assert_eq!(counts, [0, 1, 1]);
     }
 
     #[test]

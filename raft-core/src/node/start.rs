@@ -20,7 +20,7 @@ use super::check_config::inbox_bytes_max;
 use super::clock::Clock;
 use super::completion::Completion;
 use super::error::{StartError, StopReason};
-use super::event_loop::{EventLoop, Sources};
+use super::event_loop::{EventLoop, Sources, Timer};
 use super::events::{EVENTS_MAX, NodeEvent};
 use super::handle::{Node, Shared};
 use super::log_writer::LogWriter;
@@ -86,9 +86,11 @@ fn run(parts: NodeParts, runtime: Option<Handle>, started: Started) {
         Err(error) => return refuse(started, error),
     };
     let sync_timeout = config.blocking_sync_timeout;
-    let node = |loan, started| serve(recovered, config, transport, loan, started);
+    let node = |loan, timer: fn() -> Timer, started| {
+        serve(recovered, config, transport, loan, timer, started)
+    };
     if let Some(runtime) = runtime {
-        let node = node(None, started);
+        let node = node(None, Timer::of_runtime, started);
         runtime.spawn(async move {
             let ended = node.await;
             // If the runtime ends first, the threads end by themselves.
@@ -100,7 +102,8 @@ fn run(parts: NodeParts, runtime: Option<Handle>, started: Started) {
         Ok(own) => {
             let own = SharedRuntime::new(own);
             let loan = sync_timeout.map(|timeout| own.loan(timeout));
-            own.run(node(loan, started), RUNTIME_END_MAX).join();
+            let node = node(loan, Timer::of_system, started);
+            own.run(node, RUNTIME_END_MAX).join();
         }
         Err(error) => refuse(started, StartError::Thread(error)),
     }
@@ -112,6 +115,7 @@ async fn serve(
     config: Config,
     transport: Arc<dyn Transport>,
     loan: Option<RuntimeLoan>,
+    timer: fn() -> Timer,
     started: Started,
 ) -> Ended {
     let identity = recovered.identity;
@@ -123,7 +127,7 @@ async fn serve(
         config,
         &transport,
         &mut threads,
-        completions,
+        (completions, timer()),
         &stop_notifier,
     );
     let reason = match assembled {
@@ -165,7 +169,7 @@ fn assemble(
     config: Config,
     transport: &Arc<dyn Transport>,
     threads: &mut Threads,
-    completions: mpsc::UnboundedReceiver<Completion>,
+    (completions, timer): (mpsc::UnboundedReceiver<Completion>, Timer),
     stop_notifier: &StopNotifier,
 ) -> Result<(Node, EventLoop), StartError> {
     let identity = recovered.identity;
@@ -217,7 +221,7 @@ fn assemble(
     let event_loop = EventLoop::new(
         Arc::clone(&shared),
         raft,
-        Sources::new(inbox, inbound, completions, requested),
+        Sources::new(inbox, inbound, completions, requested, timer),
         workers.map_err(StartError::Thread)?,
         pending,
         Snapshotting::new(recovered.newest_snapshot),

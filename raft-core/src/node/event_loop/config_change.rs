@@ -1,6 +1,7 @@
 //! Changes the settings while the node runs.
 
 use super::EventLoop;
+use super::spin::Spin;
 use crate::config::{Config, SettingChange};
 use crate::consensus::Event;
 use crate::node::check_config::{SetConfigError, check_change, inbox_bytes_max};
@@ -25,6 +26,7 @@ impl EventLoop {
         }
         self.publish(NodeEvent::SettingsChanged(changes.clone()));
         self.shared.gate.set_limits(&config);
+        self.spin = Spin::new(config.spin_timeout);
         self.pending.set_patience(&config);
         self.restoring.set_room(&config);
         self.stated_addresses.set_pause(config.election_timeout);

@@ -8,13 +8,17 @@ mod execute;
 mod inputs;
 mod requests;
 mod sources;
+mod spin;
+mod timer;
 
 pub(super) use sources::Sources;
+pub(super) use timer::Timer;
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use self::spin::Spin;
 use super::error::StopReason;
 use super::events::NodeEvent;
 use super::handle::Shared;
@@ -39,6 +43,7 @@ pub(super) struct EventLoop {
     /// The time of the present turn.
     now: Timestamp,
     sources: Sources,
+    spin: Spin,
     pending: PendingRequests,
     restoring: WaitingParts,
     workers: Workers,
@@ -84,6 +89,7 @@ impl EventLoop {
             effects: Effects::new(),
             now: shared.clock.now(),
             sources,
+            spin: Spin::new(config.spin_timeout),
             pending,
             restoring: WaitingParts::new(&config),
             workers,
@@ -112,7 +118,7 @@ impl EventLoop {
             }
             self.sources
                 .timer
-                .arm(&self.shared.clock, self.next_deadline());
+                .arm(&self.shared.clock, self.now, self.next_deadline());
             if self.sources.have_more() {
                 // The transport's sockets share this thread and need their turn.
                 tokio::task::yield_now().await;
@@ -120,7 +126,19 @@ impl EventLoop {
             self.sources.wait().await;
             self.counters.wake_ups += 1;
             let shared = Arc::clone(&self.shared);
-            shared.replies.in_turn(|| self.turn());
+            let sent = self.counters.messages_sent;
+            let answered = shared.replies.in_turn(|| self.turn());
+            // The transport's tasks share this thread, so their messages would wait.
+            if answered > 0 && self.counters.messages_sent == sent {
+                self.await_callers(answered);
+            }
+        }
+    }
+
+    /// Spins until the callers that were answered have called again, unless there is other work.
+    fn await_callers(&mut self, answered: usize) {
+        if self.pending.is_empty() && !self.sources.have_more() {
+            self.spin.wait(answered, || self.sources.requests.len());
         }
     }
 

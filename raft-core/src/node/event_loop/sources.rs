@@ -1,15 +1,10 @@
 //! The sources of input that can wake the event loop.
 
-use std::pin::Pin;
-use std::time::Duration;
-
 use tokio::sync::mpsc;
-use tokio::time::{Instant, Sleep};
 
-use crate::node::clock::Clock;
+use super::timer::Timer;
 use crate::node::completion::Completion;
 use crate::node::request::Request;
-use crate::time::Timestamp;
 use crate::transport::{Inbound, Inbox, InboxReceiver};
 
 /// Everything that can wake the event loop.
@@ -34,15 +29,6 @@ pub(super) struct Batch {
     pub(super) deserted: bool,
 }
 
-/// The only timer. A follower's deadline moves away with every message. The timer follows it only in steps: to
-/// move it each time would slow a busy node, and to leave it would wake an idle node for nothing.
-pub(super) struct Timer {
-    sleep: Pin<Box<Sleep>>,
-    armed: Option<Timestamp>,
-}
-
-/// The timer is moved to a later time if the deadline is this far after it.
-const TIMER_STEP: Duration = Duration::from_millis(50);
 /// The number of messages that one turn takes from a lane before it looks at the others again.
 const MESSAGES_A_TURN: usize = 256;
 /// The number of requests that one turn takes. Larger batches are cheaper for each request.
@@ -55,13 +41,14 @@ impl Sources {
         inbox: InboxReceiver,
         completions: mpsc::UnboundedReceiver<Completion>,
         requests: mpsc::UnboundedReceiver<Request>,
+        timer: Timer,
     ) -> Self {
         Self {
             own_inbox,
             inbox,
             completions,
             requests,
-            timer: Timer::new(),
+            timer,
             batch: Batch::default(),
         }
     }
@@ -115,35 +102,5 @@ fn take_more<T>(into: &mut Vec<T>, max: usize, mut next: impl FnMut() -> Option<
         && let Some(one) = next()
     {
         into.push(one);
-    }
-}
-
-impl Timer {
-    fn new() -> Self {
-        Self {
-            sleep: Box::pin(tokio::time::sleep_until(Instant::now())),
-            armed: None,
-        }
-    }
-
-    /// Makes the timer fire at `due` or earlier.
-    pub(super) fn arm(&mut self, clock: &Clock, due: Option<Timestamp>) {
-        if let Some(due) = due
-            && self
-                .armed
-                .is_none_or(|armed| due < armed || due > armed + TIMER_STEP)
-        {
-            // After a `reset` to a later time, the runtime would still wake at the earlier one.
-            self.sleep.set(tokio::time::sleep_until(clock.instant(due)));
-            self.armed = Some(due);
-        }
-    }
-
-    async fn fire(&mut self) {
-        match self.armed {
-            Some(_) => self.sleep.as_mut().await,
-            None => std::future::pending().await,
-        }
-        self.armed = None;
     }
 }
