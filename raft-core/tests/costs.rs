@@ -17,7 +17,7 @@ use bytes::{Buf, BytesMut};
 use raft_core::HardState;
 use raft_core::config::Config;
 use raft_core::consensus::{Conditions, Effect, Effects, Event, Raft, Recovery, Setup};
-use raft_core::entry::{Entry, Payload, Proposal};
+use raft_core::entry::{Entries, Entry, Payload, Proposal};
 use raft_core::id::{ChainLink, GroupId, Incarnation, LogIndex, NodeId, Term};
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message};
@@ -231,7 +231,7 @@ struct Work {
     expected: f64,
 }
 
-const WORK: [Work; 4] = [
+const WORK: [Work; 5] = [
     Work {
         name: "a write alone",
         run: || write_batches(1),
@@ -245,10 +245,16 @@ const WORK: [Work; 4] = [
         expected: 1_320.0,
     },
     Work {
+        name: "replacing an entry in the view of the log",
+        run: replace,
+        writes: 64 * COUNTED_BATCHES,
+        expected: 437.0,
+    },
+    Work {
         name: "encoding an entry",
         run: encode,
         writes: 64 * COUNTED_BATCHES,
-        expected: 192.0,
+        expected: 128.0,
     },
     Work {
         name: "decoding an entry",
@@ -265,6 +271,51 @@ const COUNTED_WORK: &str = "RAFT_COUNTED_WORK";
 fn write_batches(size: usize) {
     let mut group = Group::new(FEW_BYTES);
     (0..COUNTED_BATCHES).for_each(|_| group.propose(size));
+}
+
+/// Leader after leader probes a follower's log, which searches where they agree. Then it replaces its last 64 entries.
+fn replace() {
+    let mut group = Group::new(FEW_BYTES);
+    group.propose(64);
+    let sent = group.sent.unwrap();
+    let Body::Append {
+        previous,
+        entries,
+        commit,
+    } = &sent.body
+    else {
+        unreachable!("{sent:?}")
+    };
+    let (follower, mut effects) = (group.nodes.get_mut(&sent.to).unwrap(), Effects::new());
+    let checksum = entries.first().unwrap().previous_checksum();
+    for term in (1..=COUNTED_BATCHES).map(|later| Term::new(sent.term.get() + u64::from(later))) {
+        let mut last = ChainLink {
+            id: *previous,
+            checksum,
+        };
+        let next = |_| {
+            let entry = Entry::new(last, term, ClusterTime::ZERO, Proposal::command("x"));
+            last = entry.link();
+            entry
+        };
+        let entries: Entries = (0..64).map(next).collect();
+        for (previous, entries) in [(last.id, Entries::default()), (*previous, entries)] {
+            let body = Body::Append {
+                previous,
+                entries,
+                commit: *commit,
+            };
+            let event = Event::Received(Message {
+                term,
+                body,
+                ..sent.clone()
+            });
+            valgrind_counts_this(|| follower.step(Timestamp::ZERO, event, &mut effects));
+        }
+        let truncates =
+            |effect| matches!(effect, Effect::Persist(write) if write.truncate_from.is_some());
+        assert!(effects.drain().any(truncates));
+    }
 }
 
 fn encode() {

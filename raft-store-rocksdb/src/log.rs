@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_core::entry::Entry;
+use raft_core::entry::{Entries, Entry};
 use raft_core::id::{ChainLink, LogIndex};
 use raft_core::store::{
     LogBounds, LogReader, LogStore, StoreError, SyncMark, WriteBuffer, records,
@@ -36,6 +36,10 @@ impl LogStore for RocksdbLog {
 
     fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
         self.unsynced.append(entries, self.database.place())
+    }
+
+    fn append_shared(&mut self, entries: &Entries) -> Result<(), StoreError> {
+        self.unsynced.append_shared(entries, self.database.place())
     }
 
     fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {

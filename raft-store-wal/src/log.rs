@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_core::entry::{Entry, LogOutline};
+use raft_core::entry::{Entries, Entry, LogOutline};
 use raft_core::id::{ChainLink, LogIndex};
 use raft_core::store::{LogBounds, LogReader, LogStore, StoreError, WriteBuffer};
 
@@ -35,6 +35,10 @@ impl LogStore for WalLog {
 
     fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
         self.unsynced.append(entries, self.group.place())
+    }
+
+    fn append_shared(&mut self, entries: &Entries) -> Result<(), StoreError> {
+        self.unsynced.append_shared(entries, self.group.place())
     }
 
     fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {

@@ -56,6 +56,11 @@ impl Batches {
         found.filter(|entry| entry.index() == index)
     }
 
+    /// All entries, the oldest first.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Entry> {
+        self.batches.iter().flat_map(|batch| &batch.entries)
+    }
+
     /// Adds entries, which follow the newest one.
     pub(crate) fn push(&mut self, entries: Entries) {
         if entries.is_empty() {

@@ -40,8 +40,8 @@ pub trait LogStore: Send + 'static {
     fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError>;
 
     /// As [`append`](LogStore::append), for entries that others use as well. This is the call that the node
-    /// makes. A store in memory can keep them without a copy; every other store leaves this method as it
-    /// is.
+    /// makes. A store that keeps the entries, in memory or until its sync, can do so without a copy. Other stores
+    /// leave this method as it is.
     ///
     /// # Errors
     /// As [`append`](LogStore::append).

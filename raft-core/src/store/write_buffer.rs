@@ -1,10 +1,9 @@
 //! Collects the log calls since the last sync into one change.
 
-use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::{LogBounds, StoreError};
-use crate::entry::Entry;
+use crate::entry::{Batches, Entries, Entry};
 use crate::id::{ChainLink, LogIndex};
 
 /// Keeps a log store's calls in memory until the store syncs. Then it gives the content of one atomic
@@ -25,7 +24,7 @@ pub struct WriteBuffer {
     purged: ChainLink,
     /// The last durable entry that stays; the last purged one if none stays.
     kept: LogIndex,
-    entries: VecDeque<Entry>,
+    entries: Batches,
     last: ChainLink,
 }
 
@@ -36,7 +35,7 @@ impl WriteBuffer {
             durable,
             purged: durable.purged,
             kept: durable.last.id.index,
-            entries: VecDeque::new(),
+            entries: Batches::default(),
             last: durable.last,
         }
     }
@@ -51,7 +50,7 @@ impl WriteBuffer {
 
     /// Whether there is nothing to commit.
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.bounds() == self.durable
+        self.entries.last().is_none() && self.bounds() == self.durable
     }
 
     /// Whether the commit purges entries.
@@ -60,7 +59,7 @@ impl WriteBuffer {
     }
 
     /// The entries to insert, after the removals.
-    pub fn entries(&self) -> impl ExactSizeIterator<Item = &Entry> {
+    pub fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter()
     }
 
@@ -82,8 +81,16 @@ impl WriteBuffer {
     /// # Errors
     /// [`StoreError::Misuse`].
     pub fn append(&mut self, entries: &[Entry], place: &str) -> Result<(), StoreError> {
+        self.append_shared(&entries.iter().cloned().collect(), place)
+    }
+
+    /// As [`super::LogStore::append_shared`]. The buffer shares the memory of `entries`, and copies none of them.
+    ///
+    /// # Errors
+    /// [`StoreError::Misuse`].
+    pub fn append_shared(&mut self, entries: &Entries, place: &str) -> Result<(), StoreError> {
         self.last = self.bounds().extended_by(entries, place)?;
-        self.entries.extend(entries.iter().cloned());
+        self.entries.push(entries.clone());
         Ok(())
     }
 
@@ -106,9 +113,9 @@ impl WriteBuffer {
         } else if last <= self.kept {
             self.last = durable_link(last)?;
         }
-        self.entries.truncate(self.position(from));
+        self.entries.split_off(from);
         self.kept = self.kept.min(last);
-        self.last = self.entries.back().map_or(self.last, Entry::link);
+        self.last = self.entries.last().map_or(self.last, Entry::link);
         Ok(())
     }
 
@@ -130,24 +137,17 @@ impl WriteBuffer {
         } else if index <= self.kept {
             Some(durable_link(index)?)
         } else {
-            let at = self.position(index);
-            self.entries.get(at).map(Entry::link)
+            self.entries.get(index).map(Entry::link)
         };
         if held == Some(through) {
-            self.entries.drain(..self.position(index.next()));
+            self.entries.remove_through(index);
         } else {
-            self.entries.clear();
+            self.entries = Batches::default();
             self.kept = index;
             self.last = through;
         }
         self.kept = self.kept.max(index);
         self.purged = through;
         Ok(())
-    }
-
-    /// The position in `entries` where the entry `index` is or would be; zero if it is durable.
-    fn position(&self, index: LogIndex) -> usize {
-        let distance = index.distance_from(self.kept.next());
-        usize::try_from(distance).map_or(self.entries.len(), |at| at.min(self.entries.len()))
     }
 }

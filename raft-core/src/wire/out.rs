@@ -83,29 +83,32 @@ impl OutBuffer {
         }
         match tail {
             Tail::Nothing => {}
-            Tail::Raw(bytes) => self.put_bytes(bytes),
+            Tail::Raw(bytes) => self.put_bytes(bytes, || bytes.clone()),
             Tail::Commands(commands) => {
                 for command in *commands {
-                    self.put_bytes(&command.shared_bytes());
+                    let bytes = command.shared_bytes();
+                    self.put_bytes(&bytes, || bytes.clone());
                 }
             }
             Tail::Entries(entries) => {
                 for entry in *entries {
                     self.open.extend_from_slice(&entry.header());
-                    self.put_bytes(&entry.payload().shared_bytes());
+                    let payload = entry.payload();
+                    self.put_bytes(payload.bytes(), || payload.shared_bytes());
                 }
             }
         }
         Ok(())
     }
 
-    fn put_bytes(&mut self, bytes: &Bytes) {
+    /// Copies `bytes`, or keeps `shared` if there are many. To share them changes a counter that other threads use, too.
+    fn put_bytes(&mut self, bytes: &[u8], shared: impl FnOnce() -> Bytes) {
         if bytes.len() <= COPIED_BYTES_MAX {
             self.open.extend_from_slice(bytes);
             return;
         }
         let before = self.open.split().freeze();
-        for piece in [before, bytes.clone()] {
+        for piece in [before, shared()] {
             self.piece_bytes += piece.len();
             self.pieces.push_back(piece);
         }

@@ -16,10 +16,10 @@ use super::index::{Index, Place, StableRecords};
 pub(super) fn log_frame<'a>(
     at: u64,
     bounds: LogBounds,
-    entries: impl ExactSizeIterator<Item = &'a Entry>,
+    entries: impl Iterator<Item = &'a Entry>,
 ) -> (Vec<u8>, Vec<Place>) {
     let mut frame = frame::begin_log(bounds);
-    let mut places = Vec::with_capacity(entries.len());
+    let mut places = Vec::new();
     for entry in entries {
         places.push(Place {
             at: at + frame.len() as u64,
