@@ -60,6 +60,9 @@ struct Turn<'a>(&'a Wal);
 /// The entries of a group that has written nothing for this many segments are written again, if there are few.
 /// Otherwise it would keep the segments of all other groups.
 const IDLE_SEGMENTS: u64 = 4;
+/// Entries that do not fit into one segment are written again only if the segments take this many times the space that all
+/// entries need. So the copies add at most a third to the writes.
+const WASTE_FACTOR: u64 = 4;
 
 impl Wal {
     /// Continues the log that was found in `directory`.
@@ -220,23 +223,28 @@ impl Wal {
         commits.tidy("drop purged segments", || writer.drop_before(first))
     }
 
-    /// Writes the entries of idle groups to the newest segment, if it has room for them.
+    /// Writes the entries of idle groups to the newest segment, if it has room for them. In a wasteful log the segment
+    /// grows for the group with the oldest entries.
     fn write_idle_groups_again(&self, committer: &mut Committer) -> Result<(), StoreError> {
         let newest = committer.writer.newest_segment();
         let is_idle = |group: &GroupState| {
             let first = group.log.index.first_segment();
             first.is_some_and(|first| first + IDLE_SEGMENTS <= newest)
         };
-        let idle: Vec<_> = {
+        let mut idle: Vec<_> = {
             let state = self.state();
             let idle = state.groups().filter(|(_, group)| is_idle(group));
             idle.map(|(id, group)| (id, group.log.clone())).collect()
         };
+        idle.sort_by_key(|(_, log)| log.index.first_segment());
+        let mut may_outgrow = self.is_wasteful(&committer.writer);
         let mut drafts = Vec::new();
         let mut bytes = 0;
         for (group, log) in idle {
             let (bounds, group_bytes) = (log.bounds, log.index.bytes());
-            let make_room = || committer.writer.make_room(bytes + group_bytes);
+            // One such group at a time, because its entries are in memory meanwhile.
+            let may_outgrow = std::mem::take(&mut may_outgrow);
+            let make_room = || committer.writer.make_room(bytes + group_bytes, may_outgrow);
             if !committer.commits.tidy("enlarge a segment", make_room)? {
                 continue;
             }
@@ -257,6 +265,14 @@ impl Wal {
             true => Ok(()),
             false => self.write(committer, "write idle groups again", drafts),
         }
+    }
+
+    /// Whether the segments take [`WASTE_FACTOR`] times the space of all entries, or more.
+    fn is_wasteful(&self, writer: &Writer) -> bool {
+        let (state, newest) = (self.state(), writer.newest_segment());
+        let segments = newest - state.first_segment().unwrap_or(newest);
+        let needed: u64 = state.groups().map(|(_, it)| it.log.index.bytes()).sum();
+        segments.saturating_mul(writer.segment_bytes()) / WASTE_FACTOR >= needed
     }
 
     /// A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing more.

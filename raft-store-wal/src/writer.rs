@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use raft_core::id::GroupId;
 use raft_core::store::records::StableRecords;
-use raft_core::store::{StoreError, sync_directory};
+use raft_core::store::{StoreError, free_bytes, sync_directory};
 
 use crate::blocks::{BLOCK_BYTES, Blocks};
 use crate::config::WalConfig;
@@ -33,6 +33,8 @@ pub(crate) struct Writer {
     /// The size of the file. The space up to there was written before, so a sync after a write to it need
     /// not store a new size.
     room: u64,
+    /// The size up to which the newest segment takes entries.
+    limit: u64,
     /// Whether a segment was begun since segments were last given back.
     has_begun: bool,
 }
@@ -85,6 +87,7 @@ impl Writer {
             end,
             previous: found.check,
             room,
+            limit: config.segment.0,
             has_begun: false,
         };
         writer.allocate_ahead();
@@ -124,7 +127,7 @@ impl Writer {
         let mut frames = joined(drafts);
         let end = self.end + frames.len() as u64;
         let uses_reserve = !has_entries && end <= self.room;
-        let is_full = end > self.config.segment.0 && !uses_reserve;
+        let is_full = end > self.limit && !uses_reserve;
         let alignment = BLOCK_BYTES as u64;
         if is_full || self.head.alignment != alignment {
             let head = Head {
@@ -210,25 +213,43 @@ impl Writer {
         self.head.number
     }
 
-    /// Makes room for frames of this size in the newest segment. Returns false if they do not fit, or if the disk
-    /// is full. Then nothing has changed.
-    pub(crate) fn make_room(&mut self, bytes: u64) -> Result<bool, StoreError> {
+    /// The usual size of a segment, in bytes.
+    pub(crate) fn segment_bytes(&self) -> u64 {
+        self.config.segment.0
+    }
+
+    /// Makes room for frames of this size in the newest segment. With `may_outgrow` the segment may become larger than
+    /// others. Returns false if the frames do not fit, or if the disk is full. Then the log has not changed.
+    pub(crate) fn make_room(&mut self, bytes: u64, may_outgrow: bool) -> Result<bool, StoreError> {
         let end = self.end + bytes + self.reserve();
-        if end > self.config.segment.0 {
+        if end > self.limit && !(may_outgrow && self.can_spare(bytes)) {
             return Ok(false);
         }
+        let has_to_grow = end > self.room;
+        while end > self.room {
+            let mut zeros = Blocks::default();
+            let step = (end - self.room).min(GROWTH_BYTES.1);
+            zeros.fill_to(usize::try_from(step).unwrap_or_default());
+            match self.file.write(&zeros, self.room) {
+                Err(error) if is_lack_of_space(&error) => break,
+                written => written.map_err(self.failed("write"))?,
+            }
+            self.room += zeros.len() as u64;
+        }
+        if has_to_grow {
+            self.file.sync().map_err(self.failed("sync"))?;
+        }
         if end <= self.room {
-            return Ok(true);
+            self.limit = self.limit.max(end);
         }
-        let mut zeros = Blocks::default();
-        zeros.fill_to(usize::try_from(end - self.room).unwrap_or(usize::MAX));
-        match self.file.write(&zeros, self.room) {
-            Err(error) if is_lack_of_space(&error) => return Ok(false),
-            written => written.map_err(self.failed("write"))?,
-        }
-        self.file.sync().map_err(self.failed("sync"))?;
-        self.room += zeros.len() as u64;
-        Ok(true)
+        Ok(end <= self.room)
+    }
+
+    /// Whether the disk would keep half of its free space if `bytes` were taken.
+    fn can_spare(&self, bytes: u64) -> bool {
+        // The free space is only advice, so a failure to measure it does not stop the node.
+        let free = free_bytes(&self.directory).ok().flatten();
+        free.is_none_or(|free| free / 2 >= bytes)
     }
 
     /// The room to leave after entries, for votes and purges on a full disk.
@@ -274,7 +295,7 @@ impl Writer {
         self.file = SyncedFile::open(&spare, true).map_err(StoreError::io(&place, "open"))?;
         let room = self.file.len();
         self.room = room.map_err(StoreError::io(&place, "look at"))?;
-        self.has_begun = true;
+        (self.limit, self.has_begun) = (self.config.segment.0, true);
         self.append(content, self.reserve())?;
         let path = segment::path_of(&self.directory, self.head.number);
         fs::rename(&spare, path).map_err(StoreError::io(&place, "rename"))?;

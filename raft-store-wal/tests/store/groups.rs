@@ -136,6 +136,44 @@ fn quiet_groups_do_not_keep_the_segments_of_a_busy_one() {
 }
 
 #[test]
+fn quiet_groups_that_are_larger_than_a_segment_do_not_keep_the_segments_either() {
+    const ENTRY_BYTES: usize = 1_000;
+    let directory = directory();
+    let open = groups(directory.path());
+    let mut logs = Vec::new();
+    for number in [1, 2] {
+        let (mut stores, mut entries) = (group(&open, number), Vec::new());
+        stores.stable.set(StableKey::HardState, VOTE).expect("set");
+        for _ in 0..25 {
+            let last = stores.log.bounds().expect("bounds").last;
+            entries.push(sized(last, number, ENTRY_BYTES));
+            append(&mut stores, &entries[entries.len() - 1..]);
+        }
+        logs.push((stores, entries));
+    }
+    let (mut busy, mut most) = (group(&open, 3), 0);
+    for _ in 0..3_000 {
+        let new = sized(busy.log.bounds().expect("bounds").last, 1, ENTRY_BYTES);
+        append(&mut busy, std::slice::from_ref(&new));
+        busy.log.purge_prefix(new.link()).expect("purge");
+        busy.log.sync().expect("sync");
+        most = most.max(stored_bytes(directory.path()));
+    }
+    let needed = 2 * 25 * ENTRY_BYTES as u64;
+    assert!(most < 10 * needed, "{most} bytes");
+    let held = |(stores, entries): (Stores, Vec<_>)| {
+        assert_holds(&stores, ChainLink::ORIGIN, &entries).expect("intact");
+        entries
+    };
+    let entries: Vec<_> = logs.into_iter().map(held).collect();
+    drop((busy, open));
+    let open = groups(directory.path());
+    for (number, entries) in (1..).zip(entries) {
+        held((group(&open, number), entries));
+    }
+}
+
+#[test]
 fn a_damaged_log_of_several_groups_is_not_rebuilt_as_one() {
     let used = Used::new(9);
     drop(group(&groups(used.path()), 4));
