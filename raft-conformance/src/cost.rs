@@ -31,13 +31,27 @@ use std::env;
 use std::fmt;
 use std::fs;
 use std::io::{self, Write};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use raft_core::entry::Entry;
 use raft_core::id::ChainLink;
-use raft_core::store::Stores;
+use raft_core::store::{StableKey, Stores, WatermarkRecord};
 
 use super::make::sized;
+
+/// The number of commits that new `stores` need for a vote with an entry, according to their watermark in the file
+/// `watermark`. A store that has [`set_with_log`](raft_core::store::StableStore::set_with_log) needs one.
+pub fn commits_of_a_vote_with_an_entry(mut stores: Stores, watermark: &Path) -> u64 {
+    let commits = || WatermarkRecord::read(watermark).expect("read").commits;
+    let before = commits();
+    let set = stores.stable.set_with_log(StableKey::HardState, b"vote");
+    set.expect("set");
+    let entry = sized(ChainLink::ORIGIN, 1, 10);
+    stores.log.append(&[entry]).expect("append");
+    stores.log.sync().expect("sync");
+    commits() - before
+}
 
 /// A load like a node's: entries are appended at the end of the log and purged at its beginning.
 #[derive(Clone, Copy, Debug)]

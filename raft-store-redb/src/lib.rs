@@ -33,7 +33,8 @@
 //!
 //! Calls of the log store are kept in memory until the sync. The sync is one transaction with one
 //! `fdatasync` (redb's one-phase commit), which removes ranges, inserts entries, and records the log's
-//! bounds and the commit's number. Setting a stable record is a transaction of its own.
+//! bounds and the commit's number. A term and vote that come with entries join that transaction. Any other stable
+//! record is a transaction of its own.
 //!
 //! # After a crash
 //!

@@ -34,7 +34,8 @@
 //!
 //! Calls of the log store are kept in memory until the sync. The sync is one atomic batch with one
 //! `fdatasync` of the write-ahead log: the marks that remove ranges, the new entries, the log's bounds and
-//! the commit's number. Setting a stable record is a batch of its own.
+//! the commit's number. A term and vote that come with entries join that batch. Any other stable record is a batch of
+//! its own.
 //!
 //! # After a crash
 //!

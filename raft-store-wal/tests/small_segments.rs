@@ -32,4 +32,4 @@ raft_conformance::stable_conformance!(backend());
 raft_conformance::file_conformance!(backend());
 raft_conformance::kill_conformance!(directory(), open, 200);
 #[cfg(target_os = "linux")]
-raft_conformance::disk_conformance!(directory(), small, 200);
+raft_conformance::disk_conformance!(directory(), small, raft_conformance::disk::EVERY_CALL);

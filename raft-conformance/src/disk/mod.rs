@@ -48,11 +48,15 @@ pub use power::{
 
 use raft_core::store::{StoreError, Stores};
 
+/// As the number of runs of [`disk_conformance`](crate::disk_conformance), this leaves out no call of the script.
+pub const EVERY_CALL: usize = usize::MAX;
+
 /// Makes a test for each property of stores whose disk fails or loses power.
 ///
 /// `$directory` makes an empty directory that exists as long as the value does. `$open` opens the stores
 /// below a `&Path`, and creates them if there are none. `$runs` is the number of failing calls, and of
-/// losses of power, in each test; they are spread over the whole script. Call the macro in a test binary
+/// losses of power, in each test; they are spread over the whole script, or are at
+/// [every call](crate::disk::EVERY_CALL). Call the macro in a test binary
 /// with the usual harness.
 #[macro_export]
 macro_rules! disk_conformance {

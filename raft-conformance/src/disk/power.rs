@@ -6,10 +6,10 @@ use std::path::Path;
 use super::super::history::History;
 use super::super::kill::Order;
 use super::super::medium::Crash;
-use super::Open;
 use super::child::{Bench, work};
 use super::failing::assert_healthy;
 use super::image::Disk;
+use super::{EVERY_CALL, Open};
 
 /// Bytes and names that were not synced are lost, kept, torn, or kept in part.
 pub fn a_loss_of_power_at_any_call_leaves_what_was_acknowledged<D: AsRef<Path>>(
@@ -32,7 +32,12 @@ pub fn a_loss_of_power_at_any_call_leaves_what_was_acknowledged<D: AsRef<Path>>(
         let history = bench.script.history(run.disk.told_at(crash));
         is_damaged(bench, (&run.disk, crash), open, &history, crash)
     });
-    assert!(damaged.len() * 2 > runs, "{} crashes", damaged.len());
+    let wanted = if runs == EVERY_CALL {
+        CRASHES_MIN
+    } else {
+        runs / 2
+    };
+    assert!(damaged.len() > wanted, "{} crashes", damaged.len());
     assert_few(&damaged);
 }
 
@@ -101,3 +106,5 @@ fn assert_few(damaged: &[bool]) {
 
 /// The number of losses of power in each opening.
 const AGAIN: usize = 8;
+/// A script with fewer possible losses of power proves too little.
+const CRASHES_MIN: usize = 200;

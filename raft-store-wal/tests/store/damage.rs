@@ -3,9 +3,10 @@
 
 use std::fs;
 
+use raft_core::entry::Entry;
 use raft_core::store::StoreError;
 
-use crate::used::{Used, change, frames};
+use crate::used::{Used, assert_holds, change, frames};
 
 /// Entries of several terms and sizes after a purge and a truncation, in several segments.
 fn used() -> Used {
@@ -60,6 +61,27 @@ fn a_flipped_bit_anywhere_in_the_log_is_damage_or_harmless() {
         fs::write(&segment, whole).expect("write");
     }
     used.verify().expect("all is as it was");
+}
+
+/// The medium changes after the opening has verified it.
+#[test]
+fn a_bit_that_flips_while_the_store_is_open_is_damage_or_harmless() {
+    let used = used();
+    let stores = used.open();
+    let mut noticed = 0;
+    for segment in used.segments() {
+        let whole = fs::read(&segment).expect("read");
+        for at in frames(&whole).into_iter().flatten() {
+            change(&segment, |bytes| bytes[at] ^= 1 << (at % 8));
+            if let Err(error) = assert_holds(&stores, used.purged, &used.entries) {
+                noticed += 1;
+                assert_names(&error, "segment", at);
+            }
+            fs::write(&segment, &whole).expect("write");
+        }
+    }
+    let entry_bytes: usize = used.entries.iter().map(Entry::record_bytes).sum();
+    assert!(noticed >= entry_bytes, "{noticed} of {entry_bytes} bytes");
 }
 
 /// After a loss of power the watermark may lag behind. Then only a damaged last commit looks like a torn
