@@ -12,6 +12,7 @@
 //! | [`snapshots`] | snapshots and backups: taking, keeping, sending and restoring them |
 //! | [`lost_majority`] | what to do when the disks of a majority are gone |
 //! | [`performance`] | how to measure a group, the time of one write, and tuning |
+//! | [`append_only_log`] | the default store: its files, the state after each crash, and its assumptions |
 //! | [`planted_faults`] | deliberate faults that test the tests: how to run them, and how to add one |
 //! | [`stories`] | how to read and write the tests of the protocol |
 //! | [`upgrades`] | how to upgrade a group, and how to add commands to a state machine |
@@ -20,6 +21,9 @@
 //! The crate `raft-sim` explains how to simulate your own state machine.
 //!
 //! "The thesis" is always Diego Ongaro's *Consensus: Bridging Theory and Practice* (2014).
+
+#[doc = include_str!("append_only_log.md")]
+pub mod append_only_log {}
 
 #[doc = include_str!("divergences.md")]
 pub mod divergences {}
