@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use raft_core::change::MembershipChange;
 use raft_core::config::Config;
 use raft_core::consensus::RoleName;
 use raft_core::id::{ClusterId, LogIndex};
@@ -16,6 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::load::Counts;
+use super::options::BenchOptions;
 use super::setting::Setting;
 use super::sink::Sink;
 use super::thread::RuntimeThread;
@@ -57,13 +59,30 @@ pub(super) struct Place {
 }
 
 impl Shape {
-    pub(super) fn new(setting: Setting, nodes: u16) -> Self {
+    /// A group with the default settings, except for those in `options`.
+    pub(super) fn new(setting: Setting, nodes: u16, options: &BenchOptions) -> Self {
+        let mut config = Config::default();
+        config.blocking_sync_timeout = options.blocking_sync_timeout.map(|timeout| timeout.0);
+        if let Some(timeout) = options.spin_timeout {
+            config.spin_timeout = timeout.0;
+        }
+        if let Some(timeout) = options.election_timeout {
+            config.election_timeout = timeout.0;
+            config.disk_stall_timeout = timeout.0.saturating_mul(10);
+        }
         Self {
             setting,
             nodes,
-            config: Config::default(),
+            config,
             state_bytes: 8,
         }
+    }
+
+    /// The same group, whose nodes take a snapshot only when they are asked to.
+    pub(super) fn without_snapshots(mut self) -> Self {
+        self.config.snapshot_entries = u64::MAX;
+        self.config.snapshot_bytes = u64::MAX;
+        self
     }
 }
 
@@ -156,6 +175,21 @@ impl Cluster {
             Ok(Some(Ok(Some(leader)))) => Ok(leader),
             _ => Err(Failure::new(format!("no leader within {within:?}"))),
         }
+    }
+
+    /// Adds a running node as a learner. Waits until it has applied all that was committed before, and then also all that was
+    /// committed meanwhile.
+    pub(super) async fn add_learner(&self, learner: &Node) -> Result<(), Failure> {
+        let address = self.address(learner.id().get())?;
+        let change = MembershipChange::new().add_learner(learner.id(), address);
+        let leader = self.leader().await?;
+        let changed = leader.change_membership(change).await;
+        changed.or_fail(|| "the new member".into())?;
+        for _ in 0..2 {
+            let committed = leader.read_barrier(ReadMode::Linearizable).await;
+            applied(learner, committed.or_fail(|| "the last write".into())?).await?;
+        }
+        Ok(())
     }
 
     /// A running node that is not `leader`.

@@ -17,13 +17,14 @@ pub(super) async fn failover(
     options: &BenchOptions,
     report: &mut Report,
 ) -> Result<(), Failure> {
+    let shape = Shape::new(setting, 3, options);
     let (mut killed, mut transferred) = (Vec::new(), Vec::new());
     for _ in 0..options.runs * LOSSES_A_RUN {
-        let (after_kill, after_transfer) = lose_leader(setting).await?;
+        let (after_kill, after_transfer) = lose_leader(shape.clone()).await?;
         killed.push(after_kill);
         transferred.push(after_transfer);
     }
-    let timeout = Shape::new(setting, 3).config.election_timeout;
+    let timeout = shape.config.election_timeout;
     let about = format!("failover, election timeout {timeout:?}");
     let what = "kill of the leader's process to the next write";
     report.add_fact(Fact::of(&about, setting, what, "ms", killed));
@@ -33,8 +34,8 @@ pub(super) async fn failover(
 }
 
 /// Returns the milliseconds to the first write after each loss.
-async fn lose_leader(setting: Setting) -> Result<(f64, f64), Failure> {
-    let mut cluster = Cluster::prepare(Shape::new(setting, 3))?;
+async fn lose_leader(shape: Shape) -> Result<(f64, f64), Failure> {
+    let mut cluster = Cluster::prepare(shape)?;
     let victim = NodeProcess::start(&cluster.place(VICTIM)?)?;
     for id in [2, 3] {
         cluster.start_node(id).await?;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::chart::{Chart, Series, escape};
 use super::figures::{Figure, Spread, short};
 use super::load::Load;
-use super::report::{COLUMNS, Line, NOT_MEASURED, OURS, Report, baseline};
+use super::report::{COLUMNS, Line, NOT_MEASURED, OURS, Report, Subject, baseline};
 use crate::terminal::thousands;
 
 /// The whole page. Ratios come first, because absolute figures depend on the machine and its load.
@@ -103,31 +103,58 @@ fn advantages(report: &Report) -> String {
     }
 }
 
-/// Writes in every setting, in one chart.
+/// Writes in every setting: charts over the number of writers, the size of a write, and the size of the group.
 fn overview(report: &Report) -> String {
-    let usual = |line: &&Line| {
-        let subject = &line.subject;
-        let is_usual = subject.calls == "writes" && (subject.nodes, subject.payload) == (3, 256);
-        is_usual
-            && !subject.processes
-            && line.library == OURS
-            && matches!(subject.load, Load::Callers(_))
+    let section = |axis: Axis| {
+        let is_on_axis = |line: &&Line| line.library == OURS && axis.is_only_change(&line.subject);
+        let lines: Vec<&Line> = report.lines.iter().filter(is_on_axis).collect();
+        let of = |figure, title| chart(&lines, axis, figure, title, |it| it.subject.setting.name());
+        let first = of(Figure::Rate, "Writes a second")?;
+        let second = of(Figure::Cpu, "CPU time of a write, us")?;
+        Some(format!(
+            "<section><h2>All settings, by {}</h2><div class=\"charts\">{first}{second}</div></section>",
+            axis.title()
+        ))
     };
-    let lines: Vec<&Line> = report.lines.iter().filter(usual).collect();
-    let (first, second) = (
-        chart(&lines, Figure::Rate, "Writes a second", |line| {
-            line.subject.setting.name()
-        }),
-        chart(&lines, Figure::Cpu, "CPU time of a write, us", |line| {
-            line.subject.setting.name()
-        }),
-    );
-    match (first, second) {
-        (Some(first), Some(second)) => format!(
-            "<section><h2>All settings, by the number of writers</h2><div class=\"charts\">{first}{second}\
-             </div></section>"
-        ),
-        _ => String::new(),
+    let axes = [Axis::Callers, Axis::Payload, Axis::Nodes];
+    axes.into_iter().filter_map(section).collect()
+}
+
+/// The circumstance that changes along the horizontal axis of a chart.
+#[derive(Clone, Copy, PartialEq)]
+enum Axis {
+    Callers,
+    Payload,
+    Nodes,
+}
+
+impl Axis {
+    fn title(self) -> &'static str {
+        match self {
+            Self::Callers => "the number of writers",
+            Self::Payload => "the bytes of a write, with 64 writers",
+            Self::Nodes => "the number of nodes, with 64 writers",
+        }
+    }
+
+    /// The place of a measurement on this axis. `None` for a fixed rate, and for reads of some mode.
+    fn tick(self, subject: &Subject) -> Option<u64> {
+        let Load::Callers(callers) = subject.load else {
+            return None;
+        };
+        let tick = match self {
+            Self::Callers => callers.into(),
+            Self::Payload => subject.payload as u64,
+            Self::Nodes => subject.nodes.into(),
+        };
+        subject.kind.is_empty().then_some(tick)
+    }
+
+    /// Whether the circumstances are the usual ones on all other axes.
+    fn is_only_change(self, subject: &Subject) -> bool {
+        let usual = [(Self::Callers, 64), (Self::Payload, 256), (Self::Nodes, 3)];
+        let is_usual = |(axis, tick): (Self, u64)| axis == self || axis.tick(subject) == Some(tick);
+        !subject.processes && usual.into_iter().all(is_usual)
     }
 }
 
@@ -144,24 +171,22 @@ fn charts(lines: &[&Line]) -> String {
     ];
     let charts = figures.into_iter().filter_map(|(figure, title)| {
         let name: fn(&Line) -> &'static str = |line| line.library;
-        chart(lines, figure, title, name)
+        chart(lines, Axis::Callers, figure, title, name)
     });
     let charts: String = charts.map(|chart| chart.to_string()).collect();
     format!("<div class=\"charts\">{charts}</div>")
 }
 
-/// A chart over the number of callers, with a line for each name. `None` if there are too few numbers for one.
+/// A chart over `axis`, with a line for each name. `None` if there are too few numbers for one.
 fn chart(
     lines: &[&Line],
+    axis: Axis,
     figure: Figure,
     title: &str,
     name: impl Fn(&Line) -> &'static str,
 ) -> Option<Chart> {
-    let callers = |line: &Line| match line.subject.load {
-        Load::Callers(callers) if line.subject.kind.is_empty() => Some(callers),
-        Load::Callers(_) | Load::Rate(_) => None,
-    };
-    let mut ticks: Vec<u16> = lines.iter().filter_map(|line| callers(line)).collect();
+    let ticks = lines.iter().filter_map(|line| axis.tick(&line.subject));
+    let mut ticks: Vec<u64> = ticks.collect();
     ticks.sort_unstable();
     ticks.dedup();
     if ticks.len() < 3 {
@@ -169,7 +194,8 @@ fn chart(
     }
     let mut series: Vec<Series> = Vec::new();
     for line in lines {
-        let tick = callers(line).and_then(|callers| ticks.binary_search(&callers).ok());
+        let tick = axis.tick(&line.subject);
+        let tick = tick.and_then(|tick| ticks.binary_search(&tick).ok());
         let name = name(line);
         let at = series.iter().position(|series| series.name == name);
         let at = at.unwrap_or(series.len());
@@ -190,10 +216,7 @@ fn chart(
     }
     Some(Chart {
         title: title.to_owned(),
-        ticks: ticks
-            .into_iter()
-            .map(|tick| thousands(tick.into()))
-            .collect(),
+        ticks: ticks.into_iter().map(thousands).collect(),
         series,
     })
 }
@@ -228,7 +251,7 @@ fn table(report: &Report, lines: &[&Line]) -> String {
     table
 }
 
-/// Failover, restart and snapshots.
+/// The single figures.
 fn facts(report: &Report) -> String {
     if report.facts.is_empty() {
         return String::new();
@@ -250,7 +273,7 @@ fn facts(report: &Report) -> String {
         );
     }
     format!(
-        "<section><h2>Failover, restart and snapshots</h2><div class=\"wide\"><table class=\"facts\">\
+        "<section><h2>Single figures</h2><div class=\"wide\"><table class=\"facts\">\
          <tr><th>work</th><th>setting</th><th>figure</th><th>median</th><th>spread</th></tr>{rows}\
          </table></div></section>"
     )

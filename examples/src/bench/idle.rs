@@ -17,7 +17,7 @@ pub(super) async fn idle(
     options: &BenchOptions,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let cluster = Cluster::start(Shape::new(setting, 3)).await?;
+    let cluster = Cluster::start(Shape::new(setting, 3, options)).await?;
     let leader = cluster.leader().await?;
     let written = leader.propose("the last write").await;
     written.or_fail(|| "the write before the pause".into())?;

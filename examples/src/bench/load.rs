@@ -169,10 +169,11 @@ impl<O> Shared<O> {
 }
 
 impl<O: Operation> Shared<O> {
-    /// Calls once. The latency counts from `due`.
+    /// Calls once. The latency counts from `due`. A call counts if it begins during the measurement, so that those which
+    /// a pause delays until after its end are not left out.
     async fn call(&self, due: Instant) -> Result<(), CallError> {
-        let answer = self.operation.call().await;
         let is_measured = self.phase.load(Ordering::Relaxed) == MEASURING;
+        let answer = self.operation.call().await;
         match &answer {
             Ok(()) if is_measured => {
                 let nanos = u64::try_from(due.elapsed().as_nanos()).unwrap_or(u64::MAX);

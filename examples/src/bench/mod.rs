@@ -1,5 +1,7 @@
 //! `bench`: how many calls a group of nodes answers, how long each takes, and what it costs.
 
+mod budget;
+mod catch_up;
 mod chart;
 mod cluster;
 mod failover;
@@ -16,6 +18,7 @@ mod reads;
 mod report;
 mod restart;
 mod setting;
+mod side_load;
 mod sink;
 mod snapshot;
 mod thread;
@@ -27,15 +30,21 @@ pub use setting::Setting;
 
 use std::process::ExitCode;
 
+use clap::ValueEnum as _;
+use tokio::time::Instant;
+
+use self::budget::budget;
+use self::catch_up::catch_up;
 use self::failover::failover;
 use self::floor::measure_floor;
 use self::idle::idle;
 use self::peers::{PEERS, Peers};
 use self::process::run_node;
 use self::reads::reads;
-use self::report::{FLOOR, OURS, Report, Subject};
+use self::report::{FLOOR, Fact, OURS, Report, Subject};
 use self::restart::restart;
 use self::snapshot::snapshot;
+use self::usage::Usage;
 use self::writes::{measure_writes, subjects};
 use crate::failure::{Failure, OrFail};
 use crate::terminal::{complain, say};
@@ -108,45 +117,40 @@ fn measure_in_turn(
 
 /// Everything but writes.
 fn other_work(options: &BenchOptions, report: &mut Report) {
-    // All settings with a network would be the same, unless they are asked for.
-    let first = |settings: Vec<Setting>| match options.only.is_empty() {
-        true => settings.into_iter().take(1).collect(),
-        false => settings,
-    };
-    if options.includes(Work::Reads) {
-        for setting in first(options.settings(Setting::has_network)) {
-            announce(format_args!("reads; {}", setting.title()));
-            let done = in_runtime(reads(setting, options, report));
-            report.note("reads", done);
+    for &work in Work::value_variants() {
+        let name = work.to_possible_value().map(|it| it.get_name().to_owned());
+        let name = name.unwrap_or_default();
+        for setting in options.settings_for(work) {
+            announce(format_args!("{name}; {}", setting.title()));
+            let (begun, usage) = (Instant::now(), Usage::now());
+            let done = in_runtime(measure_work(work, setting, options, report));
+            report.note(&name, done);
+            // Reads have a column for the noise, and a failover has a node in a process of its own.
+            if !matches!(work, Work::Reads | Work::Failover) {
+                let used = Usage::now().since(usage);
+                let others = used.machine_cpu.saturating_sub(used.cpu);
+                let cores = others.div_duration_f64(begun.elapsed());
+                report.add_fact(Fact::of(&name, setting, "noise", "cores", [cores]));
+            }
         }
     }
-    if options.includes(Work::Failover) {
-        for setting in first(options.settings(Setting::has_network)) {
-            announce(format_args!("failover; {}", setting.title()));
-            let done = in_runtime(failover(setting, options, report));
-            report.note("failover", done);
-        }
-    }
-    if options.includes(Work::Idle) {
-        for setting in first(options.settings(Setting::is_durable)) {
-            announce(format_args!("idle; {}", setting.title()));
-            let done = in_runtime(idle(setting, options, report));
-            report.note("idle", done);
-        }
-    }
-    if options.includes(Work::Restart) {
-        for setting in options.settings(Setting::is_durable) {
-            announce(format_args!("restart; {}", setting.title()));
-            let done = in_runtime(restart(setting, options, report));
-            report.note("restart", done);
-        }
-    }
-    if options.includes(Work::Snapshot) {
-        for setting in first(options.settings(Setting::is_durable)) {
-            announce(format_args!("snapshot; {}", setting.title()));
-            let done = in_runtime(snapshot(setting, options, report));
-            report.note("snapshot", done);
-        }
+}
+
+async fn measure_work(
+    work: Work,
+    setting: Setting,
+    options: &BenchOptions,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    match work {
+        Work::Budget => budget(setting, options, report).await,
+        Work::Reads => reads(setting, options, report).await,
+        Work::Failover => failover(setting, options, report).await,
+        Work::Idle => idle(setting, options, report).await,
+        Work::Restart => restart(setting, options, report).await,
+        Work::CatchUp => catch_up(setting, options, report).await,
+        Work::Snapshot => snapshot(setting, options, report).await,
+        Work::Writes | Work::All => Ok(()),
     }
 }
 

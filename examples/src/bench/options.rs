@@ -42,12 +42,15 @@ pub struct BenchOptions {
     /// Otherwise the files of the store are still growing.
     #[arg(long)]
     pub aged: bool,
-    /// The election timeout while writes are measured, for machines that pause for longer than the default one.
+    /// The election timeout of the nodes, for machines that pause for longer than the default one.
     #[arg(long)]
     pub election_timeout: Option<HumanDuration>,
-    /// Measure writes with this `blocking_sync_timeout`: syncs block the event loops for at most so long.
+    /// The `blocking_sync_timeout` of the nodes: syncs block the event loops for at most so long.
     #[arg(long)]
     pub blocking_sync_timeout: Option<HumanDuration>,
+    /// The `spin_timeout` of the nodes. With `0s` no node spins.
+    #[arg(long)]
+    pub spin_timeout: Option<HumanDuration>,
     /// How long to measure in each run, after half as long to warm up.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=600))]
     pub seconds: u64,
@@ -58,7 +61,7 @@ pub struct BenchOptions {
     /// writes in memory without a network. The first time they are downloaded and built.
     #[arg(long)]
     pub peers: bool,
-    /// The entries in the log of `restart`, each with the payload of a write.
+    /// The entries in the log of `restart` and `catch-up`, each with the payload of a write.
     #[arg(long, default_value_t = 1_000_000)]
     pub entries: u64,
     /// The size of the snapshot of `snapshot`, in MiB.
@@ -80,6 +83,8 @@ pub struct BenchOptions {
 pub enum Work {
     /// Writes at the leader.
     Writes,
+    /// The stages of one write, each with its time.
+    Budget,
     /// Reads of every mode, at the leader and at a follower.
     Reads,
     /// The time without writes after the leader's process was killed, and after a transfer.
@@ -88,9 +93,11 @@ pub enum Work {
     Idle,
     /// The restart of a node with a long log.
     Restart,
+    /// A long log that a new member gets, with the latency of writes meanwhile.
+    CatchUp,
     /// A large snapshot that a new member gets, with the latency of writes meanwhile.
     Snapshot,
-    /// Everything, also other payloads, larger groups, processes and a fixed rate. Takes about ten minutes.
+    /// Everything, also other payloads, larger groups, processes and a fixed rate. Takes about a quarter of an hour.
     All,
 }
 
@@ -105,9 +112,31 @@ impl BenchOptions {
         settings.filter(|setting| can_use(*setting)).collect()
     }
 
+    /// The settings in which other work than writes is measured. Empty if the work was not asked for.
+    pub(super) fn settings_for(&self, work: Work) -> Vec<Setting> {
+        let can_use = |setting: Setting| match work {
+            Work::Reads | Work::Failover => setting.has_network(),
+            Work::Budget | Work::Idle | Work::Restart | Work::CatchUp | Work::Snapshot => {
+                setting.is_durable()
+            }
+            Work::Writes | Work::All => false,
+        };
+        let mut settings = self.settings(|setting| self.includes(work) && can_use(setting));
+        // Only for a restart do the settings differ enough to measure all of them unasked.
+        if self.only.is_empty() && work != Work::Restart {
+            settings.truncate(1);
+        }
+        settings
+    }
+
     /// Whether `work` was asked for.
     pub(super) fn includes(&self, work: Work) -> bool {
         self.work.contains(&work) || self.work.contains(&Work::All)
+    }
+
+    /// The bytes of each write, for work that measures only one size.
+    pub(super) fn first_payload(&self) -> usize {
+        self.payload.first().copied().unwrap_or_default()
     }
 
     /// The time to measure in each run.

@@ -24,7 +24,7 @@ pub(super) async fn reads(
     options: &BenchOptions,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let mut shape = Shape::new(setting, 3);
+    let mut shape = Shape::new(setting, 3, options);
     shape.config.lease_reads = true;
     let cluster = Cluster::start(shape).await?;
     let leader = cluster.leader().await?;

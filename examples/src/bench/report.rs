@@ -121,6 +121,10 @@ impl Report {
         self.facts.push(fact);
     }
 
+    pub(super) fn add_facts(&mut self, facts: Vec<Fact>) {
+        facts.into_iter().for_each(|fact| self.add_fact(fact));
+    }
+
     /// Notes the failure of a measurement. The others go on.
     pub(super) fn note(&mut self, about: &str, measured: Result<(), Failure>) {
         if let Err(failure) = measured {
@@ -170,7 +174,11 @@ impl Report {
     }
 
     /// How many times as many calls this library answers as the best other one, under the same circumstances.
+    /// `None` at a fixed rate, at which all answer the same number.
     pub(super) fn advantage(&self, line: &Line) -> Option<f64> {
+        if matches!(line.subject.load, Load::Rate(_)) {
+            return None;
+        }
         let others = self.lines.iter().filter(|other| {
             other.subject == line.subject && other.library != OURS && line.library == OURS
         });
@@ -211,6 +219,19 @@ impl Fact {
             unit,
             spread: Spread::of(values),
         }
+    }
+
+    /// A fact for each name and unit in `figures`. Each of `runs` has their values in the same order.
+    pub(super) fn of_runs<const N: usize>(
+        about: &str,
+        setting: Setting,
+        figures: [(&'static str, &'static str); N],
+        runs: &[[f64; N]],
+    ) -> Vec<Self> {
+        let values = |at: usize| runs.iter().filter_map(move |run| run.get(at).copied());
+        let figures = figures.into_iter().enumerate();
+        let fact = |(at, (what, unit))| Self::of(about, setting, what, unit, values(at));
+        figures.map(fact).collect()
     }
 }
 

@@ -20,26 +20,25 @@ pub(super) async fn restart(
     options: &BenchOptions,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let mut shape = Shape::new(setting, 1);
-    // Snapshots would shorten the log.
-    shape.config.snapshot_entries = u64::MAX;
-    shape.config.snapshot_bytes = u64::MAX;
+    let shape = Shape::new(setting, 1, options).without_snapshots();
     let mut cluster = Cluster::start(shape).await?;
-    let payload = options.payload.first().copied().unwrap_or(256);
+    let payload = options.first_payload();
     let last = fill(cluster.leader().await?, options.entries, payload).await?;
 
-    let mut times = [const { Vec::new() }; 4];
+    let mut runs = Vec::new();
     for _ in 0..options.runs {
         cluster.stop_nodes().await?;
         let (begun, usage) = (Instant::now(), Usage::now());
         let node = cluster.start_node(1).await?;
-        let can_vote = [Usage::now().since(usage).cpu, begun.elapsed()];
+        let (vote_cpu, vote) = (Usage::now().since(usage).cpu, begun.elapsed());
         applied(&node, last).await?;
-        let has_applied = [Usage::now().since(usage).cpu, begun.elapsed()];
-        let measured = can_vote.into_iter().chain(has_applied);
-        for (times, time) in times.iter_mut().zip(measured) {
-            times.push(time.as_secs_f64());
-        }
+        let times = [
+            vote_cpu,
+            vote,
+            Usage::now().since(usage).cpu,
+            begun.elapsed(),
+        ];
+        runs.push(times.map(|time| time.as_secs_f64()));
     }
     cluster.stop().await?;
     let about = format!(
@@ -52,9 +51,8 @@ pub(super) async fn restart(
         "CPU time until everything is applied",
         "time until everything is applied",
     ];
-    for (what, times) in names.into_iter().zip(times) {
-        report.add_fact(Fact::of(&about, setting, what, "s", times));
-    }
+    let figures = names.map(|what| (what, "s"));
+    report.add_facts(Fact::of_runs(&about, setting, figures, &runs));
     Ok(())
 }
 

@@ -73,12 +73,7 @@ pub(super) async fn measure_writes(
     subject: &Subject,
     options: &BenchOptions,
 ) -> Result<Measured, Failure> {
-    let mut shape = Shape::new(subject.setting, subject.nodes);
-    shape.config.blocking_sync_timeout = options.blocking_sync_timeout.map(|timeout| timeout.0);
-    if let Some(timeout) = options.election_timeout {
-        shape.config.election_timeout = timeout.0;
-        shape.config.disk_stall_timeout = timeout.0.saturating_mul(10);
-    }
+    let shape = Shape::new(subject.setting, subject.nodes, options);
     let (cluster, processes) = match subject.processes && subject.nodes > 1 {
         true => start_processes(shape).await?,
         false => (Cluster::start(shape).await?, Vec::new()),
@@ -96,7 +91,7 @@ pub(super) async fn measure_writes(
 }
 
 /// Writes the entries of several snapshots, so that the files of the store have reached their size.
-async fn age(leader: &Node, payload: usize) -> Result<(), Failure> {
+pub(super) async fn age(leader: &Node, payload: usize) -> Result<(), Failure> {
     let config = leader.config();
     let by_size = config.snapshot_bytes / (HEADER_BYTES + payload) as u64;
     let between_snapshots = config.snapshot_entries.min(by_size);

@@ -4,17 +4,30 @@ use std::process::Command;
 
 use serde_json::Value;
 
-/// The lines of the report on durable writes by one writer.
-fn writes(arguments: &[&str]) -> Vec<Value> {
+/// Runs the benchmark once with `words` and `more` as its arguments, and returns its report.
+fn report(words: &str, more: &[&str]) -> Value {
     let output = Command::new(env!("CARGO_BIN_EXE_bench"))
-        .args("writes --only wal --writers 1 --runs 1 --seconds 2 --json".split(' '))
-        .args(["--election-timeout", "2s"])
-        .args(arguments)
+        .args(words.split(' '))
+        .args("--runs 1 --json --election-timeout 2s".split(' '))
+        .args(more)
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+/// The lines of the report on durable writes by one writer.
+fn writes(arguments: &[&str]) -> Vec<Value> {
+    let report = report("writes --only wal --writers 1 --seconds 2", arguments);
     report["lines"].as_array().unwrap().clone()
+}
+
+/// The value of the single figure with this name.
+#[track_caller]
+fn fact(report: &Value, what: &str) -> f64 {
+    let mut facts = report["facts"].as_array().unwrap().iter();
+    let fact = facts.find(|fact| fact["what"] == what).expect(what);
+    fact["median"].as_f64().unwrap()
 }
 
 #[test]
@@ -41,4 +54,56 @@ fn nodes_whose_syncs_block_their_event_loops_sync_every_write() {
     let lines = writes(&["--processes", "--blocking-sync-timeout", "10ms"]);
     let syncs = lines[0]["figures"]["syncs_a_node"]["median"].as_f64();
     assert!(syncs.unwrap() > 0.5, "{lines:?}");
+}
+
+#[test]
+fn sizes_of_writes_and_of_groups_have_plots() {
+    let place = tempfile::tempdir().unwrap();
+    let page = place.path().join("report.html");
+    for (option, values, title) in [
+        ("--payload", "16,256,4096", "by the bytes of a write"),
+        ("--nodes", "3,5,7", "by the number of nodes"),
+    ] {
+        let more = [option, values, "--html", page.to_str().unwrap()];
+        report("writes --only memory --writers 64", &more);
+        let page = std::fs::read_to_string(&page).unwrap();
+        assert!(page.contains(title) && page.contains("<svg"), "{page}");
+    }
+}
+
+#[test]
+fn reads_are_measured_in_every_mode() {
+    let report = report("reads --only tcp --writers 1", &[]);
+    assert_eq!(report["lines"].as_array().unwrap().len(), 9, "{report}");
+}
+
+#[test]
+fn work_beside_writes_at_a_fixed_rate_is_measured() {
+    let sizes = "--only wal --rate 500 --entries 5000 --snapshot-mib 4";
+    let report = report(&format!("catch-up snapshot {sizes}"), &[]);
+    for what in [
+        "time to catch up",
+        "time to install it",
+        "p99 of writes meanwhile",
+    ] {
+        assert!(fact(&report, what) > 0.0, "{what}: {report}");
+    }
+}
+
+#[test]
+fn one_write_a_restart_and_a_group_without_work_are_measured() {
+    let report = report("budget restart idle --only wal --entries 1000", &[]);
+    for what in [
+        "the whole write",
+        "time until the node can vote",
+        "share of one core",
+    ] {
+        assert!(fact(&report, what) > 0.0, "{what}: {report}");
+    }
+}
+
+#[test]
+fn the_loss_of_a_leader_is_measured() {
+    let report = report("failover --only tcp", &[]);
+    assert!(fact(&report, "kill of the leader's process to the next write") > 0.0);
 }
