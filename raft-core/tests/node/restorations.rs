@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::on_disk::Ledger;
-use crate::support::{Book, Cluster, Member, event, id, snapshot_of, soon, time_of};
+use crate::support::{Book, Cluster, Member, at_once, event, id, snapshot_of, soon, time_of};
 
 /// A backup has many pieces, and the log is purged as soon as possible.
 fn in_pieces() -> Config {
@@ -111,7 +111,7 @@ async fn everybody_holds(cluster: &Cluster, expected: &[String]) {
 }
 
 async fn restore(node: &Node, meta: &BackupMeta, bytes: &[u8]) -> Result<Restored, RestoreError> {
-    soon(node.restore(meta.clone(), Cursor::new(bytes.to_vec()))).await
+    at_once(node.restore(meta.clone(), Cursor::new(bytes.to_vec()))).await
 }
 
 async fn a_running_group_is_restored(book: fn() -> Book, config: Config) {

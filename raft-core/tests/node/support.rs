@@ -315,6 +315,17 @@ pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {
     patiently(what).await.expect("it never happened")
 }
 
+/// As [`soon`], for work of a thread that needs no timer. The paused clock stands still meanwhile, for up to a real second.
+///
+/// The system may interrupt a thread while it wakes an event loop. If the clock ran on, that node would seem to pause for
+/// seconds, and lose its leadership.
+pub(crate) async fn at_once<T>(what: impl Future<Output = T>) -> T {
+    let (_waits, ended) = std::sync::mpsc::channel::<()>();
+    // The runtime does not advance its clock while a blocking task runs.
+    tokio::task::spawn_blocking(move || ended.recv_timeout(Duration::from_secs(1)));
+    soon(what).await
+}
+
 /// While time is paused, hours may pass on it within a real second.
 #[expect(
     clippy::disallowed_methods,
@@ -387,7 +398,7 @@ impl SnapshotStore for Spoilt {
 /// Takes a snapshot, after waiting for the end of a restoration if necessary.
 pub(crate) async fn snapshot_of(node: &Node) -> SnapshotMeta {
     loop {
-        match soon(node.snapshot()).await {
+        match at_once(node.snapshot()).await {
             Err(SnapshotError::Restoring) => {
                 let applied = node.status().await.unwrap().raft.applied;
                 // Tries again in either case.
