@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 pub struct WalConfig {
     /// The size at which a new file is begun, approximately. Purged entries are given back one file at a
-    /// time, and opening the store reads one file at a time into memory. Default: 16 MiB.
+    /// time, and opening the store reads one file at a time into memory. A file into which a quiet group was copied
+    /// can be six times as large. Default: 16 MiB.
     pub segment: ByteSize,
     /// The largest number of purged files that are kept to be used again. A used file needs half the writes of a new one.
     /// A file is created only if none is kept, so the log takes at most two segments more than it has needed before.

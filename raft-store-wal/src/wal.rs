@@ -16,7 +16,7 @@ use crate::config::WalConfig;
 use crate::draft::Draft;
 use crate::reader::{self, SpanReader};
 use crate::replay::Replayed;
-use crate::state::{FIRST_GROUP, GroupState, State};
+use crate::state::{FIRST_GROUP, GroupLog, GroupState, State};
 use crate::writer::Writer;
 
 /// An open, verified log.
@@ -57,12 +57,15 @@ struct Committer {
 /// The turn of a thread to make a commit. It ends when this is dropped, also after an error or a panic.
 struct Turn<'a>(&'a Wal);
 
-/// The entries of a group that has written nothing for this many segments are written again, if there are few.
+/// The entries of a group that has written nothing for this many segments are written again.
 /// Otherwise it would keep the segments of all other groups.
 const IDLE_SEGMENTS: u64 = 4;
 /// Entries that do not fit into one segment are written again only if the segments take this many times the space that all
 /// entries need. So the copies add at most a third to the writes.
 const WASTE_FACTOR: u64 = 4;
+/// All groups wait for a copy, so no group is copied whose entries fill more segments than this. With the default settings,
+/// the entries that a node keeps after a snapshot fill fewer.
+const COPIED_SEGMENTS_MAX: u64 = 5;
 
 impl Wal {
     /// Continues the log that was found in `directory`.
@@ -244,6 +247,12 @@ impl Wal {
             let (bounds, group_bytes) = (log.bounds, log.index.bytes());
             // One such group at a time, because its entries are in memory meanwhile.
             let may_outgrow = std::mem::take(&mut may_outgrow);
+            if group_bytes / COPIED_SEGMENTS_MAX > committer.writer.segment_bytes() {
+                if may_outgrow {
+                    self.warn_of_waste(group, &log, newest);
+                }
+                continue;
+            }
             let make_room = || committer.writer.make_room(bytes + group_bytes, may_outgrow);
             if !committer.commits.tidy("enlarge a segment", make_room)? {
                 continue;
@@ -264,6 +273,20 @@ impl Wal {
         match drafts.is_empty() {
             true => Ok(()),
             false => self.write(committer, "write idle groups again", drafts),
+        }
+    }
+
+    /// Tells the operator of a group that is too large to be copied, each time the segments that it keeps have doubled.
+    fn warn_of_waste(&self, group: GroupId, log: &GroupLog, newest: u64) {
+        let segments = newest - log.index.first_segment().unwrap_or(newest);
+        if segments.is_power_of_two() {
+            tracing::warn!(
+                place = self.place,
+                %group,
+                segments,
+                "a quiet group with a long log keeps the segments of all groups: take a snapshot of it, or set its \
+                 snapshot_interval"
+            );
         }
     }
 

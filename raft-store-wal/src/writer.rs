@@ -239,9 +239,8 @@ impl Writer {
         if has_to_grow {
             self.file.sync().map_err(self.failed("sync"))?;
         }
-        if end <= self.room {
-            self.limit = self.limit.max(end);
-        }
+        // If the disk is full after all, later entries use the space that was taken.
+        self.limit = self.limit.max(end.min(self.room));
         Ok(end <= self.room)
     }
 
