@@ -48,7 +48,8 @@ pub use power::{
 
 use raft_core::store::{StoreError, Stores};
 
-/// As the number of runs of [`disk_conformance`](crate::disk_conformance), this leaves out no call of the script.
+/// As the number of runs of [`disk_conformance`](crate::disk_conformance), this leaves out no call of the script. Only the
+/// test with two losses of power still takes a sample.
 pub const EVERY_CALL: usize = usize::MAX;
 
 /// Makes a test for each property of stores whose disk fails or loses power.

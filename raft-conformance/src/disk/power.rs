@@ -55,7 +55,13 @@ pub fn a_loss_of_power_while_opening_after_one_leaves_what_was_acknowledged<D: A
     let bench = Bench::new(test, directory.as_ref());
     let run = bench.run(&bench.directory("stores"), None);
     assert_healthy(&bench, &run);
-    let crashes: Vec<Crash> = run.disk.crashes(runs / AGAIN).collect();
+    // All pairs of losses would take too long.
+    let first_losses = if runs == EVERY_CALL {
+        CRASHES_MIN / 2
+    } else {
+        runs / AGAIN
+    };
+    let crashes: Vec<Crash> = run.disk.crashes(first_losses).collect();
     let again = bench.in_lanes(&crashes, &|bench, crash| {
         let stores = bench.directory("stores");
         run.disk.lay_out(&crash.files, &stores);
