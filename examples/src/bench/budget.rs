@@ -10,10 +10,11 @@ use super::setting::Setting;
 use super::writes::age;
 use crate::failure::{Failure, OrFail};
 
-/// The stages of a write, and their sum.
+/// The stages of a write, and their sum. The second one is the network and the hops between threads. It comes out a little
+/// too short, because a commit waits only for the faster follower.
 const STAGES: [&str; 5] = [
     "from the caller to the leader's event loop and back",
-    "to a follower's log thread and back",
+    "until the commit, less a follower's sync",
     "a follower's sync, beside the leader's own",
     "from the commit until the entry is applied",
     "the whole write",

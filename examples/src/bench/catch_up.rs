@@ -43,11 +43,11 @@ async fn one_run(
     fill(leader, options.entries, options.first_payload()).await?;
     let before = load.alone(&cluster, options.time()).await?;
     let learner = cluster.start_node(4).await?;
-    let (meanwhile, ()) = load.during(&cluster, cluster.add_learner(&learner)).await?;
+    let (meanwhile, took) = load.during(&cluster, cluster.add_learner(&learner)).await?;
     cluster.stop().await?;
     Ok([
         before.p99.as_secs_f64() * 1e3,
-        meanwhile.took.as_secs_f64(),
+        took.as_secs_f64(),
         meanwhile.p99.as_secs_f64() * 1e3,
         (before.failed + meanwhile.failed) as f64,
     ])

@@ -17,14 +17,16 @@ pub(super) async fn idle(
     options: &BenchOptions,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let cluster = Cluster::start(Shape::new(setting, 3, options)).await?;
+    let shape = Shape::new(setting, 3, options);
+    let until_rest = shape.config.election_timeout * REST_AFTER_TIMEOUTS;
+    let cluster = Cluster::start(shape).await?;
     let leader = cluster.leader().await?;
     let written = leader.propose("the last write").await;
     written.or_fail(|| "the write before the pause".into())?;
     let period = options.time().max(PERIOD_MIN);
     let (mut shares, mut switches) = (Vec::new(), Vec::new());
+    sleep(until_rest).await;
     for _ in 0..options.runs {
-        sleep(SETTLED_AFTER).await;
         let before = Usage::now();
         sleep(period).await;
         let used = Usage::now().since(before);
@@ -42,7 +44,7 @@ pub(super) async fn idle(
     Ok(())
 }
 
-/// The leader of a group at rest sends fewer heartbeats.
-const SETTLED_AFTER: Duration = Duration::from_secs(5);
+/// After ten election timeouts without a write, a leader sends fewer heartbeats.
+const REST_AFTER_TIMEOUTS: u32 = 11;
 /// In a shorter time, single timers would decide.
 const PERIOD_MIN: Duration = Duration::from_secs(5);

@@ -61,7 +61,7 @@ pub(super) enum Load {
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(super) struct Measured {
     pub(super) took: Duration,
-    /// The number of successful calls.
+    /// The number of calls that have succeeded within `took`.
     pub(super) calls: u64,
     /// The number of failed calls, for instance because the leader changed.
     pub(super) failed: u64,
@@ -77,6 +77,7 @@ pub(super) struct Measured {
 struct Shared<O> {
     operation: O,
     phase: AtomicU8,
+    answered: AtomicU64,
     failed: AtomicU64,
     last_failure: Mutex<String>,
     /// The latency of each call, in nanoseconds.
@@ -110,6 +111,7 @@ pub(super) async fn measure_during<T>(
     let shared = Arc::new(Shared {
         operation,
         phase: AtomicU8::new(WARMING_UP),
+        answered: AtomicU64::new(0),
         failed: AtomicU64::new(0),
         last_failure: Mutex::default(),
         latency: Mutex::new(latency.map_err(|error| error.to_string())?),
@@ -153,7 +155,7 @@ impl<O> Shared<O> {
         let at = |quantile| Duration::from_nanos(latency.value_at_quantile(quantile));
         Measured {
             took,
-            calls: latency.len(),
+            calls: self.answered.load(Ordering::Relaxed),
             failed: self.failed.load(Ordering::Relaxed),
             p50: at(0.5),
             p99: at(0.99),
@@ -169,11 +171,14 @@ impl<O> Shared<O> {
 }
 
 impl<O: Operation> Shared<O> {
-    /// Calls once. The latency counts from `due`. A call counts if it begins during the measurement, so that those which
-    /// a pause delays until after its end are not left out.
+    /// Calls once. The latency counts from `due`. It is recorded if the call begins during the measurement, so that
+    /// calls which a pause delays until after its end are not left out. The throughput counts the calls that end in time.
     async fn call(&self, due: Instant) -> Result<(), CallError> {
         let is_measured = self.phase.load(Ordering::Relaxed) == MEASURING;
         let answer = self.operation.call().await;
+        if answer.is_ok() && self.phase.load(Ordering::Relaxed) == MEASURING {
+            self.answered.fetch_add(1, Ordering::Relaxed);
+        }
         match &answer {
             Ok(()) if is_measured => {
                 let nanos = u64::try_from(due.elapsed().as_nanos()).unwrap_or(u64::MAX);

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 
 use super::cluster::Cluster;
 use super::load::{Load, Measured, measure, measure_during};
@@ -36,17 +36,22 @@ impl SideLoad {
         measure(write, self.load, time).await.map_err(Failure::new)
     }
 
-    /// Measures the writes that begin during `work`, and returns its result, too.
-    pub(super) async fn during<T>(
+    /// Measures the writes that begin during `work`, and the time of the work.
+    pub(super) async fn during(
         self,
         cluster: &Cluster,
-        work: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<(Measured, T), Failure> {
+        work: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(Measured, Duration), Failure> {
         let write = Write::at_leader(cluster, self.payload).await?;
-        let work = async { tokio::join!(work, sleep(WORK_MIN)).0 };
-        let measured = measure_during(write, self.load, WARM_UP, work).await;
-        let (measured, done) = measured.map_err(Failure::new)?;
-        Ok((measured, done?))
+        let timed = async {
+            let begun = Instant::now();
+            let took = work.await.map(|()| begun.elapsed());
+            sleep_until(begun + MEASURED_MIN).await;
+            took
+        };
+        let measured = measure_during(write, self.load, WARM_UP, timed).await;
+        let (measured, took) = measured.map_err(Failure::new)?;
+        Ok((measured, took?))
     }
 }
 
@@ -59,5 +64,5 @@ impl fmt::Display for SideLoad {
 /// Writes each second, if the options say nothing: far below the capacity of every store.
 const RATE: u32 = 2000;
 const WARM_UP: Duration = Duration::from_millis(500);
-/// Shorter work counts as this long, so that some writes begin meanwhile.
-const WORK_MIN: Duration = Duration::from_millis(50);
+/// The writes are measured for at least this long, so that there are enough for a p99.
+const MEASURED_MIN: Duration = Duration::from_secs(1);

@@ -46,17 +46,17 @@ async fn one_run(
     shape.config.snapshots_retained = 1;
     let mut cluster = Cluster::start(shape).await?;
     let before = load.alone(&cluster, options.time()).await?;
-    let (taking, ()) = load.during(&cluster, take(&cluster)).await?;
+    let (taking, to_take) = load.during(&cluster, take(&cluster)).await?;
     let learner = cluster.start_node(NEW).await?;
-    let (installing, ()) = load.during(&cluster, cluster.add_learner(&learner)).await?;
+    let (installing, to_install) = load.during(&cluster, cluster.add_learner(&learner)).await?;
     let [take_cpu, install_cpu] = cpu_without_writes(&mut cluster).await?;
     cluster.stop().await?;
     Ok([
         before.p99.as_secs_f64() * 1e3,
-        taking.took.as_secs_f64(),
+        to_take.as_secs_f64(),
         take_cpu,
         taking.p99.as_secs_f64() * 1e3,
-        installing.took.as_secs_f64(),
+        to_install.as_secs_f64(),
         install_cpu,
         installing.p99.as_secs_f64() * 1e3,
         (before.failed + taking.failed + installing.failed) as f64,
