@@ -19,6 +19,7 @@ use raft_admin::http::{HttpLimits, TlsConfig};
 use raft_admin::online::ClientProof;
 use raft_admin::server::{Access, AccessConfig, NeedsTls};
 use raft_backends::{from_toml, read_toml};
+use raft_core::config::Config;
 use raft_core::id::ClusterId;
 use raft_core::membership::Membership;
 use serde::{Deserialize, Serialize};
@@ -284,7 +285,19 @@ impl Display for ServerConfig {
     /// Writes a file that [`ServerConfig::parse`] reads as this configuration. Settings with their default
     /// value are left out.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&toml::to_string(self).map_err(|_| fmt::Error)?)
+        let file = toml::to_string(self).map_err(|_| fmt::Error)?;
+        let defaults = toml::to_string(&Config::default()).map_err(|_| fmt::Error)?;
+        let mut is_tuning = false;
+        for line in file.lines() {
+            if line.starts_with('[') {
+                is_tuning = line == "[raft.tuning]";
+            }
+            // An earlier build refuses a setting that it does not know, even with its default value.
+            if !is_tuning || defaults.lines().all(|default| default != line) {
+                writeln!(f, "{line}")?;
+            }
+        }
+        Ok(())
     }
 }
 

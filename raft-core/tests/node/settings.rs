@@ -22,7 +22,7 @@ fn with_another(config: &Config, name: &str) -> Config {
             Ok(size) => json!(ByteSize(size.0 + 1)),
             Err(_) => {
                 let duration = text.parse::<HumanDuration>().unwrap().0;
-                json!(HumanDuration(duration + Duration::from_millis(10)))
+                json!(HumanDuration(duration + Duration::from_micros(100)))
             }
         },
         other => panic!("{name} = {other}"),
