@@ -40,7 +40,7 @@ use crate::units::{duration, optional_duration, size};
 #[non_exhaustive]
 pub struct Config {
     /// The interval at which a leader sends heartbeats. Default 50 ms: six chances within one election
-    /// timeout. After ten election timeouts without a write, the leader waits 2.8 intervals, which leaves two
+    /// timeout. After ten election timeouts without a write, the leader waits 2.5 intervals, which leaves two
     /// chances. It does so only while a majority answers, and if the election timeout is at least six intervals.
     #[serde(with = "duration")]
     pub heartbeat_interval: Duration,
@@ -71,7 +71,7 @@ pub struct Config {
     /// When a node has answered callers on other threads and has nothing else to do, it waits this long for their next
     /// calls before its thread sleeps. To sleep and be woken takes about as much time, and as much CPU time.
     ///
-    /// The thread spins meanwhile. It does so ever more rarely while the callers do not come back in time, down to once in
+    /// The thread spins meanwhile. It does so ever more rarely while no caller comes back in time, down to once in
     /// a thousand answers, and never in a group without work. Default 50 microseconds, at most 1 ms. Zero turns it off.
     #[serde(with = "duration")]
     pub spin_timeout: Duration,

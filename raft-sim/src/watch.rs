@@ -295,7 +295,7 @@ impl Watched {
             self.voteless_since = None;
             return;
         }
-        // At rest a leader sends a heartbeat every 2.8 intervals.
+        // At rest a leader sends a heartbeat every 2.5 intervals.
         let was_paused = local.since(self.last_sign) > 3 * step.config.heartbeat_interval;
         let has_changed = step.raft.membership_at() != moment.membership_at;
         if step.is_elected() || was_paused || has_changed {

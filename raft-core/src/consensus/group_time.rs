@@ -40,6 +40,7 @@ impl Leader {
             let blank = Proposal::new(Payload::Blank);
             let entry = self.entry(state, state.log.last(), time, blank);
             state.append([entry].into(), out);
+            Self::end_rest(state);
             self.replicate_to_all(state, out);
         }
         Some(state.log.last().id.index)

@@ -29,8 +29,9 @@ pub(super) enum LeaderCheck {
 
 /// A group is at rest if nothing was written for this many election timeouts.
 const REST_AFTER_TIMEOUTS: u32 = 10;
-/// The pause between the heartbeats of a group at rest, in percent of the heartbeat interval.
-const REST_PAUSE_PERCENT: u32 = 280;
+/// The pause between the heartbeats of a group at rest, in percent of the heartbeat interval. Two such pauses end at least
+/// one interval before an election timeout, and a leader that is later than that suspends the check of its quorum.
+const REST_PAUSE_PERCENT: u32 = 250;
 
 impl Leader {
     /// Makes a leader that was elected by these voters, each with its incarnation. `predecessor` is the

@@ -151,6 +151,7 @@ impl Leader {
         let entry = self.entry(state, state.log.last(), time, Proposal::new(payload));
         let at = entry.id();
         state.append([entry].into(), out);
+        Self::end_rest(state);
         self.track_members(state, &before);
         self.replicate_to_all(state, out);
         // The new membership may need fewer acknowledgements, so more may be committed already.
