@@ -187,7 +187,7 @@ pub(super) fn escape(text: &str) -> String {
 const POWERS: std::ops::RangeInclusive<i32> = -4..=12;
 const WIDTH: f64 = 560.0;
 const HEIGHT: f64 = 280.0;
-const LEFT: f64 = 64.0;
+const LEFT: f64 = 76.0;
 const RIGHT: f64 = 152.0;
 const TOP: f64 = 12.0;
 const BOTTOM: f64 = 34.0;
