@@ -5,7 +5,7 @@ use tokio::time::Instant;
 
 use super::cluster::{Cluster, Shape};
 use super::options::BenchOptions;
-use super::report::{Fact, Report};
+use super::report::Report;
 use super::setting::Setting;
 use super::writes::age;
 use crate::failure::{Failure, OrFail};
@@ -39,7 +39,7 @@ pub(super) async fn budget(
     cluster.stop().await?;
     let about = format!("mean time of a write of {} bytes", options.first_payload());
     let figures = STAGES.map(|what| (what, "us"));
-    report.add_facts(Fact::of_runs(&about, setting, figures, &runs));
+    report.add_facts(&about, setting, figures, &runs);
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, Shape};
 use super::options::BenchOptions;
-use super::report::{Fact, Report};
+use super::report::Report;
 use super::restart::fill;
 use super::setting::Setting;
 use super::side_load::SideLoad;
@@ -28,7 +28,7 @@ pub(super) async fn catch_up(
         ("p99 of writes meanwhile", "ms"),
         ("failed writes", ""),
     ];
-    report.add_facts(Fact::of_runs(&about, setting, figures, &runs));
+    report.add_facts(&about, setting, figures, &runs);
     Ok(())
 }
 

@@ -1,8 +1,11 @@
 //! The figures of a measurement, and their spread over several runs.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::load::Measured;
+use super::usage::Usage;
 
 /// A figure of one measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,9 +105,15 @@ impl Figure {
                 each(usage.disk_bytes as f64) / payload.max(1) as f64 / f64::from(nodes)
             }
             Self::Failed => measured.failed as f64,
-            Self::Others => usage.machine_cpu.saturating_sub(usage.cpu).as_secs_f64() / took,
+            Self::Others => noise(measured.usage, measured.took),
         }
     }
+}
+
+/// The number of cores that other programs have used while this one had the costs `used` within `took`.
+pub(super) fn noise(used: Usage, took: Duration) -> f64 {
+    let others = used.machine_cpu.saturating_sub(used.cpu);
+    others.div_duration_f64(took.max(Duration::from_nanos(1)))
 }
 
 impl Spread {

@@ -36,6 +36,7 @@ use tokio::time::Instant;
 use self::budget::budget;
 use self::catch_up::catch_up;
 use self::failover::failover;
+use self::figures::noise;
 use self::floor::measure_floor;
 use self::idle::idle;
 use self::peers::{PEERS, Peers};
@@ -127,9 +128,7 @@ fn other_work(options: &BenchOptions, report: &mut Report) {
             report.note(&name, done);
             // Reads have a column for the noise, and a failover has a node in a process of its own.
             if !matches!(work, Work::Reads | Work::Failover) {
-                let used = Usage::now().since(usage);
-                let others = used.machine_cpu.saturating_sub(used.cpu);
-                let cores = others.div_duration_f64(begun.elapsed());
+                let cores = noise(Usage::now().since(usage), begun.elapsed());
                 report.add_fact(Fact::of(&name, setting, "noise", "cores", [cores]));
             }
         }

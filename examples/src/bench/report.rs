@@ -121,8 +121,18 @@ impl Report {
         self.facts.push(fact);
     }
 
-    pub(super) fn add_facts(&mut self, facts: Vec<Fact>) {
-        facts.into_iter().for_each(|fact| self.add_fact(fact));
+    /// Adds a fact for each name and unit in `figures`. Each of `runs` has their values in the same order.
+    pub(super) fn add_facts<const N: usize>(
+        &mut self,
+        about: &str,
+        setting: Setting,
+        figures: [(&'static str, &'static str); N],
+        runs: &[[f64; N]],
+    ) {
+        for (at, (what, unit)) in figures.into_iter().enumerate() {
+            let values = runs.iter().filter_map(|run| run.get(at).copied());
+            self.add_fact(Fact::of(about, setting, what, unit, values));
+        }
     }
 
     /// Notes the failure of a measurement. The others go on.
@@ -219,19 +229,6 @@ impl Fact {
             unit,
             spread: Spread::of(values),
         }
-    }
-
-    /// A fact for each name and unit in `figures`. Each of `runs` has their values in the same order.
-    pub(super) fn of_runs<const N: usize>(
-        about: &str,
-        setting: Setting,
-        figures: [(&'static str, &'static str); N],
-        runs: &[[f64; N]],
-    ) -> Vec<Self> {
-        let values = |at: usize| runs.iter().filter_map(move |run| run.get(at).copied());
-        let figures = figures.into_iter().enumerate();
-        let fact = |(at, (what, unit))| Self::of(about, setting, what, unit, values(at));
-        figures.map(fact).collect()
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::cluster::{Cluster, Shape, applied};
 use super::options::BenchOptions;
-use super::report::{Fact, Report};
+use super::report::Report;
 use super::setting::Setting;
 use super::usage::Usage;
 use crate::failure::{Failure, OrFail};
@@ -52,7 +52,7 @@ pub(super) async fn restart(
         "time until everything is applied",
     ];
     let figures = names.map(|what| (what, "s"));
-    report.add_facts(Fact::of_runs(&about, setting, figures, &runs));
+    report.add_facts(&about, setting, figures, &runs);
     Ok(())
 }
 

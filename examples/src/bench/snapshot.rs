@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, Shape};
 use super::options::BenchOptions;
-use super::report::{Fact, Report};
+use super::report::Report;
 use super::setting::Setting;
 use super::side_load::SideLoad;
 use super::usage::Usage;
@@ -30,7 +30,7 @@ pub(super) async fn snapshot(
         ("p99 of writes during the installation", "ms"),
         ("failed writes", ""),
     ];
-    report.add_facts(Fact::of_runs(&about, setting, figures, &runs));
+    report.add_facts(&about, setting, figures, &runs);
     Ok(())
 }
 
