@@ -11,7 +11,6 @@ use arc_swap::ArcSwap;
 use raft_core::Identity;
 use raft_core::id::NodeId;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::tls13::OkmBlock;
 use rustls::crypto::{CryptoProvider, SecureRandom};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -25,6 +24,7 @@ use super::error::TlsError;
 use super::files::Stamps;
 use super::material::Material;
 use super::names::NamePattern;
+use super::provider::provider;
 use crate::renewal::CredentialExpiry;
 use crate::stats::TransportStats;
 use crate::streams::PeerIdentity;
@@ -52,7 +52,7 @@ impl Credentials {
     /// # Errors
     /// [`TlsError`], which names the file that cannot be used.
     pub fn load(config: TlsConfig) -> Result<Arc<Self>, TlsError> {
-        let provider = Arc::new(default_provider());
+        let provider = provider();
         let stamps = Stamps::of(&config);
         let material = Material::load(&config, &provider)?;
         Ok(Arc::new(Self {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use raft_core::id::ClusterId;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, WebPkiServerVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ClientCertVerifierBuilder, VerifierBuilderError};
 use rustls::version::TLS13;
@@ -20,6 +19,7 @@ use super::error::TlsError;
 use super::files::{all, private_key};
 use super::material::{roots, unusable};
 use super::names::{NamePattern, NodeName};
+use super::provider::provider;
 
 /// The protocol that follows the handshake.
 const HTTP: &[u8] = b"http/1.1";
@@ -80,7 +80,7 @@ pub fn https_client(
     authorities: &Path,
     own: Option<(&Path, &Path)>,
 ) -> Result<ClientConfig, TlsError> {
-    let provider = Arc::new(default_provider());
+    let provider = provider();
     let trusted = all("certificate of an authority", authorities)?;
     let roots = Arc::new(roots(&trusted, authorities)?);
     let verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));

@@ -55,6 +55,7 @@ mod files;
 mod https;
 mod material;
 mod names;
+mod provider;
 
 pub use config::TlsConfig;
 pub use credentials::Credentials;
