@@ -1,6 +1,9 @@
-# Sourced by .ci/run and scripts/test.sh: what both need from the machine.
+# shellcheck shell=bash
+# Sourced by .ci/run and the scripts of this folder: what they need from the machine.
 
 cache_directory="${RAFT_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/raft}"
+tools_directory="$cache_directory/tools"
+export PATH="$PATH:$tools_directory/bin"
 
 fail() {
   printf '\nFAILED: %s\n' "$*" >&2
@@ -19,6 +22,50 @@ need_component() {
   command -v rustup >/dev/null || fail "$1 is missing: install it with your Rust toolchain"
   echo "installing $1"
   rustup component add "$1" || fail "$1 is missing: run 'rustup component add $1'"
+}
+
+# apt_install PACKAGE...: fails without root or without apt.
+apt_install() {
+  [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || return 1
+  echo "installing with apt-get: $*"
+  apt-get update -qq && apt-get install -y -qq --no-install-recommends "$@"
+}
+
+# need_package PROGRAM DEBIAN_PACKAGE...
+need_package() {
+  local program="$1"
+  shift
+  command -v "$program" >/dev/null && return
+  apt_install "$@" || true
+  command -v "$program" >/dev/null || fail "$program is missing: install it (Debian: apt-get install $*)"
+}
+
+# need_tool PROGRAM VERSION CONDA_PACKAGE FALLBACK_COMMAND...
+# Prefers the build of conda-forge, because compiling a tool takes minutes.
+need_tool() {
+  local program="$1" version="$2" package="$3"
+  shift 3
+  command -v "$program" >/dev/null && return
+  echo "installing $program $version into $tools_directory/bin"
+  mkdir -p "$tools_directory/bin"
+  local prefix="$tools_directory/conda/$package-$version"
+  if command -v micromamba >/dev/null &&
+    micromamba create -q -y -p "$prefix" --override-channels -c conda-forge "$package=$version"; then
+    ln -sf "$prefix/bin/$program" "$tools_directory/bin/$program"
+  else
+    "$@" || true
+  fi
+  command -v "$program" >/dev/null || fail "$program is missing: install version $version, and put it on the PATH"
+}
+
+# cargo_install CRATE VERSION
+cargo_install() {
+  env -u CARGO_TARGET_DIR cargo install --locked --root "$tools_directory" --version "$2" "$1"
+}
+
+# go_install PACKAGE VERSION
+go_install() {
+  GOBIN="$tools_directory/bin" go install "$1@v$2"
 }
 
 have_libclang() {

@@ -159,7 +159,7 @@
 //!
 //! The suite for transports is in the module [`transport`].
 //!
-//! The suites themselves are tested, too: `tests/broken_stores` and `tests/broken_transports` contain a
+//! The suites themselves are tested, too: `tests/it/broken_stores` and `tests/it/broken_transports` contain a
 //! faulty backend for each property.
 
 mod calls;

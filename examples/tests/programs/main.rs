@@ -36,6 +36,7 @@ mod logs;
 mod matrix;
 #[cfg(all(feature = "wal", feature = "tls"))]
 mod operating;
+mod own_backends;
 mod readme;
 mod recovery;
 mod reload;

@@ -1,0 +1,286 @@
+//! A group whose nodes have told each other the URLs of their admin APIs: each answers for all.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "helpers of tests fail by panicking"
+)]
+#![cfg(all(feature = "server", feature = "certs"))]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::common::Nothing;
+use crate::settings::unhurried;
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use raft_admin::autopilot::{Autopilot, Mode};
+use raft_admin::certs::{make, section};
+use raft_admin::health::HealthState;
+use raft_admin::http::{Credentials, HttpClient, HttpServer};
+use raft_admin::server::{
+    Access, AdminOptions, Certificates, ClusterReport, Problem, Transferred, router,
+};
+use raft_core::id::ClusterId;
+use raft_core::membership::Membership;
+use raft_core::memory::{MemoryStores, Network};
+use raft_core::node::{Node, ReadMode};
+use raft_core::units::HumanDuration;
+use serde::de::DeserializeOwned;
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+use tokio::time::{Instant, timeout};
+
+/// Nodes with certificates. Each knows only the URL of the node before it.
+struct Group {
+    certificates: TempDir,
+    network: Network,
+    nodes: Vec<Node>,
+    urls: Vec<String>,
+}
+
+/// Less than the pause between two rounds of a node that knows all others.
+const SOON: Duration = Duration::from_secs(20);
+const CLUSTER: ClusterId = ClusterId::from_name("orders");
+
+impl Group {
+    async fn of_three() -> Self {
+        Self::of_three_with(|options| options).await
+    }
+
+    async fn of_three_with(more: impl Fn(AdminOptions) -> AdminOptions) -> Self {
+        let certificates = tempfile::tempdir().unwrap();
+        make("orders", &[1, 2, 3, 4], certificates.path(), 30).unwrap();
+        let mut group = Self {
+            certificates,
+            network: Network::new(),
+            nodes: Vec::new(),
+            urls: Vec::new(),
+        };
+        let founders = Membership::of_voters([(1, "a:1"), (2, "b:1"), (3, "c:1")]).unwrap();
+        for id in 1..=3 {
+            group.start_with(id, Some(founders.clone()), &more).await;
+        }
+        let mut leadership = group.nodes[0].watch();
+        let has_leader = leadership.wait_for(|now| now.leader.is_some());
+        has_leader.await.unwrap();
+        group
+    }
+
+    async fn start(&mut self, id: u64, founders: Option<Membership>) {
+        self.start_with(id, founders, |options| options).await;
+    }
+
+    async fn start_with(
+        &mut self,
+        id: u64,
+        founders: Option<Membership>,
+        more: impl FnOnce(AdminOptions) -> AdminOptions,
+    ) {
+        let (stores, transport) = (MemoryStores::new().open(), self.network.transport(id));
+        let mut builder = Node::builder(id, stores, transport, Nothing)
+            .config(unhurried())
+            .cluster(CLUSTER);
+        if let Some(founders) = founders {
+            builder = builder.initial_membership(founders);
+        }
+        let node = builder.start().await.unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}/raft", listener.local_addr().unwrap());
+        let credentials = self.credentials(id);
+        let access = Access::Certificates(Certificates {
+            writers: Vec::new(),
+            cluster: CLUSTER,
+            operators: vec!["alice".into()],
+        });
+        let options = AdminOptions::new(access)
+            .url(&url)
+            .others(self.urls.last())
+            .credentials(Arc::clone(&credentials));
+        let api = Router::new().nest("/raft", router(node.clone(), more(options)));
+        let server = HttpServer::new(listener).tls(credentials);
+        tokio::spawn(server.serve(api, std::future::pending()));
+        self.urls.push(url);
+        self.nodes.push(node);
+    }
+
+    fn credentials(&self, id: u64) -> Arc<Credentials> {
+        Credentials::load(section(self.certificates.path(), id)).unwrap()
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, at: usize, request: Request) -> (StatusCode, T) {
+        let client = HttpClient::of_node(self.credentials(4), CLUSTER);
+        let (mut parts, body) = request.into_parts();
+        parts.uri = format!("{}{}", self.urls[at], parts.uri).parse().unwrap();
+        let answer = client.send(Request::from_parts(parts, body)).await.unwrap();
+        let status = answer.status();
+        let body = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
+        let value = serde_json::from_slice(&body);
+        let text = String::from_utf8_lossy(&body);
+        (status, value.expect(&text))
+    }
+
+    /// The answer of `at` as soon as it knows enough.
+    async fn cluster(
+        &self,
+        at: usize,
+        is_complete: impl Fn(&ClusterReport) -> bool,
+    ) -> ClusterReport {
+        let began = Instant::now();
+        loop {
+            let request = Request::get("/cluster").body(Body::empty()).unwrap();
+            let (_, report) = self.ask::<ClusterReport>(at, request).await;
+            if is_complete(&report) {
+                return report;
+            }
+            assert!(began.elapsed() < 6 * SOON, "{report:?}");
+        }
+    }
+}
+
+fn post(path: &str, body: &str) -> Request {
+    let request = Request::post(path).header(CONTENT_TYPE, "application/json");
+    request.body(Body::from(body.to_owned())).unwrap()
+}
+
+fn three_are_healthy(report: &ClusterReport) -> bool {
+    reports(report) == 3 && report.health.state == HealthState::Healthy
+}
+
+fn reports(report: &ClusterReport) -> usize {
+    report
+        .nodes
+        .iter()
+        .filter(|node| node.report.is_some())
+        .count()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_node_answers_for_all() {
+    let mut group = Group::of_three().await;
+    for at in 0..3 {
+        let report = group.cluster(at, three_are_healthy).await;
+        assert_eq!(report.nodes[1].address, "b:1");
+        let events = report.nodes.iter().flat_map(|node| &node.events);
+        let mut kinds = events.map(|event| event.kind.as_str());
+        assert!(kinds.any(|kind| kind == "leadership_changed"));
+    }
+
+    // Any node finds the leader, and hands over even if it has to leave itself.
+    for leader in [2, 3, 1] {
+        let request = post("/transfer", &format!("{{\"to\": {leader}}}"));
+        let (status, done) = group.ask::<Transferred>(0, request).await;
+        assert_eq!((status, done.leader), (StatusCode::OK, leader));
+    }
+    group.start(4, None).await;
+    let joins = r#"{"add": [{"id": 4, "address": "d:1"}], "remove": [1]}"#;
+    let (status, _) = group
+        .ask::<serde_json::Value>(2, post("/members", joins))
+        .await;
+    assert_eq!(status, StatusCode::OK);
+    // The others may have committed the change without node 2.
+    group.nodes[1]
+        .read_barrier(ReadMode::Linearizable)
+        .await
+        .unwrap();
+    let report = group.cluster(1, |report| reports(report) == 4).await;
+    assert_eq!(report.nodes[3].address, "d:1");
+    let members = &report.nodes[1].report.as_ref().unwrap().members;
+    assert_eq!(
+        members.iter().map(|member| member.id).collect::<Vec<_>>(),
+        [2, 3, 4]
+    );
+}
+
+#[cfg(feature = "client")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_command_line_proves_its_rights_by_a_certificate() {
+    let group = Group::of_three().await;
+    group.cluster(1, three_are_healthy).await;
+    let files = group.certificates.path();
+    let raftctl = async |arguments: &[&str]| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_raftctl"));
+        // One node is enough.
+        command.args(arguments).env("RAFT_NODES", &group.urls[1]);
+        command.env("RAFT_CA", files.join("authority.pem"));
+        let output = tokio::task::spawn_blocking(move || command.output().unwrap());
+        let output = output.await.unwrap();
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    };
+    let refused = raftctl(&["status"]).await;
+    assert!(refused.contains("show a certificate"), "{refused}");
+    let file = |name: &str| files.join(name).to_str().unwrap().to_owned();
+    let (place, cert, key) = (file(""), file("alice.pem"), file("alice.key"));
+    let of_alice = ["certs", "--cluster", "orders", "--operator", "alice"];
+    raftctl(&[&of_alice[..], &["--directory", &place]].concat()).await;
+    let own = ["--cert", &cert, "--key", &key];
+    let seen = raftctl(&[&["status"][..], &own].concat()).await;
+    assert!(seen.contains("healthy, can lose 1 more node"), "{seen}");
+    let done = raftctl(&[&["drain", "1"][..], &own].concat()).await;
+    assert!(done.contains("node 1 leads only if"), "{done}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_does_not_answer_has_a_reason() {
+    let group = Group::of_three().await;
+    group.cluster(0, |report| reports(report) == 3).await;
+    group.nodes[2].shutdown().await.unwrap();
+    let report = group.cluster(0, |report| reports(report) == 2).await;
+    let reason = report.nodes[2].error.as_ref().unwrap();
+    assert!(reason.contains("has stopped"), "{reason}");
+    // A request that no node carries out ends with an answer, however the nodes see the leader.
+    group.nodes[1].shutdown().await.unwrap();
+    let mut leadership = group.nodes[0].watch();
+    let is_alone = leadership.wait_for(|now| now.leader.is_none());
+    is_alone.await.unwrap();
+    let (status, problem) = group.ask::<Problem>(0, post("/transfer", "{}")).await;
+    assert_eq!(status, StatusCode::CONFLICT);
+    assert_eq!(problem.code, "not_leader");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_node_joins_by_itself() {
+    let mut group = Group::of_three().await;
+    group
+        .start_with(4, None, |options| options.join("d:1"))
+        .await;
+    let votes = |report: &ClusterReport| {
+        let reports = report.nodes.iter().filter_map(|node| node.report.as_ref());
+        let mut members = reports.flat_map(|report| &report.members);
+        members.any(|member| member.id == 4 && member.voter)
+    };
+    group.cluster(0, votes).await;
+    // The others soon know its URL.
+    let known = group.cluster(0, |report| reports(report) == 4);
+    let report = timeout(SOON, known).await.unwrap();
+    assert_eq!(report.nodes[3].address, "d:1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_autopilot_puts_a_spare_in_the_place_of_a_dead_voter() {
+    let acts_soon = Autopilot {
+        mode: Mode::On,
+        dead_after: HumanDuration(Duration::from_secs(4)),
+        ..Autopilot::default()
+    };
+    let mut group = Group::of_three_with(|options| options.autopilot(acts_soon.clone())).await;
+    group.start(4, None).await;
+    // From then on every node can pass requests on.
+    group.cluster(0, |report| reports(report) == 4).await;
+    let spare = r#"{"add_learners": [{"id": 4, "address": "d:1"}]}"#;
+    let added = group.ask::<serde_json::Value>(0, post("/members", spare));
+    assert_eq!(added.await.0, StatusCode::OK);
+    group.nodes[2].shutdown().await.unwrap();
+    let voters = |report: &ClusterReport| {
+        let leader = report.leader();
+        leader.map_or_else(Vec::new, |leader| leader.voter_sets.concat())
+    };
+    let report = group.cluster(0, |report| voters(report) == [1, 2, 4]);
+    let report = report.await;
+    let mut events = report.nodes.iter().flat_map(|node| &node.events);
+    let reason = "node 4, which has caught up, takes its place";
+    assert!(events.any(|event| event.kind == "autopilot" && event.text.contains(reason)));
+}

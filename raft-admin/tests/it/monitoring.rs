@@ -1,0 +1,110 @@
+//! The dashboard, the alerts and their documentation name the metrics that a node really has.
+
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
+#![cfg(all(feature = "server", feature = "certs", feature = "wal"))]
+
+use std::collections::BTreeSet;
+
+use crate::common::Nothing;
+use crate::settings::unhurried;
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use raft_admin::certs::{make, section};
+use raft_admin::http::{Credentials, HttpClient, HttpServer};
+use raft_admin::server::{Access, AdminOptions, router};
+use raft_backends::{StoreConfig, StoreKind};
+use raft_core::membership::Membership;
+use raft_core::memory::Network;
+use raft_core::node::{Node, ReadMode};
+use tokio::net::TcpListener;
+
+const ALERTS: &str = include_str!("../../alerts.yml");
+const DASHBOARD: &str = include_str!("../../grafana/raft.json");
+const ADVICE: &str = include_str!("../../src/monitoring.md");
+
+/// The metrics of a leader of three nodes, which has done everything once.
+async fn metrics() -> String {
+    let place = tempfile::tempdir().unwrap();
+    let network = Network::new();
+    let founders = Membership::of_voters([(1, "a:1"), (2, "b:1"), (3, "c:1")]).unwrap();
+    let mut nodes: Vec<Node> = Vec::new();
+    for id in 1..=3_u64 {
+        let directory = place.path().join(id.to_string());
+        let stores = StoreConfig::new(StoreKind::Wal, directory).open().unwrap();
+        let builder = Node::builder(id, stores, network.transport(id), Nothing).config(unhurried());
+        let started = builder.initial_membership(founders.clone()).start().await;
+        nodes.push(started.unwrap());
+    }
+    let mut leadership = nodes.first().unwrap().watch();
+    let known = leadership.wait_for(|now| now.leader.is_some()).await;
+    let leader = known.unwrap().leader.unwrap();
+    let leader = nodes.iter().find(|node| node.id() == leader).unwrap();
+    leader.propose("a command").await.unwrap();
+    leader.snapshot().await.unwrap();
+    leader.read_barrier(ReadMode::Linearizable).await.unwrap();
+
+    make("orders", &[1], place.path(), 20).unwrap();
+    let credentials = Credentials::load(section(place.path(), 1)).unwrap();
+    let options = AdminOptions::new(Access::Loopback).credentials(credentials);
+    let api = Router::new().nest("/raft", router(leader.clone(), options));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/raft/metrics", listener.local_addr().unwrap());
+    tokio::spawn(HttpServer::new(listener).serve(api, std::future::pending()));
+    let request = Request::get(url).body(Body::empty()).unwrap();
+    let answer = HttpClient::new().send(request).await.unwrap();
+    let text = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
+    String::from_utf8(text.into()).unwrap()
+}
+
+/// The names of metrics in a text.
+fn named(text: &str) -> BTreeSet<&str> {
+    let words = text.split(|char: char| !char.is_ascii_alphanumeric() && char != '_');
+    words.filter(|word| word.starts_with("raft_")).collect()
+}
+
+fn value(metrics: &str, name: &str) -> f64 {
+    let mut lines = metrics.lines().filter(|line| line.starts_with(name));
+    let line = lines
+        .next()
+        .unwrap_or_else(|| unreachable!("{name} is not in {metrics}"));
+    line.rsplit(' ').next().unwrap().parse().unwrap()
+}
+
+#[tokio::test]
+async fn every_metric_that_is_used_exists_and_measures() {
+    let metrics = metrics().await;
+    let samples = metrics.lines().filter(|line| !line.starts_with('#'));
+    let existing: BTreeSet<&str> = samples.filter_map(|line| line.split('{').next()).collect();
+    for text in [ALERTS, DASHBOARD] {
+        let used = named(text);
+        assert!(used.len() > 10, "{used:?}");
+        // These nodes have no network.
+        let missing = used
+            .difference(&existing)
+            .filter(|name| **name != "raft_peer_connections");
+        assert_eq!(missing.collect::<Vec<_>>(), [&""; 0]);
+    }
+    for measured in ["log_sync", "commit", "apply", "round_trip", "snapshot"] {
+        let count = value(&metrics, &format!("raft_{measured}_seconds_count"));
+        assert!(count >= 1.0, "{measured}: {metrics}");
+    }
+    assert_eq!(value(&metrics, "raft_leader_changes_total"), 1.0);
+    assert_eq!(value(&metrics, "raft_certificate_expires_soon"), 0.0);
+    assert_eq!(value(&metrics, "raft_client_connections"), 1.0);
+    assert!(value(&metrics, "raft_store_bytes") >= 1.0);
+}
+
+#[test]
+fn every_alert_has_its_advice() {
+    let alerts = ALERTS.lines().filter_map(|line| line.split_once("alert: "));
+    let alerts: Vec<&str> = alerts.map(|(_, name)| name).collect();
+    assert!(alerts.len() > 5, "{alerts:?}");
+    for alert in &alerts {
+        let row = ADVICE
+            .lines()
+            .find(|line| line.starts_with(&format!("| `{alert}` | ")));
+        assert!(row.is_some_and(|row| row.ends_with(". |")), "{alert}");
+    }
+    assert_eq!(ADVICE.matches("| `Raft").count(), alerts.len());
+}

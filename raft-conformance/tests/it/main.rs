@@ -1,0 +1,6 @@
+//! The integration tests of `raft-conformance`. They are one program, because each program is compiled and linked separately.
+
+mod broken_stores;
+mod broken_transports;
+mod stores;
+mod transports;

@@ -1,0 +1,11 @@
+//! The integration tests of `raft-core`. They are one program, because each program is compiled and linked separately.
+
+mod agreement;
+mod golden;
+mod memory_network;
+mod migration;
+mod node;
+mod recover;
+mod scenarios;
+mod tidy;
+mod wire;

@@ -1,0 +1,45 @@
+//! The events that a node reports.
+
+use raft_core::consensus::{LeadershipReason, TransferTarget};
+use raft_core::node::NodeEvent;
+
+use crate::node::support::{Cluster, id, soon};
+
+/// More events happen than the stream holds, and nobody reads it.
+#[tokio::test(start_paused = true)]
+async fn a_listener_that_does_not_read_holds_up_nobody_and_learns_the_end() {
+    let cluster = Cluster::start(3).await;
+    cluster.leader().await;
+    let node = cluster.node(1);
+    let mut events = node.events();
+    let mut leadership = node.watch();
+    for round in 0..600 {
+        let successor = 2 + round % 2;
+        let leader = cluster.leader().await;
+        let to = TransferTarget::Node(id(successor));
+        if leader != successor {
+            soon(cluster.node(leader).transfer_leadership(to))
+                .await
+                .unwrap();
+        }
+        let now = soon(leadership.wait_for(|now| now.leader == Some(id(successor))))
+            .await
+            .map(|now| *now)
+            .unwrap();
+        let is_told = now.reason == LeadershipReason::HandedOver(id(successor));
+        assert!(is_told || leader == successor, "{}", now.reason);
+    }
+    let leader = cluster.leader_other_than(1).await;
+    cluster.write(leader, 0..1).await;
+    cluster.book(1).has(1).await;
+    let now = *leadership.borrow();
+    soon(node.shutdown()).await.unwrap();
+    let mut last = None;
+    while let Some(event) = soon(events.next()).await {
+        if let NodeEvent::LeadershipChanged(leadership) = event {
+            last = Some(leadership);
+        }
+    }
+    assert!(events.missed() > 0, "everything fitted into the stream");
+    assert_eq!(last, Some(now));
+}

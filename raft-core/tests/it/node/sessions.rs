@@ -1,0 +1,365 @@
+//! Commands that are applied exactly once, whatever happens to the leader and to the answers.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::config::Config;
+use raft_core::message::Body;
+use raft_core::node::{Node, Outcome};
+use raft_core::sessions::{SessionClient, SessionError, SessionLimits, Sessions, execute_once};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+
+use crate::node::support::{Book, Cluster, Member, soon};
+
+/// Counts the applied commands.
+struct Tap {
+    machine: Sessions<Book>,
+    committed: Arc<AtomicU64>,
+}
+
+impl StateMachine for Tap {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        self.committed
+            .fetch_add(batch.len() as u64, Ordering::Relaxed);
+        self.machine.apply(batch)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.machine.snapshot()
+    }
+
+    fn restore(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+    ) -> Result<(), StateMachineError> {
+        self.machine.restore(meta, from)
+    }
+
+    fn may_block(&self) -> bool {
+        self.machine.may_block()
+    }
+}
+
+async fn start(cluster: &mut Cluster, id: u64) -> Arc<AtomicU64> {
+    let (book, committed) = (Book::new(), Arc::new(AtomicU64::new(0)));
+    let machine = Tap {
+        machine: Sessions::new(book.clone()),
+        committed: Arc::clone(&committed),
+    };
+    let node = cluster.builder(id, machine).start().await.unwrap();
+    if cluster.disks.len() == 1 {
+        node.campaign();
+    }
+    cluster.members.insert(id, Member { node, book });
+    committed
+}
+
+async fn cluster(size: u64, config: Config) -> (Cluster, BTreeMap<u64, Arc<AtomicU64>>) {
+    let mut cluster = Cluster::start_with(0, config, Book::new).await;
+    cluster.disks = (1..=size).map(|id| (id, Default::default())).collect();
+    let mut committed = BTreeMap::new();
+    for id in 1..=size {
+        committed.insert(id, start(&mut cluster, id).await);
+    }
+    (cluster, committed)
+}
+
+fn nodes(cluster: &Cluster) -> Vec<Node> {
+    let members = cluster.members.values();
+    members.map(|member| member.node.clone()).collect()
+}
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The answers of the leader are lost. The next leader commits its proposals, and gets them a second time.
+#[tokio::test(start_paused = true)]
+async fn each_command_is_applied_once_across_a_change_of_leaders() {
+    let (cluster, committed) = cluster(3, Config::default()).await;
+    let first = cluster.leader().await;
+    let client = SessionClient::open(nodes(&cluster), SessionLimits::default(), PATIENCE);
+    let client = soon(client).await.unwrap();
+    for line in 0..10 {
+        let response = client
+            .execute(format!("line {line}"), PATIENCE)
+            .await
+            .unwrap();
+        assert_eq!(response, (line + 1).to_string());
+    }
+    // The followers store the entries, but the leader does not learn this and gives up.
+    cluster.network.lose_when(move |message| {
+        message.to.get() == first
+            && matches!(
+                message.body,
+                Body::AppendAccepted { .. } | Body::HeartbeatReply { .. }
+            )
+    });
+    let under_way: Vec<String> = (10..20).map(|line| format!("line {line}")).collect();
+    let answers = under_way
+        .iter()
+        .map(|line| client.execute(line.clone(), PATIENCE));
+    let healed = async {
+        cluster.leader_other_than(first).await;
+        cluster.network.heal();
+    };
+    let (answers, ()) = soon(async { tokio::join!(all(answers.collect()), healed) }).await;
+    let mut numbers: Vec<u32> = answers
+        .into_iter()
+        .map(|answer| {
+            std::str::from_utf8(&answer.unwrap())
+                .unwrap()
+                .parse()
+                .unwrap()
+        })
+        .collect();
+    numbers.sort_unstable();
+    assert_eq!(numbers, (11..=20).collect::<Vec<_>>());
+    for line in 20..30 {
+        let response = client
+            .execute(format!("line {line}"), PATIENCE)
+            .await
+            .unwrap();
+        assert_eq!(response, (line + 1).to_string());
+    }
+    let expected: std::collections::BTreeSet<_> = (0..30).map(|l| format!("line {l}")).collect();
+    for (id, member) in &cluster.members {
+        member.book.has(30).await;
+        let lines = member.book.lines();
+        assert_eq!(lines.len(), 30);
+        assert_eq!(
+            lines.into_iter().collect::<std::collections::BTreeSet<_>>(),
+            expected
+        );
+        let count = committed[id].load(Ordering::Relaxed);
+        assert!(count > 31, "nothing was proposed twice: {count}");
+    }
+    soon(client.close(PATIENCE)).await.unwrap();
+}
+
+/// The answer of the leader is lost, and the client proposes the command again at the next leader.
+#[tokio::test(start_paused = true)]
+async fn a_single_command_is_applied_once_across_a_change_of_leaders_without_a_session() {
+    let (cluster, committed) = cluster(3, Config::default()).await;
+    let first = cluster.leader().await;
+    let status = soon(cluster.node(first).status()).await.unwrap();
+    let now = status.raft.time;
+    cluster.network.lose_when(move |message| {
+        message.to.get() == first
+            && matches!(
+                message.body,
+                Body::AppendAccepted { .. } | Body::HeartbeatReply { .. }
+            )
+    });
+    let (nodes, limits) = (nodes(&cluster), SessionLimits::default());
+    let healed = async {
+        cluster.leader_other_than(first).await;
+        cluster.network.heal();
+    };
+    let answer = execute_once(&nodes, "a", limits, now, PATIENCE);
+    let (answer, ()) = soon(async { tokio::join!(answer, healed) }).await;
+    assert_eq!(answer.unwrap(), "1");
+    let another = execute_once(&nodes, "b", limits, now, PATIENCE);
+    assert_eq!(soon(another).await.unwrap(), "2");
+    for (id, member) in &cluster.members {
+        member.book.has(2).await;
+        assert_eq!(member.book.lines(), ["a", "b"]);
+        let count = committed[id].load(Ordering::Relaxed);
+        assert!(count > 2, "nothing was proposed twice: {count}");
+    }
+    let limits = SessionLimits {
+        lifetime: Duration::from_micros(1),
+        ..limits
+    };
+    let late = soon(execute_once(&nodes, "c", limits, now, PATIENCE)).await;
+    let error = late.unwrap_err();
+    assert!(matches!(error, SessionError::Expired { .. }), "{error}");
+    assert_eq!(error.outcome(), Outcome::NeverApplied);
+}
+
+/// Waits for all futures at the same time.
+async fn all<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
+    let mut futures: Vec<_> = futures.into_iter().map(Box::pin).collect();
+    let mut done: Vec<Option<F::Output>> = futures.iter().map(|_| None).collect();
+    std::future::poll_fn(|context| {
+        for (future, done) in futures.iter_mut().zip(&mut done) {
+            if done.is_none()
+                && let std::task::Poll::Ready(output) = future.as_mut().poll(context)
+            {
+                *done = Some(output);
+            }
+        }
+        match done.iter().all(Option::is_some) {
+            true => std::task::Poll::Ready(()),
+            false => std::task::Poll::Pending,
+        }
+    })
+    .await;
+    done.into_iter().flatten().collect()
+}
+
+/// After a restart from a snapshot, a node still knows the earlier answers.
+#[tokio::test(start_paused = true)]
+async fn a_session_survives_a_snapshot_and_a_restart() {
+    let (mut cluster, _) = cluster(1, Config::default()).await;
+    cluster.leader().await;
+    let limits = SessionLimits::default();
+    let client = SessionClient::open(nodes(&cluster), limits, PATIENCE)
+        .await
+        .unwrap();
+    client.execute("a", PATIENCE).await.unwrap();
+    soon(cluster.node(1).snapshot()).await.unwrap();
+    let id = client.id();
+    cluster.stop_node(1).await;
+    let committed = start(&mut cluster, 1).await;
+    assert_eq!(cluster.book(1).lines(), ["a"]);
+    cluster.leader().await;
+    // The first command of that session again.
+    let mut again = vec![0xf9, 0xca, 0xdd, 0x19, 0x41, 0x3a, 0x15, 0x3d, 2, 2];
+    for number in [id.index().get(), 1, 1] {
+        again.extend_from_slice(&number.to_le_bytes());
+    }
+    again.extend_from_slice(b"a");
+    let applied = soon(cluster.node(1).propose(again)).await.unwrap();
+    assert_eq!(
+        applied.response,
+        [0xfb, 0xa2, 0x76, 0xed, 0, b'1'].as_slice()
+    );
+    assert_eq!(
+        (
+            cluster.book(1).lines().len(),
+            committed.load(Ordering::Relaxed)
+        ),
+        (1, 1)
+    );
+}
+
+/// A lock service ran without sessions. Then all its nodes were restarted with sessions. A lock that was
+/// held was granted again, because the old commands in the log and the snapshot were ignored.
+#[tokio::test(start_paused = true)]
+async fn a_group_that_gets_sessions_keeps_what_was_committed_before() {
+    for has_snapshot in [false, true] {
+        let mut cluster = Cluster::start(3).await;
+        let leader = cluster.leader().await;
+        cluster.write(leader, 0..5).await;
+        for id in 1..=3 {
+            cluster.book(id).has(5).await;
+            if has_snapshot {
+                soon(cluster.node(id).snapshot()).await.unwrap();
+            }
+        }
+        cluster.write(leader, 5..8).await;
+        let lines: Vec<String> = (0..8).map(|line| format!("line {line}")).collect();
+        for id in 1..=3 {
+            cluster.book(id).has(8).await;
+            cluster.stop_node(id).await;
+            start(&mut cluster, id).await;
+        }
+        cluster.leader().await;
+        for member in cluster.members.values() {
+            member.book.begins_with(&lines).await;
+        }
+        let client = SessionClient::open(nodes(&cluster), SessionLimits::default(), PATIENCE);
+        let client = soon(client).await.unwrap();
+        let response = soon(client.execute("line 8", PATIENCE)).await.unwrap();
+        assert_eq!(response, "9");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_was_not_used_is_gone_and_says_so() {
+    let (cluster, _) = cluster(1, Config::default()).await;
+    cluster.leader().await;
+    let limits = SessionLimits {
+        lifetime: Duration::from_secs(10),
+        ..SessionLimits::default()
+    };
+    let client = SessionClient::open(nodes(&cluster), limits, PATIENCE)
+        .await
+        .unwrap();
+    client.execute("a", PATIENCE).await.unwrap();
+    for _ in 0..3 {
+        tokio::time::advance(Duration::from_secs(9)).await;
+        soon(client.keep_alive(PATIENCE)).await.unwrap();
+    }
+    tokio::time::advance(Duration::from_secs(11)).await;
+    let error = soon(client.execute("b", PATIENCE)).await.unwrap_err();
+    assert!(
+        matches!(
+            error,
+            SessionError::Expired {
+                outcome: Outcome::NeverApplied
+            }
+        ),
+        "{error}"
+    );
+    assert_eq!(cluster.book(1).lines(), ["a"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_backup_brings_its_sessions_and_ends_the_others() {
+    let (cluster, _) = cluster(1, Config::default()).await;
+    cluster.leader().await;
+    // While the test waits for threads, hours may pass on the paused clock. No session may expire because
+    // of that.
+    let limits = SessionLimits {
+        lifetime: Duration::from_secs(1_000_000_000),
+        ..SessionLimits::default()
+    };
+    let open = || SessionClient::open(nodes(&cluster), limits, PATIENCE);
+    let early = soon(open()).await.unwrap();
+    soon(early.execute("a", PATIENCE)).await.unwrap();
+    let (meta, mut data) = soon(cluster.node(1).backup()).await.unwrap();
+    let mut bytes = Vec::new();
+    data.read_to_end(&mut bytes).unwrap();
+    let late = soon(open()).await.unwrap();
+    soon(late.execute("b", PATIENCE)).await.unwrap();
+    soon(cluster.node(1).restore(meta, std::io::Cursor::new(bytes)))
+        .await
+        .unwrap();
+    soon(early.execute("c", PATIENCE)).await.unwrap();
+    let error = soon(late.execute("d", PATIENCE)).await.unwrap_err();
+    assert!(matches!(error, SessionError::Expired { .. }), "{error}");
+    let another = soon(open()).await.unwrap();
+    soon(another.execute("e", PATIENCE)).await.unwrap();
+    assert_eq!(cluster.book(1).lines(), ["a", "c", "e"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_leader_the_client_learns_that_nothing_was_applied() {
+    let (mut cluster, _) = cluster(3, Config::default()).await;
+    let leader = cluster.leader().await;
+    let limits = SessionLimits::default();
+    let client = SessionClient::open(nodes(&cluster), limits, PATIENCE);
+    let client = soon(client).await.unwrap();
+    for id in [1, 2, 3] {
+        if id != leader {
+            cluster.stop_node(id).await;
+        }
+    }
+    let mut leadership = cluster.node(leader).watch();
+    let deposed = leadership.wait_for(|now| now.leader.is_none());
+    soon(deposed).await.unwrap();
+    let error = soon(client.execute("a", PATIENCE)).await.unwrap_err();
+    assert_eq!(error.outcome(), Outcome::NeverApplied, "{error}");
+    cluster.stop_node(leader).await;
+    let error = soon(client.execute("a", PATIENCE)).await.unwrap_err();
+    assert!(matches!(error, SessionError::Unanswered { .. }), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn limits_that_make_no_session_are_refused() {
+    let (cluster, _) = cluster(1, Config::default()).await;
+    let limits = SessionLimits {
+        window_max: 0,
+        ..SessionLimits::default()
+    };
+    let refused = SessionClient::open(nodes(&cluster), limits, PATIENCE).await;
+    let error = refused.unwrap_err();
+    assert!(error.to_string().contains("window_max"), "{error}");
+    assert_eq!(error.outcome(), Outcome::NeverApplied);
+}

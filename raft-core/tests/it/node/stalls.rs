@@ -1,0 +1,371 @@
+//! A disk or a state machine that stops responding: which node notices, and which node continues.
+
+use std::io::Read;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::config::Config;
+use raft_core::consensus::{LeadershipReason, RoleName, TransferTarget};
+use raft_core::entry::Entry;
+use raft_core::id::{ChainLink, LogIndex};
+use raft_core::memory::{MemoryStores, Network};
+use raft_core::node::{Node, ProposeError, ProposeOptions, ReadMode, StopReason};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use raft_core::store::{LogBounds, LogReader, LogStore, StoreError, Stores};
+
+use crate::node::support::{Book, Cluster, members, soon};
+
+/// Blocks threads while it is closed.
+#[derive(Clone, Default)]
+struct Gate(Arc<(Mutex<bool>, Condvar)>);
+
+impl Gate {
+    fn close(&self) {
+        *self.0.0.lock().unwrap() = true;
+    }
+
+    fn open(&self) {
+        *self.0.0.lock().unwrap() = false;
+        self.0.1.notify_all();
+    }
+
+    fn pass(&self) {
+        let (is_closed, opened) = &*self.0;
+        let guard = is_closed.lock().unwrap();
+        drop(opened.wait_while(guard, |is_closed| *is_closed).unwrap());
+    }
+}
+
+/// A log on a disk of its own. Syncs wait at the gate, and the next `failures` of them fail.
+struct Disk {
+    log: Box<dyn LogStore>,
+    gate: Gate,
+    failures: Arc<AtomicUsize>,
+    syncs: Arc<AtomicUsize>,
+}
+
+impl LogStore for Disk {
+    fn bounds(&self) -> Result<LogBounds, StoreError> {
+        self.log.bounds()
+    }
+
+    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
+        self.log.append(entries)
+    }
+
+    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
+        self.log.truncate_suffix(from)
+    }
+
+    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
+        self.log.purge_prefix(through)
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        self.gate.pass();
+        self.syncs.fetch_add(1, Ordering::SeqCst);
+        let fails = |left: usize| left.checked_sub(1);
+        let failures = &self.failures;
+        match failures.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails) {
+            Ok(_) => Err(StoreError::io("disk.log", "fsync")(std::io::Error::other(
+                "medium error",
+            ))),
+            Err(_) => self.log.sync(),
+        }
+    }
+
+    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
+        self.log.reader()
+    }
+}
+
+/// One of three nodes, with a disk and threads of its own.
+struct Member {
+    node: Node,
+    book: Book,
+    gate: Gate,
+    failures: Arc<AtomicUsize>,
+    syncs: Arc<AtomicUsize>,
+}
+
+async fn start_three(network: &Network) -> Vec<Member> {
+    start_three_with(network, Config::default()).await
+}
+
+/// Three nodes whose syncs block their event loops, after enough fast writes for that.
+async fn start_three_blocking(network: &Network) -> Vec<Member> {
+    let mut config = Config::default();
+    config.blocking_sync_timeout = Some(Duration::from_millis(10));
+    let group = start_three_with(network, config).await;
+    for _ in 0..20 {
+        write(&group, usize::MAX, "early").await;
+    }
+    group
+}
+
+async fn start_three_with(network: &Network, mut config: Config) -> Vec<Member> {
+    config.disk_stall_timeout = config.election_timeout;
+    let mut started = Vec::new();
+    for id in 1..=3_u64 {
+        let stores = MemoryStores::new().open();
+        let (gate, failures, syncs) = (Gate::default(), Arc::default(), Arc::default());
+        let log = Box::new(Disk {
+            log: stores.log,
+            gate: Gate::clone(&gate),
+            failures: Arc::clone(&failures),
+            syncs: Arc::clone(&syncs),
+        });
+        let book = Book::that_may_block();
+        let stores = Stores { log, ..stores };
+        let builder = Node::builder(id, stores, network.transport(id), book.clone());
+        let builder = builder.initial_membership(members(3));
+        started.push(Member {
+            node: builder.config(config.clone()).start().await.unwrap(),
+            book,
+            gate,
+            failures,
+            syncs,
+        });
+    }
+    started
+}
+
+/// The position of a leader other than the member at `not`.
+async fn leader_other_than(members: &[Member], not: usize) -> usize {
+    let leads = |at: usize| {
+        let mut leadership = members[at].node.watch();
+        async move {
+            let leads = leadership.wait_for(|now| at != not && now.role == RoleName::Leader);
+            if leads.await.is_err() {
+                std::future::pending::<()>().await; // The node has stopped.
+            }
+            at
+        }
+    };
+    soon(async {
+        tokio::select! {
+            at = leads(0) => at,
+            at = leads(1) => at,
+            at = leads(2) => at,
+        }
+    })
+    .await
+}
+
+/// Writes a line at a leader other than `not`, and returns its position. On a busy machine an election may
+/// happen in between.
+async fn write(members: &[Member], not: usize, line: &str) -> usize {
+    loop {
+        let at = leader_other_than(members, not).await;
+        if soon(members[at].node.propose(line.to_owned()))
+            .await
+            .is_ok()
+        {
+            return at;
+        }
+    }
+}
+
+/// The command is on a majority of disks, and the leader has applied it. So the caller gets an answer,
+/// although this node's own disk does not respond.
+#[tokio::test]
+async fn a_write_through_a_node_whose_disk_hangs_is_answered_by_the_leader() {
+    let network = Network::new();
+    let group = start_three(&network).await;
+    let leader = write(&group, usize::MAX, "first").await;
+    let slow = (leader + 1) % group.len();
+    group[slow].book.has(1).await;
+    group[slow].gate.close();
+    let forward = ProposeOptions::new().forward();
+    let applied = soon(group[slow].node.propose_with("second", forward)).await;
+    assert_eq!(applied.unwrap().response, "2");
+    assert_eq!(group[slow].book.lines(), ["first"]);
+    group[slow].gate.open();
+    group[slow].book.has(2).await;
+}
+
+/// Syncs run on a thread of their own, so the event loop notices that they do not end.
+#[tokio::test]
+async fn a_leader_whose_disk_hangs_is_replaced_and_comes_back() {
+    hang_the_disk_of_the_leader(start_three(&Network::new()).await).await;
+}
+
+#[tokio::test]
+async fn a_leader_whose_blocking_sync_hangs_is_replaced_and_comes_back() {
+    hang_the_disk_of_the_leader(start_three_blocking(&Network::new()).await).await;
+}
+
+async fn hang_the_disk_of_the_leader(group: Vec<Member>) {
+    let old = write(&group, usize::MAX, "first").await;
+    group[old].gate.close();
+    let node = group[old].node.clone();
+    let hanging = tokio::spawn(async move { node.propose("second").await });
+    let new = write(&group, old, "third").await;
+    let status = soon(group[old].node.status()).await.unwrap();
+    assert_ne!(status.raft.leadership.role, RoleName::Leader);
+    // The status tells how long the disk has not responded, and that the leadership was lost because of it.
+    let patience = Config::default().election_timeout;
+    let reason = status.raft.leadership.reason;
+    assert!(
+        matches!(reason, LeadershipReason::DiskStalled(time) if time >= patience),
+        "{reason}"
+    );
+    assert!(status.raft.disk_waits >= patience);
+    group[old].gate.open();
+    let written = soon(hanging).await.unwrap();
+    let lines = group[new].book.lines();
+    assert!(written.is_err() || lines.contains(&"second".to_owned()));
+    group[old].book.has(lines.len()).await;
+    assert_eq!(group[old].book.lines()[..lines.len()], lines);
+    for member in &group {
+        soon(member.node.shutdown()).await.unwrap();
+    }
+}
+
+/// A read needs the leader's confirmation, and no disk.
+#[tokio::test]
+async fn a_read_does_not_wait_for_the_disk_of_a_follower() {
+    let network = Network::new();
+    let group = start_three(&network).await;
+    loop {
+        let leader = write(&group, usize::MAX, "first").await;
+        let (away, slow) = ((leader + 1) % 3, (leader + 2) % 3);
+        network.isolate(group[away].node.id());
+        group[slow].gate.close();
+        let node = group[leader].node.clone();
+        let hanging = tokio::spawn(async move { node.propose("second").await });
+        let read = soon(group[leader].node.read_barrier(ReadMode::Linearizable)).await;
+        let is_over = hanging.is_finished();
+        group[slow].gate.open();
+        network.heal();
+        let written = soon(hanging).await.unwrap();
+        // On a busy machine the leader may lose its leadership before or soon after the request.
+        if read.is_ok() && !(is_over && written.is_err()) {
+            assert!(!is_over, "the disk was not needed");
+            break;
+        }
+    }
+    for member in &group {
+        soon(member.node.shutdown()).await.unwrap();
+    }
+}
+
+/// The second sync would succeed, but would not show what the first one has lost.
+#[tokio::test]
+async fn a_sync_that_has_failed_is_not_tried_again() {
+    fail_a_sync_of_a_follower(start_three(&Network::new()).await).await;
+}
+
+#[tokio::test]
+async fn a_blocking_sync_that_has_failed_stops_the_node() {
+    fail_a_sync_of_a_follower(start_three_blocking(&Network::new()).await).await;
+}
+
+async fn fail_a_sync_of_a_follower(group: Vec<Member>) {
+    let leader = write(&group, usize::MAX, "first").await;
+    let at = (leader + 1) % 3;
+    let sick = &group[at];
+    sick.failures.store(1, Ordering::SeqCst);
+    write(&group, at, "second").await;
+    let reason = soon(sick.node.stopped()).await;
+    assert!(matches!(reason, StopReason::Store(_)), "{reason}");
+    assert!(reason.to_string().contains("disk.log"), "{reason}");
+    let syncs = sick.syncs.load(Ordering::SeqCst);
+    for _ in 0..5 {
+        write(&group, at, "more").await;
+    }
+    assert_eq!(sick.syncs.load(Ordering::SeqCst), syncs);
+    assert_eq!(sick.failures.load(Ordering::SeqCst), 0);
+}
+
+/// A book whose writes wait at the gate.
+struct Slow {
+    book: Book,
+    gate: Gate,
+}
+
+impl StateMachine for Slow {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        self.gate.pass();
+        self.book.apply(batch)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.book.snapshot()
+    }
+
+    fn restore(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+    ) -> Result<(), StateMachineError> {
+        self.book.restore(meta, from)
+    }
+
+    fn may_block(&self) -> bool {
+        true
+    }
+}
+
+/// The node keeps its leadership, because its log works and its followers serve reads. It reports that it
+/// is overloaded.
+#[tokio::test(start_paused = true)]
+async fn a_machine_that_hangs_costs_no_leadership() {
+    let mut config = Config::default();
+    config.unapplied_bytes_max = 1_000;
+    let mut cluster = Cluster::start_with(3, config, Book::new).await;
+    let old = cluster.leader().await;
+    let slow = if old == 1 { 2 } else { 1 };
+    cluster.stop_node(slow).await;
+    let (book, gate) = (Book::new(), Gate::default());
+    let machine = Slow {
+        book: book.clone(),
+        gate: gate.clone(),
+    };
+    let node = cluster.builder(slow, machine).start().await.unwrap();
+    let member = crate::node::support::Member {
+        node: node.clone(),
+        book: book.clone(),
+    };
+    cluster.members.insert(slow, member);
+    let old = cluster.leader_other_than(slow).await;
+    cluster.write(old, 0..1).await;
+    book.has(1).await;
+    let to = TransferTarget::Node(node.id());
+    soon(cluster.node(old).transfer_leadership(to))
+        .await
+        .unwrap();
+    gate.close();
+    let term = soon(node.status()).await.unwrap().raft.leadership.term;
+    let writers: Vec<_> = (0..20)
+        .map(|line| {
+            let node = node.clone();
+            tokio::spawn(async move { node.propose(format!("{line:100}")).await })
+        })
+        .collect();
+    // For twenty election timeouts, followers serve reads that the leader confirms.
+    for _ in 0..20 {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        let reader = cluster.node(old);
+        soon(reader.read_barrier(ReadMode::Linearizable))
+            .await
+            .unwrap();
+    }
+    let leadership = soon(node.status()).await.unwrap().raft.leadership;
+    assert_eq!((leadership.role, leadership.term), (RoleName::Leader, term));
+    // The paused clock would run while the machine's thread catches up.
+    tokio::time::resume();
+    gate.open();
+    let mut applied = 0;
+    for writer in writers {
+        match soon(writer).await.unwrap() {
+            Ok(_) => applied += 1,
+            Err(error) => assert!(matches!(error, ProposeError::Overloaded), "{error}"),
+        }
+    }
+    assert!((1..20).contains(&applied), "{applied} of 20 fit");
+    soon(node.propose("room again")).await.unwrap();
+}

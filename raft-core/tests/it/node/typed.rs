@@ -1,0 +1,175 @@
+//! A state machine with typed commands.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::time::Duration;
+
+use raft_core::codec;
+use raft_core::node::{Outcome, ProposeError, StopReason};
+use raft_core::sessions::{SessionLimits, Sessions};
+use raft_core::state_machine::{SnapshotView, StateMachineError};
+use raft_core::typed::{EntryMeta, TypedAdapter, TypedCommands, TypedNode, TypedStateMachine};
+use serde::{Deserialize, Serialize};
+
+use crate::node::support::{Book, Cluster, members, soon};
+
+#[derive(Default)]
+struct Accounts {
+    balances: BTreeMap<String, i64>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Command {
+    Deposit { account: String, amount: i64 },
+    Balance { account: String },
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Response {
+    Balance(Option<i64>),
+}
+
+impl TypedStateMachine for Accounts {
+    type Command = Command;
+    type Response = Response;
+
+    fn apply(&mut self, _: EntryMeta, command: Command) -> Response {
+        match command {
+            Command::Deposit { account, amount } => {
+                let balance = self.balances.entry(account).or_default();
+                *balance += amount;
+                Response::Balance(Some(*balance))
+            }
+            Command::Balance { account } => Response::Balance(self.balances.get(&account).copied()),
+        }
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        let bytes = codec::encode("accounts", &self.balances).map_err(StateMachineError::new)?;
+        Ok(SnapshotView::of_bytes(bytes))
+    }
+
+    fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
+        let mut bytes = Vec::new();
+        from.read_to_end(&mut bytes)?;
+        self.balances = codec::decode("accounts", &bytes).map_err(StateMachineError::new)?;
+        Ok(())
+    }
+
+    fn may_block(&self) -> bool {
+        false
+    }
+}
+
+fn deposit(amount: i64) -> Command {
+    Command::Deposit {
+        account: "savings".into(),
+        amount,
+    }
+}
+
+async fn start<S: TypedCommands>(cluster: &Cluster, machine: S) -> TypedNode<S> {
+    let stores = cluster.disks[&1].open();
+    let node = TypedNode::builder(1, stores, cluster.network.transport(1), machine)
+        .config(cluster.config.clone())
+        .initial_membership(members(1))
+        .start()
+        .await
+        .unwrap();
+    node.campaign();
+    let mut leadership = node.watch();
+    soon(leadership.wait_for(|now| now.leader.is_some()))
+        .await
+        .unwrap();
+    node
+}
+
+#[tokio::test(start_paused = true)]
+async fn typed_commands_get_typed_responses_before_and_after_a_restart() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.stop_node(1).await;
+    let node = start(&cluster, TypedAdapter(Accounts::default())).await;
+    let (first, response) = node.propose(&deposit(3)).await.unwrap();
+    assert_eq!(response, Response::Balance(Some(3)));
+    node.snapshot().await.unwrap();
+    let (second, response) = node.propose(&deposit(4)).await.unwrap();
+    assert_eq!(response, Response::Balance(Some(7)));
+    assert!(second.index > first.index);
+    node.shutdown().await.unwrap();
+    let node = start(&cluster, TypedAdapter(Accounts::default())).await;
+    let account = "savings".into();
+    let (_, response) = node.propose(&Command::Balance { account }).await.unwrap();
+    assert_eq!(response, Response::Balance(Some(7)));
+}
+
+/// A later program has proposed a command without a version, and this program cannot decode it. Skipping it
+/// would make the replicas diverge.
+#[tokio::test(start_paused = true)]
+async fn a_command_that_cannot_be_decoded_is_not_proposed_and_stops_the_node() {
+    let mut cluster = Cluster::start_with(1, Default::default(), Book::new).await;
+    let leader = cluster.leader().await;
+    soon(cluster.node(leader).propose("no such command"))
+        .await
+        .unwrap();
+    cluster.stop_node(1).await;
+    let machine = TypedAdapter(Accounts::default());
+    let node = cluster.builder(1, machine).start().await.unwrap();
+    let error = soon(node.propose("no such command")).await.unwrap_err();
+    assert!(matches!(error, ProposeError::UnknownCommand), "{error}");
+    assert_eq!(error.outcome(), Outcome::NeverApplied);
+    node.campaign();
+    let reason = soon(node.stopped()).await.to_string();
+    assert!(reason.contains("malformed command"), "{reason}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_typed_machine_in_sessions_takes_commands_with_and_without_one() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.stop_node(1).await;
+    let node = start(&cluster, Sessions::new(TypedAdapter(Accounts::default()))).await;
+    let session = node.open_session(SessionLimits::default(), PATIENCE);
+    let session = soon(session).await.unwrap();
+    let response = soon(session.execute(&deposit(3), PATIENCE)).await.unwrap();
+    assert_eq!(response, Response::Balance(Some(3)));
+    let (_, response) = soon(node.propose(&deposit(4))).await.unwrap();
+    assert_eq!(response, Response::Balance(Some(7)));
+    soon(session.keep_alive(PATIENCE)).await.unwrap();
+    soon(session.close(PATIENCE)).await.unwrap();
+}
+
+/// A node is started without sessions, although the group has used them.
+#[tokio::test(start_paused = true)]
+async fn a_typed_machine_without_sessions_refuses_theirs_and_names_the_remedy() {
+    for has_snapshot in [false, true] {
+        let mut cluster = Cluster::start(1).await;
+        cluster.stop_node(1).await;
+        let node = start(&cluster, Sessions::new(TypedAdapter(Accounts::default()))).await;
+        let session = node.open_session(SessionLimits::default(), PATIENCE);
+        let session = soon(session).await.unwrap();
+        soon(session.execute(&deposit(3), PATIENCE)).await.unwrap();
+        if has_snapshot {
+            soon(node.snapshot()).await.unwrap();
+        }
+        soon(node.shutdown()).await.unwrap();
+        let started = cluster
+            .builder(1, TypedAdapter(Accounts::default()))
+            .start()
+            .await;
+        let said = match started {
+            Ok(node) => match soon(node.stopped()).await {
+                StopReason::StateMachine(error) => error.to_string(),
+                other => panic!("{other}"),
+            },
+            Err(error) => error.to_string(),
+        };
+        assert!(
+            said.contains("wrap the state machine in Sessions"),
+            "{said}"
+        );
+        let node = start(&cluster, Sessions::new(TypedAdapter(Accounts::default()))).await;
+        let (_, response) = soon(node.propose(&deposit(4))).await.unwrap();
+        assert_eq!(response, Response::Balance(Some(7)));
+    }
+}
+
+const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,0 +1,132 @@
+//! Programs of different versions in one group.
+
+use std::io::Read;
+
+use bytes::Bytes;
+use raft_core::id::NodeId;
+use raft_core::node::{Node, Outcome, ProposeError, ProposeOptions};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{
+    CommandVersions, Committed, SnapshotView, StateMachine, StateMachineError,
+};
+
+use crate::node::support::{Book, Cluster, soon};
+
+/// A book in which lines that begin with `new` are commands of version 1.
+struct Program {
+    book: Book,
+    knows: u16,
+}
+
+impl Program {
+    fn new(knows: u16) -> Self {
+        let book = Book::new();
+        Self { book, knows }
+    }
+}
+
+impl StateMachine for Program {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        self.book.apply(batch)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.book.snapshot()
+    }
+
+    fn restore(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+    ) -> Result<(), StateMachineError> {
+        self.book.restore(meta, from)
+    }
+
+    fn command_versions(&self) -> CommandVersions {
+        let knows = self.knows;
+        CommandVersions::new(knows, move |command| {
+            let version = u16::from(command.starts_with(b"new"));
+            (version <= knows).then_some(version)
+        })
+    }
+
+    fn may_block(&self) -> bool {
+        false
+    }
+}
+
+async fn start(cluster: &Cluster, id: u64, knows: u16) -> (Node, Book) {
+    let program = Program::new(knows);
+    let book = program.book.clone();
+    let node = cluster.builder(id, program).start().await.unwrap();
+    (node, book)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_command_is_refused_until_the_last_member_knows_it() {
+    let mut cluster = Cluster::start(3).await;
+    for id in 1..=3 {
+        cluster.stop_node(id).await;
+    }
+    let (first, book) = start(&cluster, 1, 1).await;
+    let (_second, _) = start(&cluster, 2, 1).await;
+    let (third, _) = start(&cluster, 3, 0).await;
+    let mut leadership = first.watch();
+    soon(leadership.wait_for(|now| now.leader.is_some()))
+        .await
+        .unwrap();
+    let forward = ProposeOptions::new().forward();
+    let error = soon(first.propose_with("new line", forward)).await;
+    let error = error.unwrap_err();
+    assert!(
+        matches!(error, ProposeError::TooNew { version: 1, member, .. } if member == NodeId::new(3)),
+        "{error}"
+    );
+    assert_eq!(error.outcome(), Outcome::NeverApplied);
+    let error = soon(third.propose_with("new line", forward)).await;
+    assert!(matches!(error, Err(ProposeError::UnknownCommand)));
+    soon(third.shutdown()).await.unwrap();
+    let (_third, last) = start(&cluster, 3, 1).await;
+    // The new program tells its version with its first answer to the leader.
+    soon(first.propose_with("a line", forward)).await.unwrap();
+    last.has(1).await;
+    soon(first.propose_with("new line", forward)).await.unwrap();
+    last.has(2).await;
+    assert_eq!(last.lines(), ["a line", "new line"]);
+    assert_eq!(book.lines(), last.lines());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_program_that_is_too_old_stops_and_names_entry_and_remedy() {
+    for has_snapshot in [false, true] {
+        let mut cluster = Cluster::start(1).await;
+        cluster.stop_node(1).await;
+        let lead = async |node: &Node| {
+            node.campaign();
+            let mut leadership = node.watch();
+            soon(leadership.wait_for(|now| now.leader.is_some()))
+                .await
+                .unwrap();
+        };
+        let (node, _) = start(&cluster, 1, 1).await;
+        lead(&node).await;
+        let entry = soon(node.propose("new line")).await.unwrap().id;
+        if has_snapshot {
+            soon(node.snapshot()).await.unwrap();
+        }
+        soon(node.shutdown()).await.unwrap();
+        let said = match cluster.builder(1, Program::new(0)).start().await {
+            Ok(old) => {
+                old.campaign();
+                soon(old.stopped()).await.to_string()
+            }
+            Err(error) => error.to_string(),
+        };
+        for part in [entry.to_string().as_str(), "start the newer program"] {
+            assert!(said.contains(part), "`{part}` is missing: {said}");
+        }
+        let (node, book) = start(&cluster, 1, 1).await;
+        lead(&node).await;
+        book.has(1).await;
+    }
+}

@@ -1,0 +1,351 @@
+//! Tidy finds what it is there to find: each test plants one fault.
+
+use super::source::Source;
+use super::{loops, manual, rings, rules, style, words};
+
+fn findings(path: &str, text: &str) -> Vec<String> {
+    let source = Source::new(path, text);
+    let mut findings = style::check(&source);
+    findings.extend(rings::check(&source));
+    findings
+}
+
+#[track_caller]
+fn assert_found(path: &str, text: &str, expected: &[&str]) {
+    let found = findings(path, text);
+    assert_eq!(found.len(), expected.len(), "{found:#?}");
+    for (found, expected) in found.iter().zip(expected) {
+        assert!(found.contains(expected), "{found} does not say {expected}");
+    }
+}
+
+const CORE_FILE: &str = "raft-core/src/consensus/a.rs";
+
+#[test]
+fn clean_code_has_no_findings() {
+    let text = "use crate::tidy::id::Term;\n// Why: not bincode, see .unwrap() and crate::tidy::node.\nfn a() {}\n";
+    assert_found(CORE_FILE, text, &[]);
+}
+
+#[test]
+fn an_import_from_an_outer_ring_is_found() {
+    let text = "use crate::tidy::id::Term;\nuse crate::tidy::node::Node;\n";
+    assert_found(
+        CORE_FILE,
+        text,
+        &["a.rs:2: `consensus` may not import `node`"],
+    );
+    assert_found(
+        "raft-core/src/id.rs",
+        "use crate::tidy::consensus::Raft;",
+        &["`id` may not"],
+    );
+    assert_found(
+        "raft-core/src/store/log.rs",
+        "use crate::tidy::consensus::Raft;",
+        &["`store` may"],
+    );
+    assert_found(
+        "raft-core/src/node/mod.rs",
+        "use crate::tidy::consensus::Raft;",
+        &[],
+    );
+    assert_found(
+        "raft-core/src/node/mod.rs",
+        "use crate::tidy::typed::Typed;",
+        &["`node` may not"],
+    );
+}
+
+#[test]
+fn an_import_that_hides_its_module_is_found() {
+    assert_found(
+        CORE_FILE,
+        "use crate::tidy::Config;",
+        &["module that defines it"],
+    );
+    assert_found(
+        CORE_FILE,
+        "use crate::tidy::{id, node};",
+        &["module that defines it"],
+    );
+    assert_found(CORE_FILE, "use crate::tidy::HardState;", &[]);
+}
+
+#[test]
+fn a_module_without_a_ring_is_found() {
+    assert_found("raft-core/src/clever.rs", "", &["`clever` has no ring"]);
+}
+
+#[test]
+fn a_test_may_import_everything() {
+    let text = "#[cfg(test)]\nmod tests {\n    use crate::tidy::node::Node;\n}\n";
+    assert_found(CORE_FILE, text, &[]);
+}
+
+#[test]
+fn a_long_file_is_found() {
+    assert_found(CORE_FILE, &"\n".repeat(600), &[]);
+    assert_found(CORE_FILE, &"\n".repeat(601), &["601 lines"]);
+}
+
+/// The circles among files below `raft-core/src`.
+fn circles(files: &[(&str, &str)]) -> Vec<String> {
+    let source = |(path, text): &(&str, &str)| Source::new(&format!("raft-core/src/{path}"), text);
+    let sources: Vec<Source> = files.iter().map(source).collect();
+    loops::check(&sources)
+}
+
+#[test]
+fn modules_that_import_each_other_are_found() {
+    let found = circles(&[
+        ("node/mod.rs", "mod a;\nmod b;\nmod c;\n"),
+        ("node/a.rs", "use super::b::{self, B};\n"),
+        (
+            "node/b.rs",
+            "use std::fmt;\n\nuse crate::tidy::node::c::{d::D, C};\n",
+        ),
+        ("node/c.rs", "fn c() { super::a::a() }\n"),
+    ]);
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert!(
+        found[0].contains("src/node: a -> b -> c -> a import"),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn a_folder_that_imports_what_needs_it_is_found() {
+    let whole = "pub(crate) mod a;\nmod b;\n\npub use b::B;\nuse self::a::A;\n\npub struct Node;\n";
+    let found = circles(&[
+        ("node/mod.rs", whole),
+        ("node/a.rs", "use super::Node;\n"),
+        ("node/b.rs", "use super::Node;\n"),
+    ]);
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert!(
+        found[0].contains("src/node: a -> mod -> a import"),
+        "{found:?}"
+    );
+    let files = [
+        ("wire/mod.rs", "use crate::tidy::store::log::Log;\n"),
+        ("store/mod.rs", "pub mod log;\npub mod error;\n"),
+        ("store/error.rs", "use crate::tidy::wire::Frame;\n"),
+        ("store/log.rs", "pub struct Log;\n"),
+    ];
+    let found = circles(&files);
+    assert!(
+        found[0].contains("src/: store -> wire -> store import"),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn what_is_given_out_again_is_imported_from_where_it_is_defined() {
+    let found = circles(&[
+        (
+            "node/mod.rs",
+            "mod a;\nmod b;\npub use a::A;\npub(crate) use b::B;\n",
+        ),
+        (
+            "node/a.rs",
+            "use super::B;\n#[cfg(test)]\nmod tests {\n    use super::*;\n}\n",
+        ),
+        (
+            "node/b.rs",
+            "// Not crate::tidy::node::A.\n#[cfg(test)]\nuse super::A;\n",
+        ),
+    ]);
+    assert!(found.is_empty(), "{found:?}");
+}
+
+#[test]
+fn a_step_of_the_journey_that_is_not_there_is_found() {
+    let read = |file: &str| (file == "core/src/a.rs").then(|| "fn is_there() {}".to_owned());
+    let check = |text: &str| manual::check_journey("core/src/lib.rs", text, &read);
+    assert!(check("//! 1. It is there (`a.rs::is_there`).\n`a.rs::is_the`").is_empty());
+    let found = check("//!\n//! 1. `a.rs::is_the` and `b.rs::is_there`\n");
+    assert_eq!(found.len(), 2, "{found:?}");
+    assert!(found[0].starts_with("core/src/lib.rs:2: "), "{found:?}");
+}
+
+#[test]
+fn a_long_function_is_found() {
+    let function = |body| {
+        format!(
+            "    pub(crate) async fn a() {{\n{}    }}\n",
+            "\n".repeat(body)
+        )
+    };
+    assert_found(CORE_FILE, &function(68), &[]);
+    assert_found(CORE_FILE, &function(69), &["a.rs:1: function of 71 lines"]);
+    let in_a_macro = format!("    fn a() {{\n    }})*\n{}", "\n".repeat(80));
+    assert_found(CORE_FILE, &in_a_macro, &[]);
+    let declared = format!("    fn a();\n{}", "\n".repeat(80));
+    assert_found(CORE_FILE, &declared, &[]);
+}
+
+#[test]
+fn forbidden_words_are_found() {
+    for (text, expected) in [
+        ("// TODO", "unfinished"),
+        ("fn a() { unimplemented!() }", "unfinished"),
+        ("// ------- helpers", "ruler"),
+        ("#[allow(dead_code)]", "#[expect("),
+        ("use bincode::config;", "names bincode"),
+        ("let a = b.unwrap();", "outside tests"),
+        ("println!();", "does not print"),
+        ("match a { _ => {} }", "name what is ignored"),
+    ] {
+        assert_found(CORE_FILE, text, &[expected]);
+    }
+}
+
+#[test]
+fn a_test_that_sleeps_is_found() {
+    let path = "raft-core/tests/a.rs";
+    assert_found(path, "thread::sleep(SECOND);", &["waits for the event"]);
+    let paused = "#[tokio::test(start_paused = true)]\nasync fn a() { sleep(SECOND).await }";
+    assert_found(path, paused, &[]);
+}
+
+#[test]
+fn what_tests_and_programs_may_do_is_not_found() {
+    assert_found("raft-core/tests/a.rs", "let a = b.unwrap();", &[]);
+    assert_found("examples/src/bin/a.rs", "println!();", &[]);
+    assert_found("raft-store-redb/src/a.rs", "match a { _ => {} }", &[]);
+    assert_found("raft-core/src/codec.rs", "use bincode::config;", &[]);
+}
+
+#[test]
+fn a_manifest_that_names_what_it_must_not_know_is_found() {
+    let check = style::check_manifest;
+    assert_eq!(
+        check("raft-core/Cargo.toml", "bincode.workspace = true").len(),
+        0
+    );
+    assert_eq!(
+        check("examples/Cargo.toml", "bincode.workspace = true").len(),
+        1
+    );
+    let sibling = "raft-transport-tcp.workspace = true";
+    assert_eq!(check("raft-store-redb/Cargo.toml", sibling).len(), 1);
+    assert_eq!(check("raft-transport-stream/Cargo.toml", sibling).len(), 1);
+    assert_eq!(check("examples/Cargo.toml", sibling).len(), 0);
+    let shared = "raft-transport-stream.workspace = true";
+    assert_eq!(check("raft-transport-quic/Cargo.toml", shared).len(), 0);
+    assert_eq!(check("raft-store-redb/Cargo.toml", shared).len(), 1);
+}
+
+#[test]
+fn a_table_that_names_what_is_not_there_is_found() {
+    let read = |file: &str| (file == "src/a.rs").then(|| "fn is_there() {}".to_owned());
+    let check = |text: &str| manual::check("m.md", text, &read);
+    assert_eq!(
+        check("| `src/a.rs` | `src/a.rs::is_there` | `Node::start` |"),
+        [""; 0]
+    );
+    assert_eq!(
+        check("| 1 | `src/b.rs` |"),
+        ["m.md:1: `src/b.rs` does not exist"]
+    );
+    assert_eq!(
+        check("\n| `src/a.rs::is_the` |"),
+        ["m.md:2: `src/a.rs` has no function `is_the`"]
+    );
+    assert_eq!(check("In prose, `src/b.rs` may be an example."), [""; 0]);
+}
+
+#[test]
+fn a_table_of_rules_with_a_gap_or_an_empty_promise_is_found() {
+    const CHECKS: &str = "raft-core/tests/it/scenarios/checks.rs";
+    let read = |file: &str| match file {
+        "a.rs" => Some("#[test]\nfn runs() {}\n\nfn helps() {}\n".to_owned()),
+        CHECKS => Some("fn writes() {}\n".to_owned()),
+        "raft-sim/tests/faults/a.txt" => Some("VotesTwice: x\nfound by 9 lives\n".to_owned()),
+        _ => None,
+    };
+    let check = |rows: &str| {
+        let mut findings = rules::check("m.md", &format!("## Rules\n{rows}"), &read);
+        let end = findings.pop();
+        assert!(end.is_some_and(|end| end.starts_with("m.md: the list ends with")));
+        findings
+    };
+    let good = "| 1 | x | `a.rs::runs` |\n| 2 | x | cannot be broken: y |\n| 3 | x | `raft-core/tests/it/scenarios/checks.rs::writes`, `raft-sim/tests/faults/a.txt::VotesTwice` |";
+    assert_eq!(check(good), [""; 0]);
+    assert_eq!(
+        check("| 2 | x | `a.rs::runs` |\n| 2 | x | does not apply: y |"),
+        [
+            "m.md:2: rule 2 follows rule 0",
+            "m.md:3: rule 2 follows rule 2"
+        ]
+    );
+    assert_eq!(
+        check("| 1 | x | later |\n| 2 | x | `Node::start` |"),
+        [
+            "m.md:2: nothing holds rule 1",
+            "m.md:3: nothing holds rule 2"
+        ]
+    );
+    assert_eq!(
+        check(
+            "| 1 | x | `a.rs::runs`, `a.rs::helps` |\n| 2 | x | `raft-sim/tests/faults/a.txt::VotesNever`, `a.rs::runs` |"
+        ),
+        [
+            "m.md:2: nothing runs `a.rs::helps`",
+            "m.md:3: nothing runs `raft-sim/tests/faults/a.txt::VotesNever`"
+        ]
+    );
+}
+
+#[test]
+fn a_quote_that_is_not_the_program_s_code_is_found() {
+    let path = "raft-core/src/manual/your_first_service.md";
+    let read = |_: &str| Some("fn a() {\n    b();\n    c();\n}\n".to_owned());
+    let check = |text: &str| manual::check_quotes(path, text, &read);
+    assert!(check("```ignore\nb();\nc();\n```\nText.\n```ignore\nfn a() {\n```\n").is_empty());
+    let found = check("Text.\n```ignore\nfn a() {\nc();\n```\n");
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert!(found[0].contains("md:2: this is not the code"), "{found:?}");
+}
+
+#[test]
+fn a_private_word_is_found_in_names_comments_and_markdown() {
+    let found = |text: &str| words::check(&Source::new("raft-core/src/id.rs", text));
+    for (text, word) in [
+        ("fn begin_anew() {}", "anew"),
+        ("struct NextHeir;", "heir"),
+        ("/// The office of a leader.", "office"),
+        ("let a = b; // Whoever asks is told.", "whoever"),
+    ] {
+        let findings = found(text);
+        let expected = format!("id.rs:1: `{word}` is a private word");
+        let first = findings.first().map(String::as_str).unwrap_or_default();
+        assert!(first.contains(&expected), "{text}: {findings:?}");
+    }
+    let ordinary = "/// A sign of life, or `beginning-anew`.\nlet lifetime = \"anew\";";
+    assert!(found(ordinary).is_empty(), "{:?}", found(ordinary));
+    let markdown = "Plain.\n```text\nthe heir\n```\nThe heir leads.";
+    assert_eq!(words::check_markdown("README.md", markdown).len(), 1);
+}
+
+#[test]
+fn a_sentence_that_hides_its_subject_is_found() {
+    for (text, findings) in [
+        ("Who leaves hands over first.", 1),
+        ("It waits. What it wants\nis said there.", 1),
+        ("| a | What a crash leaves |", 1),
+        ("What does it want? A leader knows who leads.", 0),
+    ] {
+        let found = words::check_markdown("README.md", text);
+        assert_eq!(found.len(), findings, "{text}: {found:?}");
+    }
+}
+
+#[test]
+fn a_citation_of_a_rule_that_is_not_in_the_list_is_found() {
+    let text = "// (rule 12)\n// (rule 900)\n// RULE 7\n// a rule that holds, rules 3 and 4";
+    let found = rules::check_citations("a.rs", text);
+    let lines = found.iter().map(|finding| finding.split(':').nth(1));
+    assert_eq!(lines.collect::<Vec<_>>(), [Some("2"), Some("3")]);
+}

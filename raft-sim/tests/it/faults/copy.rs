@@ -1,0 +1,162 @@
+//! A copy of the sources with all planted faults, which is compiled once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+
+use super::edit::with_faults;
+use super::fault::Fault;
+
+/// The test programs of the copy, by package and name.
+#[derive(Clone, Debug)]
+pub(crate) struct Copy {
+    tests: BTreeMap<(String, String), PathBuf>,
+}
+
+impl Copy {
+    /// Writes and compiles the copy below the target directory. Unchanged files are not compiled again.
+    pub(crate) fn build(faults: &[Fault]) -> Self {
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("planted-faults");
+        let sources = folder.join("sources");
+        // All of the workspace, for the same versions and profiles.
+        for name in ["Cargo.toml", "Cargo.lock"] {
+            let text = fs::read(workspace().join(name)).expect("the workspace has it");
+            write(&sources.join(name), &text);
+        }
+        let planted = |path: &Path, text: String| {
+            let file = path.strip_prefix(workspace());
+            let file = file.expect("it is in the workspace").to_string_lossy();
+            planted(&file.replace('\\', "/"), &text, faults)
+        };
+        for name in crates() {
+            mirror(&workspace().join(&name), &sources.join(&name), &planted);
+        }
+        write(
+            &sources.join("raft-core/src/planted.rs"),
+            switch(faults).as_bytes(),
+        );
+        let tests = compile(&sources, &folder.join("target"));
+        Self { tests }
+    }
+
+    /// A command that runs a test program of a package: `it`, or the unit tests by the name of the library.
+    pub(crate) fn test(&self, package: &str, name: &str) -> Command {
+        let program = self.tests.get(&(package.to_owned(), name.to_owned()));
+        Command::new(
+            program.unwrap_or_else(|| panic!("cargo has built no test {name} of {package}")),
+        )
+    }
+}
+
+/// The root of the workspace.
+pub(crate) fn workspace() -> &'static Path {
+    let parent = Path::new(env!("CARGO_MANIFEST_DIR")).parent();
+    parent.expect("the crate lies in the workspace")
+}
+
+/// The text that the copy has in place of `text`.
+fn planted(file: &str, text: &str, faults: &[Fault]) -> String {
+    let text = match file {
+        "raft-core/src/lib.rs" => format!("{text}\n#[doc(hidden)]\npub mod planted;\n"),
+        _ => with_faults(file, text, faults).expect("every edit finds its lines"),
+    };
+    match file.ends_with("/src/lib.rs") {
+        true => format!("#![allow(warnings)]\n{text}"),
+        false => text,
+    }
+}
+
+/// The folders of the workspace's crates.
+fn crates() -> Vec<OsString> {
+    let folders = fs::read_dir(workspace()).expect("the workspace can be listed");
+    let folders = folders.map(|folder| folder.expect("it can be listed"));
+    let crates = folders.filter(|folder| folder.path().join("Cargo.toml").exists());
+    crates.map(|folder| folder.file_name()).collect()
+}
+
+/// The module that tells the copy which fault is active. `PLANTED_FAULT` names it.
+fn switch(faults: &[Fault]) -> String {
+    let names: Vec<&str> = faults.iter().map(|fault| fault.name.as_str()).collect();
+    format!(
+        "use std::sync::LazyLock;\n\
+         const NAMES: &[&str] = &{names:?};\n\
+         static PLANTED: LazyLock<Option<usize>> = LazyLock::new(|| {{\n\
+             let name = std::env::var(\"PLANTED_FAULT\").ok()?;\n\
+             Some(NAMES.iter().position(|known| *known == name).expect(\"a fault has this name\"))\n\
+         }});\n\
+         pub fn is(fault: usize) -> bool {{ *PLANTED == Some(fault) }}\n"
+    )
+}
+
+/// Copies the folder `from` to `to`. `changed` edits the sources.
+fn mirror(from: &Path, to: &Path, changed: &dyn Fn(&Path, String) -> String) {
+    let names = |folder: &Path| -> BTreeSet<_> {
+        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        entries.map(|entry| entry.file_name()).collect()
+    };
+    let wanted = names(from);
+    for gone in names(to).difference(&wanted) {
+        let gone = to.join(gone);
+        let removed = match gone.is_dir() {
+            true => fs::remove_dir_all(&gone),
+            false => fs::remove_file(&gone),
+        };
+        removed.expect("the copy can be changed");
+    }
+    for name in wanted.iter().filter(|name| *name != "target") {
+        let (from, to) = (from.join(name), to.join(name));
+        if from.is_dir() {
+            mirror(&from, &to, changed);
+            continue;
+        }
+        let bytes = fs::read(&from).expect("a source can be read");
+        if from.extension().is_some_and(|extension| extension == "rs") {
+            let text = String::from_utf8(bytes).expect("a source is text");
+            write(&to, changed(&from, text).as_bytes());
+        } else {
+            write(&to, &bytes);
+        }
+    }
+}
+
+/// Writes a file, unless it has this content already. Otherwise cargo would compile it again.
+fn write(file: &Path, content: &[u8]) {
+    if fs::read(file).is_ok_and(|there| there == content) {
+        return;
+    }
+    let folder = file.parent().expect("a file lies in a folder");
+    fs::create_dir_all(folder).expect("the copy's folder can be made");
+    fs::write(file, content).expect("the copy can be written");
+}
+
+/// Compiles the tests that look for faults, without network access.
+fn compile(sources: &Path, target: &Path) -> BTreeMap<(String, String), PathBuf> {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["test", "--locked", "--offline", "--no-run"]);
+    cargo.args(["--message-format", "json", "--no-default-features"]);
+    cargo.args(["--package", "raft-core", "--package", "raft-sim"]);
+    cargo.args(["--lib", "--test", "it"]);
+    cargo.current_dir(sources).arg("--target-dir").arg(target);
+    let output = cargo.stderr(Stdio::inherit()).output();
+    let output = output.expect("cargo can be run");
+    assert!(
+        output.status.success(),
+        "the copy does not compile: see above"
+    );
+    let told = String::from_utf8(output.stdout).expect("cargo writes text");
+    let messages = told
+        .lines()
+        .filter_map(|line| serde_json::from_str(line).ok());
+    let program = |message: Value| {
+        let name = message["target"]["name"].as_str()?.to_owned();
+        let program = message["executable"].as_str()?;
+        let folder = Path::new(message["manifest_path"].as_str()?).parent()?;
+        let package = folder.file_name()?.to_str()?.to_owned();
+        Some(((package, name), PathBuf::from(program)))
+    };
+    messages.filter_map(program).collect()
+}

@@ -1,0 +1,155 @@
+//! Runs the tests of the copy with each fault. The tests that the fault names must fail.
+
+use std::num::NonZero;
+use std::ops::Range;
+use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+use super::copy::Copy;
+use super::fault::{Fault, Finder};
+
+/// The result of a test.
+struct Ended {
+    has_passed: bool,
+    output: String,
+}
+
+/// Tries every fault. Returns the faults that were not found, each with the test that should have failed.
+pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
+    pass_without_a_fault(copy);
+    let tasks = faults.iter().flat_map(|fault| {
+        let finders = fault.finders.iter();
+        finders.map(|finder| (fault.name.as_str(), finder))
+    });
+    let mut tasks: Vec<(&str, &Finder)> = tasks.collect();
+    // The longest tests come first, so that nobody waits for them at the end.
+    tasks.sort_by_key(|(_, finder)| match finder {
+        Finder::Seeds(count) => u64::MAX - count,
+        Finder::RandomStories | Finder::Story(_) | Finder::Model(_) | Finder::Unit(_) => u64::MAX,
+    });
+    let next = AtomicUsize::new(0);
+    let survivors = Mutex::new(Vec::new());
+    let work = || {
+        while let Some((name, finder)) = tasks.get(next.fetch_add(1, Ordering::Relaxed)) {
+            match try_one(copy, name, finder) {
+                Ok(reason) => println!("{name}: {reason}"),
+                Err(problem) => {
+                    let mut survivors = survivors.lock().expect("no worker has panicked");
+                    survivors.push(format!("{name}: {problem}"));
+                }
+            }
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, NonZero::get) {
+            scope.spawn(work);
+        }
+    });
+    survivors.into_inner().expect("no worker has panicked")
+}
+
+/// Tries one fault. Returns what the test noticed, or why the fault does not count as found.
+fn try_one(copy: &Copy, name: &str, finder: &Finder) -> Result<String, String> {
+    let ended = run(copy, finder, Some(name));
+    if ended.has_passed {
+        return Err(format!("{finder:?} does not notice it"));
+    }
+    let reason = reason(&ended.output);
+    let seed = reason.strip_prefix("seed ").and_then(|rest| {
+        let (seed, _) = rest.split_once(' ')?;
+        seed.parse::<u64>().ok()
+    });
+    if let Some(seed) = seed
+        && !ended_alone(copy, seed).has_passed
+    {
+        return Err(format!("seed {seed} fails without any fault"));
+    }
+    Ok(reason.chars().take(160).collect())
+}
+
+/// Checks that the tests pass without a fault. A test that always fails proves nothing.
+fn pass_without_a_fault(copy: &Copy) {
+    let model = Finder::Model("a_single_node_is_searched_to_the_end".to_owned());
+    let story = Finder::Story(String::new());
+    for finder in [Finder::Seeds(3), Finder::RandomStories, model, story] {
+        let ended = run(copy, &finder, None);
+        let output = ended.output;
+        assert!(
+            ended.has_passed,
+            "{finder:?} fails without a fault:\n{output}"
+        );
+    }
+}
+
+fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
+    let mut command = match finder {
+        Finder::Seeds(count) => seeds(copy, 0..*count),
+        Finder::RandomStories => {
+            let mut command = copy.test("raft-core", "it");
+            command.args([
+                "--exact",
+                "scenarios::random::the_first_thousand_stories_break_nothing",
+            ]);
+            command
+        }
+        Finder::Story(name) => {
+            let mut command = copy.test("raft-core", "it");
+            command.arg(format!("scenarios::stories::{}", name.replace('/', "::")));
+            command
+        }
+        Finder::Model(name) => {
+            let mut command = copy.test("raft-sim", "it");
+            command.args(["--exact", &format!("model::{name}")]);
+            command
+        }
+        Finder::Unit(name) => {
+            let mut command = copy.test("raft-core", "raft_core");
+            command.args(["--exact", name]);
+            command
+        }
+    };
+    if let Some(fault) = fault {
+        command.env("PLANTED_FAULT", fault);
+    }
+    ended(&mut command)
+}
+
+/// The run of a seed without a fault.
+fn ended_alone(copy: &Copy, seed: u64) -> Ended {
+    ended(&mut seeds(copy, seed..seed + 1))
+}
+
+fn seeds(copy: &Copy, seeds: Range<u64>) -> Command {
+    let mut command = copy.test("raft-sim", "it");
+    command.env("SIM_SEEDS", format!("{}..{}", seeds.start, seeds.end));
+    command.args(["--exact", "simulation::no_seed_breaks_a_promise"]);
+    command
+}
+
+fn ended(command: &mut Command) -> Ended {
+    let output = command.output().expect("a test can be started");
+    let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
+    text += &String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !text.contains("running 0 tests"),
+        "{command:?} runs no test"
+    );
+    Ended {
+        has_passed: output.status.success(),
+        output: text,
+    }
+}
+
+/// The message of the failed test in one line.
+fn reason(output: &str) -> &str {
+    let lines = || output.lines().map(str::trim);
+    let violation = lines().find(|line| line.starts_with("seed ") && line.contains(" after "));
+    let panicked = || {
+        lines()
+            .skip_while(|line| !line.contains("panicked at"))
+            .nth(1)
+    };
+    violation.or_else(panicked).unwrap_or("it does not say why")
+}

@@ -1,0 +1,10 @@
+//! The integration tests of `raft-store-redb`. They are one program, because each program is compiled and linked separately.
+
+mod conformance;
+mod damage;
+mod growth;
+mod kill;
+mod read_only;
+mod refusals;
+mod repair;
+mod written;

@@ -1,0 +1,94 @@
+//! Nodes that have moved, while this one knows their old addresses.
+
+use raft_core::membership::Peer;
+use raft_core::transport::{Inbound, Transport};
+
+use super::End;
+use super::identity;
+use super::kind::Listener;
+
+/// The peer as a node knows it that has missed the change of address.
+fn formerly_at(end: &End, address: String) -> Peer {
+    Peer {
+        address,
+        ..end.peer()
+    }
+}
+
+/// An address where no program listens.
+fn deserted() -> String {
+    let once = End::start(9);
+    let address = once.peer().address;
+    drop(once);
+    address
+}
+
+#[tokio::test]
+async fn a_peer_that_has_moved_is_answered_where_it_says_that_it_is() {
+    let mut one = End::start(1);
+    let mut two = End::start(2);
+    one.beat(&two.peer(), 7);
+    assert_eq!(two.round().await, 7);
+    let former = formerly_at(&one, deserted());
+    two.beat(&former, 8);
+    assert_eq!(one.round().await, 8);
+    two.append(&former, 10);
+    one.bulk().await;
+}
+
+#[tokio::test]
+async fn a_peer_whose_place_another_node_has_taken_is_found() {
+    let mut one = End::start(1);
+    let mut two = End::start(2);
+    let three = End::start(3);
+    one.beat(&two.peer(), 7);
+    assert_eq!(two.round().await, 7);
+    two.beat(&formerly_at(&one, three.peer().address), 8);
+    assert_eq!(one.round().await, 8);
+    assert_eq!(three.transport.stats().messages_received, 0);
+}
+
+#[tokio::test]
+async fn a_peer_whose_former_place_never_answers_is_found() {
+    let mut one = End::start(1);
+    let mut two = End::start_with(2, |config| {
+        config.connect_timeout = raft_core::units::HumanDuration::from_millis(500);
+    });
+    let mute = Listener::bind(identity(1, "test", 0)).await;
+    one.beat(&two.peer(), 7);
+    assert_eq!(two.round().await, 7);
+    two.beat(&formerly_at(&one, mute.address().to_string()), 8);
+    assert_eq!(one.round().await, 8);
+}
+
+/// This happens if addresses are translated and the settings do not state the outer one.
+#[tokio::test]
+async fn a_peer_that_names_a_wrong_address_is_reached_where_the_membership_says() {
+    let nowhere = deserted();
+    let mut one = End::start_with(1, |config| config.advertise = nowhere);
+    let mut two = End::start(2);
+    one.beat(&two.peer(), 7);
+    assert_eq!(two.round().await, 7);
+    two.beat(&one.peer(), 8);
+    assert_eq!(one.round().await, 8);
+}
+
+/// A learner that was moved while there was no leader has nothing to send, and the other nodes know only
+/// its old address.
+#[tokio::test]
+async fn a_peer_that_has_moved_and_has_nothing_to_send_is_found() {
+    let one = End::start_with(1, |config| config.advertise = "elsewhere:1".into());
+    let mut two = End::start(2);
+    one.transport.connect(&two.peer());
+    let stated = two.control().await;
+    assert!(
+        matches!(&stated, Inbound::AddressStated { node, address }
+            if node.get() == 1 && address == "elsewhere:1"),
+        "{stated:?}"
+    );
+    // Asking for a connection that exists makes no other.
+    one.transport.connect(&two.peer());
+    one.beat(&two.peer(), 7);
+    assert_eq!(two.round().await, 7);
+    assert_eq!(one.transport.stats().dialed, 1);
+}

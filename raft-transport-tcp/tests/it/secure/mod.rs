@@ -1,0 +1,37 @@
+//! The transport over real sockets on loopback, with mutual TLS. The tests for plain text run here too,
+//! with others for the identity of nodes and the replacement of certificates. No test sleeps.
+
+#![cfg(feature = "tls")]
+#![expect(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "helpers of tests fail by panicking"
+)]
+
+pub(crate) mod authority;
+#[path = "../loopback/end.rs"]
+mod end;
+#[path = "../loopback/faults.rs"]
+mod faults;
+mod identity;
+#[path = "../loopback/joining.rs"]
+mod joining;
+mod kind;
+#[path = "../loopback/messages.rs"]
+mod messages;
+#[path = "../loopback/moving.rs"]
+mod moving;
+mod rotation;
+#[path = "../loopback/silence.rs"]
+mod silence;
+#[path = "../loopback/snapshots.rs"]
+mod snapshots;
+#[path = "../loopback/sockets.rs"]
+mod sockets;
+#[path = "../loopback/strangers.rs"]
+mod strangers;
+#[path = "../loopback/streams.rs"]
+mod streams;
+mod tls_only;
+
+pub(crate) use end::{End, PATIENCE, Setup, append, heartbeat, identity};
