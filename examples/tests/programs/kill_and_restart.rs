@@ -5,14 +5,13 @@
 //! RAFT_KILLS=200 cargo test --release -p raft-examples --test programs kill_and_restart -- --nocapture
 //! ```
 //!
-//! `RAFT_KILLS=N` sets the number of kills, and `RAFT_TRANSPORT=WORD` the transport. `RAFT_SEED=N` repeats
+//! `RAFT_KILLS=N` sets the number of kills, and `RAFT_TRANSPORT=WORD` the transport. `RAFT_SEED=N` sets
 //! the random choices of a run, but not its timing.
 
 use std::fmt::Debug;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, UNIX_EPOCH};
 
 use crate::common::PATIENCE;
 use raft_examples::client::Client;
@@ -23,6 +22,8 @@ use rand_pcg::Pcg64;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+
+use crate::sampled::sampled;
 
 /// Random choices from a seed.
 struct Dice(Pcg64);
@@ -54,7 +55,7 @@ async fn no_acknowledged_write_is_lost_on_rocksdb() {
 
 async fn survive(store: StoreKind) {
     let mut dice = Dice::from_environment();
-    let kills = chosen("RAFT_KILLS").unwrap_or(KILLS);
+    let kills = chosen("RAFT_KILLS").unwrap_or(sampled(6, 50));
     let transport = chosen("RAFT_TRANSPORT").unwrap_or(TransportKind::Tcp);
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = crate::common::running(directory.path(), NODES, |config| {
@@ -202,13 +203,7 @@ fn chosen<T: FromStr<Err: Debug>>(name: &str) -> Option<T> {
 
 impl Dice {
     fn from_environment() -> Self {
-        let seed = chosen("RAFT_SEED").unwrap_or_else(|| {
-            UNIX_EPOCH
-                .elapsed()
-                .unwrap_or(Duration::ZERO)
-                .subsec_nanos()
-                .into()
-        });
+        let seed = chosen("RAFT_SEED").unwrap_or(1);
         println!("RAFT_SEED={seed}");
         Self(Pcg64::seed_from_u64(seed))
     }
@@ -220,5 +215,3 @@ impl Dice {
 
 const NODES: u16 = 3;
 const WRITERS: u64 = 16;
-/// The number for the gate. Use a larger one by hand.
-const KILLS: u64 = 50;

@@ -40,5 +40,9 @@ mod own_backends;
 mod readme;
 mod recovery;
 mod reload;
+#[path = "../../../raft-conformance/tests/it/sampled.rs"]
+mod sampled;
+#[path = "../../../raft-conformance/tests/it/short_log.rs"]
+mod short_log;
 #[cfg(feature = "tcp")]
 mod two_builds;

@@ -60,7 +60,7 @@ pairs! {
     #[cfg(all(feature = "wal", feature = "tcp"))]
     nodes_of_one_cluster_may_keep_their_logs_in_different_stores: "wal,memory,wal", "tcp";
     #[cfg(all(feature = "redb", feature = "rocksdb", feature = "wal", feature = "tcp"))]
-    nodes_of_one_cluster_may_use_different_databases: "redb,rocksdb,wal", "tcp";
+    nodes_of_one_cluster_may_use_redb_rocksdb_and_the_wal: "redb,rocksdb,wal", "tcp";
 }
 
 #[test]

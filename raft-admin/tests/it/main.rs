@@ -3,9 +3,9 @@
 mod any_node;
 mod common;
 mod http;
+mod in_a_browser;
 mod metrics_facade;
 mod monitoring;
 mod online;
-mod page;
 mod raftctl;
 mod settings;

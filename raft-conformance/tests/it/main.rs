@@ -2,5 +2,7 @@
 
 mod broken_stores;
 mod broken_transports;
+mod sampled;
+mod short_log;
 mod stores;
 mod transports;

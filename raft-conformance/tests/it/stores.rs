@@ -50,13 +50,15 @@ fn open_snapshots(directory: &Path) -> Result<Stores, StoreError> {
 }
 
 mod memory {
-    raft_conformance::log_conformance!(super::Memory::default());
+    raft_conformance::log_conformance!(crate::short_log::ShortLog(super::Memory::default()));
     raft_conformance::stable_conformance!(super::Memory::default());
     raft_conformance::snapshot_conformance!(super::Memory::default());
 }
 
 mod memory_that_crashes {
-    raft_conformance::log_conformance!(super::MemoryThatCrashes::default());
+    raft_conformance::log_conformance!(crate::short_log::ShortLog(
+        super::MemoryThatCrashes::default()
+    ));
     raft_conformance::stable_conformance!(super::MemoryThatCrashes::default());
     raft_conformance::snapshot_conformance!(super::MemoryThatCrashes::default());
     raft_conformance::fault_conformance!(super::MemoryThatCrashes::default());
@@ -68,6 +70,6 @@ mod files {
     raft_conformance::snapshot_kill_conformance!(
         super::directory(),
         |directory: &super::Path| super::open_snapshots(directory).expect("open the directory"),
-        60
+        crate::sampled::sampled(8, 60)
     );
 }

@@ -9,6 +9,8 @@ use raft_core::memory::Network;
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg32;
 
+use crate::sampled::sampled;
+
 #[derive(Default)]
 struct Memory(Network);
 
@@ -34,6 +36,10 @@ impl TransportBackend for Memory {
             chance.next_u32() % 4 == 0
         });
         Some(Box::new(move || network.heal()))
+    }
+
+    fn snapshot_bytes(&self) -> u64 {
+        sampled(64 << 20, 1 << 30)
     }
 
     fn delivery(&self) -> Delivery {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ::bytes::Bytes;
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 
 use super::reply::Reply;
 use super::request::{Call, Once, Request};
@@ -564,6 +565,7 @@ fn any_request() -> impl Strategy<Value = Request> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
     /// Replicas cut the log into different batches, restart, and take snapshots at different times.
     #[test]
     fn every_replica_ends_with_the_same_table(

@@ -1,6 +1,7 @@
 //! A leader finds quickly where its log and a follower's log agree, whatever the follower answers.
 
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use raft_core::HardState;
 use raft_core::config::Config;
 use raft_core::consensus::{Effect, Effects, Event, Raft, Recovery, RoleName, Setup};
@@ -138,7 +139,10 @@ fn logs() -> impl Strategy<Value = (Vec<Run>, Vec<Run>)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        ..ProptestConfig::with_cases(48)
+    })]
 
     #[test]
     fn long_logs_agree_after_one_question_a_term((ours, theirs) in logs()) {

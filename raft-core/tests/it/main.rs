@@ -6,6 +6,8 @@ mod memory_network;
 mod migration;
 mod node;
 mod recover;
+#[path = "../../../raft-conformance/tests/it/sampled.rs"]
+mod sampled;
 mod scenarios;
 mod tidy;
 mod wire;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use raft_core::Identity;
 use raft_core::entry::{Entries, Entry, Payload, Proposal};
 use raft_core::id::{
@@ -247,7 +248,10 @@ fn message() -> impl Strategy<Value = Message> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(128))]
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        ..ProptestConfig::with_cases(128)
+    })]
 
     #[test]
     fn a_message_survives_its_frame(message in message()) {

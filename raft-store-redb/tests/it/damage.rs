@@ -17,6 +17,8 @@ use raft_core::units::ByteSize;
 use raft_store_redb::{RedbConfig, compact};
 use tempfile::TempDir;
 
+use crate::sampled::sampled;
+
 /// A small store. It has entries of two terms after a purge, one of them large, and both records.
 struct Small {
     directory: TempDir,
@@ -124,6 +126,11 @@ fn flip_at_rest(file: &str, places: impl Iterator<Item = usize>) -> usize {
     noticed
 }
 
+/// The sample has one of so many bytes. It is a prime, so the sample meets every alignment.
+fn stride() -> usize {
+    sampled(101, 1)
+}
+
 fn assert_names(error: &StoreError, place: &str, flipped: &str) {
     let text = error.to_string();
     assert!(text.contains(place), "{flipped}: {text}");
@@ -140,15 +147,15 @@ fn a_flipped_byte_of_the_header_is_noticed_or_harmless() {
 
 #[test]
 fn a_flipped_byte_of_the_pages_is_noticed_or_harmless() {
-    let noticed = flip_at_rest(DATABASE, (400..).step_by(2));
-    assert!(noticed > 4_000, "{noticed} noticed");
+    let noticed = flip_at_rest(DATABASE, (400..).step_by(2 * stride()));
+    assert!(noticed > 4_000 / stride(), "{noticed} noticed");
 }
 
 /// Separate from the even places, so that both halves run at the same time.
 #[test]
 fn a_flipped_byte_at_an_odd_place_of_the_pages_is_noticed_or_harmless() {
-    let noticed = flip_at_rest(DATABASE, (401..).step_by(2));
-    assert!(noticed > 4_000, "{noticed} noticed");
+    let noticed = flip_at_rest(DATABASE, (401..).step_by(2 * stride()));
+    assert!(noticed > 4_000 / stride(), "{noticed} noticed");
 }
 
 #[test]

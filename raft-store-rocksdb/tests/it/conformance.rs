@@ -8,6 +8,9 @@ use raft_core::units::ByteSize;
 use raft_store_rocksdb::RocksdbConfig;
 use tempfile::TempDir;
 
+use crate::sampled::sampled;
+use crate::short_log::ShortLog;
+
 fn backend() -> OnDirectory<TempDir> {
     OnDirectory::new(directory, |directory| raft_store_rocksdb::open(directory))
 }
@@ -16,15 +19,15 @@ fn open(directory: &Path) -> Stores {
     raft_store_rocksdb::open(directory).expect("open the stores")
 }
 
-raft_conformance::log_conformance!(backend());
+raft_conformance::log_conformance!(ShortLog(backend()));
 raft_conformance::stable_conformance!(backend());
 raft_conformance::snapshot_conformance!(backend());
 raft_conformance::file_conformance!(backend());
 raft_conformance::snapshot_file_conformance!(backend());
-raft_conformance::kill_conformance!(directory(), open, 200);
-raft_conformance::snapshot_kill_conformance!(directory(), open, 30);
+raft_conformance::kill_conformance!(directory(), open, sampled(20, 200));
+raft_conformance::snapshot_kill_conformance!(directory(), open, sampled(8, 30));
 #[cfg(target_os = "linux")]
-raft_conformance::disk_conformance!(directory(), open_small, 100);
+raft_conformance::disk_conformance!(directory(), open_small, sampled(40, 100));
 
 /// Uses a small buffer, so that table files are written and merged too.
 #[cfg(target_os = "linux")]

@@ -18,6 +18,8 @@ use raft_core::units::ByteSize;
 use raft_store_rocksdb::{RocksdbConfig, compact};
 use tempfile::TempDir;
 
+use crate::sampled::sampled;
+
 /// A small store. It has entries of two terms after a purge, one of them large, and both records. Some are
 /// in table files, and some in the write-ahead log.
 struct Small {
@@ -157,11 +159,11 @@ fn flip(directory: &TempDir, file: &str, at: usize) {
 
 /// Flips one byte after the other in copies of a closed store. Returns the number of flips, and how many of
 /// them were noticed.
-fn flip_at_rest(part: &str) -> (usize, usize) {
+fn flip_at_rest(part: &str, stride: usize) -> (usize, usize) {
     let small = Small::new();
     let (mut tried, mut noticed) = (0, 0);
     for file in small.files(part) {
-        for at in 0..small.length(&file) {
+        for at in (0..small.length(&file)).step_by(stride) {
             let copy = small.copy();
             flip(&copy, &file, at);
             tried += 1;
@@ -174,6 +176,11 @@ fn flip_at_rest(part: &str) -> (usize, usize) {
     (tried, noticed)
 }
 
+/// The sample has one of so many bytes. It is a prime, so the sample meets every alignment.
+fn stride() -> usize {
+    sampled(17, 1)
+}
+
 fn assert_names(error: &StoreError, place: &str, flipped: &str) {
     let text = error.to_string();
     assert!(text.contains(place), "{flipped}: {text}");
@@ -183,26 +190,32 @@ fn assert_names(error: &StoreError, place: &str, flipped: &str) {
 
 #[test]
 fn a_flipped_byte_of_the_log_of_writes_is_noticed() {
-    let (tried, noticed) = flip_at_rest(".log");
-    assert!(tried > 1_500, "{tried} tried");
+    let (tried, noticed) = flip_at_rest(".log", stride());
+    assert!(tried > 1_500 / stride(), "{tried} tried");
     assert_eq!(noticed, tried);
 }
 
 #[test]
 fn a_flipped_byte_of_a_table_is_noticed_or_harmless() {
-    let (tried, noticed) = flip_at_rest(".sst");
-    assert!(tried > 2_000 && noticed > tried / 2, "{noticed} of {tried}");
+    let (tried, noticed) = flip_at_rest(".sst", stride());
+    assert!(
+        tried > 2_000 / stride() && noticed > tried / 2,
+        "{noticed} of {tried}"
+    );
 }
 
 #[test]
 fn a_flipped_byte_of_the_manifest_is_noticed_or_harmless() {
-    let (tried, noticed) = flip_at_rest("MANIFEST");
-    assert!(tried > 300 && noticed > tried / 2, "{noticed} of {tried}");
+    let (tried, noticed) = flip_at_rest("MANIFEST", stride());
+    assert!(
+        tried > 300 / stride() && noticed > tried / 2,
+        "{noticed} of {tried}"
+    );
 }
 
 #[test]
 fn a_flipped_byte_of_the_name_of_the_manifest_is_noticed() {
-    let (tried, noticed) = flip_at_rest("CURRENT");
+    let (tried, noticed) = flip_at_rest("CURRENT", 1);
     assert!(tried > 10);
     assert_eq!(noticed, tried);
 }

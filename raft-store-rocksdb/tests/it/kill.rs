@@ -20,13 +20,16 @@ use raft_store_rocksdb::RocksdbConfig;
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
 
+use crate::sampled::sampled;
+
 #[test]
 fn a_process_killed_under_load_loses_nothing_that_it_acknowledged() {
     let directory = directory();
     let mut chance = Pcg64::seed_from_u64(1);
     let (mut acknowledged, mut unfinished) = (0, 0);
     let mut expected = describe(&open(directory.path()).expect("open")).expect("whole");
-    for cycle in 0..200 {
+    let cycles: u16 = sampled(30, 200);
+    for cycle in (0..cycles).map(u64::from) {
         let mut child = start(directory.path(), cycle, None);
         let lines = below(&mut chance, 80);
         let said = kill(&mut child, lines, below(&mut chance, 400_000), expected);
@@ -37,8 +40,14 @@ fn a_process_killed_under_load_loses_nothing_that_it_acknowledged() {
         unfinished += usize::from(said.next.is_some());
         expected = found;
     }
-    assert!(acknowledged > 2_000, "{acknowledged} commits");
-    assert!(unfinished > 20, "killed in {unfinished} commits");
+    assert!(
+        acknowledged > (cycles * 10).into(),
+        "{acknowledged} commits"
+    );
+    assert!(
+        unfinished > (cycles / 10).into(),
+        "killed in {unfinished} commits"
+    );
 }
 
 #[test]

@@ -7,4 +7,8 @@ mod kill;
 mod read_only;
 mod refusals;
 mod repair;
+#[path = "../../../raft-conformance/tests/it/sampled.rs"]
+mod sampled;
+#[path = "../../../raft-conformance/tests/it/short_log.rs"]
+mod short_log;
 mod written;

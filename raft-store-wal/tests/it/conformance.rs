@@ -6,6 +6,9 @@ use raft_conformance::{OnDirectory, directory};
 use raft_core::store::Stores;
 use tempfile::TempDir;
 
+use crate::sampled::sampled;
+use crate::short_log::ShortLog;
+
 fn backend() -> OnDirectory<TempDir> {
     OnDirectory::new(directory, |directory| raft_store_wal::open(directory))
 }
@@ -14,18 +17,18 @@ fn open(directory: &Path) -> Stores {
     raft_store_wal::open(directory).expect("open the stores")
 }
 
-raft_conformance::log_conformance!(backend());
+raft_conformance::log_conformance!(ShortLog(backend()));
 raft_conformance::stable_conformance!(backend());
 raft_conformance::snapshot_conformance!(backend());
 raft_conformance::file_conformance!(backend());
 raft_conformance::snapshot_file_conformance!(backend());
-raft_conformance::kill_conformance!(directory(), open, 200);
-raft_conformance::snapshot_kill_conformance!(directory(), open, 30);
+raft_conformance::kill_conformance!(directory(), open, sampled(20, 200));
+raft_conformance::snapshot_kill_conformance!(directory(), open, sampled(8, 30));
 #[cfg(target_os = "linux")]
 raft_conformance::disk_conformance!(
     directory(),
     |path: &Path| raft_store_wal::open(path),
-    raft_conformance::disk::EVERY_CALL
+    sampled(40, raft_conformance::disk::EVERY_CALL)
 );
 
 #[cfg(target_os = "linux")]

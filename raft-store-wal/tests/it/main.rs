@@ -15,7 +15,11 @@ mod read_only;
 mod reading;
 mod rebuilding;
 mod refusals;
+#[path = "../../../raft-conformance/tests/it/sampled.rs"]
+mod sampled;
 mod shared_log;
+#[path = "../../../raft-conformance/tests/it/short_log.rs"]
+mod short_log;
 mod small_segments;
 mod used;
 #[cfg(target_os = "linux")]

@@ -8,6 +8,8 @@ use std::path::Path;
 use raft_conformance::OnDirectory;
 use tempfile::TempDir;
 
+use crate::short_log::ShortLog;
+
 fn directory() -> TempDir {
     TempDir::new().expect("a directory")
 }
@@ -16,5 +18,5 @@ fn backend() -> OnDirectory<TempDir> {
     OnDirectory::new(directory, |directory| raft_store_wal::open(directory))
 }
 
-raft_conformance::log_conformance!(backend());
+raft_conformance::log_conformance!(ShortLog(backend()));
 raft_conformance::disk_conformance!(directory(), |path: &Path| raft_store_wal::open(path), 20);

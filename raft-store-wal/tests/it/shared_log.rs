@@ -9,6 +9,9 @@ use raft_core::units::ByteSize;
 use raft_store_wal::{WalConfig, open_groups};
 use tempfile::TempDir;
 
+use crate::sampled::sampled;
+use crate::short_log::ShortLog;
+
 /// Another group writes before each opening, so the frames of both alternate.
 fn beside_another(directory: &Path) -> Result<Stores, StoreError> {
     let segment = ByteSize(4 << 10);
@@ -35,10 +38,10 @@ fn open(directory: &Path) -> Stores {
     beside_another(directory).expect("open the stores")
 }
 
-raft_conformance::log_conformance!(backend());
+raft_conformance::log_conformance!(ShortLog(backend()));
 raft_conformance::stable_conformance!(backend());
 raft_conformance::snapshot_conformance!(backend());
 raft_conformance::file_conformance!(backend());
-raft_conformance::kill_conformance!(directory(), open, 50);
+raft_conformance::kill_conformance!(directory(), open, sampled(20, 50));
 #[cfg(target_os = "linux")]
-raft_conformance::disk_conformance!(directory(), beside_another, 100);
+raft_conformance::disk_conformance!(directory(), beside_another, sampled(40, 100));

@@ -8,6 +8,9 @@ use raft_core::units::ByteSize;
 use raft_store_wal::{WalConfig, open_with};
 use tempfile::TempDir;
 
+use crate::sampled::sampled;
+use crate::short_log::ShortLog;
+
 fn small(directory: &Path) -> Result<Stores, StoreError> {
     let segment = ByteSize(2 << 10);
     open_with(
@@ -27,9 +30,13 @@ fn open(directory: &Path) -> Stores {
     small(directory).expect("open the stores")
 }
 
-raft_conformance::log_conformance!(backend());
+raft_conformance::log_conformance!(ShortLog(backend()));
 raft_conformance::stable_conformance!(backend());
 raft_conformance::file_conformance!(backend());
-raft_conformance::kill_conformance!(directory(), open, 200);
+raft_conformance::kill_conformance!(directory(), open, sampled(20, 200));
 #[cfg(target_os = "linux")]
-raft_conformance::disk_conformance!(directory(), small, raft_conformance::disk::EVERY_CALL);
+raft_conformance::disk_conformance!(
+    directory(),
+    small,
+    sampled(40, raft_conformance::disk::EVERY_CALL)
+);

@@ -2,3 +2,5 @@
 
 mod conformance;
 mod quic;
+#[path = "../../../raft-conformance/tests/it/sampled.rs"]
+mod sampled;

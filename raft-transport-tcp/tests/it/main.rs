@@ -10,4 +10,6 @@
 
 mod conformance;
 mod loopback;
+#[path = "../../../raft-conformance/tests/it/sampled.rs"]
+mod sampled;
 mod secure;

@@ -9,6 +9,8 @@ use raft_examples::own::unix_transport;
 use raft_transport_stream::TransportConfig;
 use tempfile::TempDir;
 
+use crate::sampled::sampled;
+
 struct Unix {
     directory: TempDir,
     opened: usize,
@@ -24,6 +26,10 @@ impl Unix {
 }
 
 impl TransportBackend for Unix {
+    fn snapshot_bytes(&self) -> u64 {
+        sampled(64 << 20, 1 << 30)
+    }
+
     fn open(&mut self, _: Identity, listen: Option<&str>) -> Endpoint {
         self.opened += 1;
         let fresh = self.directory.path().join(self.opened.to_string());

@@ -196,7 +196,7 @@ mod table {
     }
 
     mod healthy {
-        raft_conformance::log_conformance!(super::Journal::new(None));
+        raft_conformance::log_conformance!(crate::short_log::ShortLog(super::Journal::new(None)));
         raft_conformance::stable_conformance!(super::Journal::new(None));
         raft_conformance::kill_conformance!(
             super::directory(),

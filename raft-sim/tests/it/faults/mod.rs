@@ -4,7 +4,7 @@
 //! must fail and the changed lines of the sources. [`fault`] explains the format. The changes are made in a
 //! copy, so the sources contain nothing about the faults.
 //!
-//! `cargo test -p raft-sim --test it faults:: -- --nocapture` builds the copy, and prints which test has found
+//! `cargo test -p raft-sim --test it faults:: -- --ignored --nocapture` builds the copy, and prints which test has found
 //! each fault. Put `FAULTS=VotesTwice,LowMedian` before the command to try only these.
 
 #[cfg(test)]
@@ -45,6 +45,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "starts cargo; scripts/long.sh runs it"]
     fn every_fault_is_found() {
         let faults = fault::all();
         let wanted = env::var("FAULTS").unwrap_or_default();

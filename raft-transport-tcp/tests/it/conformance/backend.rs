@@ -9,6 +9,7 @@ use raft_core::units::{ByteSize, HumanDuration};
 use raft_transport_stream::TransportConfig;
 
 use super::Carrier;
+use crate::sampled::sampled;
 
 /// Makes a transport for a node at an address by the function `Bind`.
 pub(crate) struct Carried<Bind>(pub(crate) Bind);
@@ -26,6 +27,10 @@ where
     fn reconnects(&self) -> usize {
         let chosen = std::env::var("RAFT_RECONNECTS").ok();
         chosen.map_or(2_000, |text| text.parse().expect("a number"))
+    }
+
+    fn snapshot_bytes(&self) -> u64 {
+        sampled(64 << 20, 1 << 30)
     }
 
     fn delivery(&self) -> Delivery {

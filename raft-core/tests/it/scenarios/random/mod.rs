@@ -14,33 +14,21 @@ mod stage;
 use std::collections::BTreeMap;
 use std::env;
 use std::io::{self, Write};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::calm::SERVES;
 use author::Author;
 use shorten::shorten;
 use stage::{Performance, perform};
 
-/// These stories have the same seeds every time, and others have new seeds every day. Together they take
-/// about ten seconds.
+use crate::sampled::sampled;
+
+/// The planted faults that random stories must find are found by this many.
 const FIXED: u64 = 1_000;
-const NEW: u64 = 5_000;
 
-/// Each day has a thousand million seeds of its own.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the date only chooses where the seeds begin, and is printed"
-)]
-fn seed_of_today() -> u64 {
-    const DAY: u64 = 86_400;
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_secs() / DAY * 1_000_000_000)
-}
-
+/// `scripts/long.sh` sets new seeds every day.
 fn seeds() -> Vec<u64> {
     let Ok(text) = env::var("STORY_SEEDS") else {
-        let today = seed_of_today();
-        return (today..today + NEW).collect();
+        return (FIXED..FIXED + sampled(1_000, 5_000)).collect();
     };
     let (from, to) = text.split_once("..").expect("STORY_SEEDS is FROM..TO");
     let number = |text: &str| -> u64 { text.parse().expect("FROM and TO are numbers") };

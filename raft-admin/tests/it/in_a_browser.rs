@@ -1,8 +1,7 @@
 //! The page of a group in a real browser: what a person sees, and what the buttons do.
 //!
-//! Chromium is driven by the WebDriver protocol. `scripts/test.sh` installs both if it can (Debian: `apt-get
-//! install chromium chromium-driver`). If it cannot, it says so, and sets `RAFT_WITHOUT_BROWSER`. The gate does not
-//! pass without a browser.
+//! Chromium is driven by the WebDriver protocol (Debian: `apt-get install chromium chromium-driver`). Without
+//! `chromedriver`, `scripts/test.sh` skips this module by its name, and says so. The gate installs both.
 
 #![expect(
     clippy::unwrap_used,
@@ -238,9 +237,6 @@ async fn leader(nodes: &[Node]) -> NodeId {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_person_watches_a_group_and_changes_it() {
-    if std::env::var_os("RAFT_WITHOUT_BROWSER").is_some() {
-        return;
-    }
     let access = Access::Tokens(Tokens {
         read: "look".into(),
         operate: "change".into(),
@@ -341,9 +337,6 @@ fn restore_backup(browser: &Browser) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_action_can_be_done_on_the_page() {
-    if std::env::var_os("RAFT_WITHOUT_BROWSER").is_some() {
-        return;
-    }
     let (nodes, url) = group(3, Access::Loopback).await;
     leader(&nodes).await;
     let browser = spawn_blocking(move || {
@@ -406,9 +399,6 @@ fn is_readable(browser: &Browser) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_page_can_be_read_by_day_and_by_night_and_on_a_phone() {
-    if std::env::var_os("RAFT_WITHOUT_BROWSER").is_some() {
-        return;
-    }
     let (nodes, url) = group(3, Access::Loopback).await;
     leader(&nodes).await;
     let read = spawn_blocking(move || {
@@ -431,9 +421,6 @@ async fn the_page_can_be_read_by_day_and_by_night_and_on_a_phone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_is_founded_on_the_page() {
-    if std::env::var_os("RAFT_WITHOUT_BROWSER").is_some() {
-        return;
-    }
     let (_nodes, url) = group(1, Access::Loopback).await;
     let founded = spawn_blocking(move || {
         let browser = Browser::start();
