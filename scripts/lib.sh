@@ -90,45 +90,13 @@ install_libclang() {
 # either, so they are looked for only when some crate of the lock file is built on RocksDB.
 need_rocksdb() {
   grep -q '^name = "librocksdb-sys"$' Cargo.lock || return 0
-  need_cxx
+  need_package c++ g++
   need_libclang
   # The wheel has no headers of its own; with a packaged libclang the flag does no harm.
   export BINDGEN_EXTRA_CLANG_ARGS="${BINDGEN_EXTRA_CLANG_ARGS:--I$(cc -print-file-name=include)}"
   # With a compiler cache, the second profile and the next clone cost a minute.
   command -v ccache >/dev/null && export CXX="${CXX:-ccache c++}"
   echo "RocksDB is built from source, once: about 20 minutes on 2 cores"
-}
-
-# A test uses the page of a group in Chromium.
-need_browser() {
-  command -v chromedriver >/dev/null && return
-  if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
-    echo "installing Chromium, which a test uses"
-    { apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium chromium-driver; } || true
-  fi
-  command -v chromedriver >/dev/null && return
-  echo "WITHOUT A BROWSER: the page of a group is not tested (Debian: apt-get install chromium chromium-driver)"
-  export RAFT_WITHOUT_BROWSER=1
-}
-
-# Counts instructions.
-need_valgrind() {
-  command -v valgrind >/dev/null && return
-  if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
-    echo "installing Valgrind, which counts instructions"
-    { apt-get update -qq && apt-get install -y -qq --no-install-recommends valgrind; } || true
-  fi
-  command -v valgrind >/dev/null || fail "Valgrind is missing: install it (Debian: apt-get install valgrind)"
-}
-
-need_cxx() {
-  command -v c++ >/dev/null && return
-  if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
-    echo "installing a C++ compiler, which RocksDB needs"
-    { apt-get update -qq && apt-get install -y -qq --no-install-recommends g++; } || true
-  fi
-  command -v c++ >/dev/null ||
-    fail "a C++ compiler is missing: install one (Debian: apt-get install g++)"
 }
 
 need_libclang() {
@@ -139,4 +107,29 @@ need_libclang() {
   install_libclang || true
   [ -e "$wheel" ] && export LIBCLANG_PATH="$wheel"
   have_libclang || fail "libclang is missing: run 'apt-get install libclang-dev' and start again"
+}
+
+need_nextest() {
+  need_tool cargo-nextest 0.9.132 cargo-nextest cargo_install cargo-nextest 0.9.132
+}
+
+need_deny() {
+  need_tool cargo-deny 0.19.0 cargo-deny cargo_install cargo-deny 0.19.0
+}
+
+# The tests of a group's page use Chromium.
+need_browser() {
+  need_package chromedriver chromium chromium-driver
+}
+
+# Many tests wait for timers, sockets or other processes, so more of them run at once than there are cores.
+choose_test_threads() {
+  local cores
+  cores="$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)"
+  export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$((cores + 4))}"
+  export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$RUST_TEST_THREADS}"
+}
+
+say() {
+  printf '\n[%s] %s\n' "$(date +%H:%M:%S)" "$*"
 }

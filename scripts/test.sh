@@ -1,16 +1,56 @@
 #!/usr/bin/env bash
-# Runs every test of the workspace, documentation examples included. Installs what it lacks, or says
-# in one line how to. Arguments go to `cargo test`: scripts/test.sh -p raft-core elections
+# Runs the tests of every crate except raft-store-rocksdb, documentation examples included, with fixed seeds.
+# Installs nothing. Uses cargo-nextest if it is installed.
+#
+# With arguments it runs `cargo test` with them: scripts/test.sh -p raft-core elections
 set -euo pipefail
 cd "$(dirname "$0")/.."
+# shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-need_toolchain
-need_rocksdb
-need_browser
+# Every feature of a package that does not build RocksDB. Cargo refuses features of packages that are not selected.
+features_of() {
+  case "$1" in
+    raft-examples | raft-backends) echo "$1/redb,$1/quic," ;;
+    raft-admin) echo "$1/metrics," ;;
+    raft-transport-stream) echo "$1/tls," ;;
+  esac
+}
 
-scope=(--workspace)
+need_toolchain
+choose_test_threads
+
+packages=()
+previous=""
+separator=--
 for argument in "$@"; do
-  case "$argument" in -p | --package | --package=*) scope=() ;; esac
+  case "$previous" in -p | --package) packages+=("$argument") ;; esac
+  case "$argument" in
+    --package=*) packages+=("${argument#*=}") ;;
+    -p?*) packages+=("${argument#-p}") ;;
+    --) separator="" ;;
+  esac
+  previous="$argument"
 done
-cargo test --locked --all-features "${scope[@]}" "$@"
+[ "${#packages[@]}" != 0 ] || packages=(raft-examples raft-admin)
+features=""
+for package in "${packages[@]}"; do features+="$(features_of "$package")"; done
+options=(--locked --features "$features")
+
+left_out="Left out: RocksDB, which .ci/run tests, and the long checks of scripts/long.sh."
+skipped=()
+if ! command -v chromedriver >/dev/null; then
+  skipped=(${separator:+"$separator"} --skip in_a_browser::)
+  left_out+=$'\nLeft out: the tests in a browser, because chromedriver is missing'
+  left_out+=" (Debian: apt-get install chromium chromium-driver)."
+fi
+echo "$left_out"
+
+# The Bash of macOS takes an empty array for an unset variable, hence the long expansions.
+if [ $# = 0 ] && command -v cargo-nextest >/dev/null; then
+  cargo nextest run "${options[@]}" ${skipped[@]+"${skipped[@]}"}
+  cargo test "${options[@]}" --doc
+else
+  cargo test "${options[@]}" "$@" ${skipped[@]+"${skipped[@]}"}
+fi
+printf '\nThe tests passed in %s s.\n%s\n' "$SECONDS" "$left_out"

@@ -1,0 +1,119 @@
+#!/usr/bin/env bash
+# The checks that take long, or whose result may change from day to day. A failed step does not stop the others.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+# shellcheck source=scripts/lib.sh
+. scripts/lib.sh
+
+steps=(advisories peers packages platforms versions complete seeds mutations simulation fuzz)
+
+usage() {
+  cat <<'END'
+usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hours
+
+  advisories   known vulnerabilities and withdrawn versions of dependencies
+  peers        the benchmark of other Raft libraries compiles
+  packages     the crates can be packaged, and used outside the checkout
+  platforms    the minimum Rust version, macOS and Windows
+  versions     a group of the last release is upgraded node by node
+  complete     every test with all features and without sampling: every disk fault, every flipped byte
+  seeds        random stories, property tests and kills, with the seeds of today
+  mutations    the tests find every planted fault
+  simulation   1,000 simulated hours, with the seeds of today
+  fuzz         ten minutes for each parser
+END
+}
+
+# The tests of all steps share this build.
+everything=(--locked --workspace --all-features)
+
+step_advisories() {
+  need_deny
+  cargo deny --locked check advisories
+}
+
+# This program shares files with the benchmark, and is outside the workspace.
+step_peers() {
+  cargo check --locked --manifest-path benches/peers/Cargo.toml --target-dir "$CARGO_TARGET_DIR/peers"
+}
+
+step_packages() {
+  scripts/check-packages.sh
+}
+
+step_platforms() {
+  scripts/check-platforms.sh
+}
+
+# Runs tests with nextest, which fails if its filter selects none.
+run_tests() {
+  need_rocksdb
+  need_nextest
+  cargo nextest run --profile long "${everything[@]}" "$@"
+}
+
+step_versions() {
+  run_tests --run-ignored all --no-capture -E 'test(/^two_builds::/)'
+}
+
+step_complete() {
+  need_browser
+  RAFT_LONG=1 run_tests
+}
+
+# Each day has a thousand million seeds of its own.
+step_seeds() {
+  local day=$(($(date +%s) / 86400))
+  local first=$((day * 1000000000))
+  local seeds=("STORY_SEEDS=$first..$((first + 100000))" "PROPTEST_RNG_SEED=$first" "RAFT_SEED=$first")
+  echo "to repeat a failure, set: RAFT_LONG=1 ${seeds[*]}"
+  export RAFT_LONG=1 "${seeds[@]}"
+  run_tests -E 'package(raft-core) | test(/^kill_and_restart::/)'
+}
+
+step_mutations() {
+  run_tests --run-ignored all --no-capture -E 'test(every_fault_is_found)'
+}
+
+# A violation names its seed, which then goes to raft-sim/tests/seeds.txt.
+step_simulation() {
+  cargo run --locked --release -p raft-sim -- run --hours 1000
+}
+
+step_fuzz() {
+  scripts/fuzz.sh
+}
+
+for step in "$@"; do
+  case "$step" in -h | --help) usage && exit ;; esac
+  declare -F "step_$step" >/dev/null || { usage >&2 && fail "there is no step '$step'"; }
+done
+[ $# = 0 ] || steps=("$@")
+
+exec </dev/null
+export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/raft-target}"
+need_toolchain
+choose_test_threads
+
+results=()
+failed=""
+for step in "${steps[@]}"; do
+  say "step $((${#results[@]} + 1)) of ${#steps[@]}: $step"
+  began=$SECONDS
+  # In a condition the shell would ignore `set -e`, and a step would go on after its first failure.
+  set +e
+  (
+    set -e
+    "step_$step"
+  )
+  code=$?
+  set -e
+  result=passed
+  [ "$code" = 0 ] || { result=FAILED && failed+=" $step"; }
+  results+=("$result  $step ($((SECONDS - began)) s)")
+done
+
+printf '\nSummary\n'
+printf '  %s\n' "${results[@]}"
+[ -z "$failed" ] || fail "repeat with: scripts/long.sh$failed"
+printf 'ALL STEPS PASSED in %s s\n' "$SECONDS"
