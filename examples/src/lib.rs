@@ -11,6 +11,7 @@ pub mod cli;
 pub mod client;
 pub mod config;
 pub mod demo;
+mod file_ext;
 pub mod kv;
 pub mod local;
 pub mod own;

@@ -55,6 +55,8 @@ mod offline;
 pub mod online;
 #[doc = include_str!("operating.md")]
 pub mod operating {}
+#[cfg(any(feature = "certs", feature = "client"))]
+mod private_file;
 pub mod recover;
 #[cfg(feature = "server")]
 pub mod reload;

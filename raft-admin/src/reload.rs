@@ -4,23 +4,28 @@
 //! change, this takes one line:
 //!
 //! ```no_run
+//! # #[cfg(unix)]
 //! # use raft_admin::reload::reload_on_hangup;
 //! # fn read_file() -> std::io::Result<raft_core::config::Config> { Ok(Default::default()) }
+//! # #[cfg(unix)]
 //! # fn example(node: raft_core::node::Node) {
 //! tokio::spawn(reload_on_hangup(node, read_file));
 //! # }
 //! ```
 
+#[cfg(unix)]
 use std::error::Error;
 use std::fmt;
 
 use raft_core::config::{Config, SettingChange};
 use raft_core::node::{Node, SetConfigError};
 use serde_json::{Map, Value};
+#[cfg(unix)]
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::failure::Failure;
 use crate::server::with_values;
+#[cfg(unix)]
 use crate::terminal::say;
 
 /// The result of reading a configuration file again. It prints as one line.
@@ -54,6 +59,9 @@ pub async fn reload(node: &Node, file: &Config) -> Result<Reloaded, SetConfigErr
 
 /// Calls [`reload`] with what `read` returns, each time this process gets the signal SIGHUP, and prints the result.
 /// Ends when the node stops. Call it within a Tokio runtime.
+///
+/// Only Unix has this signal. On Windows, call [`reload`] yourself.
+#[cfg(unix)]
 pub fn reload_on_hangup<E: Error>(
     node: Node,
     read: impl Fn() -> Result<Config, E> + Send,

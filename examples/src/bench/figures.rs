@@ -33,7 +33,7 @@ pub(super) struct Spread {
 }
 
 impl Figure {
-    pub(super) const ALL: [Self; 12] = [
+    const ALL: [Self; 12] = [
         Self::Rate,
         Self::P50,
         Self::P99,
@@ -47,6 +47,20 @@ impl Figure {
         Self::Failed,
         Self::Others,
     ];
+
+    /// The figures that this system can measure, in the order of their columns.
+    pub(super) fn available() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().filter(|figure| figure.is_available())
+    }
+
+    /// Whether this system can measure the figure. Some come from Linux's `/proc`.
+    pub(super) const fn is_available(self) -> bool {
+        cfg!(target_os = "linux")
+            || !matches!(
+                self,
+                Self::Switches | Self::Calls | Self::DiskBytes | Self::Others
+            )
+    }
 
     /// The name for programs.
     pub(super) const fn name(self) -> &'static str {

@@ -9,7 +9,6 @@
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
-use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +21,7 @@ use super::load::{CallError, Measured, Operation, measure};
 use super::report::Subject;
 use super::thread::RuntimeThread;
 use crate::failure::{Failure, OrFail};
+use crate::file_ext::FileExt as _;
 
 /// One write at the leader.
 struct Write {

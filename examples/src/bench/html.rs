@@ -49,15 +49,20 @@ fn about(report: &Report) -> String {
         .iter()
         .map(|line| line.spread(Figure::Others).median);
     let noise = Spread::of(noise);
+    let noise = match Figure::Others.is_available() {
+        true => format!(
+            "Other programs used {} cores while a typical line was measured, and {} in the worst case.",
+            short(noise.median),
+            short(noise.max)
+        ),
+        false => "This system does not report how many cores other programs used.".to_owned(),
+    };
     let mut text = format!(
-        "<p class=\"about\">{machine}. Load average {before} before, {after} after. Other programs used \
-         {typical} cores while a typical line was measured, and {most} in the worst case. Medians of runs of \
+        "<p class=\"about\">{machine}. Load average {before} before, {after} after. {noise} Medians of runs of \
          {seconds} s; the thin bars reach from the least to the largest.<br><code>{command}</code></p>",
         machine = escape(&report.machine.to_string()),
         before = escape(&report.load_average_before),
         after = escape(&report.load_average_after),
-        typical = short(noise.median),
-        most = short(noise.max),
         seconds = report.seconds_a_run,
         command = escape(&report.command),
     );
@@ -223,7 +228,8 @@ fn chart(
 
 /// All figures of a group.
 fn table(report: &Report, lines: &[&Line]) -> String {
-    let headings = Figure::ALL.map(|figure| format!("<th>{}</th>", figure.heading()));
+    let headings = Figure::available().map(|figure| format!("<th>{}</th>", figure.heading()));
+    let headings: Vec<String> = headings.collect();
     let mut table = format!(
         "<div class=\"wide\"><table><tr><th>load</th><th>library</th>{}</tr>",
         headings.concat()
@@ -240,7 +246,7 @@ fn table(report: &Report, lines: &[&Line]) -> String {
             table,
             "<tr class=\"{class}\"><td>{label}</td><td>{library}</td>"
         );
-        for figure in Figure::ALL {
+        for figure in Figure::available() {
             let Spread { min, median, max } = line.spread(figure);
             let (min, median, max) = (short(min), short(median), short(max));
             let _ = write!(table, "<td title=\"{min} to {max}\">{median}</td>");

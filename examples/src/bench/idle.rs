@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, Shape};
+use super::figures::Figure;
 use super::options::BenchOptions;
 use super::report::{Fact, Report};
 use super::setting::Setting;
@@ -39,8 +40,10 @@ pub(super) async fn idle(
     let about = "a group without work, for each node";
     let what = "share of one core";
     report.add_fact(Fact::of(about, setting, what, "%", shares));
-    let what = "context switches a second";
-    report.add_fact(Fact::of(about, setting, what, "", switches));
+    if Figure::Switches.is_available() {
+        let what = "context switches a second";
+        report.add_fact(Fact::of(about, setting, what, "", switches));
+    }
     Ok(())
 }
 

@@ -36,7 +36,7 @@ use tokio::time::Instant;
 use self::budget::budget;
 use self::catch_up::catch_up;
 use self::failover::failover;
-use self::figures::noise;
+use self::figures::{Figure, noise};
 use self::floor::measure_floor;
 use self::idle::idle;
 use self::peers::{PEERS, Peers};
@@ -66,6 +66,11 @@ pub fn run(options: &BenchOptions) -> ExitCode {
 }
 
 fn measure_all(options: &BenchOptions) -> Result<(), Failure> {
+    if usage::cpu().is_none() {
+        return Err(Failure::new(
+            "cannot measure CPU time on this system: run the benchmark on Linux or macOS",
+        ));
+    }
     let peers = options.peers.then(Peers::build).transpose()?;
     let mut report = Report::begin(options);
     if options.includes(Work::Writes) {
@@ -127,7 +132,7 @@ fn other_work(options: &BenchOptions, report: &mut Report) {
             let done = in_runtime(measure_work(work, setting, options, report));
             report.note(&name, done);
             // Reads have a column for the noise, and a failover has a node in a process of its own.
-            if !matches!(work, Work::Reads | Work::Failover) {
+            if Figure::Others.is_available() && !matches!(work, Work::Reads | Work::Failover) {
                 let cores = noise(Usage::now().since(usage), begun.elapsed());
                 report.add_fact(Fact::of(&name, setting, "noise", "cores", [cores]));
             }

@@ -202,7 +202,7 @@ impl Line {
     fn add(&mut self, measured: Measured) {
         self.runs.push(measured);
         let Subject { nodes, payload, .. } = self.subject;
-        for figure in Figure::ALL {
+        for figure in Figure::available() {
             let values = self.runs.iter();
             let values = values.map(|measured| figure.of(measured, nodes, payload));
             self.figures.insert(figure.name(), Spread::of(values));
@@ -297,7 +297,7 @@ impl Report {
         if has_peers {
             headings.extend(["library", &ratio]);
         }
-        headings.extend(Figure::ALL.map(Figure::heading));
+        headings.extend(Figure::available().map(Figure::heading));
         let mut table = Table::new(headings);
         for line in lines {
             let mut row = vec![line.subject.label(), line.runs.len().to_string()];
@@ -306,7 +306,7 @@ impl Report {
                 row.push(line.library.to_owned());
                 row.push(advantage.map_or(String::new(), |times| format!("{times:.2}")));
             }
-            row.extend(Figure::ALL.map(|figure| short(line.spread(figure).median)));
+            row.extend(Figure::available().map(|figure| short(line.spread(figure).median)));
             table.row(row);
         }
         table

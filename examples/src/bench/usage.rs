@@ -2,16 +2,13 @@
 //!
 //! The program that measures the peers compiles this file, too, so that both count alike.
 
-use std::fs::{metadata, read_dir, read_to_string};
-use std::os::unix::fs::MetadataExt as _;
+use std::fs::{read_dir, read_to_string};
 use std::time::Duration;
 
-use rustix::fs::{major, minor};
-use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-/// Costs of all threads of this process together. Everything but `cpu` is zero where the system has no
-/// `/proc`.
+/// Costs of all threads of this process together. Only Linux counts more than `cpu`, and only Unix
+/// counts that. A cost that is not counted is zero, and must not be reported.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 pub(super) struct Usage {
     /// CPU time in user and system mode.
@@ -31,13 +28,9 @@ pub(super) struct Usage {
 impl Usage {
     /// The costs until now.
     pub(super) fn now() -> Self {
-        let cpu = clock_gettime(ClockId::ProcessCPUTime);
         let io = read_to_string("/proc/self/io").unwrap_or_default();
         Self {
-            cpu: Duration::new(
-                u64::try_from(cpu.tv_sec).unwrap_or_default(),
-                u32::try_from(cpu.tv_nsec).unwrap_or_default(),
-            ),
+            cpu: cpu().unwrap_or_default(),
             machine_cpu: machine_cpu(),
             switches: switches(),
             calls: number(&io, "syscr") + number(&io, "syscw"),
@@ -67,6 +60,16 @@ impl Usage {
     }
 }
 
+/// The CPU time of this process, if the system counts it.
+pub(super) fn cpu() -> Option<Duration> {
+    #[cfg(unix)]
+    return rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime)
+        .try_into()
+        .ok();
+    #[cfg(not(unix))]
+    None
+}
+
 /// The busy time of all cores together.
 fn machine_cpu() -> Duration {
     let stat = read_to_string("/proc/stat").unwrap_or_default();
@@ -80,15 +83,26 @@ fn machine_cpu() -> Duration {
 
 /// The bytes written to the disk that has the temporary files, if the system counts them.
 fn disk_bytes() -> u64 {
-    let Ok(directory) = metadata(std::env::temp_dir()) else {
+    let Some(device) = temporary_device() else {
         return 0;
     };
-    let device = [major(directory.dev()), minor(directory.dev())].map(|part| part.to_string());
+    let device = device.map(|part| part.to_string());
     let disks = read_to_string("/proc/diskstats").unwrap_or_default();
     let mut disks = disks.lines().map(|line| line.split_whitespace());
     let disk = disks.find(|disk| disk.clone().take(2).eq(device.iter()));
     let sectors = disk.and_then(|mut disk| disk.nth(SECTORS_WRITTEN)?.parse::<u64>().ok());
     sectors.unwrap_or_default() * SECTOR_BYTES
+}
+
+/// The major and minor number by which `/proc/diskstats` names the disk of the temporary files.
+fn temporary_device() -> Option<[u32; 2]> {
+    #[cfg(target_os = "linux")]
+    {
+        let device = rustix::fs::stat(std::env::temp_dir()).ok()?.st_dev;
+        Some([rustix::fs::major(device), rustix::fs::minor(device)])
+    }
+    #[cfg(not(target_os = "linux"))]
+    None
 }
 
 /// The context switches of every thread that still runs.

@@ -2,7 +2,6 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -28,14 +27,21 @@ impl NodeProcess {
     pub fn start(program: &Path, config: &Path, log: PathBuf) -> Result<Self, Failure> {
         let output = append_to(&log)?;
         let errors = output.try_clone().or_fail(|| log.display().to_string())?;
-        let child = Command::new(program)
+        let mut command = Command::new(program);
+        // Ctrl-C at the terminal must reach only the parent, which then ends its children.
+        #[cfg(unix)]
+        std::os::unix::process::CommandExt::process_group(&mut command, 0);
+        #[cfg(windows)]
+        std::os::windows::process::CommandExt::creation_flags(
+            &mut command,
+            CREATE_NEW_PROCESS_GROUP,
+        );
+        let child = command
             .args(["serve", "--stop-with-parent", "--config"])
             .arg(config)
             .stdin(Stdio::piped())
             .stdout(output)
             .stderr(errors)
-            // Ctrl-C at the terminal must reach only the parent, which then ends its children.
-            .process_group(0)
             .spawn()
             .or_fail(|| format!("cannot start {}", program.display()))?;
         Ok(Self {
@@ -133,3 +139,5 @@ fn append_to(log: &Path) -> Result<File, Failure> {
 
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 const LINES_SHOWN: usize = 8;
+#[cfg(windows)]
+const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;

@@ -1,11 +1,11 @@
 //! SIGHUP: the server reads its configuration file again, and uses what may change while it runs.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::Path;
 
 use raft_admin::reload::{Reloaded, line, reload};
 use raft_core::node::Node;
-use tokio::signal::unix::Signal;
 use toml::Value;
 
 use super::listen::LiveSettings;
@@ -24,8 +24,8 @@ pub(super) struct Reload<'a> {
 
 impl Reload<'_> {
     /// Reads the file at each signal, and logs one line about it. Never ends.
-    pub(super) async fn at_each(mut self, hangups: &mut Signal) {
-        while hangups.recv().await.is_some() {
+    pub(super) async fn at_each(mut self, hangups: &mut Hangups) {
+        while hangups.next().await.is_some() {
             let reloaded = self.reload().await;
             let line = line(self.config.id, &reloaded);
             match reloaded {
@@ -57,6 +57,30 @@ impl Reload<'_> {
         reloaded.changed.append(&mut changed);
         reloaded.needs_restart.append(&mut fixed);
         Ok(reloaded)
+    }
+}
+
+/// The SIGHUP signals of this process. Windows has none, so a server there reads its file only when it starts.
+pub(super) struct Hangups {
+    #[cfg(unix)]
+    signal: tokio::signal::unix::Signal,
+}
+
+impl Hangups {
+    /// From this call on, the signal no longer ends the process.
+    pub(super) fn take() -> io::Result<Self> {
+        Ok(Self {
+            #[cfg(unix)]
+            signal: tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?,
+        })
+    }
+
+    /// Waits for the next signal. `None` if no more can come.
+    async fn next(&mut self) -> Option<()> {
+        #[cfg(unix)]
+        return self.signal.recv().await;
+        #[cfg(not(unix))]
+        None
     }
 }
 

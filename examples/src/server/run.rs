@@ -11,12 +11,11 @@ use raft_core::node::Node;
 use raft_core::sessions::Sessions;
 use raft_core::store::StoreError;
 use tokio::net::TcpListener;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
 use super::known_addresses::difference;
 use super::listen::api;
-use super::reload::Reload;
+use super::reload::{Hangups, Reload};
 use super::watch_parent::parent_gone;
 use crate::config::ServerConfig;
 use crate::failure::{Failure, OrFail};
@@ -38,7 +37,7 @@ pub async fn serve(path: &Path, options: ServeOptions) -> Result<(), Failure> {
     let mut config = ServerConfig::read(path)?;
     // Signals are handled from the start, so that an early one does not interrupt the process half way.
     let stop_signal = stop_signal().or_fail(|| "cannot take SIGTERM".into())?;
-    let mut hangups = signal(SignalKind::hangup()).or_fail(|| "cannot take SIGHUP".into())?;
+    let mut hangups = Hangups::take().or_fail(|| "cannot take SIGHUP".into())?;
     let told_to_stop = async {
         let parent = async {
             match options.stop_with_parent {
@@ -75,7 +74,7 @@ enum End {
 async fn live(
     (path, config): (&Path, &ServerConfig),
     told_to_stop: impl Future<Output = ()>,
-    hangups: &mut Signal,
+    hangups: &mut Hangups,
 ) -> Result<End, Failure> {
     let listener = TcpListener::bind(config.http.as_str())
         .await

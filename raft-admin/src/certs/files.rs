@@ -1,17 +1,17 @@
 //! Writes the files, and replaces existing ones only on request.
 
-use std::fs::{self, OpenOptions};
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use crate::failure::{Failure, OrFail};
+use crate::private_file;
 
 /// A file to write.
 pub(super) struct New {
     pub(super) path: PathBuf,
     text: String,
-    mode: u32,
+    is_secret: bool,
 }
 
 impl New {
@@ -20,7 +20,7 @@ impl New {
         Self {
             path,
             text,
-            mode: 0o644,
+            is_secret: false,
         }
     }
 
@@ -29,7 +29,7 @@ impl New {
         Self {
             path,
             text,
-            mode: 0o600,
+            is_secret: true,
         }
     }
 }
@@ -67,11 +67,20 @@ pub(super) fn replace(news: &[New]) -> Result<(), Failure> {
 
 fn write(new: &New, path: &Path) -> Result<(), Failure> {
     let cannot = || format!("cannot write {}", path.display());
-    // The file is private from its first moment on, and an existing file is never opened.
-    let mut options = OpenOptions::new();
-    let options = options.write(true).create_new(true).mode(new.mode);
-    let mut file = options.open(path).or_fail(cannot)?;
+    let file = match new.is_secret {
+        true => private_file::create(path),
+        false => create_public(path),
+    };
+    let mut file = file.or_fail(cannot)?;
     file.write_all(new.text.as_bytes())
         .and_then(|()| file.sync_all())
         .or_fail(cannot)
+}
+
+/// Never opens an existing file.
+fn create_public(path: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o644);
+    options.write(true).create_new(true).open(path)
 }

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use tokio::time::sleep;
 
 use super::client::Session;
 use crate::failure::{Failure, OrFail as _};
+use crate::private_file;
 use crate::server::{Changed, ClusterReport};
 use crate::terminal::{progress_of_bytes, say, show_text, thousands};
 
@@ -50,12 +50,7 @@ async fn receive(answer: Response, file: &Path) -> Result<u64, Failure> {
     let cannot = || format!("cannot write {}", file.display());
     // The rest of an earlier attempt may have other permissions. If it stays, the next call says so.
     let _ = std::fs::remove_file(file);
-    let out = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(file);
-    let mut out = out.or_fail(cannot)?;
+    let mut out = private_file::create(file).or_fail(cannot)?;
     let total = answer.headers().get(CONTENT_LENGTH);
     let total = total.and_then(|total| total.to_str().ok()?.parse().ok());
     let bar = progress_of_bytes("receiving the backup", total.unwrap_or_default());
@@ -152,6 +147,7 @@ fn rest(cluster: &ClusterReport) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::private_file;
     use crate::server::{NodeReport, NodeView};
 
     #[test]

@@ -3,7 +3,6 @@
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
@@ -19,6 +18,7 @@ use super::frame;
 use super::index::Index;
 use super::new_file::{NewFile, log_frame, stable_frame, too_large};
 use super::replay::Replay;
+use crate::file_ext::FileExt as _;
 
 /// The state that both stores and all readers share.
 #[derive(Debug)]
