@@ -90,6 +90,9 @@
 //! The store assumes that the medium keeps what it has synced, and that writing a sector of one slot of the
 //! watermark does not damage the other slot.
 //!
+//! On macOS every sync is an `F_FULLFSYNC`, which also flushes the drive's cache. The crate
+//! `raft-rocksdb-fullfsync` arranges that.
+//!
 //! # Disk and memory
 //!
 //! A log is written at its end and purged at its beginning. The settings are chosen for this:
@@ -143,6 +146,9 @@ mod verified;
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(target_os = "macos")]
+use raft_rocksdb_fullfsync as _;
 
 pub use config::RocksdbConfig;
 pub use open::{compact, open, open_with};

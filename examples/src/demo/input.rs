@@ -94,7 +94,7 @@ fn packages(lock: &str) -> Result<Vec<(String, Bytes)>, Failure> {
     Ok(lock.package.into_iter().map(record).collect())
 }
 
-const CARGO_LOCK: &str = include_str!("../../../Cargo.lock");
+const CARGO_LOCK: &str = include_str!(concat!("../../", env!("DEMO_INPUT")));
 
 #[cfg(test)]
 mod tests {

@@ -27,7 +27,8 @@ mod workspace {
     use super::{loops, manual, rings, rules, style, words};
 
     /// The folders that hold our sources, from the workspace's root.
-    const CRATES: [&str; 13] = [
+    const CRATES: [&str; 14] = [
+        "raft-rocksdb-fullfsync",
         "raft-admin",
         "raft-core",
         "raft-conformance",
