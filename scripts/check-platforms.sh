@@ -3,6 +3,7 @@
 # and Windows. Nothing is linked or run.
 #
 # Installs that version with rustup or, failing that, from conda-forge with micromamba into the project's cache.
+# Zig, as the C++ compiler for macOS, comes from the PATH or from conda-forge.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -46,7 +47,46 @@ cross_check() {
   cargo check --locked --target "$target" --config "target.$target.ring_core_${ring//./_}_.rustc-cfg=[]" "$@"
 }
 
+need_zig() {
+  export PATH="$PATH:$cache_directory/zig/bin"
+  command -v zig >/dev/null && return
+  command -v micromamba >/dev/null || fail "Zig is missing: install it from https://ziglang.org"
+  echo "installing Zig from conda-forge into $cache_directory/zig"
+  micromamba create -q -y -p "$cache_directory/zig" --override-channels -c conda-forge zig=0.15
+}
+
+# Compiles raft-rocksdb-fullfsync for macOS, without the rest of RocksDB, and looks at the result. This also
+# notices a RocksDB that syncs in a different file.
+check_fullfsync() {
+  local place="$CARGO_TARGET_DIR/fullfsync" manifest source archive found
+  manifest="$(cargo metadata --locked --format-version 1 | grep -o '"[^"]*/librocksdb-sys-[^"/]*/Cargo.toml"')"
+  source="$(dirname "${manifest//\"/}")"
+  found="$(sed "s|^|$source/rocksdb/|" "$source/rocksdb_lib_sources.txt" |
+    xargs grep -slE '(^|[ (:])f(data)?sync\([a-z]' | grep -v fault_injection || true)"
+  [ "$found" = "$source/rocksdb/env/io_posix.cc" ] || fail "RocksDB must sync only in env/io_posix.cc, but does in: $found"
+
+  mkdir -p "$place"
+  touch "$place/bindings.rs"
+  cat >"$place/c++" <<'END'
+#!/usr/bin/env bash
+# Zig has different names for targets.
+for word in "$@"; do [[ "$word" == --target=* ]] || words+=("$word"); done
+exec zig c++ -target aarch64-macos "${words[@]}"
+END
+  chmod +x "$place/c++"
+  cargo clean --quiet --target "$macos" -p raft-rocksdb-fullfsync
+  env "CXX_${macos//-/_}=$place/c++" "AR_${macos//-/_}=zig ar" \
+    cargo check --locked --target "$macos" -p raft-rocksdb-fullfsync \
+    --config "target.$macos.rocksdb.cargo_manifest_dir='$source'" \
+    --config "target.$macos.rocksdb.rustc-env.OUT_DIR='$place'"
+  archive="$(find "$CARGO_TARGET_DIR/$macos" -name librocksdb_fullfsync.a)"
+  grep -qF 'while fcntl(F_FULLFSYNC)' "$archive" || fail "$archive does not use F_FULLFSYNC"
+  # The error messages tell which branches were compiled. One fsync remains, which only btrfs on Linux reaches.
+  if grep -qF 'While fdatasync mmapped file' "$archive"; then fail "$archive still has the plain syncs"; fi
+}
+
 need_toolchain
+need_zig
 use_minimum_rust
 features=raft-examples/redb,raft-examples/quic,raft-admin/metrics
 
@@ -56,4 +96,6 @@ echo "checking $macos, with the tests"
 cross_check "$macos" --features "$features" --all-targets
 echo "checking $windows"
 cross_check "$windows" --features "$features"
+echo "checking that RocksDB uses F_FULLFSYNC on $macos"
+check_fullfsync
 echo "Rust $minimum compiles the default members for this machine, $macos and $windows"

@@ -182,7 +182,7 @@ fn write_at(file: &mut File, at: u64, bytes: &[u8]) -> io::Result<()> {
 #[cfg(not(unix))]
 fn write_at(file: &mut File, at: u64, bytes: &[u8]) -> io::Result<()> {
     file.seek(SeekFrom::Start(at))?;
-    std::io::Write::write_all(file, bytes)
+    io::Write::write_all(file, bytes)
 }
 
 /// The greater of the intact marks.
