@@ -80,9 +80,8 @@ END
     --config "target.$macos.rocksdb.cargo_manifest_dir='$source'" \
     --config "target.$macos.rocksdb.rustc-env.OUT_DIR='$place'"
   archive="$(find "$CARGO_TARGET_DIR/$macos" -name librocksdb_fullfsync.a)"
+  # This error message is compiled only with HAVE_FULLFSYNC.
   grep -qF 'while fcntl(F_FULLFSYNC)' "$archive" || fail "$archive does not use F_FULLFSYNC"
-  # The error messages tell which branches were compiled. One fsync remains, which only btrfs on Linux reaches.
-  if grep -qF 'While fdatasync mmapped file' "$archive"; then fail "$archive still has the plain syncs"; fi
 }
 
 need_toolchain

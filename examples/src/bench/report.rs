@@ -297,7 +297,9 @@ impl Report {
         if has_peers {
             headings.extend(["library", &ratio]);
         }
-        headings.extend(Figure::available().map(Figure::heading));
+        for figure in Figure::available() {
+            headings.push(figure.heading());
+        }
         let mut table = Table::new(headings);
         for line in lines {
             let mut row = vec![line.subject.label(), line.runs.len().to_string()];
