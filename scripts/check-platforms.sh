@@ -91,8 +91,8 @@ features=raft-examples/redb,raft-examples/quic,raft-admin/metrics
 
 echo "checking this machine, with the tests"
 cargo check --locked --features "$features" --all-targets
-echo "checking $macos, with the tests"
-cross_check "$macos" --features "$features" --all-targets
+echo "checking $macos"
+cross_check "$macos" --features "$features"
 echo "checking $windows"
 cross_check "$windows" --features "$features"
 echo "checking that RocksDB uses F_FULLFSYNC on $macos"

@@ -11,6 +11,10 @@ use tokio::net::TcpStream;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SocketOptions {
     keepalive: Duration,
+    #[cfg_attr(
+        not(target_os = "linux"),
+        expect(dead_code, reason = "only Linux has TCP_USER_TIMEOUT")
+    )]
     write_timeout: Duration,
 }
 
