@@ -23,13 +23,14 @@ const CORE_FILE: &str = "raft-core/src/consensus/a.rs";
 
 #[test]
 fn clean_code_has_no_findings() {
-    let text = "use crate::tidy::id::Term;\n// Why: not bincode, see .unwrap() and crate::tidy::node.\nfn a() {}\n";
+    let text =
+        "use crate::id::Term;\n// Why: not bincode, see .unwrap() and crate::node.\nfn a() {}\n";
     assert_found(CORE_FILE, text, &[]);
 }
 
 #[test]
 fn an_import_from_an_outer_ring_is_found() {
-    let text = "use crate::tidy::id::Term;\nuse crate::tidy::node::Node;\n";
+    let text = "use crate::id::Term;\nuse crate::node::Node;\n";
     assert_found(
         CORE_FILE,
         text,
@@ -37,39 +38,35 @@ fn an_import_from_an_outer_ring_is_found() {
     );
     assert_found(
         "raft-core/src/id.rs",
-        "use crate::tidy::consensus::Raft;",
+        "use crate::consensus::Raft;",
         &["`id` may not"],
     );
     assert_found(
         "raft-core/src/store/log.rs",
-        "use crate::tidy::consensus::Raft;",
+        "use crate::consensus::Raft;",
         &["`store` may"],
     );
     assert_found(
         "raft-core/src/node/mod.rs",
-        "use crate::tidy::consensus::Raft;",
+        "use crate::consensus::Raft;",
         &[],
     );
     assert_found(
         "raft-core/src/node/mod.rs",
-        "use crate::tidy::typed::Typed;",
+        "use crate::typed::Typed;",
         &["`node` may not"],
     );
 }
 
 #[test]
 fn an_import_that_hides_its_module_is_found() {
+    assert_found(CORE_FILE, "use crate::Config;", &["module that defines it"]);
     assert_found(
         CORE_FILE,
-        "use crate::tidy::Config;",
+        "use crate::{id, node};",
         &["module that defines it"],
     );
-    assert_found(
-        CORE_FILE,
-        "use crate::tidy::{id, node};",
-        &["module that defines it"],
-    );
-    assert_found(CORE_FILE, "use crate::tidy::HardState;", &[]);
+    assert_found(CORE_FILE, "use crate::HardState;", &[]);
 }
 
 #[test]
@@ -79,7 +76,7 @@ fn a_module_without_a_ring_is_found() {
 
 #[test]
 fn a_test_may_import_everything() {
-    let text = "#[cfg(test)]\nmod tests {\n    use crate::tidy::node::Node;\n}\n";
+    let text = "#[cfg(test)]\nmod tests {\n    use crate::node::Node;\n}\n";
     assert_found(CORE_FILE, text, &[]);
 }
 
@@ -103,7 +100,7 @@ fn modules_that_import_each_other_are_found() {
         ("node/a.rs", "use super::b::{self, B};\n"),
         (
             "node/b.rs",
-            "use std::fmt;\n\nuse crate::tidy::node::c::{d::D, C};\n",
+            "use std::fmt;\n\nuse crate::node::c::{d::D, C};\n",
         ),
         ("node/c.rs", "fn c() { super::a::a() }\n"),
     ]);
@@ -128,9 +125,9 @@ fn a_folder_that_imports_what_needs_it_is_found() {
         "{found:?}"
     );
     let files = [
-        ("wire/mod.rs", "use crate::tidy::store::log::Log;\n"),
+        ("wire/mod.rs", "use crate::store::log::Log;\n"),
         ("store/mod.rs", "pub mod log;\npub mod error;\n"),
-        ("store/error.rs", "use crate::tidy::wire::Frame;\n"),
+        ("store/error.rs", "use crate::wire::Frame;\n"),
         ("store/log.rs", "pub struct Log;\n"),
     ];
     let found = circles(&files);
@@ -153,7 +150,7 @@ fn what_is_given_out_again_is_imported_from_where_it_is_defined() {
         ),
         (
             "node/b.rs",
-            "// Not crate::tidy::node::A.\n#[cfg(test)]\nuse super::A;\n",
+            "// Not crate::node::A.\n#[cfg(test)]\nuse super::A;\n",
         ),
     ]);
     assert!(found.is_empty(), "{found:?}");

@@ -88,7 +88,7 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
     findings
 }
 
-/// The path after each `crate::tidy::` in a line of code.
+/// The path after each `crate::` in a line of code.
 fn crate_paths(code: &str) -> impl Iterator<Item = &str> {
     code.match_indices("crate::")
         .filter(|(at, _)| {

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! fn has_majority(..) -> bool {
-//!     if crate::faults::planted::is(17) {
+//!     if crate::planted::is(17) {
 //!         .. the body with fault 17 ..
 //!     } else {
 //!         .. the body as it is ..
@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn a_fault_gets_a_body_of_its_own() {
         let text = planted("in raft-core/a.rs\n- let y = x;\n+ let y = 0;\n  y").unwrap();
-        let body = "if crate::faults::planted::is(0) {\n let y = 0;\n    y\n} else\n{\n    let y = x; // Why.\n    y\n}\n}\n";
+        let body = "if crate::planted::is(0) {\n let y = 0;\n    y\n} else\n{\n    let y = x; // Why.\n    y\n}\n}\n";
         assert!(text.ends_with(&format!(") -> u8 {{\n{body}")), "{text}");
     }
 
