@@ -4,16 +4,13 @@
 //! change, this takes one line:
 //!
 //! ```no_run
-//! # #[cfg(unix)]
 //! # use raft_admin::reload::reload_on_hangup;
 //! # fn read_file() -> std::io::Result<raft_core::config::Config> { Ok(Default::default()) }
-//! # #[cfg(unix)]
 //! # fn example(node: raft_core::node::Node) {
 //! tokio::spawn(reload_on_hangup(node, read_file));
 //! # }
 //! ```
 
-#[cfg(unix)]
 use std::error::Error;
 use std::fmt;
 
@@ -25,7 +22,6 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::failure::Failure;
 use crate::server::with_values;
-#[cfg(unix)]
 use crate::terminal::say;
 
 /// The result of reading a configuration file again. It prints as one line.
@@ -60,7 +56,7 @@ pub async fn reload(node: &Node, file: &Config) -> Result<Reloaded, SetConfigErr
 /// Calls [`reload`] with what `read` returns, each time this process gets the signal SIGHUP, and prints the result.
 /// Ends when the node stops. Call it within a Tokio runtime.
 ///
-/// Only Unix has this signal. On Windows, call [`reload`] yourself.
+/// Only Unix has this signal. On Windows, this prints that it cannot reload, and ends.
 #[cfg(unix)]
 pub fn reload_on_hangup<E: Error>(
     node: Node,
@@ -87,6 +83,15 @@ pub fn reload_on_hangup<E: Error>(
             say(format_args!("{}", line(node.id().get(), &reloaded)));
         }
     }
+}
+
+/// Prints that this system has no SIGHUP, and ends. Call [`reload`] yourself instead.
+#[cfg(not(unix))]
+pub async fn reload_on_hangup<E: Error>(node: Node, _read: impl Fn() -> Result<Config, E> + Send) {
+    say(format_args!(
+        "node {} cannot reload its settings by SIGHUP on this system: use `raftctl settings`",
+        node.id()
+    ));
 }
 
 /// The result in one line.
