@@ -51,7 +51,7 @@ fn a_process_killed_under_load_loses_nothing_that_it_acknowledged() {
 #[test]
 fn a_process_killed_while_it_creates_its_store_leaves_a_whole_one_or_none() {
     let mut chance = Pcg64::seed_from_u64(2);
-    for cycle in 0..40 {
+    for cycle in 0..sampled(6, 40) {
         let directory = directory();
         let mut child = start(directory.path(), cycle, None);
         let new = "0.0#00000000 0.0#00000000 -".to_owned();

@@ -6,6 +6,7 @@ use std::fs;
 use raft_core::entry::Entry;
 use raft_core::store::StoreError;
 
+use crate::sampled::sampled;
 use crate::used::{Used, assert_holds, change, frames};
 
 /// Entries of several terms and sizes after a purge and a truncation, in several segments.
@@ -38,9 +39,10 @@ fn a_flipped_bit_anywhere_in_the_log_is_damage_or_harmless() {
         let whole = fs::read(&segment).expect("read");
         let frames = frames(&whole);
         let end = frames.last().expect("a frame").end;
-        let framed: usize = frames.iter().map(ExactSizeIterator::len).sum();
+        let is_sampled = |at: &usize| at.is_multiple_of(sampled(7, 1));
+        let framed = frames.iter().cloned().flatten().filter(is_sampled).count();
         let mut noticed = 0;
-        for at in 0..whole.len() {
+        for at in (0..whole.len()).filter(is_sampled) {
             // Bytes after the last frame do not count.
             if at > end && at % 101 != 0 {
                 continue;
