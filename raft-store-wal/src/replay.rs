@@ -77,7 +77,7 @@ fn check_whole(directory: &Path, before: &Replayed, next: &Segment) -> Result<()
 /// The error for a frame at `offset` that was stored and is not intact. `later` is the body of an intact
 /// frame after it.
 fn stored_and_lost(place: &str, offset: u64, found: &Replayed, later: &[u8]) -> StoreError {
-    let lost = found.commits + 1;
+    let lost = found.commits.saturating_add(1);
     let entries = last_in(later).map_or(String::new(), |(group, reached)| {
         let first = found
             .state
@@ -168,7 +168,7 @@ fn go_on(
     let mut unfinished = Vec::new();
     let mut check = found.check;
     while let Some((header, body)) = segment.frame(offset) {
-        if header.commit != found.commits + 1 || header.previous != check {
+        if Some(header.commit) != found.commits.checked_add(1) || header.previous != check {
             break;
         }
         check = header.check;
@@ -186,7 +186,8 @@ fn go_on(
         }
     }
     // The end of an older segment is checked when the next segment is read.
-    if is_newest && let Some(later) = segment.last_frame_after(offset, found.commits + 1) {
+    let torn = found.commits.saturating_add(1);
+    if is_newest && let Some(later) = segment.last_frame_after(offset, torn) {
         return Err(stored_and_lost(place, offset as u64, &found, later));
     }
     Ok(found)

@@ -155,6 +155,10 @@ impl State {
                         state.outline.add(index, entries);
                         first = Some(index);
                     }
+                    Kind::Removal if *group == FIRST_GROUP => {
+                        let frame = format!("the frame at byte {}", place.offset);
+                        return Err(StoreError::damaged(file, frame, &"it removes group zero"));
+                    }
                     Kind::Removal => is_removed = true,
                 }
             }

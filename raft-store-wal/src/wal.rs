@@ -232,7 +232,7 @@ impl Wal {
         let newest = committer.writer.newest_segment();
         let is_idle = |group: &GroupState| {
             let first = group.log.index.first_segment();
-            first.is_some_and(|first| first + IDLE_SEGMENTS <= newest)
+            first.is_some_and(|first| newest.saturating_sub(first) >= IDLE_SEGMENTS)
         };
         let mut idle: Vec<_> = {
             let state = self.state();

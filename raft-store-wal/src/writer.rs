@@ -131,7 +131,7 @@ impl Writer {
         let alignment = BLOCK_BYTES as u64;
         if is_full || self.head.alignment != alignment {
             let head = Head {
-                number: self.head.number + 1,
+                number: self.next_number()?,
                 salt: next_salt(self.head.salt),
                 alignment,
                 ..self.head
@@ -305,6 +305,14 @@ impl Writer {
     /// unnecessary.
     pub(crate) fn has_begun(&self) -> bool {
         self.has_begun
+    }
+
+    fn next_number(&self) -> Result<u64, StoreError> {
+        self.head.number.checked_add(1).ok_or_else(|| {
+            let path = segment::path_of(&self.directory, self.head.number);
+            let detail = "no log has had so many segments";
+            StoreError::damaged(path.display().to_string(), "the header", &detail)
+        })
     }
 
     /// Gives back the segments before `first`, or all but the newest if that is `None`. Their files are kept

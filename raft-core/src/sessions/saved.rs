@@ -190,7 +190,10 @@ fn read_table(from: &mut dyn Read) -> Result<(Table, u64), StateMachineError> {
         }
         let decoded = decode(&record.into());
         let (id, session) = decoded.ok_or_else(|| damaged("the session table is damaged"))?;
-        table.insert(id, session);
+        if !table.insert_saved(id, session) {
+            let text = format!("the session table has session {id}, or its token, twice");
+            return Err(damaged(&text));
+        }
     }
     let (sum, bytes) = (from.sum, from.bytes);
     let mut expected = [0; 4];
@@ -224,9 +227,9 @@ pub(super) fn from_records(records: Vec<SessionRecord>) -> Result<Table, StateMa
         if crc32c::crc32c(bytes) != u32::from_le_bytes(*sum) {
             return Err(bad());
         }
-        match decode(&Bytes::copy_from_slice(bytes)) {
-            Some((id, decoded)) if id == session => table.insert(id, decoded),
-            Some(_) | None => return Err(bad()),
+        let (id, decoded) = decode(&Bytes::copy_from_slice(bytes)).ok_or_else(bad)?;
+        if id != session || !table.insert_saved(id, decoded) {
+            return Err(bad());
         }
     }
     Ok(table)

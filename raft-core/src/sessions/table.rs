@@ -140,8 +140,19 @@ impl Table {
         true
     }
 
-    /// Inserts a session that was saved.
-    pub(super) fn insert(&mut self, id: SessionId, session: Session) {
+    /// Inserts a session that was saved. Returns false if its id or its token is taken: a deadline without
+    /// a session would never expire.
+    #[must_use]
+    pub(super) fn insert_saved(&mut self, id: SessionId, session: Session) -> bool {
+        let has_token = |token| self.tokens.contains_key(&token);
+        let is_new = !self.sessions.contains_key(&id) && !session.token.is_some_and(has_token);
+        if is_new {
+            self.insert(id, session);
+        }
+        is_new
+    }
+
+    fn insert(&mut self, id: SessionId, session: Session) {
         self.deadlines.insert((session.deadline, id));
         self.tokens.extend(session.token.map(|token| (token, id)));
         self.sessions.insert(id, session);

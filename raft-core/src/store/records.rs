@@ -87,10 +87,16 @@ pub fn encode_log(group: GroupId, bounds: LogBounds) -> Vec<u8> {
 pub fn decode_log(place: &str, group: GroupId, sealed: &[u8]) -> Result<LogBounds, StoreError> {
     let name = log_name(group);
     let mut rest = Fields(unseal(place, &name, sealed)?);
-    match (rest.link(), rest.link(), rest.0) {
-        (Some(purged), Some(last), []) => Ok(LogBounds { purged, last }),
-        _ => Err(wrong_size(place, &name)),
+    let (Some(purged), Some(last), []) = (rest.link(), rest.link(), rest.0) else {
+        return Err(wrong_size(place, &name));
+    };
+    // The range of a log ends with the index after its last entry, so that index must exist.
+    let has_end = last.id.index < last.id.index.next();
+    if has_end && (purged == last || purged.id.index < last.id.index) {
+        return Ok(LogBounds { purged, last });
     }
+    let detail = format!("no log begins after {purged} and ends with {last}");
+    Err(StoreError::damaged(place, &name, &detail))
 }
 
 /// The value of [`stable_name`], with its checksum.
@@ -207,6 +213,23 @@ mod records_tests {
         let records = StableRecords::from([("a".to_owned(), vec![1, 2, 3])]);
         let sealed = encode_stable("file", group, &records).unwrap();
         assert_eq!(decode_stable("file", group, &sealed).unwrap(), records);
+    }
+
+    #[test]
+    fn bounds_that_no_log_can_have_are_damage() {
+        let mut other = link(7);
+        other.checksum ^= 1;
+        let mut greatest = link(7);
+        greatest.id.index = LogIndex::new(u64::MAX);
+        for last in [link(6), other, greatest] {
+            let (group, purged) = (GroupId::new(3), link(7));
+            let read = decode_log(
+                "file",
+                group,
+                &encode_log(group, LogBounds { purged, last }),
+            );
+            assert!(read.unwrap_err().is_damage(), "{last}");
+        }
     }
 
     #[test]

@@ -57,8 +57,8 @@ impl SyncCounter {
     /// Makes one commit. `write` gets the commit's number and makes it durable.
     ///
     /// # Errors
-    /// Those of `write` and of the watermark. After any of them every further commit fails with
-    /// [`StoreError::Io`] and writes nothing.
+    /// Those of `write` and of the watermark, or [`StoreError::Damaged`] if the count cannot rise. After any
+    /// of them every further commit fails with [`StoreError::Io`] and writes nothing.
     pub fn commit(
         &mut self,
         operation: &'static str,
@@ -66,7 +66,10 @@ impl SyncCounter {
         write: impl FnOnce(u64) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         self.begin(operation)?;
-        let commits = self.commits + 1;
+        let commits = self.commits.checked_add(1).ok_or_else(|| {
+            let detail = "no store has made so many";
+            StoreError::damaged(&self.place, "the number of commits", &detail)
+        })?;
         write(commits)?;
         self.commits = commits;
         self.last = mark.last.unwrap_or(self.last);

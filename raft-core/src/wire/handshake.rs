@@ -374,6 +374,9 @@ impl Frame {
             [] => (rest, rest),
         };
         let address = std::str::from_utf8(address).map_err(|_| FrameError::Address)?;
+        // Escaping can make an address too long. It is then omitted, as a sender would do.
+        let address =
+            Some(printable(address)).filter(|safe| safe.len() <= Hello::ADDRESS_BYTES_MAX);
         let control: HelloControl = codec::decode("hello", known)?;
         let lane = [Lane::Control, Lane::Bulk, Lane::Snapshot]
             .into_iter()
@@ -393,7 +396,7 @@ impl Frame {
                 epoch: control.epoch,
             },
             to: control.to,
-            address: printable(address),
+            address: address.unwrap_or_default(),
             is_stated: appended.first() == Some(&1),
         })
     }
