@@ -5,6 +5,7 @@
 mod conformance;
 mod crashes;
 mod damage;
+mod fuzzing;
 mod groups;
 mod growth;
 #[cfg(target_os = "linux")]
