@@ -228,6 +228,8 @@ impl Frames {
             };
             let body_at = at + HEADER_BYTES;
             for (index, Range { start, end }) in entries_in(body, group) {
+                // A record beyond the bounds of its frame must not hide the entry that was appended there.
+                while self.records.pop_if(|(last, _)| *last >= index).is_some() {}
                 self.records.push((index, body_at + start..body_at + end));
             }
             self.next += header.frame_bytes();

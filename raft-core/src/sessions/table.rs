@@ -152,7 +152,8 @@ impl Table {
         is_new
     }
 
-    fn insert(&mut self, id: SessionId, session: Session) {
+    /// Inserts a session whose id and token are new.
+    pub(super) fn insert(&mut self, id: SessionId, session: Session) {
         self.deadlines.insert((session.deadline, id));
         self.tokens.extend(session.token.map(|token| (token, id)));
         self.sessions.insert(id, session);
