@@ -297,7 +297,10 @@ fn decode(record: &Bytes) -> Option<(SessionId, Session)> {
         answers,
         token,
     };
-    fields.0.is_empty().then_some((id, session))
+    // A session with a token has one command. Below the floor its answer would not be kept, and it would be
+    // applied again.
+    let is_possible = token.is_none() || floor == Sequence(1);
+    (is_possible && fields.0.is_empty()).then_some((id, session))
 }
 
 /// Computes the checksum of the bytes that pass through.
