@@ -11,6 +11,7 @@ pub mod cli;
 pub mod client;
 pub mod config;
 pub mod demo;
+mod deprecated;
 mod file_ext;
 pub mod kv;
 pub mod local;
@@ -18,4 +19,4 @@ pub mod own;
 pub mod server;
 pub mod session;
 
-use raft_admin::{failure, terminal};
+pub use deprecated::modules::*;

@@ -57,6 +57,7 @@
 
 mod address;
 mod config;
+mod deprecated;
 mod sections;
 mod store;
 #[cfg(feature = "toml")]

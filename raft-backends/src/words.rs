@@ -177,6 +177,7 @@ impl FromStr for TransportKind {
     type Err = UnknownWord;
 
     fn from_str(word: &str) -> Result<Self, UnknownWord> {
+        let word = crate::deprecated::transport_word(word);
         Ok(find(&Self::ALL, "transport", word)?.compiled()?)
     }
 }

@@ -4,6 +4,7 @@ use raft_core::store::{StableKey, StoreError, Stores};
 
 use super::Backend;
 use super::history::{Call, History, State, Step, run};
+pub use crate::deprecated::*;
 
 /// A backend whose device can be made to fail.
 pub trait FaultyBackend: Backend {

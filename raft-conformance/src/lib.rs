@@ -166,6 +166,7 @@ mod calls;
 #[cfg(target_os = "linux")]
 pub mod cost;
 pub mod crash;
+mod deprecated;
 #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
 pub mod disk;
 pub mod faults;

@@ -66,9 +66,11 @@ pub mod typed;
 pub mod units;
 pub mod wire;
 
+mod deprecated;
 mod former_incarnations;
 mod hard_state;
 mod queue;
 
+pub use deprecated::*;
 pub use former_incarnations::FormerIncarnations;
 pub use hard_state::{HardState, Identity};

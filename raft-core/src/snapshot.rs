@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::deprecated::snapshot::*;
 use crate::id::{ChainLink, LogId, Term};
 use crate::membership::Membership;
 use crate::time::ClusterTime;

@@ -3,6 +3,7 @@
 mod incoming;
 mod outgoing;
 
+pub use crate::deprecated::transport::*;
 pub use incoming::{IncomingSnapshot, SnapshotReceiver};
 pub use outgoing::{OutboundSnapshot, SnapshotPart, SnapshotParts};
 

@@ -9,6 +9,8 @@ use std::time::Duration;
 use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::ser::{Serialize, Serializer};
 
+pub use crate::deprecated::units::*;
+
 /// A length of time, written as whole numbers with units, such as `150ms`, `2s` or `1m 30s`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HumanDuration(pub Duration);

@@ -28,6 +28,7 @@ mod clock;
 mod cluster;
 mod damage;
 mod deposed;
+mod deprecated;
 mod disk;
 mod driver;
 mod event;
@@ -76,6 +77,7 @@ pub mod simulate_your_own_machine {}
 pub use adversary::Adversary;
 pub use bandwidth::Bandwidth;
 pub use chance::Chance;
+pub use deprecated::*;
 pub use fault_rates::Mishaps;
 pub use plan::Plan;
 pub use report::{FAULTS, Report, Violation};

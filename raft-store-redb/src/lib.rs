@@ -91,6 +91,7 @@
 
 mod config;
 mod database;
+mod deprecated;
 mod error;
 mod layout;
 mod log;
@@ -105,6 +106,7 @@ mod verified;
 mod tests;
 
 pub use config::RedbConfig;
+pub use deprecated::*;
 pub use open::{compact, open, open_with};
 pub use read_only::open_read_only;
 pub use rebuild::{open_or_rebuild, rebuild};

@@ -134,6 +134,7 @@
 
 mod config;
 mod database;
+mod deprecated;
 mod error;
 mod layout;
 mod log;
@@ -151,6 +152,7 @@ mod tests;
 use raft_rocksdb_fullfsync as _;
 
 pub use config::RocksdbConfig;
+pub use deprecated::*;
 pub use open::{compact, open, open_with};
 pub use read_only::open_read_only;
 pub use rebuild::{open_or_rebuild, rebuild};

@@ -23,6 +23,7 @@
 //! others. The loss of a machine is noticed after [`write_timeout`](TransportConfig::write_timeout) if data
 //! was sent (`TCP_USER_TIMEOUT`, on Linux), and on an idle connection by missing signs of life.
 
+mod deprecated;
 mod plain;
 #[cfg(feature = "tls")]
 mod secure;
@@ -31,6 +32,7 @@ mod secure_stream;
 mod socket;
 mod transport;
 
+pub use deprecated::*;
 #[cfg(feature = "tls")]
 pub use raft_transport_stream::tls::{NamePattern, TlsConfig, TlsError};
 pub use raft_transport_stream::{AuthFailure, TransportConfig, TransportStats};

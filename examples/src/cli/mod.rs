@@ -5,6 +5,7 @@ mod json_log;
 mod logging;
 mod options;
 
+pub use crate::deprecated::cli::*;
 pub use logging::LogFormat;
 pub use options::{KvCommand, KvOptions, ServersOptions};
 

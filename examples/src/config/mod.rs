@@ -4,6 +4,7 @@ mod fields;
 #[cfg(test)]
 mod tests;
 
+pub use crate::deprecated::config::*;
 pub use fields::NodeName;
 pub use raft_backends::{
     Address, BackendConfig, InvalidAddress, StoreConfig, StoreKind, TlsSection, TransportKind,

@@ -90,6 +90,7 @@ mod transfer;
 mod transitions;
 mod unreadable_snapshot;
 
+pub use crate::deprecated::consensus::*;
 pub use effect::{
     ChangeRefusal, Effect, Effects, Fault, InvalidMessage, Leadership, Refusal, RoleName,
     TransferError, Write,

@@ -35,6 +35,7 @@ mod entries;
 mod outline;
 mod proposal;
 
+pub use crate::deprecated::entry::*;
 pub(crate) use batches::Batches;
 pub use entries::Entries;
 pub use outline::LogOutline;

@@ -40,6 +40,7 @@ mod error;
 mod progress;
 mod ticket;
 
+pub use crate::deprecated::migrate::*;
 pub use error::MigrateError;
 pub use progress::{Progress, ProgressFn, Stage};
 

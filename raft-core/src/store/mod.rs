@@ -21,6 +21,7 @@ pub(crate) mod walk;
 mod watermark;
 mod write_buffer;
 
+pub use crate::deprecated::store::*;
 pub use directory::{
     DirectoryLock, create_directory, file_bytes, free_bytes, publish, sync_directory,
 };

@@ -68,6 +68,7 @@
 mod node;
 mod session;
 
+pub use crate::deprecated::typed::*;
 pub use node::{TypedCommands, TypedError, TypedNode};
 pub use session::TypedSession;
 

@@ -121,7 +121,7 @@ impl<S: TypedCommands> TypedNode<S> {
         Ok((applied.id, codec::decode("response", &applied.response)?))
     }
 
-    fn of(node: Node) -> Self {
+    pub(crate) fn of(node: Node) -> Self {
         Self {
             node,
             machine: PhantomData,

@@ -10,6 +10,7 @@ const WORDS: Ring = &[
     "change",
     "codec",
     "config",
+    "deprecated",
     "entry",
     "former_incarnations",
     "hard_state",
@@ -31,6 +32,7 @@ const SHELL: Ring = &["node"];
 
 /// Each module, and the rings it may import besides itself. `None`: everything.
 const TABLE: &[(Ring, Option<&[Ring]>)] = &[
+    (&["deprecated"], None), // Every module gives out its former names from there.
     (WORDS, Some(&[WORDS])),
     (CORE, Some(&[WORDS])),
     (CONTRACTS, Some(&[WORDS, CONTRACTS])),

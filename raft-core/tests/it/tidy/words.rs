@@ -41,7 +41,8 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
         (line.number, comment)
     });
     let mut findings = check_prose(&source.path, comments);
-    for line in &source.lines {
+    let has_former_names = source.path.ends_with("/src/deprecated.rs");
+    for line in source.lines.iter().filter(|_| !has_former_names) {
         for name in private_names(&line.code) {
             findings.push(source.at(line, &name));
         }

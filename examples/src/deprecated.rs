@@ -1,0 +1,92 @@
+//! The former names of renamed items. Programs that use them still compile.
+
+pub(crate) mod modules {
+    // The compiler does not warn of a deprecated re-export.
+    #[cfg(any(feature = "tls", feature = "quic"))]
+    #[doc(hidden)]
+    pub use raft_admin::certs;
+    #[doc(hidden)]
+    pub use raft_admin::{failure, inspect, terminal};
+}
+
+pub(crate) mod cli {
+    #[doc(hidden)]
+    #[deprecated(note = "use `raft_admin::migrate::MigrateOptions`")]
+    pub type MigrateOptions = raft_admin::migrate::MigrateOptions;
+    #[doc(hidden)]
+    #[deprecated(note = "use `raft_admin::recover::RecoverOptions`")]
+    pub type RecoverOptions = raft_admin::recover::RecoverOptions;
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `raft_admin::recover::run`")]
+    pub fn recover(
+        options: &raft_admin::recover::RecoverOptions,
+    ) -> Result<(), crate::failure::Failure> {
+        raft_admin::recover::run(options)
+    }
+}
+
+pub(crate) mod config {
+    #[doc(hidden)]
+    #[deprecated(note = "use `raft_backends::TransportConfig`")]
+    pub type NetworkSection = raft_backends::TransportConfig;
+    #[doc(hidden)]
+    #[deprecated(note = "use `raft_backends::RedbSection`")]
+    pub type RedbSection = raft_backends::RedbSection;
+    #[doc(hidden)]
+    #[deprecated(note = "use `raft_backends::RocksdbSection`")]
+    pub type RocksdbSection = raft_backends::RocksdbSection;
+}
+
+#[cfg(test)]
+#[expect(deprecated, reason = "the former names are tested")]
+mod tests {
+    use std::any::TypeId;
+
+    use crate::{cli, config};
+
+    #[test]
+    fn former_names_name_the_same_types() {
+        assert_eq!(
+            TypeId::of::<cli::MigrateOptions>(),
+            TypeId::of::<raft_admin::migrate::MigrateOptions>()
+        );
+        assert_eq!(
+            TypeId::of::<cli::RecoverOptions>(),
+            TypeId::of::<raft_admin::recover::RecoverOptions>()
+        );
+        assert_eq!(
+            TypeId::of::<config::NetworkSection>(),
+            TypeId::of::<raft_backends::TransportConfig>()
+        );
+        assert_eq!(
+            TypeId::of::<config::RedbSection>(),
+            TypeId::of::<raft_backends::RedbSection>()
+        );
+        assert_eq!(
+            TypeId::of::<config::RocksdbSection>(),
+            TypeId::of::<raft_backends::RocksdbSection>()
+        );
+        assert_eq!(
+            TypeId::of::<crate::inspect::InspectOptions>(),
+            TypeId::of::<raft_admin::inspect::InspectOptions>()
+        );
+        assert_eq!(
+            TypeId::of::<crate::terminal::Table>(),
+            TypeId::of::<raft_admin::terminal::Table>()
+        );
+        #[cfg(any(feature = "tls", feature = "quic"))]
+        assert_eq!(
+            TypeId::of::<crate::certs::CertsOptions>(),
+            TypeId::of::<raft_admin::certs::CertsOptions>()
+        );
+        let _: fn(&cli::RecoverOptions) -> Result<(), crate::failure::Failure> = cli::recover;
+    }
+
+    #[test]
+    fn members_is_another_word_for_status() {
+        use clap::Parser as _;
+        let options = cli::KvOptions::parse_from(["kv", "members", "--servers", "a:1"]);
+        assert!(matches!(options.command, cli::KvCommand::Status { .. }));
+    }
+}
