@@ -13,10 +13,9 @@ use raft_examples::local::LocalCluster;
 const SNAPSHOT_ENTRIES: u64 = 50;
 
 #[tokio::test]
+#[ignore = "starts cargo; scripts/long.sh runs it"]
 async fn a_group_is_upgraded_node_by_node_and_serves_meanwhile() {
-    let Some(released) = released() else {
-        return;
-    };
+    let released = released();
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = LocalCluster::create(&released, directory.path(), "test", 3, |config| {
         unhurried(config);
@@ -90,9 +89,8 @@ async fn write(client: &Client, written: &mut u64, count: u64) {
     }
 }
 
-/// The `kv` of the last release, built beside this one. `None` if the repository's history is missing, as
-/// in a packed copy of the sources.
-fn released() -> Option<PathBuf> {
+/// The `kv` of the last release, built beside this one.
+fn released() -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let commit = fs::read_to_string(root.join("scripts/released")).unwrap();
     let commit = commit.trim();
@@ -101,16 +99,10 @@ fn released() -> Option<PathBuf> {
         git.current_dir(root).args(arguments);
         git
     };
-    // Prints `false` for a repository with its whole history.
-    let history = git(&["rev-parse", "--is-shallow-repository"]).output();
-    if !history.is_ok_and(|said| said.stdout.starts_with(b"false")) {
-        println!("SKIPPED: without the history the last release ({commit}) cannot be built");
-        return None;
-    }
     let is_there = git(&["cat-file", "-e", &format!("{commit}^{{commit}}")]).status();
     assert!(
         is_there.unwrap().success(),
-        "commit {commit} of scripts/released is not in this repository"
+        "commit {commit} of scripts/released is not in this clone: run `git fetch --unshallow`"
     );
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let sources = temporary.join(format!("last-release-{commit}"));
@@ -127,15 +119,16 @@ fn released() -> Option<PathBuf> {
         // Renamed, so that it does not replace this build's program.
         let programs = unpacked.path().join("examples/src/bin");
         fs::copy(programs.join("kv.rs"), programs.join("kv-released.rs")).unwrap();
-        // Under the same version, Cargo would take the old crates for those of this build.
+        // Under the same version, Cargo would take the old crates for those of this build, or of another release.
         let manifest = unpacked.path().join("Cargo.toml");
         let text = fs::read_to_string(&manifest).unwrap();
         let version = concat!("\"", env!("CARGO_PKG_VERSION"), "\"");
         assert!(text.contains(version));
-        fs::write(manifest, text.replace(version, "\"0.0.0\"")).unwrap();
+        let own_version = format!("\"0.0.0-r{commit}\"");
+        fs::write(manifest, text.replace(version, &own_version)).unwrap();
         fs::rename(unpacked.keep(), &sources).unwrap();
     }
-    Some(build(&sources, temporary.parent().unwrap()))
+    build(&sources, temporary.parent().unwrap())
 }
 
 /// Builds in the same directory and with the same features, because the dependencies are compiled there

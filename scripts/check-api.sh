@@ -1,0 +1,97 @@
+#!/usr/bin/env bash
+# Fails if a library crate no longer has the public API or the features of the commit in scripts/released.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+# shellcheck source=scripts/lib.sh
+. scripts/lib.sh
+
+# It must read the JSON of the toolchain's rustdoc, whose format changes with most versions of Rust.
+tool_version=0.51.0
+tool="$tools_directory/bin/cargo-semver-checks"
+
+need_semver_checks() {
+  [ "$("$tool" semver-checks --version 2>/dev/null)" = "cargo-semver-checks $tool_version" ] && return
+  echo "installing cargo-semver-checks $tool_version into $tools_directory, once: some minutes"
+  # Full optimisation takes far longer than it ever saves.
+  CARGO_TARGET_DIR="$scratch/tool" CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off \
+    CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 \
+    cargo install --locked --force --root "$tools_directory" "cargo-semver-checks@$tool_version" ||
+    fail "cannot install cargo-semver-checks $tool_version, which needs Rust 1.93 or later"
+}
+
+# One line for each feature that these options turn on: the crate, the feature and the word $1.
+features() {
+  cargo tree --locked --workspace --depth 0 --edges normal --prefix none --format '{p} {f}' "${@:2}" |
+    awk -v kind="$1" '$NF !~ /\)$/ { count = split($NF, names, ","); for (i = 1; i <= count; i++) print $1, names[i], kind }'
+}
+
+# Describes the workspace of the current directory in the new directory $1: a JSON file for each library, and the features.
+describe() {
+  mkdir "$1"
+  rm -f "$CARGO_TARGET_DIR"/doc/*.json
+  RUSTDOC="$scratch/rustdoc" \
+    RUSTDOCFLAGS="-Z unstable-options --output-format json --document-private-items --document-hidden-items --cap-lints allow" \
+    cargo doc --quiet --locked --workspace --all-features --lib --no-deps
+  mv "$CARGO_TARGET_DIR"/doc/*.json "$1"
+  { features exists --all-features && features is-default; } | LC_ALL=C sort -u >"$1/features"
+}
+
+describe_release() {
+  git cat-file -e "$commit^{commit}" 2>/dev/null ||
+    fail "commit $commit of scripts/released is not in this clone: run 'git fetch --unshallow'"
+  echo "describing the API of $commit, once"
+  mkdir "$scratch/sources"
+  git archive "$commit" | tar -x -C "$scratch/sources"
+  (
+    cd "$scratch/sources"
+    # Under the same version, Cargo would take the released crates for those of the working tree.
+    version="$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)"
+    renamed="s/version = \"$version\"/version = \"0.0.0-r$commit\"/"
+    sed -i.old -e "/^version = /$renamed" -e "/path = /$renamed" Cargo.toml
+    cargo update --quiet --workspace
+    describe "$scratch/released"
+  )
+  mkdir -p "$(dirname "$released")"
+  # Renamed within one directory, so that an interrupted run leaves no half of it.
+  mv "$scratch/released" "$released.$$"
+  mv "$released.$$" "$released"
+}
+
+need_toolchain
+need_rocksdb
+CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-target}"
+mkdir -p "$CARGO_TARGET_DIR"
+CARGO_TARGET_DIR="$(cd "$CARGO_TARGET_DIR" && pwd)"
+export CARGO_TARGET_DIR
+scratch="$(mktemp -d)"
+trap 'rm -rf "$scratch"' EXIT
+need_semver_checks
+
+# Only rustdoc may see this variable. Build scripts watch it, and all dependencies would be compiled again.
+printf '#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec "%s" "$@"\n' "$(rustc --print sysroot)/bin/rustdoc" >"$scratch/rustdoc"
+chmod +x "$scratch/rustdoc"
+
+commit="$(cat scripts/released)"
+released="$cache_directory/api/$commit-$(rustc -vV | cksum | cut -d ' ' -f 1)"
+[ -d "$released" ] || describe_release
+describe "$scratch/current"
+
+broken=()
+for baseline in "$released"/*.json; do
+  file="$(basename "$baseline")"
+  # As a minor release, any breaking change fails, whatever the version numbers are.
+  if "$tool" semver-checks --release-type minor --baseline-rustdoc "$baseline" \
+    --current-rustdoc "$scratch/current/$file" >"$scratch/said" 2>&1; then
+    echo "${file%.json}: compatible"
+  else
+    cat "$scratch/said"
+    broken+=("${file%.json}")
+  fi
+done
+while read -r crate feature kind; do
+  echo "$crate: the feature $feature has changed; in the release it ${kind/-/ }"
+  broken+=("$crate/$feature")
+done < <(LC_ALL=C comm -23 "$released/features" "$scratch/current/features")
+
+[ "${#broken[@]}" = 0 ] ||
+  fail "not compatible with the release $commit: ${broken[*]}. Keep the old item and deprecate it"
