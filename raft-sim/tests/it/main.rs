@@ -2,4 +2,6 @@
 
 mod faults;
 mod model;
+#[path = "../../../raft-conformance/tests/it/sampled.rs"]
+mod sampled;
 mod simulation;

@@ -2,6 +2,8 @@
 
 use raft_sim::model::{self, Bounds, End, Report, Start};
 
+use crate::sampled::sampled;
+
 fn search(set: impl FnOnce(&mut Bounds)) -> Report {
     let mut bounds = Bounds::default();
     set(&mut bounds);
@@ -13,7 +15,7 @@ fn search(set: impl FnOnce(&mut Bounds)) -> Report {
 
 #[test]
 fn a_crash_between_any_two_actions_breaks_nothing() {
-    let report = search(|bounds| bounds.depth = 12);
+    let report = search(|bounds| bounds.depth = sampled(10, 12));
     println!("{report:?}");
     assert_ne!(report.end, End::CutOff);
     assert!(report.elections_most >= 2 && report.committed_most >= 2);
@@ -73,7 +75,7 @@ fn small(bounds: &mut Bounds) {
 fn transfers_break_nothing() {
     let report = search(|bounds| {
         small(bounds);
-        bounds.depth = 14;
+        bounds.depth = sampled(12, 14);
         bounds.transfers = 2;
     });
     println!("{report:?}");
@@ -96,7 +98,7 @@ fn changes_of_membership_break_nothing() {
 fn two_changes_of_membership_break_nothing() {
     let report = search(|bounds| {
         small(bounds);
-        bounds.depth = 11;
+        bounds.depth = sampled(10, 11);
         bounds.timeouts = 2;
         bounds.changes = 2;
     });

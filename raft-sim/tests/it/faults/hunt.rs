@@ -102,6 +102,8 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
         Finder::Model(name) => {
             let mut command = copy.test("raft-sim", "it");
             command.args(["--exact", &format!("model::{name}")]);
+            // Some faults show only at the full depth.
+            command.env("RAFT_LONG", "1");
             command
         }
         Finder::Unit(name) => {
