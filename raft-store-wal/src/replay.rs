@@ -129,6 +129,10 @@ fn begin(segment: &Segment, before: Option<Replayed>, place: &str) -> Result<Rep
     let Some((header, body)) = segment.frame(HEAD_BYTES) else {
         return Err(damaged("it is not intact"));
     };
+    // Readers skip the gap before the next commit only after a last frame.
+    if !header.is_last {
+        return Err(damaged("it does not end a commit"));
+    }
     let end = (HEAD_BYTES + header.frame_bytes()) as u64;
     let end = end.next_multiple_of(segment.head.alignment);
     let mut state = State::new(StableRecords::new());
