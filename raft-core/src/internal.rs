@@ -1,7 +1,6 @@
-//! The parts of a node that the simulator (`raft-sim`) uses besides the public API. They do no input or output
-//! of their own.
+//! What the simulator (`raft-sim`) and this project's stores use besides the public API.
 //!
-//! Only `raft-sim` of the same version may use this module. Anything in it may change in any release.
+//! Only those crates of the same version may use this module. Anything in it may change in any release.
 
 use std::io;
 
@@ -19,6 +18,7 @@ pub use crate::node::stated_addresses::{StatedAddresses, change_of};
 pub use crate::node::stores::{Recovered, Who};
 pub use crate::sessions::reply::Reply;
 pub use crate::sessions::request::{Call, Once, Request, Sequence};
+pub use crate::store::directory_format::record_format;
 pub use crate::store::marks::{Found, MARK_BYTES, encode_mark, marks_head};
 
 use crate::change::MembershipChange;

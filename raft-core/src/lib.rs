@@ -67,6 +67,7 @@ pub mod units;
 pub mod wire;
 
 mod deprecated;
+mod first_release;
 mod former_incarnations;
 mod hard_state;
 mod queue;

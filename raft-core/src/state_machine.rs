@@ -72,6 +72,15 @@ pub trait StateMachine: Send + 'static {
         CommandVersions::default()
     }
 
+    /// Converts a command from an entry of format 1, which only the first release wrote, before it is
+    /// [applied](StateMachine::apply). By default the command stays as it is.
+    ///
+    /// [`Sessions`](crate::sessions::Sessions) converts its own commands here, so a machine that wraps
+    /// `Sessions` must pass the call on. The result must depend on the command alone.
+    fn upgrade_first_format(&self, command: Bytes) -> Bytes {
+        command
+    }
+
     /// The last command whose effect is durable, for a machine that keeps its state on disk; `None` for a
     /// machine that starts empty. Later commands are applied again after a restart.
     fn last_applied(&self) -> Option<LogId> {

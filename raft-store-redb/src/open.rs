@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use raft_core::internal::record_format;
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     DirectoryLock, FileSnapshotStore, Rebuild, SnapshotStore, StoreError, Stores, Watermark,
@@ -59,6 +60,7 @@ fn open_directory(
 ) -> Result<(Database, FileSnapshotStore), StoreError> {
     create_directory(directory)?;
     let lock = DirectoryLock::acquire(directory)?;
+    record_format(directory)?;
     let paths = Paths::new(directory);
     let beginning = Rebuild::new(directory, &lock, DATABASE, &[FLOOR]);
     rebuild::finish(&beginning, &paths, config)?;

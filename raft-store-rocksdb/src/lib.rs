@@ -11,6 +11,7 @@
 //! ```text
 //! data/node-1/
 //!   lock            held by the process that has the directory open
+//!   raft-format-2   empty; its name is the format version
 //!   raft.rocksdb/   the log, term and vote, identity
 //!   floor           the watermark: how far the database had got, see raft_core::store::Watermark
 //!   snapshots/      see raft_core::store::FileSnapshotStore

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use raft_core::internal::record_format;
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     DirectoryLock, FileSnapshotStore, Rebuild, SnapshotStore, StoreError, Stores, Watermark,
@@ -63,6 +64,7 @@ fn open_directory(
 ) -> Result<(Database, FileSnapshotStore), StoreError> {
     create_directory(directory)?;
     let lock = DirectoryLock::acquire(directory)?;
+    record_format(directory)?;
     let paths = Paths::new(directory);
     let beginning = Rebuild::new(directory, &lock, DATABASE, &[FLOOR, TORN]);
     rebuild::finish(&beginning, &paths, config)?;

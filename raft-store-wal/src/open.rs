@@ -4,6 +4,7 @@ use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
 use std::path::{Path, PathBuf};
 
+use raft_core::internal::record_format;
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     DirectoryLock, FileSnapshotStore, Rebuild, SnapshotStore, StoreError, Stores, Watermark,
@@ -41,6 +42,7 @@ pub fn open_with(directory: impl AsRef<Path>, config: &WalConfig) -> Result<Stor
 pub(crate) fn open_log(directory: &Path, config: &WalConfig) -> Result<Wal, StoreError> {
     create_directory(directory)?;
     let lock = DirectoryLock::acquire(directory)?;
+    record_format(directory)?;
     let paths = Paths::new(directory);
     rebuild::finish(&Rebuild::new(directory, &lock, LOG, &[FLOOR]), &paths)?;
     if !exists(&paths.log)? {

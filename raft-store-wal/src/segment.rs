@@ -76,8 +76,13 @@ impl Head {
 
     /// The version in the header of a later build.
     fn unknown_version(bytes: &[u8]) -> Option<String> {
-        let version = Self::checked(bytes)?.strip_prefix(b"raftwal")?.first()?;
-        (!b"12".contains(version)).then(|| char::from(*version).to_string())
+        let (version, rest) = bytes.strip_prefix(b"raftwal")?.split_first()?;
+        let rest = rest.get(..HEAD_BYTES - MAGIC.len()).unwrap_or(rest);
+        // A later head may have any layout. But one that is intact with a known version is corrupt, and so
+        // is one whose write was cut off before the version.
+        let is_ours = |magic: &[u8]| Self::checked(&[magic, rest].concat()).is_some();
+        let is_later = !b"12\0".contains(version) && !is_ours(MAGIC) && !is_ours(FIRST_MAGIC);
+        is_later.then(|| version.escape_ascii().to_string())
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {

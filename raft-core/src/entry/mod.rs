@@ -32,12 +32,15 @@
 
 mod batches;
 mod entries;
+mod fields;
+mod first_format;
 mod outline;
 mod proposal;
 
 pub use crate::deprecated::entry::*;
 pub(crate) use batches::Batches;
 pub use entries::Entries;
+pub(crate) use first_format::current_size;
 pub use outline::LogOutline;
 pub(crate) use outline::OutlinedEntry;
 pub use proposal::Proposal;
@@ -48,6 +51,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
+use self::fields::Fields;
 use crate::codec::{self, CodecError};
 use crate::id::{ChainLink, LogId, LogIndex, Term};
 use crate::membership::Membership;
@@ -56,7 +60,7 @@ use crate::time::ClusterTime;
 
 /// The size of a record's header.
 pub const HEADER_BYTES: usize = CHECK_AT + 4;
-/// The version that this build writes, and the only one it reads. Version 1 had no commit index.
+/// The version of new entries. This build also reads version 1, and sends such entries as version 3.
 pub const RECORD_VERSION: u8 = 2;
 
 const COMMAND_VERSION_AT: usize = 2;
@@ -84,6 +88,7 @@ pub struct Entry {
     previous: u32,
     payload_check: u32,
     check: u32,
+    is_of_first_format: bool,
     payload: Payload,
 }
 
@@ -267,6 +272,7 @@ impl Entry {
             previous,
             payload_check,
             check: 0,
+            is_of_first_format: false,
             payload,
         };
         entry.check = crc32c::crc32c(entry.unchecked_header().as_slice());
@@ -331,6 +337,11 @@ impl Entry {
             && self.previous == previous.checksum
     }
 
+    /// Whether the entry was created in format 1.
+    pub(crate) fn is_of_first_format(&self) -> bool {
+        self.is_of_first_format
+    }
+
     /// Bytes of the record: header and payload.
     pub fn record_bytes(&self) -> usize {
         HEADER_BYTES + self.payload.bytes().len()
@@ -341,7 +352,11 @@ impl Entry {
         let mut header = [0; HEADER_BYTES];
         let (head, check) = header.split_at_mut(CHECK_AT);
         head.copy_from_slice(&self.unchecked_header());
-        check.copy_from_slice(&self.check.to_le_bytes());
+        let sum = match self.is_of_first_format {
+            true => crc32c::crc32c(head),
+            false => self.check,
+        };
+        check.copy_from_slice(&sum.to_le_bytes());
         header
     }
 
@@ -357,14 +372,22 @@ impl Entry {
     /// # Errors
     /// [`RecordError`], for any bytes that are not an intact record of a known format.
     pub fn decode(record: &Bytes) -> Result<Self, RecordError> {
-        let header = record
-            .first_chunk::<HEADER_BYTES>()
-            .ok_or(RecordError::Short {
-                have: record.len(),
-                need: HEADER_BYTES,
-            })?;
-        let payload = record.slice(HEADER_BYTES..);
-        Self::from_parts(header, payload)
+        Self::decode_with(record, |payload| record.slice_ref(payload))
+    }
+
+    /// As [`Entry::decode`]. `keep` shares or copies the payload.
+    pub(crate) fn decode_with(
+        record: &[u8],
+        keep: impl FnOnce(&[u8]) -> Bytes,
+    ) -> Result<Self, RecordError> {
+        if record.first() == Some(&first_format::VERSION) {
+            return first_format::decode(record);
+        }
+        let (header, payload) = record.split_first_chunk().ok_or(RecordError::Short {
+            have: record.len(),
+            need: HEADER_BYTES,
+        })?;
+        Self::from_parts(header, keep(payload))
     }
 
     /// Takes the record at the front of `records`, and verifies both checksums. The payload shares
@@ -420,6 +443,7 @@ impl Entry {
             previous: fields.previous,
             payload_check: fields.payload_check,
             check: fields.check,
+            is_of_first_format: fields.version == first_format::WIDENED_VERSION,
             payload: fields.payload(payload)?,
         })
     }
@@ -437,8 +461,12 @@ impl Entry {
         // The length fits: configuration bounds an entry far below 4 GiB, and `Proposal` payloads
         // over that bound are refused before they get here.
         let length = u32::try_from(self.payload.bytes().len()).unwrap_or(u32::MAX);
+        let version = match self.is_of_first_format {
+            true => first_format::WIDENED_VERSION,
+            false => RECORD_VERSION,
+        };
         let fields: [(usize, &[u8]); 10] = [
-            (0, &[RECORD_VERSION, self.payload.kind()]),
+            (0, &[version, self.payload.kind()]),
             (COMMAND_VERSION_AT, &self.command_version.to_le_bytes()),
             (LENGTH_AT, &length.to_le_bytes()),
             (INDEX_AT, &self.id.index.get().to_le_bytes()),
@@ -469,91 +497,6 @@ impl fmt::Debug for Entry {
             Payload::Restoration { part, .. } => write!(f, "{} {part:?}", self.id),
         }
     }
-}
-
-/// A header whose checksum holds, taken apart.
-#[derive(Clone, Debug)]
-struct Fields {
-    version: u8,
-    kind: u8,
-    length: usize,
-    id: LogId,
-    command_version: u16,
-    time: ClusterTime,
-    committed: LogIndex,
-    previous: u32,
-    payload_check: u32,
-    check: u32,
-}
-
-impl Fields {
-    fn verified(header: &[u8; HEADER_BYTES]) -> Result<Self, RecordError> {
-        let u32_at = |at: usize| u32::from_le_bytes(array_at(header, at));
-        let u64_at = |at: usize| u64::from_le_bytes(array_at(header, at));
-        let (checked, _) = header.split_at(CHECK_AT);
-        let (found, expected) = (crc32c::crc32c(checked), u32_at(CHECK_AT));
-        if found != expected {
-            return Err(RecordError::Header { found, expected });
-        }
-        let [version, kind] = array_at(header, 0);
-        let id = LogId::new(Term::new(u64_at(TERM_AT)), LogIndex::new(u64_at(INDEX_AT)));
-        if version != RECORD_VERSION || kind > KIND_RESTORATION {
-            return Err(RecordError::Unknown { id, version, kind });
-        }
-        Ok(Self {
-            version,
-            kind,
-            length: u32_at(LENGTH_AT) as usize,
-            id,
-            command_version: u16::from_le_bytes(array_at(header, COMMAND_VERSION_AT)),
-            time: ClusterTime::from_micros(u64_at(TIME_AT)),
-            committed: LogIndex::new(u64_at(COMMITTED_AT)),
-            previous: u32_at(PREVIOUS_AT),
-            payload_check: u32_at(PAYLOAD_CHECK_AT),
-            check: expected,
-        })
-    }
-
-    fn payload(&self, payload: Bytes) -> Result<Payload, RecordError> {
-        match self.kind {
-            KIND_BLANK if payload.is_empty() => Ok(Payload::Blank),
-            KIND_COMMAND => Ok(Payload::Command(payload)),
-            KIND_MEMBERSHIP => {
-                let membership =
-                    Membership::decode(&payload).map_err(|source| RecordError::Membership {
-                        id: self.id,
-                        source,
-                    })?;
-                Ok(Payload::Membership {
-                    membership: Arc::new(membership),
-                    encoded: payload,
-                })
-            }
-            KIND_RESTORATION => {
-                let part = Restoration::decode(&payload);
-                let part = part.ok_or(RecordError::Restoration { id: self.id })?;
-                Ok(Payload::Restoration {
-                    part: Arc::new(part),
-                    encoded: payload,
-                })
-            }
-            kind => Err(RecordError::Unknown {
-                id: self.id,
-                version: self.version,
-                kind,
-            }),
-        }
-    }
-}
-
-#[expect(
-    clippy::indexing_slicing,
-    reason = "called with constant offsets inside the header"
-)]
-fn array_at<const N: usize>(header: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
-    let mut bytes = [0; N];
-    bytes.copy_from_slice(&header[at..at + N]);
-    bytes
 }
 
 const _: () = assert!(

@@ -285,11 +285,13 @@ impl Applier {
         match entry.payload() {
             Payload::Blank | Payload::Restoration { .. } => {}
             Payload::Command(_) if self.has_kept(entry)? => {}
-            Payload::Command(command) => self.batch.push(Committed {
-                id: entry.id(),
-                time: entry.time(),
-                command: command.clone(),
-            }),
+            Payload::Command(command) => {
+                let (id, time, mut command) = (entry.id(), entry.time(), command.clone());
+                if entry.is_of_first_format() {
+                    command = self.call(|machine| Ok(machine.upgrade_first_format(command)))?;
+                }
+                self.batch.push(Committed { id, time, command });
+            }
             Payload::Membership { .. } => {
                 self.flush(progress)?;
                 self.tell_membership()?;

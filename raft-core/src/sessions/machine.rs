@@ -7,7 +7,7 @@ use ::bytes::Bytes;
 
 use super::batch::Batch;
 use super::durable::{DurableSessions, RecordsOf, SessionRecord};
-use super::request::machine_command;
+use super::request::{Request, machine_command};
 use super::saved;
 use super::table::Table;
 use crate::id::LogId;
@@ -142,6 +142,10 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
                 None => Some(0),
             }
         })
+    }
+
+    fn upgrade_first_format(&self, command: Bytes) -> Bytes {
+        Request::decode_first_format(command).encode()
     }
 
     fn last_applied(&self) -> Option<LogId> {

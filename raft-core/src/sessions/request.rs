@@ -124,6 +124,7 @@ pub(crate) fn is_of_a_session(payload: &[u8]) -> bool {
 }
 
 const MAGIC: &[u8; 8] = &[0xf9, 0xca, 0xdd, 0x19, 0x41, 0x3a, 0x15, 0x3d];
+const FIRST_MAGIC: u8 = 0x5e;
 const VERSION: u8 = 2;
 const OPEN: u8 = 1;
 const EXECUTE: u8 = 2;
@@ -188,6 +189,17 @@ impl Request {
         }
         let rest = bytes.slice(PREFIX_BYTES..);
         Ok(Self::decode_fields(*kind, &rest).unwrap_or_else(plain))
+    }
+
+    /// Decodes a command from an entry of format 1. Its prefix is too short to tell it from a machine's own
+    /// command in any later entry. The fields are the same.
+    pub(super) fn decode_first_format(bytes: Bytes) -> Self {
+        let [FIRST_MAGIC, 1, kind @ OPEN..=PLAIN, 0, fields @ ..] = bytes.as_ref() else {
+            return Self::Plain(bytes);
+        };
+        // A malformed request had no effect, and neither has this one: no session has the index zero.
+        let nothing = Self::KeepAlive(SessionId::new(LogIndex::ZERO));
+        Self::decode_fields(*kind, &bytes.slice_ref(fields)).unwrap_or(nothing)
     }
 
     fn decode_fields(kind: u8, rest: &Bytes) -> Option<Self> {
@@ -369,6 +381,17 @@ mod tests {
             let unknown = UnknownRequest { version, kind };
             assert_eq!(Request::decode(&newer.into()), Err(unknown));
         }
+    }
+
+    #[test]
+    fn a_request_of_the_first_format_counts_only_in_an_entry_of_that_format() {
+        let close = Bytes::from([&[0x5e, 1, CLOSE, 0][..], &7_u64.to_le_bytes()].concat());
+        let session = |index| SessionId::new(LogIndex::new(index));
+        let decode = Request::decode_first_format;
+        assert_eq!(decode(close.clone()), Request::Close(session(7)));
+        assert_eq!(decode(close.slice(..9)), Request::KeepAlive(session(0)));
+        assert_eq!(decode(close.slice(1..)), Request::Plain(close.slice(1..)));
+        assert_eq!(Request::decode(&close), Ok(Request::Plain(close)));
     }
 
     #[test]

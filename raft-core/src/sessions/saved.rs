@@ -2,7 +2,8 @@
 //!
 //! While no session is open, a snapshot holds only the machine's bytes, as without [`super::Sessions`]. So
 //! older snapshots can be read, and members with and without sessions read each other's. An empty table is
-//! written only if the machine's own bytes begin with the magic, which is random.
+//! written only if the machine's own bytes begin like a table. The magic is random. Version 1 has the magic
+//! `sessions` and the same layout, and is read too.
 //!
 //! ```text
 //!  snapshot: | magic (8) | version (4) | count (4) | count records | crc32c of all (4) | machine ...
@@ -30,6 +31,9 @@ use crate::time::ClusterTime;
 
 const MAGIC: &[u8; 8] = &[0xfd, 0x02, 0xa7, 0xe9, 0xa3, 0xc6, 0xdc, 0xc3];
 const VERSION: u32 = 2;
+/// The magic and the version of version 1. That magic alone could begin a machine's own text.
+const FIRST_HEAD: &[u8; HEAD_BYTES] = b"sessions\x01\0\0\0";
+const HEAD_BYTES: usize = MAGIC.len() + 4;
 const TOO_LARGE: u32 = u32::MAX;
 
 /// The bytes after the table in a snapshot: those of the machine.
@@ -99,15 +103,19 @@ pub(crate) fn refuse_sessions(from: &mut dyn Read) -> Result<impl Read, StateMac
 /// Whether a snapshot begins with a table, and the bytes that were read to find out.
 fn begins_with_table(from: &mut dyn Read) -> io::Result<(bool, Vec<u8>)> {
     let mut first = Vec::new();
-    from.take(MAGIC.len() as u64).read_to_end(&mut first)?;
-    Ok((first == MAGIC, first))
+    from.take(HEAD_BYTES as u64).read_to_end(&mut first)?;
+    Ok((is_table_head(&first), first))
+}
+
+fn is_table_head(first: &[u8]) -> bool {
+    first.starts_with(MAGIC) || first == FIRST_HEAD
 }
 
 /// Passes on the bytes of a machine without sessions, and writes an empty table before them if they would
 /// be taken for a table.
 struct WithoutTable<'a> {
     out: &'a mut dyn Write,
-    /// The first bytes, as long as they may turn out to be the magic.
+    /// The first bytes, as long as they may turn out to be the head of a table.
     held_back: Option<Vec<u8>>,
 }
 
@@ -116,7 +124,7 @@ impl WithoutTable<'_> {
         let Some(first) = self.held_back.take() else {
             return Ok(());
         };
-        if first == MAGIC {
+        if is_table_head(&first) {
             write_table(&Table::default(), self.out)?;
         }
         self.out.write_all(&first)
@@ -128,10 +136,10 @@ impl Write for WithoutTable<'_> {
         let Some(first) = &mut self.held_back else {
             return self.out.write(bytes);
         };
-        let missing = MAGIC.len() - first.len();
+        let missing = HEAD_BYTES - first.len();
         let taken = bytes.get(..missing).unwrap_or(bytes);
         first.extend_from_slice(taken);
-        if first.len() == MAGIC.len() || !MAGIC.starts_with(first) {
+        if is_table_head(first) || !(MAGIC.starts_with(first) || FIRST_HEAD.starts_with(first)) {
             self.let_go()?;
         }
         Ok(taken.len())
@@ -168,9 +176,10 @@ fn read_table(from: &mut dyn Read) -> Result<(Table, u64), StateMachineError> {
         sum: 0,
         bytes: 0,
     };
-    let _: [u8; MAGIC.len()] = array(&mut from)?;
-    let version = u32::from_le_bytes(array(&mut from)?);
-    if version != VERSION {
+    let head: [u8; HEAD_BYTES] = array(&mut from)?;
+    let [.., a, b, c, d] = head;
+    let version = u32::from_le_bytes([a, b, c, d]);
+    if version != VERSION && head != *FIRST_HEAD {
         return Err(StateMachineError::new(format!(
             "the session table has format {version}, and this build reads {VERSION}: upgrade before you \
              start it on this data"
@@ -349,4 +358,30 @@ fn length(length: usize) -> io::Result<u32> {
 
 fn damaged(text: &str) -> StateMachineError {
     io::Error::new(io::ErrorKind::InvalidData, text).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machines_bytes_that_begin_like_a_table_of_version_1_stay_its_own() {
+        for (own, is_escaped) in [
+            (&b"sessions\x01\0\0\0x"[..], true),
+            (b"sessions = 3", false),
+        ] {
+            let mut snapshot = Vec::new();
+            write_snapshot(
+                &Table::default(),
+                SnapshotView::of_bytes(own),
+                &mut snapshot,
+            )
+            .unwrap();
+            assert_eq!(snapshot != own, is_escaped);
+            let (mut rest, mut read) = (snapshot.as_slice(), Vec::new());
+            let (_, part) = read_snapshot(&mut rest).unwrap();
+            part.bytes(&mut rest).read_to_end(&mut read).unwrap();
+            assert_eq!(read, own);
+        }
+    }
 }

@@ -4,7 +4,7 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::Path;
 
-use super::StoreError;
+use super::{StoreError, directory_format};
 
 /// Makes the names in `directory` durable, for files that were created, renamed or removed there.
 ///
@@ -140,7 +140,10 @@ impl DirectoryLock {
     ///
     /// # Errors
     /// [`StoreError::InUse`] if it has an owner, [`StoreError::Io`] if the file cannot be locked.
+    /// [`StoreError::Format`] if a later build has recorded a format that this one cannot read; nothing is
+    /// written then.
     pub fn acquire(directory: &Path) -> Result<Self, StoreError> {
+        directory_format::check(directory)?;
         let path = directory.join("lock");
         let place = path.display().to_string();
         let mut options = File::options();
@@ -165,6 +168,7 @@ impl DirectoryLock {
     /// # Errors
     /// As [`DirectoryLock::acquire`].
     pub fn share(directory: &Path) -> Result<Self, StoreError> {
+        directory_format::check(directory)?;
         let path = directory.join("lock");
         let place = path.display().to_string();
         let file = match File::open(&path) {

@@ -95,7 +95,7 @@ pub enum StoreError {
     },
     /// This build cannot read the format.
     #[error(
-        "{place} has format {found}, this build reads {known}: use the build that wrote it, or migrate"
+        "{place} has format {found}, this build reads {known}: start the build that wrote it, or a later one; the data is unchanged"
     )]
     Format {
         /// The file or directory.

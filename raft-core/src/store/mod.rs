@@ -2,6 +2,7 @@
 
 pub(crate) mod contents;
 mod directory;
+pub(crate) mod directory_format;
 mod error;
 mod file_snapshot;
 mod log;

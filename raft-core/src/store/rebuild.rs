@@ -28,10 +28,10 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::directory::{DirectoryLock, create_directory, publish, sync_directory};
-use super::file_snapshot::FileSnapshotStore;
+use super::file_snapshot::{FileSnapshotStore, ReadOnlySnapshots};
 use super::records::StableRecords;
 use super::{MigrationMarker, SnapshotStore, StableKey, StableRecord, StoreError};
-use crate::codec;
+use crate::codec::{self, CodecError};
 use crate::former_incarnations::FormerIncarnations;
 use crate::snapshot::SnapshotMeta;
 
@@ -90,13 +90,15 @@ impl<'a> Rebuild<'a> {
     ///
     /// # Errors
     /// [`StoreError::KeepsFailing`] if this directory was rebuilt too often, [`StoreError::Moved`] or
-    /// [`StoreError::Unfinished`] if its node runs on other stores, and any other error of `records`,
-    /// because its cause may be mended. Nothing has changed then.
+    /// [`StoreError::Unfinished`] if its node runs on other stores, [`StoreError::Format`] for a snapshot
+    /// of a later build, and any other error of `records`, because its cause may be mended. Nothing has changed then.
     pub fn begin(
         &self,
         reason: &str,
         records: impl FnOnce() -> Result<StableRecords, StoreError>,
     ) -> Result<(), StoreError> {
+        // A snapshot of an unknown format must stop the rebuild before it has moved anything.
+        ReadOnlySnapshots::open(self.path(SNAPSHOTS))?.list()?;
         match self.is_under_way() {
             Ok(true) => Ok(()),
             Ok(false) if exists(&self.path(self.database))? => {
@@ -220,8 +222,8 @@ impl<'a> Rebuild<'a> {
                 "checksum {found:08x}, expected {expected:08x}"
             )));
         };
-        let marker: Marker = codec::decode("marker", encoded).map_err(|error| damaged(&error))?;
-        Ok(Some(marker))
+        let marker = codec::decode("marker", encoded).or_else(|_| first_marker(encoded));
+        Ok(Some(marker.map_err(|error| damaged(&error))?))
     }
 
     fn publish_marker(&self, marker: &Marker) -> Result<(), StoreError> {
@@ -241,6 +243,25 @@ impl<'a> Rebuild<'a> {
     fn path(&self, name: &str) -> PathBuf {
         self.directory.join(name)
     }
+}
+
+/// Decodes a marker of the first release, which lacks [`FormerIncarnations::stores_were_empty`].
+fn first_marker(encoded: &[u8]) -> Result<Marker, CodecError> {
+    let ((identity, earlier, unknown, reason, is_repaired), aside, is_moved) =
+        codec::decode("marker", encoded)?;
+    let former = FormerIncarnations {
+        identity,
+        earlier,
+        unknown,
+        reason,
+        is_repaired,
+        stores_were_empty: false,
+    };
+    Ok(Marker {
+        former,
+        aside,
+        is_moved,
+    })
 }
 
 /// Makes the record of the former incarnations from the stable records of the damaged stores.

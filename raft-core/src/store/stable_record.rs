@@ -86,6 +86,11 @@ pub trait StableRecord: Serialize + DeserializeOwned {
         if *kind != tag(Self::KEY) {
             return Err(damaged(&format!("another record, {kind}, is stored here")));
         }
+        if (Self::KEY, *version, *zero) == (StableKey::FormerIncarnations, 1, [0; 2]) {
+            let stores_were_empty = &[0];
+            let grown = [value, stores_were_empty].concat();
+            return codec::decode(name, &grown).map_err(|error| damaged(&error));
+        }
         if *version != Self::VERSION || *zero != [0; 2] {
             return Err(StoreError::Format {
                 place: format!("{PLACE}, {name}"),
@@ -110,7 +115,7 @@ impl StableRecord for Identity {
 
 impl StableRecord for FormerIncarnations {
     const KEY: StableKey = StableKey::FormerIncarnations;
-    /// Version 1 did not distinguish damaged stores from empty ones.
+    /// Version 1 lacks the last field, and is read too.
     const VERSION: u8 = 2;
 }
 
@@ -244,6 +249,16 @@ mod tests {
     fn a_record_under_another_key_is_damage() {
         let record = hard_state().to_record().unwrap();
         assert!(Identity::from_record(&record).unwrap_err().is_damage());
+    }
+
+    #[test]
+    fn former_incarnations_of_version_1_are_read() {
+        let former = FormerIncarnations::new(None, None, "rot");
+        let mut record = former.to_record().unwrap();
+        record[0] = 1;
+        record.truncate(record.len() - 5);
+        record.extend_from_slice(&crc32c::crc32c(&record).to_le_bytes());
+        assert_eq!(FormerIncarnations::from_record(&record).unwrap(), former);
     }
 
     #[test]

@@ -5,13 +5,14 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::{LogBounds, StoreError};
-use crate::entry::{Entry, HEADER_BYTES, RecordError};
+use crate::entry::{Entry, RecordError, current_size};
 use crate::id::{ChainLink, LogIndex};
 
 /// The entry `index`, decoded from the record that the database has for it. The entry must exist.
 ///
 /// # Errors
 /// [`StoreError::Damaged`] if there is no record, if its checksums fail, or if it belongs to another entry.
+/// [`StoreError::Format`] for an intact record that this build does not know.
 pub fn stored_entry(
     place: &str,
     index: LogIndex,
@@ -21,14 +22,8 @@ pub fn stored_entry(
         return Err(missing(place, index));
     };
     // Only the payload is copied, because to cut it out of a copy would cost a second allocation.
-    let entry = match record.split_first_chunk() {
-        Some((header, payload)) => Entry::from_parts(header, Bytes::copy_from_slice(payload)),
-        None => Err(RecordError::Short {
-            have: record.len(),
-            need: HEADER_BYTES,
-        }),
-    };
-    let entry = entry.map_err(|error| StoreError::damaged(place, name(index), &error))?;
+    let entry = Entry::decode_with(record, Bytes::copy_from_slice);
+    let entry = entry.map_err(|error| unreadable(place, index, &error))?;
     if entry.index() == index {
         return Ok(entry);
     }
@@ -127,7 +122,7 @@ impl<'a> StoredRange<'a> {
     pub fn take(&mut self, stored: Option<(LogIndex, &[u8])>) -> Result<bool, StoreError> {
         let index = self.next;
         let record = stored.filter(|(at, _)| *at == index);
-        let length = record.map_or(0, |(_, record)| record.len());
+        let length = record.map_or(0, |(_, record)| current_size(record));
         self.bytes = self.bytes.saturating_add(length);
         if self.bytes > self.bytes_max && !self.found.is_empty() {
             return Ok(false);
@@ -153,6 +148,18 @@ fn check_chain(place: &str, previous: Option<ChainLink>, entry: &Entry) -> Resul
             Err(StoreError::damaged(place, name(entry.index()), &detail))
         }
         Some(_) | None => Ok(()),
+    }
+}
+
+/// An intact record of a later build must not pass for corruption, which would make the node discard it.
+fn unreadable(place: &str, index: LogIndex, error: &RecordError) -> StoreError {
+    match error {
+        RecordError::Unknown { version, kind, .. } => StoreError::Format {
+            place: format!("{place}, {}", name(index)),
+            found: format!("{version} with kind {kind}"),
+            known: "1 to 3 with kinds 0 to 3".to_owned(),
+        },
+        _ => StoreError::damaged(place, name(index), error),
     }
 }
 

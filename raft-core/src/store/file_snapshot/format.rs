@@ -8,9 +8,9 @@
 //! ```
 //!
 //! The first `check` is the crc32c of everything before it. The second covers the first check, the size and
-//! the checksum of the data, so the header of one snapshot does not fit the trailer of another. The part up
-//! to the first check has the same layout in every version, so that an unknown version is not taken for
-//! damage.
+//! the checksum of the data, so the header of one snapshot does not fit the trailer of another. Only the
+//! magic and the version have their place in every version, so the version is judged before any checksum. An
+//! unknown version is corruption only if the first check holds with a known version in its place.
 
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom};
@@ -21,7 +21,7 @@ use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::store::StoreError;
 
 const MAGIC: [u8; 8] = *b"raftsnap";
-/// Version 1 had no version of commands in its header.
+/// Version 1 has no founding and no version of commands in its header.
 const VERSION: u32 = 2;
 const VERSION_MIN: u32 = 1;
 const PREFIX_BYTES: usize = MAGIC.len() + 4 + 4;
@@ -31,16 +31,20 @@ const TRAILER_BYTES: u64 = 8 + 4 + 4;
 /// The bytes before the data, with their checksum.
 pub(super) fn head(header: &SnapshotHeader) -> Result<(Vec<u8>, u32), codec::CodecError> {
     let encoded = codec::encode("snapshot header", header)?;
+    Ok(checked_head(VERSION, &encoded))
+}
+
+fn checked_head(version: u32, encoded: &[u8]) -> (Vec<u8>, u32) {
     // The codec's limit is far below 4 GiB.
     let length = u32::try_from(encoded.len()).unwrap_or(u32::MAX);
     let mut head = Vec::with_capacity(PREFIX_BYTES + encoded.len() + CHECK_BYTES);
     head.extend_from_slice(&MAGIC);
-    head.extend_from_slice(&VERSION.to_le_bytes());
+    head.extend_from_slice(&version.to_le_bytes());
     head.extend_from_slice(&length.to_le_bytes());
-    head.extend_from_slice(&encoded);
+    head.extend_from_slice(encoded);
     let check = crc32c::crc32c(&head);
     head.extend_from_slice(&check.to_le_bytes());
-    Ok((head, check))
+    (head, check)
 }
 
 /// The bytes after the data. `head_check` is the checksum that [`head`] returned.
@@ -66,7 +70,7 @@ pub(super) fn open(path: &Path) -> Result<(SnapshotMeta, BufReader<File>), Store
         Unreadable::Version(version) => StoreError::Format {
             place: place.clone(),
             found: version.to_string(),
-            known: VERSION.to_string(),
+            known: format!("{VERSION_MIN} and {VERSION}"),
         },
     })
 }
@@ -108,6 +112,26 @@ fn read_head(file: &mut impl Read) -> Result<(SnapshotHeader, u32), Unreadable> 
         return Err(Unreadable::Damaged("it does not begin as one".to_owned()));
     }
     let version = read_u32(file)?;
+    let mut known = VERSION_MIN..=VERSION;
+    let (encoded, expected) = match read_header_bytes(file) {
+        Err(_) if !known.contains(&version) => return Err(Unreadable::Version(version)),
+        read => read?,
+    };
+    let check = |version| checked_head(version, &encoded).1;
+    if !known.contains(&version) && !known.any(|known| check(known) == expected) {
+        return Err(Unreadable::Version(version));
+    }
+    check_equal(check(version), expected)?;
+    let header = match version {
+        VERSION_MIN => SnapshotHeader::decode_first_format(&encoded),
+        _ => codec::decode("snapshot header", &encoded),
+    };
+    let header = header.map_err(|error| Unreadable::Damaged(error.to_string()))?;
+    Ok((header, expected))
+}
+
+/// The encoded header, and the check after it.
+fn read_header_bytes(file: &mut impl Read) -> Result<(Vec<u8>, u32), Unreadable> {
     let length = read_u32(file)?;
     if length as usize > CONTROL_BYTES_MAX {
         let detail = format!("it claims {length} bytes, at most {CONTROL_BYTES_MAX} are possible");
@@ -115,26 +139,7 @@ fn read_head(file: &mut impl Read) -> Result<(SnapshotHeader, u32), Unreadable> 
     }
     let mut encoded = vec![0; length as usize];
     file.read_exact(&mut encoded)?;
-    let expected = read_u32(file)?;
-    let parts: [&[u8]; 4] = [
-        &magic,
-        &version.to_le_bytes(),
-        &length.to_le_bytes(),
-        &encoded,
-    ];
-    let found = parts
-        .iter()
-        .fold(0, |check, part| crc32c::crc32c_append(check, part));
-    check_equal(found, expected)?;
-    if !(VERSION_MIN..=VERSION).contains(&version) {
-        return Err(Unreadable::Version(version));
-    }
-    if version == VERSION_MIN {
-        encoded.extend_from_slice(&0_u16.to_le_bytes());
-    }
-    let header = codec::decode("snapshot header", &encoded)
-        .map_err(|error| Unreadable::Damaged(error.to_string()))?;
-    Ok((header, expected))
+    Ok((encoded, read_u32(file)?))
 }
 
 fn read_trailer(

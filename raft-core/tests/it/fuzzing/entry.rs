@@ -1,14 +1,18 @@
-//! The input is consecutive entry records: commands, memberships and parts of restorations.
+//! The input is consecutive entry records: commands, memberships and parts of restorations. Or it is one
+//! record of format 1.
 
 use bytes::Bytes;
 use raft_core::entry::{Entry, LogOutline, Payload};
 use raft_core::membership::Membership;
 use raft_core::store::stored_entry;
 
-use super::harness::repair_entries;
+use super::harness::{put_checksum, repair_entries};
 
 /// Returns whether the input was valid and needed no repair.
 pub(crate) fn run(input: &[u8]) -> bool {
+    if input.first() == Some(&1) {
+        return check_first_format(input);
+    }
     let mut repaired = input.to_vec();
     repair_entries(&mut repaired, |_| {});
     let is_valid = check(input);
@@ -18,12 +22,31 @@ pub(crate) fn run(input: &[u8]) -> bool {
     is_valid && repaired == input
 }
 
+/// The input is one stored record of format 1. Its entry keeps its checksum in a record of the current size.
+fn check_first_format(input: &[u8]) -> bool {
+    let mut record = input.to_vec();
+    if let Some(length) = input.len().checked_sub(44) {
+        record[4..8].copy_from_slice(&u32::try_from(length).unwrap().to_le_bytes());
+        put_checksum(&mut record, 36, 44..input.len());
+        put_checksum(&mut record, 40, 0..40);
+    }
+    let Ok(entry) = Entry::decode(&record.clone().into()) else {
+        return false;
+    };
+    assert_eq!(entry.link().checksum.to_le_bytes(), record[40..44]);
+    let mut again = Vec::new();
+    entry.encode_into(&mut again);
+    assert!(check(&again));
+    record == input
+}
+
 fn check(bytes: &[u8]) -> bool {
     let mut rest = Bytes::copy_from_slice(bytes);
     while !rest.is_empty() {
         let before = rest.clone();
         let Ok(entry) = Entry::take(&mut rest) else {
-            assert!(Entry::decode(&before).is_err());
+            // Only a store has records of format 1.
+            assert!(before[0] == 1 || Entry::decode(&before).is_err());
             return false;
         };
         let record = before.slice(..before.len() - rest.len());

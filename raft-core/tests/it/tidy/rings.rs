@@ -12,6 +12,7 @@ const WORDS: Ring = &[
     "config",
     "deprecated",
     "entry",
+    "first_release",
     "former_incarnations",
     "hard_state",
     "id",

@@ -1,0 +1,46 @@
+//! Decodes the values of the first release that have gained fields since.
+
+use crate::codec::{self, CodecError};
+use crate::id::{FoundingId, LogId, LogIndex};
+use crate::membership::Membership;
+use crate::snapshot::SnapshotHeader;
+
+/// The founding of every group that the first release bootstrapped. It recorded none, and each member must
+/// supply the same one. With it, members that have lost their disks do not bootstrap the group again.
+const FOUNDING: FoundingId = FoundingId::new(1);
+
+/// The encoding of the `None` that stands for a missing founding.
+const NO_FOUNDING: &[u8] = &[0];
+/// The size of [`SnapshotHeader::membership_at`], with which a header of version 1 ends.
+const LOG_ID_BYTES: usize = 16;
+
+impl Membership {
+    /// Decodes the membership that the entry `at` of format 1 holds.
+    pub(crate) fn decode_first_format(bytes: &[u8], at: LogId) -> Result<Self, CodecError> {
+        Ok(Self::decode(&[bytes, NO_FOUNDING].concat())?.founded_at(at))
+    }
+
+    /// As in a new group, only the initial membership lacks the founding.
+    fn founded_at(&self, at: LogId) -> Self {
+        match at.index <= LogIndex::FIRST && self.is_founding() {
+            true => self.clone(),
+            false => self.clone().founded(FOUNDING),
+        }
+    }
+}
+
+impl SnapshotHeader {
+    /// Decodes the header of a snapshot file of version 1.
+    pub(crate) fn decode_first_format(bytes: &[u8]) -> Result<Self, CodecError> {
+        const WHAT: &str = "snapshot header";
+        let command_version = &0_u16.to_le_bytes();
+        let (before, at) = bytes.split_at(bytes.len().saturating_sub(LOG_ID_BYTES));
+        let grown = [before, NO_FOUNDING, at, command_version].concat();
+        let Ok(mut header) = codec::decode::<Self>(WHAT, &grown) else {
+            // Some files of this version have the founding.
+            return codec::decode(WHAT, &[bytes, command_version].concat());
+        };
+        header.membership = header.membership.founded_at(header.membership_at).into();
+        Ok(header)
+    }
+}
