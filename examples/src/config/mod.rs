@@ -1,6 +1,7 @@
 //! The configuration file of `kv serve`, and its checks.
 
 mod fields;
+mod first_release;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +20,7 @@ use raft_admin::autopilot::Autopilot;
 use raft_admin::http::{HttpLimits, TlsConfig};
 use raft_admin::online::ClientProof;
 use raft_admin::server::{Access, AccessConfig, NeedsTls};
-use raft_backends::{from_toml, read_toml};
+use raft_backends::from_toml;
 use raft_core::config::Config;
 use raft_core::id::ClusterId;
 use raft_core::membership::Membership;
@@ -90,17 +91,22 @@ pub struct PeerConfig {
 }
 
 impl ServerConfig {
-    /// Reads and checks a file. Its paths are relative to its own directory.
+    /// Reads and checks a file. Its paths are relative to its own directory. A file with the keys of the first
+    /// release is read with a warning, and its paths are relative to the working directory.
     ///
     /// # Errors
     /// [`Failure`] names the file, the line and the fix.
     pub fn read(path: &Path) -> Result<Self, Failure> {
-        let mut config: Self = read_toml(path).map_err(|error| Failure::of(&error))?;
-        config
-            .raft
-            .resolve_paths(path.parent().unwrap_or(Path::new("")));
-        let checked = config.check();
-        checked.map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
+        let name = path.display();
+        let text = std::fs::read_to_string(path).or_fail(|| format!("cannot read {name}"))?;
+        let parsed = Self::parse(&text);
+        let mut config = parsed.map_err(|error| Failure::new(format!("{name}: {error}")))?;
+        if first_release::is_written_for_it(&text) {
+            tracing::warn!("{name} has deprecated keys: {}", first_release::NEW_KEYS);
+        } else {
+            let base = path.parent().unwrap_or(Path::new(""));
+            config.raft.resolve_paths(base);
+        }
         Ok(config)
     }
 
@@ -109,7 +115,11 @@ impl ServerConfig {
     /// # Errors
     /// [`Failure`] names the line and the fix.
     pub fn parse(text: &str) -> Result<Self, Failure> {
-        let config: Self = from_toml(text).map_err(|error| Failure::of(&error))?;
+        let config = match first_release::is_written_for_it(text) {
+            true => from_toml(text).map(first_release::File::upgrade),
+            false => from_toml(text),
+        };
+        let config: Self = config.map_err(|error| Failure::of(&error))?;
         config.check().map_err(Failure::new)?;
         Ok(config)
     }

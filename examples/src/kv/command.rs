@@ -84,6 +84,9 @@ struct Head {
 }
 
 const FORMAT: u8 = 3;
+/// The first bytes of the first release's commands, which may still be in a log.
+const FIRST_PUT: u8 = 1;
+const FIRST_DELETE: u8 = 2;
 
 impl Change {
     /// Sets a key to a value, whatever it was before.
@@ -146,7 +149,7 @@ impl Command {
         Ok(bytes.freeze())
     }
 
-    /// Whether this program knows the command, by its format.
+    /// Whether the command has the current format, which is the only one that may be proposed.
     pub fn is_known(bytes: &[u8]) -> bool {
         bytes.first() == Some(&FORMAT)
     }
@@ -157,8 +160,10 @@ impl Command {
     /// # Errors
     /// [`CommandError`] for anything else.
     pub fn decode(mut bytes: &[u8]) -> Result<Self, CommandError> {
-        if bytes.try_get_u8() != Ok(FORMAT) {
-            return Err(CommandError);
+        match bytes.try_get_u8() {
+            Ok(FORMAT) => {}
+            Ok(kind) => return Self::decode_first_format(kind, bytes),
+            Err(_) => return Err(CommandError),
         }
         let head_bytes = bytes.try_get_u32_le().map_err(|_| CommandError)? as usize;
         let (heads, mut values) = bytes.split_at_checked(head_bytes).ok_or(CommandError)?;
@@ -184,6 +189,20 @@ impl Command {
             [] => Ok(Self(changes)),
             _ => Err(CommandError),
         }
+    }
+
+    /// Decodes what follows the `kind`: the key's length (2 bytes, little-endian), the key, and the value.
+    fn decode_first_format(kind: u8, mut bytes: &[u8]) -> Result<Self, CommandError> {
+        let length = bytes.try_get_u16_le().map_err(|_| CommandError)?;
+        let (key, value) = bytes.split_at_checked(length.into()).ok_or(CommandError)?;
+        let key = str::from_utf8(key).map_err(|_| CommandError)?;
+        let change = match kind {
+            _ if key.len() > KEY_BYTES_MAX => return Err(CommandError),
+            FIRST_PUT => Change::put(key, Bytes::copy_from_slice(value)),
+            FIRST_DELETE if value.is_empty() => Change::delete(key),
+            _ => return Err(CommandError),
+        };
+        Ok(Self(vec![change]))
     }
 }
 

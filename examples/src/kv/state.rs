@@ -25,7 +25,7 @@ pub struct KvState {
 pub struct Stored {
     /// The value.
     pub value: Bytes,
-    /// The index of the entry that was the last to change the key.
+    /// The index of the entry that was the last to change the key; 1 if the first release wrote it.
     pub changed_by: u64,
 }
 
@@ -57,7 +57,11 @@ impl KvState {
                 };
             }
         }
-        let (mut existed, changed_by) = (false, id.index.get());
+        let changed_by = match Command::is_known(command) {
+            true => id.index.get(),
+            false => CHANGED_BY_FIRST_RELEASE,
+        };
+        let mut existed = false;
         for change in changes {
             let before = match change.value {
                 Some(value) => {
@@ -145,12 +149,22 @@ impl KvState {
     pub fn read(applied: LogId, from: &mut dyn Read) -> io::Result<Self> {
         let mut magic = [0; SNAPSHOT_MAGIC.len()];
         from.read_exact(&mut magic)?;
-        if &magic != SNAPSHOT_MAGIC {
-            return Err(invalid("this is no snapshot of the key-value store"));
+        let version = match magic {
+            [b'R', b'A', b'F', b'T', b'K', b'V', high, low] => u16::from_be_bytes([high, low]),
+            _ => return Err(invalid("this is no snapshot of the key-value store")),
+        };
+        if !(1..=2).contains(&version) {
+            return Err(invalid(&format!(
+                "the keys have format {version}, this build reads 1 and 2: start the build that wrote \
+                 them, or a later one"
+            )));
         }
         let mut entries = BTreeMap::new();
         for _ in 0..read_number(from)? {
-            let changed_by = read_number(from)?;
+            let changed_by = match version {
+                1 => CHANGED_BY_FIRST_RELEASE,
+                _ => read_number(from)?,
+            };
             let key =
                 String::from_utf8(read_part(from)?).map_err(|_| invalid("a key is no text"))?;
             let value = read_part(from)?.into();
@@ -228,6 +242,10 @@ impl SharedState {
 }
 
 const SNAPSHOT_MAGIC: &[u8; 8] = b"RAFTKV\x00\x02";
+
+/// The snapshots of the first release do not say which entry changed a key. So its commands get the same
+/// number, or replicas with different snapshots would judge conditions differently. Entry 1 is no command.
+const CHANGED_BY_FIRST_RELEASE: u64 = 1;
 
 fn read_number(from: &mut dyn Read) -> io::Result<u64> {
     let mut number = [0; 8];
