@@ -1,0 +1,137 @@
+//! Data of a later build is reported as such, stays unchanged, and is never rebuilt.
+
+use std::fs;
+use std::path::PathBuf;
+
+use raft_backends::{OpenError, StoreKind};
+use raft_core::store::{FileSnapshotStore, SnapshotStore as _, StoreError, stored_entry};
+
+use super::{FIRST, Fixture, SECOND};
+use crate::common::{image, refused};
+
+const STORES: [StoreKind; 2] = [StoreKind::Wal, StoreKind::Redb];
+
+fn assert_format<T>(result: Result<T, OpenError>, versions: &str) {
+    let Err(OpenError::Store { source, .. }) = result else {
+        panic!("the data was not rejected by its store");
+    };
+    assert!(matches!(source, StoreError::Format { .. }), "{source}");
+    assert!(source.to_string().contains(versions), "{source}");
+}
+
+fn only_file(directory: PathBuf, extension: &str) -> PathBuf {
+    let files = image(&directory).into_keys();
+    let mut files = files.filter(|file| file.extension().is_some_and(|it| it == extension));
+    files.next().unwrap()
+}
+
+fn a_later_directory_is_left_alone(store: StoreKind) {
+    let fixture = Fixture::new(SECOND, store);
+    fs::write(fixture.path("1/raft-format-3"), "").unwrap();
+    // No checksum of this build holds for the later one's files.
+    fs::write(fixture.path("1/floor"), "later").unwrap();
+    fs::remove_file(fixture.path("1/lock")).unwrap();
+    let (before, stores) = (image(&fixture.path(1)), fixture.stores(1));
+    let versions = "has format 3, this build reads 1 and 2";
+    assert_format(stores.open(), versions);
+    assert_format(stores.open_read_only(), versions);
+    assert_format(stores.rebuild("a test"), versions);
+    assert!(image(&fixture.path(1)) == before);
+}
+
+#[test]
+fn a_later_directory_is_neither_opened_nor_rebuilt() {
+    STORES.into_iter().for_each(a_later_directory_is_left_alone);
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn a_later_directory_of_rocksdb_is_neither_opened_nor_rebuilt() {
+    a_later_directory_is_left_alone(StoreKind::Rocksdb);
+}
+
+#[test]
+fn a_later_snapshot_of_any_layout_stops_a_rebuild() {
+    for store in STORES {
+        for rest in [&[][..], &[0xff; 64], &[0; 64]] {
+            let fixture = Fixture::new(SECOND, store);
+            let file = only_file(fixture.path("1/snapshots"), "snap");
+            fs::write(file, [b"raftsnap\x03\0\0\0", rest].concat()).unwrap();
+            let before = image(&fixture.path(1));
+            let rebuilt = fixture.stores(1).rebuild("a test");
+            assert_format(rebuilt, "has format 3, this build reads 1 and 2");
+            assert!(image(&fixture.path(1)) == before);
+        }
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_a_snapshots_version_is_corruption() {
+    let fixture = Fixture::new(FIRST, StoreKind::Redb);
+    let file = only_file(fixture.path("1/snapshots"), "snap");
+    let intact = fs::read(&file).unwrap();
+    for bit in 64..96 {
+        let mut bytes = intact.clone();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        fs::write(&file, bytes).unwrap();
+        let snapshots = FileSnapshotStore::open(fixture.path("1/snapshots")).unwrap();
+        assert_eq!(snapshots.damaged().unwrap().len(), 1);
+    }
+}
+
+#[test]
+fn a_later_segment_of_any_layout_is_no_corruption() {
+    let fixture = Fixture::new(SECOND, StoreKind::Wal);
+    let file = only_file(fixture.path("1/raft.wal"), "segment");
+    fs::write(file, [&b"raftwal3"[..], &[7; 100]].concat()).unwrap();
+    assert_format(fixture.stores(1).open(), "has format 3");
+    assert_format(fixture.stores(1).rebuild("a test"), "has format 3");
+    assert!(!fixture.path("1/damaged-1").exists());
+}
+
+#[test]
+fn an_intact_entry_of_a_later_format_is_no_corruption() {
+    let entry = Fixture::new(SECOND, StoreKind::Redb).entries(3).remove(0);
+    let mut record = Vec::new();
+    entry.encode_into(&mut record);
+    record[0] = 4;
+    let read = |record: &[u8]| stored_entry("log", entry.index(), Some(record)).unwrap_err();
+    assert!(read(&record).is_damage());
+    let check = crc32c::crc32c(&record[..48]);
+    record[48..52].copy_from_slice(&check.to_le_bytes());
+    assert!(matches!(read(&record), StoreError::Format { .. }));
+}
+
+#[cfg(feature = "tcp")]
+#[tokio::test]
+async fn a_server_with_an_old_file_warns_once_and_does_not_repair_later_data() {
+    let fixture = Fixture::new(FIRST, StoreKind::Redb);
+    fs::write(fixture.path("1/raft-format-3"), "").unwrap();
+    let before = image(&fixture.path(1));
+    let (port, _) = crate::common::free_decades();
+    let addresses = |id: u16| (port + 2 * id, port + 2 * id + 1);
+    let (raft, clients) = addresses(1);
+    let mut text = format!(
+        "cluster = 'fixture'\nid = 1\nlisten = '127.0.0.1:{raft}'\nclients = '127.0.0.1:{clients}'\n\
+         directory = '{}'\ntransport = 'tcp'\n",
+        fixture.path(1).display()
+    );
+    for id in 1..=3 {
+        let (raft, clients) = addresses(id);
+        text +=
+            &format!("[peers.{id}]\nraft = '127.0.0.1:{raft}'\nclients = '127.0.0.1:{clients}'\n");
+    }
+    fs::write(fixture.path("1.toml"), text).unwrap();
+    let (code, said) = refused(&fixture.path("1.toml")).await;
+    assert_eq!(code, Some(1), "{said}");
+    assert_eq!(
+        said.matches("rename `clients` to `http`").count(),
+        1,
+        "{said}"
+    );
+    assert!(
+        said.contains("has format 3, this build reads 1 and 2"),
+        "{said}"
+    );
+    assert!(image(&fixture.path(1)) == before);
+}

@@ -1,0 +1,299 @@
+//! The data of every release opens, whole, on every store that the release had. `tests/fixtures/README.md`
+//! describes the data.
+
+mod later_format;
+mod write;
+
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader};
+use std::path::{Path, PathBuf};
+use std::process;
+
+use raft_backends::{StoreConfig, StoreKind};
+use raft_core::entry::{Entry, Payload, Proposal};
+use raft_core::id::{ChainLink, ClusterId, LogIndex};
+use raft_core::internal::{Call, Reply, Request, Sequence};
+use raft_core::membership::Membership;
+use raft_core::memory::{MemoryStores, Network};
+use raft_core::migrate::{MigrationPaths, migrate};
+use raft_core::node::{BackupMeta, Node, ReadMode};
+use raft_core::sessions::{Proposer as _, SessionId, Sessions};
+use raft_core::state_machine::StateMachine as _;
+use raft_core::store::{FileSnapshotStore, SnapshotStore as _, Stores};
+use raft_examples::kv::{Change, Command, KvMachine, SharedState};
+use tempfile::TempDir;
+
+use crate::common::{PATIENCE, image};
+
+const FIRST: &str = "31e95bb";
+const SECOND: &str = "ffeac9a";
+
+macro_rules! fixtures {
+    ($($(#[$condition:meta])* $name:ident: $release:ident on $store:ident;)*) => {$(
+        $(#[$condition])*
+        mod $name {
+            use super::*;
+
+            #[tokio::test]
+            async fn a_lagging_member_gets_the_stored_snapshot() {
+                Fixture::new($release, StoreKind::$store).serves_whole([1, 3], 2).await;
+            }
+
+            #[tokio::test]
+            async fn a_lagging_member_gets_the_stored_entries() {
+                Fixture::new($release, StoreKind::$store).serves_whole([2, 3], 1).await;
+            }
+
+            #[test]
+            fn opening_rewrites_nothing_and_the_members_have_one_chain() {
+                Fixture::new($release, StoreKind::$store).opens_in_place();
+            }
+
+            #[tokio::test]
+            async fn the_backup_is_restored() {
+                Fixture::new($release, StoreKind::$store).restores().await;
+            }
+        }
+    )*};
+}
+
+fixtures! {
+    first_on_redb: FIRST on Redb;
+    #[cfg(feature = "rocksdb")]
+    first_on_rocksdb: FIRST on Rocksdb;
+    second_on_wal: SECOND on Wal;
+    second_on_redb: SECOND on Redb;
+    #[cfg(feature = "rocksdb")]
+    second_on_rocksdb: SECOND on Rocksdb;
+}
+
+/// An unpacked copy of the directories of three nodes.
+struct Fixture {
+    directory: TempDir,
+    store: StoreKind,
+}
+
+impl Fixture {
+    fn new(release: &str, store: StoreKind) -> Self {
+        let directory = TempDir::new().unwrap();
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+        let mut tar = process::Command::new("tar");
+        tar.arg("-xzf")
+            .arg(fixtures.join(format!("{release}-{store}.tar.gz")));
+        let unpacked = tar.current_dir(directory.path()).status();
+        assert!(unpacked.expect("the test needs tar").success());
+        Self { directory, store }
+    }
+
+    fn path(&self, name: impl ToString) -> PathBuf {
+        self.directory.path().join(name.to_string())
+    }
+
+    fn stores(&self, id: u64) -> StoreConfig {
+        StoreConfig::new(self.store, self.path(id))
+    }
+
+    /// The first two nodes elect the one with the longer log. Then all serve, also after a restart.
+    async fn serves_whole(self, first: [u64; 2], last: u64) {
+        for starts in [[&first[..], &[last]], [&[1, 2, 3], &[]]] {
+            let (network, mut nodes, mut states) = (Network::new(), Vec::new(), Vec::new());
+            for ids in starts {
+                for id in ids {
+                    let (node, state) =
+                        start(*id, self.stores(*id).open().unwrap(), &network).await;
+                    nodes.push(node);
+                    states.push(state);
+                }
+                catch_up(&nodes).await;
+            }
+            self.repeat_in_session(&nodes).await;
+            catch_up(&nodes).await;
+            for state in &states {
+                assert_keys(state, 40, &[("once", "first"), ("twice", "second")]);
+                // Conditions depend on these numbers, and each member began with a different snapshot.
+                let keys = |state: &SharedState| -> Vec<u64> {
+                    let state = state.read();
+                    state.list("", "").map(|key| key.1.changed_by).collect()
+                };
+                assert_eq!(keys(state), keys(&states[0]));
+            }
+            for node in nodes {
+                let membership = node.status().await.unwrap().raft.membership;
+                assert!(membership.founding().is_some());
+                node.shutdown().await.unwrap();
+            }
+        }
+        self.assert_one_chain();
+    }
+
+    /// Repeats the session's last command, which must get an answer and have no effect.
+    async fn repeat_in_session(&self, nodes: &Vec<Node>) {
+        let index = fs::read_to_string(self.path("session")).unwrap();
+        let request = Request::Execute {
+            call: Call {
+                session: SessionId::new(LogIndex::new(index.parse().unwrap())),
+                sequence: Sequence(2),
+                acknowledged_below: Sequence(2),
+            },
+            command: Command(vec![Change::put("twice", "third")])
+                .encode()
+                .unwrap(),
+        };
+        let repeat = async {
+            loop {
+                match nodes.propose(request.encode(), PATIENCE).await {
+                    Ok(applied) => return Reply::decode(&applied.response),
+                    Err(_) => catch_up(nodes).await,
+                }
+            }
+        };
+        let reply = tokio::time::timeout(PATIENCE, repeat).await.unwrap();
+        assert!(matches!(reply, Some(Reply::Applied(_))), "{reply:?}");
+    }
+
+    /// Old data is converted when it is read, so there is no step at which a crash could interrupt that.
+    fn opens_in_place(self) {
+        for id in 1..=3 {
+            let snapshots = self.path(id).join("snapshots");
+            let before = (self.entries(id), image(&snapshots));
+            drop(self.stores(id).open().unwrap());
+            assert_eq!((self.entries(id), image(&snapshots)), before);
+            assert!(self.path(id).join("raft-format-2").exists());
+        }
+        let purged = |id| self.stores(id).open_read_only().unwrap().bounds().purged;
+        assert!(purged(1).id > purged(2).id && purged(2).id > purged(3).id);
+        self.assert_one_chain();
+    }
+
+    fn entries(&self, id: u64) -> Vec<Entry> {
+        let mut stores = self.stores(id).open_read_only().unwrap();
+        stores.read(stores.bounds().range(), usize::MAX).unwrap()
+    }
+
+    fn assert_one_chain(&self) {
+        let links = |id| -> Vec<ChainLink> { self.entries(id).iter().map(Entry::link).collect() };
+        let second = links(2);
+        for other in [links(1), links(3)] {
+            let pair =
+                |link: &ChainLink| Some((*link, *second.iter().find(|it| it.id == link.id)?));
+            let pairs: Vec<_> = other.iter().filter_map(pair).collect();
+            assert!(!pairs.is_empty());
+            assert!(pairs.iter().all(|(one, other)| one == other), "{pairs:?}");
+        }
+    }
+
+    async fn restores(self) {
+        let mut backup = BufReader::new(File::open(self.path("backup")).unwrap());
+        let mut line = String::new();
+        backup.read_line(&mut line).unwrap();
+        let meta: BackupMeta = serde_json::from_str(&line).unwrap();
+        let (machine, state) = KvMachine::new();
+        let (stores, transport) = (MemoryStores::new().open(), Network::new().transport(1));
+        let builder = Node::builder(1, stores, transport, Sessions::new(machine))
+            .cluster(ClusterId::from_name("fixture"))
+            .initial_membership(Membership::of_voters([(1, "a")]).unwrap());
+        let node = builder.start().await.unwrap();
+        node.found().await.unwrap();
+        catch_up(std::slice::from_ref(&node)).await;
+        node.restore(meta, backup).await.unwrap();
+        assert_keys(&state, 25, &[("once", "first")]);
+    }
+}
+
+async fn start(id: u64, stores: Stores, network: &Network) -> (Node, SharedState) {
+    let (machine, state) = KvMachine::new();
+    let builder = Node::builder(id, stores, network.transport(id), Sessions::new(machine));
+    let started = builder.cluster(ClusterId::from_name("fixture")).start();
+    (started.await.unwrap(), state)
+}
+
+/// Waits until every node has applied all committed entries.
+async fn catch_up(nodes: &[Node]) {
+    for node in nodes {
+        let read = async {
+            while node.read_barrier(ReadMode::Linearizable).await.is_err() {
+                let mut leadership = node.watch();
+                let led = leadership.wait_for(|now| now.leader.is_some()).await;
+                drop(led.unwrap());
+            }
+        };
+        tokio::time::timeout(PATIENCE, read).await.unwrap();
+    }
+}
+
+/// The state has the keys `k1` to `k{last}` without `k7`, and the `others`.
+fn assert_keys(state: &SharedState, last: u32, others: &[(&str, &str)]) {
+    let numbered = (1..=last).filter(|number| *number != 7);
+    let numbered = numbered.map(|number| (format!("k{number}"), format!("v{number}")));
+    let others = others
+        .iter()
+        .map(|&(key, value)| (key.into(), value.into()));
+    let mut expected: Vec<(String, String)> = numbered.chain(others).collect();
+    expected.sort();
+    let state = state.read();
+    let found = state.list("", "").map(|(key, stored)| {
+        let value = String::from_utf8_lossy(&stored.value);
+        (key.to_owned(), value.into_owned())
+    });
+    assert_eq!(found.collect::<Vec<_>>(), expected);
+}
+
+#[tokio::test]
+async fn entries_of_the_first_release_move_to_the_write_ahead_log() {
+    let old = Fixture::new(FIRST, StoreKind::Redb);
+    let (directory, store) = (TempDir::new().unwrap(), StoreKind::Wal);
+    let new = Fixture { directory, store };
+    fs::copy(old.path("session"), new.path("session")).unwrap();
+    for id in 1..=3 {
+        let entries = old.entries(id);
+        let mut from = old.stores(id).open().unwrap();
+        let mut to = new.stores(id).open().unwrap();
+        let places = MigrationPaths {
+            from: "redb",
+            to: "wal",
+        };
+        migrate(&mut from, &mut to, places, &mut |_| ()).unwrap();
+        drop(to);
+        assert_eq!(new.entries(id), entries);
+    }
+    new.serves_whole([2, 3], 1).await;
+}
+
+/// If this fails, a stored byte has changed: give the format a new version, and add fixtures.
+#[test]
+fn this_build_writes_the_bytes_of_the_last_release() {
+    let fixture = Fixture::new(SECOND, StoreKind::Redb);
+    let mut previous = ChainLink::ORIGIN;
+    for entry in fixture.entries(3) {
+        let payload = match entry.payload() {
+            Payload::Membership { membership, .. } => {
+                Payload::membership(Membership::clone(membership)).unwrap()
+            }
+            Payload::Command(bytes) => {
+                Payload::Command(Command::decode(bytes).unwrap().encode().unwrap())
+            }
+            other => other.clone(),
+        };
+        let (term, time, committed) = (entry.term(), entry.time(), entry.committed());
+        let again = Entry::after_commit(previous, term, time, committed, Proposal::new(payload));
+        assert_eq!(again.header(), entry.header());
+        previous = entry.link();
+    }
+
+    let (stored, written) = (fixture.path("1/snapshots"), fixture.path("written"));
+    let snapshots = FileSnapshotStore::open(&stored).unwrap();
+    let newest = snapshots.list().unwrap()[0].id();
+    let (meta, mut data) = raft_core::store::SnapshotStore::open(&snapshots, newest).unwrap();
+    let mut machine = Sessions::new(KvMachine::new().0);
+    machine.restore(&meta, &mut data).unwrap();
+    io::copy(&mut data, &mut io::sink()).unwrap();
+    let again = FileSnapshotStore::open(&written).unwrap();
+    let mut sink = again.create(&meta.header).unwrap();
+    machine.snapshot().unwrap().write(&mut sink).unwrap();
+    sink.finish().unwrap();
+    assert!(
+        image(&written)
+            .into_values()
+            .eq(image(&stored).into_values())
+    );
+}
