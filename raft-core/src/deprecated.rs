@@ -80,8 +80,9 @@ pub(crate) mod transport {
 }
 
 pub(crate) mod typed {
-    // A trait has no alias that could be deprecated.
+    // The compiler does not warn of this name. Without the attribute, cargo-semver-checks takes the trait for sealed.
     #[doc(hidden)]
+    #[deprecated(note = "use `TypedStateMachine`")]
     pub use crate::typed::TypedStateMachine as Machine;
 
     // A type alias is no constructor and no pattern. This import adds both, and the alias shadows its type.
