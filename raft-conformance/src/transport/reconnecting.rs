@@ -2,6 +2,7 @@
 //! nothing remains of the connection before.
 
 use std::fs;
+use std::time::Duration;
 
 use tokio::runtime::Handle;
 
@@ -145,7 +146,8 @@ pub fn thousands_of_reconnects_leave_nothing_behind(backend: &mut dyn TransportB
             one.drain();
         }
         hear_each_other(&mut one, &mut others).await;
-        Held::now().assert_near(&before, reconnects);
+        let after = Held::settled(before.tasks + reconnects / 10).await;
+        after.assert_near(&before, reconnects);
         Verdict::Held
     })
 }
@@ -184,6 +186,20 @@ impl Held {
             threads: count("/proc/self/task"),
             files: count("/proc/self/fd"),
         }
+    }
+
+    /// Waits a limited time for at most `tasks_max` tasks. A closed connection may keep its task until a timer
+    /// ends, and no event tells of that.
+    async fn settled(tasks_max: usize) -> Self {
+        const LOOKS_MAX: usize = 200;
+        let mut looks = tokio::time::interval(Duration::from_millis(50));
+        for _ in 0..LOOKS_MAX {
+            if Handle::current().metrics().num_alive_tasks() <= tasks_max {
+                break;
+            }
+            looks.tick().await;
+        }
+        Self::now()
     }
 
     fn assert_near(&self, before: &Self, reconnects: usize) {

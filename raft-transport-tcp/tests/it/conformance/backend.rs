@@ -26,7 +26,8 @@ where
     /// The variable `RAFT_RECONNECTS` sets another number.
     fn reconnects(&self) -> usize {
         let chosen = std::env::var("RAFT_RECONNECTS").ok();
-        chosen.map_or(2_000, |text| text.parse().expect("a number"))
+        let usual = crate::sampled::sampled(640, 2_000);
+        chosen.map_or(usual, |text| text.parse().expect("a number"))
     }
 
     fn snapshot_bytes(&self) -> u64 {
