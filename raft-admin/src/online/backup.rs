@@ -147,7 +147,6 @@ fn rest(cluster: &ClusterReport) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::private_file;
     use crate::server::{NodeReport, NodeView};
 
     #[test]

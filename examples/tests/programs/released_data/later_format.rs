@@ -1,7 +1,7 @@
 //! Data of a later build is reported as such, stays unchanged, and is never rebuilt.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use raft_backends::{OpenError, StoreKind};
 use raft_core::store::{FileSnapshotStore, SnapshotStore as _, StoreError, stored_entry};
@@ -12,15 +12,17 @@ use crate::common::{image, refused};
 const STORES: [StoreKind; 2] = [StoreKind::Wal, StoreKind::Redb];
 
 fn assert_format<T>(result: Result<T, OpenError>, versions: &str) {
-    let Err(OpenError::Store { source, .. }) = result else {
-        panic!("the data was not rejected by its store");
-    };
-    assert!(matches!(source, StoreError::Format { .. }), "{source}");
-    assert!(source.to_string().contains(versions), "{source}");
+    let error = result.map(drop).unwrap_err();
+    let is_format = |source: &StoreError| matches!(source, StoreError::Format { .. });
+    assert!(
+        matches!(&error, OpenError::Store { source, .. }
+            if is_format(source) && source.to_string().contains(versions)),
+        "{error:?}"
+    );
 }
 
-fn only_file(directory: PathBuf, extension: &str) -> PathBuf {
-    let files = image(&directory).into_keys();
+fn only_file(directory: &Path, extension: &str) -> PathBuf {
+    let files = image(directory).into_keys();
     let mut files = files.filter(|file| file.extension().is_some_and(|it| it == extension));
     files.next().unwrap()
 }
@@ -55,7 +57,7 @@ fn a_later_snapshot_of_any_layout_stops_a_rebuild() {
     for store in STORES {
         for rest in [&[][..], &[0xff; 64], &[0; 64]] {
             let fixture = Fixture::new(SECOND, store);
-            let file = only_file(fixture.path("1/snapshots"), "snap");
+            let file = only_file(&fixture.path("1/snapshots"), "snap");
             fs::write(file, [b"raftsnap\x03\0\0\0", rest].concat()).unwrap();
             let before = image(&fixture.path(1));
             let rebuilt = fixture.stores(1).rebuild("a test");
@@ -68,7 +70,7 @@ fn a_later_snapshot_of_any_layout_stops_a_rebuild() {
 #[test]
 fn a_flipped_bit_in_a_snapshots_version_is_corruption() {
     let fixture = Fixture::new(FIRST, StoreKind::Redb);
-    let file = only_file(fixture.path("1/snapshots"), "snap");
+    let file = only_file(&fixture.path("1/snapshots"), "snap");
     let intact = fs::read(&file).unwrap();
     for bit in 64..96 {
         let mut bytes = intact.clone();
@@ -82,7 +84,7 @@ fn a_flipped_bit_in_a_snapshots_version_is_corruption() {
 #[test]
 fn a_later_segment_of_any_layout_is_no_corruption() {
     let fixture = Fixture::new(SECOND, StoreKind::Wal);
-    let file = only_file(fixture.path("1/raft.wal"), "segment");
+    let file = only_file(&fixture.path("1/raft.wal"), "segment");
     fs::write(file, [&b"raftwal3"[..], &[7; 100]].concat()).unwrap();
     assert_format(fixture.stores(1).open(), "has format 3");
     assert_format(fixture.stores(1).rebuild("a test"), "has format 3");

@@ -4,6 +4,7 @@
 mod later_format;
 mod write;
 
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -85,8 +86,8 @@ impl Fixture {
         Self { directory, store }
     }
 
-    fn path(&self, name: impl ToString) -> PathBuf {
-        self.directory.path().join(name.to_string())
+    fn path(&self, name: impl Display) -> PathBuf {
+        self.directory.path().join(format!("{name}"))
     }
 
     fn stores(&self, id: u64) -> StoreConfig {

@@ -65,8 +65,10 @@ async fn write(store: StoreKind, directory: &Path) {
     nodes.pop().unwrap().shutdown().await.unwrap();
     set(&nodes, "k7", None).await;
 
-    let mut limits = SessionLimits::default();
-    limits.lifetime = Duration::from_secs(3600);
+    let limits = SessionLimits {
+        lifetime: Duration::from_secs(3600),
+        ..SessionLimits::default()
+    };
     let session = SessionClient::open(nodes.clone(), limits, WITHIN)
         .await
         .unwrap();
