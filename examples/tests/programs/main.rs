@@ -39,6 +39,8 @@ mod operating;
 mod own_backends;
 mod readme;
 mod recovery;
+#[cfg(all(feature = "wal", feature = "tls"))]
+mod released;
 #[cfg(all(feature = "wal", feature = "redb"))]
 mod released_data;
 mod reload;

@@ -1,0 +1,39 @@
+//! The keys and words of configuration files. `locks` has the same sections; `services` starts it.
+
+use raft_backends::{StoreKind, TransportKind, from_toml};
+use raft_examples::config::ServerConfig;
+
+#[test]
+fn every_released_key_is_read() {
+    let is_compiled = |line: &&str| {
+        (cfg!(feature = "redb") || !line.starts_with("raft.redb."))
+            && (cfg!(feature = "rocksdb") || !line.starts_with("raft.rocksdb."))
+    };
+    let lines = include_str!("keys.toml").lines().filter(is_compiled);
+    let lines: Vec<&str> = lines.filter(|line| !line.starts_with('#')).collect();
+    let file = lines.join("\n");
+    if let Err(error) = from_toml::<ServerConfig>(&file) {
+        panic!("a released key is refused; keep it: {error}");
+    }
+    // A removed key would go unnoticed in a section that ignores unknown keys.
+    for line in lines {
+        let unknown = line.replacen(" = ", "_unknown = ", 1);
+        let read = from_toml::<ServerConfig>(&format!("{file}\n{unknown}"));
+        assert!(read.is_err(), "{unknown} is ignored");
+    }
+}
+
+#[test]
+fn every_released_word_names_a_backend() {
+    let stores = StoreKind::ALL.map(StoreKind::as_str);
+    for word in ["wal", "redb", "rocksdb", "memory"] {
+        assert!(stores.contains(&word), "the store {word} is missing");
+    }
+    let transports = TransportKind::ALL.map(TransportKind::as_str);
+    for word in ["tls", "quic", "tcp"] {
+        assert!(
+            transports.contains(&word),
+            "the transport {word} is missing"
+        );
+    }
+}
