@@ -146,8 +146,7 @@ pub fn thousands_of_reconnects_leave_nothing_behind(backend: &mut dyn TransportB
             one.drain();
         }
         hear_each_other(&mut one, &mut others).await;
-        let after = Held::settled(before.tasks + reconnects / 10).await;
-        after.assert_near(&before, reconnects);
+        Held::assert_near(&before, reconnects).await;
         Verdict::Held
     })
 }
@@ -188,36 +187,41 @@ impl Held {
         }
     }
 
-    /// Waits a limited time for at most `tasks_max` tasks. A closed connection may keep its task until a timer
-    /// ends, and no event tells of that.
-    async fn settled(tasks_max: usize) -> Self {
+    /// Gives what is left a limited time to go. A closed connection may keep its task until a timer ends, and
+    /// other tests of this process hold threads and files for a while. No event tells of either.
+    async fn assert_near(before: &Self, reconnects: usize) {
         const LOOKS_MAX: usize = 200;
         let mut looks = tokio::time::interval(Duration::from_millis(50));
+        let mut left = None;
         for _ in 0..LOOKS_MAX {
-            if Handle::current().metrics().num_alive_tasks() <= tasks_max {
+            looks.tick().await;
+            left = Self::now().excess(before, reconnects);
+            if left.is_none() {
                 break;
             }
-            looks.tick().await;
         }
-        Self::now()
+        let text = left.map(|(more, what)| format!("{more} {what} are left"));
+        assert!(
+            text.is_none(),
+            "{} after {reconnects} reconnects",
+            text.unwrap_or_default()
+        );
     }
 
-    fn assert_near(&self, before: &Self, reconnects: usize) {
-        // Only this test uses the runtime, but a task may be about to end.
-        let more = self.tasks.saturating_sub(before.tasks);
-        assert!(
-            more <= reconnects / 10,
-            "{more} tasks are left after {reconnects} reconnects"
-        );
-        for (what, now, before) in [
-            ("threads", self.threads, before.threads),
-            ("file descriptors", self.files, before.files),
-        ] {
-            let more = now.unwrap_or(0).saturating_sub(before.unwrap_or(0));
-            assert!(
-                more <= reconnects / 3,
-                "{more} {what} are left after {reconnects} reconnects"
-            );
-        }
+    /// The first resource of which too much is left, with the amount.
+    fn excess(&self, before: &Self, reconnects: usize) -> Option<(usize, &'static str)> {
+        let more = |now: Option<usize>, before: Option<usize>| {
+            now.unwrap_or(0).saturating_sub(before.unwrap_or(0))
+        };
+        // Only this test uses the runtime, so the bound for tasks is closer.
+        let counts = [
+            (self.tasks.saturating_sub(before.tasks), "tasks", 10),
+            (more(self.threads, before.threads), "threads", 3),
+            (more(self.files, before.files), "file descriptors", 3),
+        ];
+        let mut excessive = counts
+            .into_iter()
+            .filter(|(more, _, share)| *more > reconnects / share);
+        excessive.next().map(|(more, what, _)| (more, what))
     }
 }

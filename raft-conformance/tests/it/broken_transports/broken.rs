@@ -123,8 +123,9 @@ impl TransportBackend for Broken {
         32 << 20
     }
 
+    /// So few that a deliberate leak stays within the tolerance of the other tests in this process.
     fn reconnects(&self) -> usize {
-        1_000
+        448
     }
 
     fn cut(&mut self, one: NodeId, other: NodeId) -> Option<Heal> {

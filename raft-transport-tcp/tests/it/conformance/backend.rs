@@ -26,7 +26,7 @@ where
     /// The variable `RAFT_RECONNECTS` sets another number.
     fn reconnects(&self) -> usize {
         let chosen = std::env::var("RAFT_RECONNECTS").ok();
-        let usual = sampled(640, 2_000);
+        let usual = sampled(super::RECONNECTS_SAMPLED, 2_000);
         chosen.map_or(usual, |text| text.parse().expect("a number"))
     }
 
