@@ -1,4 +1,4 @@
-//! What the simulator (`raft-sim`) and this project's stores use besides the public API.
+//! The items that the simulator (`raft-sim`) and this project's stores use besides the public API.
 //!
 //! Only those crates of the same version may use this module. Anything in it may change in any release.
 

@@ -12,7 +12,7 @@ use super::{
     TransportKind, is_of_this_machine, yes,
 };
 
-/// What an operator must change to get a file of the current form.
+/// The edits that make a file of the current form.
 pub(super) const NEW_KEYS: &str = "rename `clients` to `http`, also in [peers.N], and add `open = true` \
     unless it is a loopback address; move `listen`, `directory`, `store` and `transport` to [raft], and write \
     `store = \"redb\"` if there is no `store`; move the keys of [timing] and [limits] to [raft.tuning]; rename \

@@ -86,7 +86,7 @@ fn a_wrong_word_is_answered_with_the_nearest_and_never_with_plain_text_for_tls()
     let error = error_after("\"wal\"", "\"reddb\"");
     assert!(error.starts_with("line 5"), "{error}");
     assert!(error.contains("did you mean `redb`?"), "{error}");
-    for near in ["tlc", "tcp+tls", "mtls", "ssl", "TLS"] {
+    for near in ["tlc", "tcp-tls", "mtls", "ssl", "TLS"] {
         let error = error_after("\"tls\"", &format!("{near:?}"));
         assert!(error.starts_with("line 6"), "{error}");
         assert!(!error.contains("did you mean `tcp`"), "{error}");

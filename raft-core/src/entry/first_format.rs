@@ -13,16 +13,13 @@
 //! format 2, with zeros for `needs` and `committed`. The reader computes the `check` of format 1 from its
 //! fields.
 
-use bytes::Bytes;
-
-use super::{
-    CHECK_AT, COMMITTED_AT, Entry, HEADER_BYTES, PREVIOUS_AT, RECORD_VERSION, RecordError,
-};
+use super::error::RecordError;
+use super::layout::{CHECK_AT, COMMITTED_AT, HEADER_BYTES, PREVIOUS_AT};
 
 /// The version of a stored record with the short header.
 pub(super) const VERSION: u8 = 1;
 /// The version of a record with the current header and the chain checksum of format 1.
-pub(super) const WIDENED_VERSION: u8 = RECORD_VERSION + 1;
+pub(super) const WIDENED_VERSION: u8 = 3;
 
 /// The bytes that format 1 lacks: the commit index.
 const LACKING_BYTES: usize = PREVIOUS_AT - COMMITTED_AT;
@@ -36,8 +33,8 @@ pub(crate) fn current_size(record: &[u8]) -> usize {
     }
 }
 
-/// Reads a record of format 1, and verifies both checksums.
-pub(super) fn decode(record: &[u8]) -> Result<Entry, RecordError> {
+/// Verifies the header of a record of format 1. Returns it in format 3, and the payload.
+pub(super) fn widen(record: &[u8]) -> Result<([u8; HEADER_BYTES], &[u8]), RecordError> {
     let Some((short, payload)) = record.split_first_chunk::<SHORT_HEADER_BYTES>() else {
         return Err(RecordError::Short {
             have: record.len(),
@@ -52,13 +49,13 @@ pub(super) fn decode(record: &[u8]) -> Result<Entry, RecordError> {
     if found != expected {
         return Err(RecordError::Header { found, expected });
     }
-    let ([_, rest @ ..], version) = (checked, [WIDENED_VERSION]);
+    let [_, rest @ ..] = checked;
     let (before, after) = rest.split_at(COMMITTED_AT - 1);
-    let mut widened = [&version, before, &[0; LACKING_BYTES], after].concat();
+    let mut widened = [&[WIDENED_VERSION], before, &[0; LACKING_BYTES], after].concat();
     widened.extend_from_slice(&crc32c::crc32c(&widened).to_le_bytes());
     let mut header = [0; HEADER_BYTES];
     header.copy_from_slice(&widened);
-    Entry::from_parts(&header, Bytes::copy_from_slice(payload))
+    Ok((header, payload))
 }
 
 /// The chain checksum of the entry with this header of format 3. `None` if the header has a field that
@@ -76,8 +73,10 @@ pub(super) fn chain_check(header: &[u8; HEADER_BYTES]) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
-    use crate::entry::{Payload, Proposal};
+    use crate::entry::{Entry, Payload, Proposal, RECORD_VERSION};
     use crate::id::{LogId, LogIndex, Term};
     use crate::time::ClusterTime;
 

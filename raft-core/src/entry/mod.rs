@@ -32,15 +32,18 @@
 
 mod batches;
 mod entries;
-mod fields;
+mod error;
 mod first_format;
+mod layout;
 mod outline;
 mod proposal;
 
 pub use crate::deprecated::entry::*;
 pub(crate) use batches::Batches;
 pub use entries::Entries;
+pub use error::RecordError;
 pub(crate) use first_format::current_size;
+pub use layout::{HEADER_BYTES, RECORD_VERSION};
 pub use outline::LogOutline;
 pub(crate) use outline::OutlinedEntry;
 pub use proposal::Proposal;
@@ -51,27 +54,15 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
-use self::fields::Fields;
+use self::layout::{
+    CHECK_AT, COMMAND_VERSION_AT, COMMITTED_AT, INDEX_AT, LENGTH_AT, PAYLOAD_CHECK_AT, PREVIOUS_AT,
+    TERM_AT, TIME_AT,
+};
 use crate::codec::{self, CodecError};
 use crate::id::{ChainLink, LogId, LogIndex, Term};
 use crate::membership::Membership;
 use crate::restoration::Restoration;
 use crate::time::ClusterTime;
-
-/// The size of a record's header.
-pub const HEADER_BYTES: usize = CHECK_AT + 4;
-/// The version of new entries. This build also reads version 1, and sends such entries as version 3.
-pub const RECORD_VERSION: u8 = 2;
-
-const COMMAND_VERSION_AT: usize = 2;
-const LENGTH_AT: usize = COMMAND_VERSION_AT + 2;
-const INDEX_AT: usize = LENGTH_AT + 4;
-const TERM_AT: usize = INDEX_AT + 8;
-const TIME_AT: usize = TERM_AT + 8;
-const COMMITTED_AT: usize = TIME_AT + 8;
-const PREVIOUS_AT: usize = COMMITTED_AT + 8;
-const PAYLOAD_CHECK_AT: usize = PREVIOUS_AT + 4;
-const CHECK_AT: usize = PAYLOAD_CHECK_AT + 4;
 
 const KIND_BLANK: u8 = 0;
 const KIND_COMMAND: u8 = 1;
@@ -113,64 +104,6 @@ pub enum Payload {
         part: Arc<Restoration>,
         /// Its bytes, as the leader encoded them.
         encoded: Bytes,
-    },
-}
-
-/// A record that is damaged or of an unknown format. Absence is never reported by this error.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum RecordError {
-    /// The record is shorter than its header says.
-    #[error("record is cut short: {have} bytes of {need}")]
-    Short {
-        /// The bytes that are there.
-        have: usize,
-        /// The bytes that should be there.
-        need: usize,
-    },
-    /// The header does not match its checksum.
-    #[error("record header is damaged: checksum {found:08x}, expected {expected:08x}")]
-    Header {
-        /// Computed from the bytes.
-        found: u32,
-        /// Stored in the header.
-        expected: u32,
-    },
-    /// The payload does not match its checksum.
-    #[error("payload of entry {id} is damaged: checksum {found:08x}, expected {expected:08x}")]
-    Payload {
-        /// The entry, by its intact header.
-        id: LogId,
-        /// Computed from the bytes.
-        found: u32,
-        /// Stored in the header.
-        expected: u32,
-    },
-    /// The header is intact, but of a format that this build does not know.
-    #[error(
-        "entry {id} has format version {version} and kind {kind}, unknown to this build: upgrade before you start it on this data"
-    )]
-    Unknown {
-        /// The entry.
-        id: LogId,
-        /// The record's version.
-        version: u8,
-        /// The record's kind.
-        kind: u8,
-    },
-    /// The payload is intact, but no valid membership.
-    #[error("entry {id} holds no valid membership: {source}")]
-    Membership {
-        /// The entry.
-        id: LogId,
-        /// The error of its decoding.
-        source: CodecError,
-    },
-    /// The payload is intact, but no valid part of a restoration.
-    #[error("entry {id} holds no part of a restoration that this build knows")]
-    Restoration {
-        /// The entry.
-        id: LogId,
     },
 }
 
@@ -381,7 +314,8 @@ impl Entry {
         keep: impl FnOnce(&[u8]) -> Bytes,
     ) -> Result<Self, RecordError> {
         if record.first() == Some(&first_format::VERSION) {
-            return first_format::decode(record);
+            let (header, payload) = first_format::widen(record)?;
+            return Self::from_parts(&header, keep(payload));
         }
         let (header, payload) = record.split_first_chunk().ok_or(RecordError::Short {
             have: record.len(),
@@ -497,6 +431,98 @@ impl fmt::Debug for Entry {
             Payload::Restoration { part, .. } => write!(f, "{} {part:?}", self.id),
         }
     }
+}
+
+/// A header whose checksum holds, taken apart.
+#[derive(Clone, Debug)]
+struct Fields {
+    version: u8,
+    kind: u8,
+    length: usize,
+    id: LogId,
+    command_version: u16,
+    time: ClusterTime,
+    committed: LogIndex,
+    previous: u32,
+    payload_check: u32,
+    check: u32,
+}
+
+impl Fields {
+    fn verified(header: &[u8; HEADER_BYTES]) -> Result<Self, RecordError> {
+        let u32_at = |at: usize| u32::from_le_bytes(array_at(header, at));
+        let u64_at = |at: usize| u64::from_le_bytes(array_at(header, at));
+        let (checked, _) = header.split_at(CHECK_AT);
+        let (found, expected) = (crc32c::crc32c(checked), u32_at(CHECK_AT));
+        if found != expected {
+            return Err(RecordError::Header { found, expected });
+        }
+        let [version, kind] = array_at(header, 0);
+        let id = LogId::new(Term::new(u64_at(TERM_AT)), LogIndex::new(u64_at(INDEX_AT)));
+        let check = match version {
+            RECORD_VERSION => Some(expected),
+            first_format::WIDENED_VERSION => first_format::chain_check(header),
+            _ => None,
+        };
+        let Some(check) = check.filter(|_| kind <= KIND_RESTORATION) else {
+            return Err(RecordError::Unknown { id, version, kind });
+        };
+        Ok(Self {
+            version,
+            kind,
+            length: u32_at(LENGTH_AT) as usize,
+            id,
+            command_version: u16::from_le_bytes(array_at(header, COMMAND_VERSION_AT)),
+            time: ClusterTime::from_micros(u64_at(TIME_AT)),
+            committed: LogIndex::new(u64_at(COMMITTED_AT)),
+            previous: u32_at(PREVIOUS_AT),
+            payload_check: u32_at(PAYLOAD_CHECK_AT),
+            check,
+        })
+    }
+
+    fn payload(&self, payload: Bytes) -> Result<Payload, RecordError> {
+        match self.kind {
+            KIND_BLANK if payload.is_empty() => Ok(Payload::Blank),
+            KIND_COMMAND => Ok(Payload::Command(payload)),
+            KIND_MEMBERSHIP => {
+                let id = self.id;
+                let membership = match self.version {
+                    RECORD_VERSION => Membership::decode(&payload),
+                    _ => Membership::decode_first_format(&payload, id),
+                };
+                let membership =
+                    membership.map_err(|source| RecordError::Membership { id, source })?;
+                Ok(Payload::Membership {
+                    membership: Arc::new(membership),
+                    encoded: payload,
+                })
+            }
+            KIND_RESTORATION => {
+                let part = Restoration::decode(&payload);
+                let part = part.ok_or(RecordError::Restoration { id: self.id })?;
+                Ok(Payload::Restoration {
+                    part: Arc::new(part),
+                    encoded: payload,
+                })
+            }
+            kind => Err(RecordError::Unknown {
+                id: self.id,
+                version: self.version,
+                kind,
+            }),
+        }
+    }
+}
+
+#[expect(
+    clippy::indexing_slicing,
+    reason = "called with constant offsets inside the header"
+)]
+fn array_at<const N: usize>(header: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
+    let mut bytes = [0; N];
+    bytes.copy_from_slice(&header[at..at + N]);
+    bytes
 }
 
 const _: () = assert!(

@@ -1,6 +1,6 @@
 //! The format version of a data directory: the name of the empty file `raft-format-2` in it.
 //!
-//! Whoever locks the directory looks at this name first, so files of a later build are never judged by this
+//! The directory's lock looks at this name first, so files of a later build are never judged by this
 //! build's checksums, and never rebuilt. A name needs no checksum, and a crash cannot leave half of it. A
 //! directory without such a file is new, or has format 1 or 2, which this build reads. A build that stores
 //! anything else must make its own file durable first.
