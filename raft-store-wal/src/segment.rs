@@ -221,6 +221,12 @@ mod tests {
         bytes.resize(HEAD_BYTES, 0);
         assert_eq!(Head::unknown_version(&bytes).as_deref(), Some("3"));
         bytes[20] = 1;
-        assert_eq!(Head::unknown_version(&bytes), None);
+        let later = Head::unknown_version(&bytes);
+        assert_eq!(later.as_deref(), Some("3"), "its checksum may be elsewhere");
+        bytes[7] = b'2';
+        let check = crc32c::crc32c(&bytes[..HEAD_BYTES - 8]);
+        bytes[HEAD_BYTES - 8..][..4].copy_from_slice(&check.to_le_bytes());
+        bytes[7] ^= 1;
+        assert_eq!(Head::unknown_version(&bytes), None, "a bit has flipped");
     }
 }
