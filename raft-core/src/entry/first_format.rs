@@ -19,7 +19,7 @@ use super::layout::{CHECK_AT, COMMITTED_AT, HEADER_BYTES, PREVIOUS_AT};
 /// The version of a stored record with the short header.
 pub(super) const VERSION: u8 = 1;
 /// The version of a record with the current header and the chain checksum of format 1.
-pub(super) const WIDENED_VERSION: u8 = 3;
+const WIDENED_VERSION: u8 = 3;
 
 /// The bytes that format 1 lacks: the commit index.
 const LACKING_BYTES: usize = PREVIOUS_AT - COMMITTED_AT;
@@ -49,19 +49,27 @@ pub(super) fn widen(record: &[u8]) -> Result<([u8; HEADER_BYTES], &[u8]), Record
     if found != expected {
         return Err(RecordError::Header { found, expected });
     }
-    let [_, rest @ ..] = checked;
-    let (before, after) = rest.split_at(COMMITTED_AT - 1);
-    let mut widened = [&[WIDENED_VERSION], before, &[0; LACKING_BYTES], after].concat();
-    widened.extend_from_slice(&crc32c::crc32c(&widened).to_le_bytes());
+    let (before, after) = short.split_at(COMMITTED_AT);
     let mut header = [0; HEADER_BYTES];
-    header.copy_from_slice(&widened);
-    Ok((header, payload))
+    header.copy_from_slice(&[before, &[0; LACKING_BYTES], after].concat());
+    Ok((seal(header), payload))
 }
 
-/// The chain checksum of the entry with this header of format 3. `None` if the header has a field that
-/// format 1 lacks, which the chain would not cover.
+/// Gives a header the version and the check of format 3.
+fn seal(mut header: [u8; HEADER_BYTES]) -> [u8; HEADER_BYTES] {
+    let [version, ..] = &mut header;
+    *version = WIDENED_VERSION;
+    let (checked, check) = header.split_at_mut(CHECK_AT);
+    check.copy_from_slice(&crc32c::crc32c(checked).to_le_bytes());
+    header
+}
+
+/// The chain checksum of the entry with this header of format 3. `None` for a different version, and for
+/// a field that format 1 lacks, which the chain would not cover.
+#[cold]
+#[inline(never)]
 pub(super) fn chain_check(header: &[u8; HEADER_BYTES]) -> Option<u32> {
-    let [_, kind, 0, 0, rest @ ..] = header else {
+    let [WIDENED_VERSION, kind, 0, 0, rest @ ..] = header else {
         return None;
     };
     let (before, rest) = rest.split_at(COMMITTED_AT - 4);

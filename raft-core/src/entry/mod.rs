@@ -79,7 +79,7 @@ pub struct Entry {
     previous: u32,
     payload_check: u32,
     check: u32,
-    is_of_first_format: bool,
+    version: u8,
     payload: Payload,
 }
 
@@ -205,7 +205,7 @@ impl Entry {
             previous,
             payload_check,
             check: 0,
-            is_of_first_format: false,
+            version: RECORD_VERSION,
             payload,
         };
         entry.check = crc32c::crc32c(entry.unchecked_header().as_slice());
@@ -253,8 +253,18 @@ impl Entry {
     pub fn link(&self) -> ChainLink {
         ChainLink {
             id: self.id,
-            checksum: self.check,
+            checksum: match self.is_of_first_format() {
+                true => self.first_chain_check(),
+                false => self.check,
+            },
         }
+    }
+
+    /// Not kept in a field, which would make every entry larger.
+    #[cold]
+    #[inline(never)]
+    fn first_chain_check(&self) -> u32 {
+        first_format::chain_check(&self.header()).expect("the header was verified when it was read")
     }
 
     /// The checksum of the predecessor's record.
@@ -272,7 +282,7 @@ impl Entry {
 
     /// Whether the entry was created in format 1.
     pub(crate) fn is_of_first_format(&self) -> bool {
-        self.is_of_first_format
+        self.version != RECORD_VERSION
     }
 
     /// Bytes of the record: header and payload.
@@ -285,11 +295,7 @@ impl Entry {
         let mut header = [0; HEADER_BYTES];
         let (head, check) = header.split_at_mut(CHECK_AT);
         head.copy_from_slice(&self.unchecked_header());
-        let sum = match self.is_of_first_format {
-            true => crc32c::crc32c(head),
-            false => self.check,
-        };
-        check.copy_from_slice(&sum.to_le_bytes());
+        check.copy_from_slice(&self.check.to_le_bytes());
         header
     }
 
@@ -377,7 +383,7 @@ impl Entry {
             previous: fields.previous,
             payload_check: fields.payload_check,
             check: fields.check,
-            is_of_first_format: fields.version == first_format::WIDENED_VERSION,
+            version: fields.version,
             payload: fields.payload(payload)?,
         })
     }
@@ -395,12 +401,8 @@ impl Entry {
         // The length fits: configuration bounds an entry far below 4 GiB, and `Proposal` payloads
         // over that bound are refused before they get here.
         let length = u32::try_from(self.payload.bytes().len()).unwrap_or(u32::MAX);
-        let version = match self.is_of_first_format {
-            true => first_format::WIDENED_VERSION,
-            false => RECORD_VERSION,
-        };
         let fields: [(usize, &[u8]); 10] = [
-            (0, &[version, self.payload.kind()]),
+            (0, &[self.version, self.payload.kind()]),
             (COMMAND_VERSION_AT, &self.command_version.to_le_bytes()),
             (LENGTH_AT, &length.to_le_bytes()),
             (INDEX_AT, &self.id.index.get().to_le_bytes()),
@@ -449,6 +451,7 @@ struct Fields {
 }
 
 impl Fields {
+    #[inline(always)] // A call would copy all fields of every received entry.
     fn verified(header: &[u8; HEADER_BYTES]) -> Result<Self, RecordError> {
         let u32_at = |at: usize| u32::from_le_bytes(array_at(header, at));
         let u64_at = |at: usize| u64::from_le_bytes(array_at(header, at));
@@ -459,14 +462,10 @@ impl Fields {
         }
         let [version, kind] = array_at(header, 0);
         let id = LogId::new(Term::new(u64_at(TERM_AT)), LogIndex::new(u64_at(INDEX_AT)));
-        let check = match version {
-            RECORD_VERSION => Some(expected),
-            first_format::WIDENED_VERSION => first_format::chain_check(header),
-            _ => None,
-        };
-        let Some(check) = check.filter(|_| kind <= KIND_RESTORATION) else {
+        let is_known = version == RECORD_VERSION || first_format::chain_check(header).is_some();
+        if !is_known || kind > KIND_RESTORATION {
             return Err(RecordError::Unknown { id, version, kind });
-        };
+        }
         Ok(Self {
             version,
             kind,
@@ -477,7 +476,7 @@ impl Fields {
             committed: LogIndex::new(u64_at(COMMITTED_AT)),
             previous: u32_at(PREVIOUS_AT),
             payload_check: u32_at(PAYLOAD_CHECK_AT),
-            check,
+            check: expected,
         })
     }
 

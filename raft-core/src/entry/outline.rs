@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{Fields, HEADER_BYTES, KIND_COMMAND};
+use super::{Fields, HEADER_BYTES, KIND_COMMAND, RECORD_VERSION, first_format};
 use crate::id::LogIndex;
 
 /// The checksums and sizes of consecutive stored entries: 12 bytes of memory for each.
@@ -119,7 +119,10 @@ fn is_skippable(neighbours: &[OutlinedEntry]) -> bool {
 /// Takes the first record, and returns its header and size. `None` unless it is the intact record of the entry `index`.
 fn take_record(records: &mut &[u8], index: LogIndex) -> Option<(Fields, u32)> {
     let (header, rest) = records.split_first_chunk()?;
-    let fields = Fields::verified(header).ok()?;
+    let mut fields = Fields::verified(header).ok()?;
+    if fields.version != RECORD_VERSION {
+        fields.check = first_format::chain_check(header)?;
+    }
     let (payload, rest) = rest.split_at_checked(fields.length)?;
     *records = rest;
     let record_bytes = u32::try_from(HEADER_BYTES + fields.length).ok()?;
