@@ -91,7 +91,8 @@ impl<'a> Rebuild<'a> {
     /// # Errors
     /// [`StoreError::KeepsFailing`] if this directory was rebuilt too often, [`StoreError::Moved`] or
     /// [`StoreError::Unfinished`] if its node runs on other stores, [`StoreError::Format`] for a snapshot
-    /// of a later build, and any other error of `records`, because its cause may be mended. Nothing has changed then.
+    /// of a later build, and any other error of `records`, because its cause may be fixed. Nothing has
+    /// changed then.
     pub fn begin(
         &self,
         reason: &str,
