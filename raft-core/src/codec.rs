@@ -1,10 +1,12 @@
 //! Encodes small control values within a limit. Only this module uses bincode.
 //!
 //! It uses bincode's fixed-width little-endian form, which other codecs can also produce, so bincode can be
-//! replaced without changing a format. Payloads are not encoded here. Every decoder limits its input, must
-//! consume all of it, and returns an error for invalid bytes. A type that is decoded here must not contain
-//! itself, because there is no limit for the depth.
+//! replaced without changing a format. Payloads are not encoded here. Encoders and decoders have the same
+//! limit, so an encoded value is never too large to be read back. Every decoder must consume all of its
+//! input, and returns an error for invalid bytes. A type that is decoded here must not contain itself,
+//! because there is no limit for the depth.
 
+use bincode::config::{Configuration, Fixint, LittleEndian};
 use bytes::{BufMut, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -42,32 +44,58 @@ pub enum CodecError {
     },
 }
 
-/// Encodes `value`. `what` names it in the error.
+/// Encodes `value`, within the limit that [`decode`] has. `what` names it in the error.
 ///
 /// # Errors
-/// [`CodecError::Unencodable`] if the value cannot be serialized.
+/// [`CodecError::Unencodable`] if the value cannot be serialized, or takes more than
+/// [`CONTROL_BYTES_MAX`].
 pub fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Vec<u8>, CodecError> {
-    bincode::serde::encode_to_vec(value, layout()).map_err(|source| CodecError::Unencodable {
-        what,
-        source: Box::new(source),
-    })
+    encode_within(what, value, CONTROL_BYTES_MAX)
+}
+
+/// As [`encode`], with a different limit. Only [`decode_large`] reads more than [`CONTROL_BYTES_MAX`].
+pub(crate) fn encode_within<T: Serialize>(
+    what: &'static str,
+    value: &T,
+    bytes_max: usize,
+) -> Result<Vec<u8>, CodecError> {
+    let encoded = bincode::serde::encode_to_vec(value, layout());
+    let encoded = encoded.map_err(|source| unencodable(what, source))?;
+    check_size(what, encoded.len(), bytes_max)?;
+    Ok(encoded)
 }
 
 /// Encodes `value` at the end of `out`. `what` names it in the error.
 ///
 /// # Errors
-/// As [`encode`]; part of the value may then be in `out`.
+/// As [`encode`]; part or all of the value may then be in `out`.
 pub fn encode_into<T: Serialize>(
     what: &'static str,
     value: &T,
     out: &mut BytesMut,
 ) -> Result<(), CodecError> {
-    bincode::serde::encode_into_std_write(value, &mut out.writer(), layout())
-        .map(|_| ())
-        .map_err(|source| CodecError::Unencodable {
-            what,
-            source: Box::new(source),
-        })
+    let written = bincode::serde::encode_into_std_write(value, &mut out.writer(), layout());
+    let bytes = written.map_err(|source| unencodable(what, source))?;
+    check_size(what, bytes, CONTROL_BYTES_MAX)
+}
+
+/// The limit of bincode applies only to decoding.
+fn check_size(what: &'static str, bytes: usize, bytes_max: usize) -> Result<(), CodecError> {
+    match bytes <= bytes_max {
+        true => Ok(()),
+        false => Err(too_large(what, bytes, bytes_max)),
+    }
+}
+
+#[cold]
+fn too_large(what: &'static str, bytes: usize, bytes_max: usize) -> CodecError {
+    let text = format!("it takes {bytes} bytes, and the limit is {bytes_max}");
+    unencodable(what, bincode::error::EncodeError::OtherString(text))
+}
+
+fn unencodable(what: &'static str, source: bincode::error::EncodeError) -> CodecError {
+    let source = Box::new(source);
+    CodecError::Unencodable { what, source }
 }
 
 /// Decodes exactly one value from the whole of `bytes`. `what` names it in the error.
@@ -76,7 +104,27 @@ pub fn encode_into<T: Serialize>(
 /// [`CodecError::Malformed`] or [`CodecError::Trailing`]; never panics, never allocates more than
 /// [`CONTROL_BYTES_MAX`].
 pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, CodecError> {
-    let (value, used) = bincode::serde::decode_from_slice(bytes, layout()).map_err(|source| {
+    decode_as(what, bytes, layout())
+}
+
+/// As [`decode`], but also reads a value above the limit. Use this only for bytes that cannot be that large
+/// unless this process has encoded them, because a false length in them would be allocated.
+pub(crate) fn decode_large<T: DeserializeOwned>(
+    what: &'static str,
+    bytes: &[u8],
+) -> Result<T, CodecError> {
+    match bytes.len() <= CONTROL_BYTES_MAX {
+        true => decode(what, bytes),
+        false => decode_as(what, bytes, UNLIMITED),
+    }
+}
+
+fn decode_as<T: DeserializeOwned>(
+    what: &'static str,
+    bytes: &[u8],
+    layout: impl bincode::config::Config,
+) -> Result<T, CodecError> {
+    let (value, used) = bincode::serde::decode_from_slice(bytes, layout).map_err(|source| {
         CodecError::Malformed {
             what,
             source: Box::new(source),
@@ -114,10 +162,11 @@ pub fn decode_grown<T: DeserializeOwned>(
 const GROWTH_BYTES_MAX: usize = 64;
 
 fn layout() -> impl bincode::config::Config {
-    bincode::config::standard()
-        .with_fixed_int_encoding()
-        .with_limit::<CONTROL_BYTES_MAX>()
+    UNLIMITED.with_limit::<CONTROL_BYTES_MAX>()
 }
+
+const UNLIMITED: Configuration<LittleEndian, Fixint> =
+    bincode::config::standard().with_fixed_int_encoding();
 
 #[cfg(test)]
 mod tests {

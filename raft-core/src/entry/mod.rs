@@ -111,9 +111,11 @@ impl Payload {
     /// A membership with its encoding.
     ///
     /// # Errors
-    /// [`CodecError::Unencodable`] if it is too large.
+    /// [`CodecError::Unencodable`] if it takes more than 1,023 KiB.
     pub fn membership(membership: Membership) -> Result<Self, CodecError> {
-        let encoded = codec::encode("membership", &membership)?.into();
+        // Snapshot headers and offers contain the membership, and must be encodable too.
+        const BYTES_MAX: usize = codec::CONTROL_BYTES_MAX - 1_024;
+        let encoded = codec::encode_within("membership", &membership, BYTES_MAX)?.into();
         Ok(Self::Membership {
             membership: Arc::new(membership),
             encoded,

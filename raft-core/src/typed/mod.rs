@@ -3,7 +3,7 @@
 //! A [`TypedStateMachine`] applies its own command type; [`TypedAdapter`] makes it a [`StateMachine`], and
 //! [`TypedNode`] proposes to it. Both sides encode with [`crate::codec`], so an encoded command may have at
 //! most [`CONTROL_BYTES_MAX`] bytes. Implement [`StateMachine`] itself for larger commands; this also
-//! avoids copying them.
+//! avoids copying them. A response has no limit.
 //!
 //! A command's encoding is stored in the log, and read again after an upgrade: add variants to an enum at
 //! its end, and never change or remove one that was ever proposed. Give new variants a new
@@ -174,8 +174,9 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
                 time: *time,
             };
             let response = self.0.apply(at, command);
-            let response = codec::encode("response", &response).map_err(StateMachineError::new)?;
-            responses.push(response.into());
+            // The command is committed, so a limit on its response would stop every member.
+            let response = codec::encode_within("response", &response, usize::MAX);
+            responses.push(response.map_err(StateMachineError::new)?.into());
         }
         Ok(responses)
     }

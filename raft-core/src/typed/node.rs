@@ -118,7 +118,10 @@ impl<S: TypedCommands> TypedNode<S> {
     ) -> Result<(LogId, S::Response), TypedError> {
         let proposal = S::proposal(encoded(command)?);
         let applied = self.node.propose_with(proposal, options).await?;
-        Ok((applied.id, codec::decode("response", &applied.response)?))
+        Ok((
+            applied.id,
+            codec::decode_large("response", &applied.response)?,
+        ))
     }
 
     pub(crate) fn of(node: Node) -> Self {
@@ -169,7 +172,7 @@ impl TypedError {
 /// Encodes a command within the limit that every replica's decoder has. A larger command must not get into
 /// the log, because no replica could apply it.
 pub(super) fn encoded<C: Serialize>(command: &C) -> Result<Bytes, TypedError> {
-    let bytes = codec::encode("command", command)?;
+    let bytes = codec::encode_within("command", command, usize::MAX)?;
     if bytes.len() > CONTROL_BYTES_MAX {
         return Err(TypedError::Propose(ProposeError::TooLarge {
             bytes: bytes.len(),

@@ -59,7 +59,7 @@ impl<S: TypedCommands, P: Proposer> TypedSession<S, P> {
     ) -> Result<S::Response, TypedError> {
         let proposal = S::proposal(encoded(command)?);
         let response = self.client.execute(proposal, within).await?;
-        Ok(codec::decode("response", &response)?)
+        Ok(codec::decode_large("response", &response)?)
     }
 
     /// Ends the session. See [`SessionClient::close`].

@@ -7,6 +7,7 @@ mod memory_network;
 mod migration;
 mod node;
 mod recover;
+mod round_trips;
 #[path = "../../../raft-conformance/tests/it/sampled.rs"]
 mod sampled;
 mod scenarios;

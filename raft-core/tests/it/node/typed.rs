@@ -173,3 +173,37 @@ async fn a_typed_machine_without_sessions_refuses_theirs_and_names_the_remedy() 
 }
 
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Answers with as many bytes as the command says.
+struct Verbose;
+
+impl TypedStateMachine for Verbose {
+    type Command = usize;
+    type Response = String;
+
+    fn apply(&mut self, _: EntryMeta, bytes: usize) -> String {
+        "x".repeat(bytes)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::of_bytes(""))
+    }
+
+    fn restore(&mut self, _: &mut dyn Read) -> Result<(), StateMachineError> {
+        Ok(())
+    }
+
+    fn may_block(&self) -> bool {
+        false
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_above_the_limit_of_the_codec_reaches_its_proposer() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.stop_node(1).await;
+    let node = start(&cluster, TypedAdapter(Verbose)).await;
+    let bytes = 2 * codec::CONTROL_BYTES_MAX;
+    let (_, response) = node.propose(&bytes).await.unwrap();
+    assert_eq!(response.len(), bytes);
+}
