@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use super::applier::Applier;
 use super::completion::Completion;
 use super::jobs::{Frozen, Job};
-use crate::id::{LogIndex, Term};
+use crate::id::{LogId, LogIndex, Term};
 use crate::membership::Peer;
 use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::store::{SnapshotRead, SnapshotStore, StoreError};
@@ -18,7 +18,7 @@ use crate::transport::{OutboundSnapshot, Transport};
 
 /// A job for the thread.
 pub(super) enum SnapshotJob {
-    /// Write out a view, then remove old snapshots.
+    /// Write out a view, unless the store has an intact snapshot of the same entry.
     Write(Frozen),
     /// Open the newest snapshot and give it to the transport.
     Send {
@@ -49,7 +49,7 @@ pub(super) fn run(
 ) {
     while let Some(job) = queue.blocking_recv() {
         let completion = match job {
-            SnapshotJob::Write(frozen) => Some(Completion::SnapshotWritten(worker.write(frozen))),
+            SnapshotJob::Write(frozen) => Some(Completion::SnapshotWritten(worker.take(frozen))),
             SnapshotJob::Send { to, term, reaches } => worker.send(&to, term, reaches, completions),
             SnapshotJob::Perform(applier, job) => Some(perform(applier, job)),
             SnapshotJob::Retain { count, through } => {
@@ -65,6 +65,36 @@ pub(super) fn run(
 }
 
 impl SnapshotWorker {
+    /// Makes sure that the store has an intact snapshot of the view's entry. A group without writes asks for
+    /// the same snapshot at every backup, so a corrupt one must be replaced here.
+    fn take(&self, frozen: Frozen) -> Result<SnapshotMeta, String> {
+        match self.verify(frozen.0.last.id) {
+            Ok(Some(intact)) => return Ok(intact),
+            Ok(None) => {}
+            Err(detail) => tracing::error!(
+                detail,
+                "the newest snapshot is corrupt, and is replaced by a new one; check this node's disk"
+            ),
+        }
+        self.write(frozen)
+    }
+
+    /// Reads the snapshot of the entry `last` to its end. `None` if there is none, or if the node stops. The
+    /// error describes the corruption.
+    fn verify(&self, last: LogId) -> Result<Option<SnapshotMeta>, String> {
+        let (meta, mut data) = match self.snapshots.open(last) {
+            Ok(opened) => opened,
+            Err(error) if error.is_damage() => return Err(error.to_string()),
+            Err(_) => return Ok(None),
+        };
+        let (sink, stopping) = (io::sink(), &*self.stopping);
+        match io::copy(&mut data, &mut Interruptible { sink, stopping }) {
+            Ok(_) => Ok(Some(meta)),
+            Err(_) if stopping.load(Ordering::Relaxed) => Ok(None),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
     /// Writes a snapshot. If that fails, no data is lost, and the node tries again later.
     fn write(&self, (header, view): Frozen) -> Result<SnapshotMeta, String> {
         let text = |error: &dyn fmt::Display| format!("snapshot {}: {error}", header.last.id);

@@ -54,8 +54,8 @@ impl Snapshotting {
 
     /// A snapshot is in this node's store, taken here or received.
     pub fn stored(&mut self, meta: &SnapshotMeta) {
-        let newer = |newest: &SnapshotMeta| newest.id().index < meta.id().index;
-        if self.newest.as_ref().is_none_or(newer) {
+        let replaces = |newest: &SnapshotMeta| newest.id().index <= meta.id().index;
+        if self.newest.as_ref().is_none_or(replaces) {
             self.newest = Some(meta.clone());
         }
     }
@@ -69,12 +69,15 @@ impl Snapshotting {
 
     /// A caller requests a snapshot that contains everything through `applied`. Returns whether to begin
     /// one.
+    ///
+    /// One is begun even if the newest snapshot ends at `applied`, because its file may have become corrupt.
+    /// The snapshot thread keeps an intact file. A later snapshot was verified when it was received.
     #[must_use]
     pub fn caller_asks(&mut self, applied: LogIndex, reply: Reply) -> bool {
         if let Some(newest) = self
             .newest
             .as_ref()
-            .filter(|meta| meta.id().index >= applied)
+            .filter(|meta| meta.id().index > applied)
         {
             // Fails if the caller has gone.
             let _ = reply.send(Ok(newest.clone()));
@@ -186,7 +189,8 @@ mod tests {
         }
         assert!(!snapshotting.ended(&Ok(meta(8))).again);
         let (reply, mut third) = oneshot::channel();
-        assert!(!snapshotting.caller_asks(LogIndex::new(8), reply));
+        assert!(snapshotting.caller_asks(LogIndex::new(8), reply));
+        snapshotting.ended(&Ok(meta(8)));
         assert!(third.try_recv().unwrap().is_ok());
     }
 
@@ -194,9 +198,9 @@ mod tests {
     fn a_snapshot_that_is_there_already_is_not_taken_again() {
         let mut snapshotting = Snapshotting::new(Some(meta(7)));
         let (reply, mut answer) = oneshot::channel();
-        assert!(!snapshotting.caller_asks(LogIndex::new(7), reply));
+        assert!(!snapshotting.caller_asks(LogIndex::new(6), reply));
         assert_eq!(answer.try_recv().unwrap().unwrap(), meta(7));
         let (reply, _answer) = oneshot::channel();
-        assert!(snapshotting.caller_asks(LogIndex::new(8), reply));
+        assert!(snapshotting.caller_asks(LogIndex::new(7), reply));
     }
 }

@@ -8,6 +8,8 @@ mod checked_backups;
 #[cfg(test)]
 mod cluster;
 #[cfg(test)]
+mod corrupt_snapshots;
+#[cfg(test)]
 mod damage;
 #[cfg(test)]
 mod events;

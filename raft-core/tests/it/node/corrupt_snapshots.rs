@@ -1,0 +1,69 @@
+//! A snapshot file that becomes corrupt while its node runs, in a group without writes.
+
+use std::fs;
+use std::io::Read as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use raft_core::memory::{MemoryStores, Network};
+use raft_core::node::Node;
+use raft_core::store::{FileSnapshotStore, Stores};
+use tempfile::TempDir;
+
+use crate::node::support::{Book, members, soon};
+
+const LINE: &str = "the only line of the state";
+
+/// A group of one with a snapshot, and the file of that snapshot.
+async fn with_snapshot(directory: &TempDir) -> (Node, PathBuf) {
+    let stores = Stores {
+        snapshots: Arc::new(FileSnapshotStore::open(directory.path()).unwrap()),
+        ..MemoryStores::new().open()
+    };
+    let builder = Node::builder(1, stores, Network::new().transport(1), Book::new());
+    let node = builder.initial_membership(members(1)).start().await;
+    let node = node.unwrap();
+    soon(node.found()).await.unwrap();
+    soon(node.propose(LINE)).await.unwrap();
+    soon(node.snapshot()).await.unwrap();
+    let files = fs::read_dir(directory.path()).unwrap();
+    let mut files = files.map(|file| file.unwrap().path());
+    let file = files.find(|file| file.extension().is_some_and(|end| end == "snap"));
+    (node, file.unwrap())
+}
+
+#[tokio::test]
+async fn a_backup_replaces_a_corrupt_or_missing_snapshot() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, file) = with_snapshot(&directory).await;
+    let intact = fs::read(&file).unwrap();
+    let flipped = |at: usize| {
+        let mut bytes = intact.clone();
+        bytes[at] ^= 1;
+        Some(bytes)
+    };
+    let (header, data, trailer) = (30, intact.len() - 20, intact.len() - 1);
+    let cut = Some(intact[..data].to_vec());
+    for content in [flipped(header), flipped(data), flipped(trailer), cut, None] {
+        match content {
+            Some(corrupt) => fs::write(&file, corrupt).unwrap(),
+            None => fs::remove_file(&file).unwrap(),
+        }
+        let (_, mut data) = soon(node.backup()).await.unwrap();
+        let mut state = String::new();
+        data.read_to_string(&mut state).unwrap();
+        assert_eq!(state, LINE);
+        assert_eq!(fs::read(&file).unwrap(), intact);
+    }
+}
+
+#[tokio::test]
+async fn an_intact_snapshot_is_not_written_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, file) = with_snapshot(&directory).await;
+    let marked = fs::File::options().write(true).open(&file).unwrap();
+    marked.set_modified(std::time::UNIX_EPOCH).unwrap();
+    soon(node.backup()).await.unwrap();
+    let modified = fs::metadata(&file).unwrap().modified().unwrap();
+    assert_eq!(modified, std::time::UNIX_EPOCH);
+}
