@@ -50,8 +50,25 @@ pub trait StateMachine: Send + 'static {
         from: &mut dyn Read,
     ) -> Result<(), StateMachineError>;
 
+    /// Names the kind of this machine. A [backup](crate::node::Node::create_backup) records the kind, and a
+    /// machine of a different kind rejects the backup, unless the caller
+    /// [overrides that](crate::node::BackupDescription::for_any_kind).
+    ///
+    /// The default is the crate and the name of the machine's type, such as `orders::Ledger`. It does not
+    /// change if the type moves to a different module, is wrapped in [`Sessions`](crate::sessions::Sessions)
+    /// or [`TypedAdapter`](crate::typed::TypedAdapter), or is built by a different compiler. If you rename
+    /// the type or its crate, return the former kind here, so that earlier backups need no override. A
+    /// machine that wraps a different one should pass the call on.
+    ///
+    /// Called once, when the node starts.
+    fn backup_kind(&self) -> String {
+        default_kind(std::any::type_name::<Self>())
+    }
+
     /// Returns a check that tells whether a machine of this kind could [restore](StateMachine::restore)
-    /// some bytes. By default nothing is checked.
+    /// some bytes. By default only the backup's [kind](StateMachine::backup_kind), command version, size and
+    /// checksum are checked. A check also protects against a backup without a kind, and against a state in a
+    /// format that this program cannot read.
     ///
     /// The check is used in two places. A backup that is restored into a running group is checked before
     /// the log holds all of it; if the check fails, the restoration is cancelled and the group goes on. The
@@ -143,6 +160,8 @@ type Check = dyn Fn(&SnapshotMeta, &mut dyn Read) -> Result<(), StateMachineErro
 pub struct CommandVersions {
     latest: u16,
     of: Option<Arc<VersionOf>>,
+    /// The kind of the machine whose versions these are. Empty until a node has asked the machine.
+    kind: String,
 }
 
 type VersionOf = dyn Fn(&Bytes) -> Option<u16> + Send + Sync;
@@ -212,7 +231,18 @@ impl CommandVersions {
         F: Fn(&Bytes) -> Option<u16> + Send + Sync + 'static,
     {
         let of = Some(Arc::new(of) as Arc<VersionOf>);
-        Self { latest, of }
+        let kind = String::new();
+        Self { latest, of, kind }
+    }
+
+    /// The same versions, of a machine of this [kind](StateMachine::backup_kind).
+    pub(crate) fn of_kind(self, kind: String) -> Self {
+        Self { kind, ..self }
+    }
+
+    /// The kind of the machine.
+    pub(crate) fn kind(&self) -> &str {
+        &self.kind
     }
 
     /// The latest version that the machine knows.
@@ -259,5 +289,44 @@ impl StateMachineError {
 impl From<std::io::Error> for StateMachineError {
     fn from(cause: std::io::Error) -> Self {
         Self::new(cause)
+    }
+}
+
+/// The kind of a machine with this type name: the crate and the name of each type in it. Modules are left
+/// out because code moves, and the types of this crate and the standard library because wrappers are added,
+/// and compilers print them differently.
+pub(crate) fn default_kind(type_name: &str) -> String {
+    const IGNORED: [&str; 5] = ["", "raft_core", "std", "core", "alloc"];
+    let is_in_path = |char: char| char.is_alphanumeric() || "_:{}#".contains(char);
+    let paths = type_name.split(|char| !is_in_path(char));
+    let names = paths.filter_map(|path| {
+        let (first, rest) = path.split_once("::")?;
+        let last = rest.rsplit("::").next()?;
+        let is_closure = last.starts_with('{');
+        (!IGNORED.contains(&first) && !is_closure).then(|| format!("{first}::{last}"))
+    });
+    names.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_kind_depends_only_on_the_crates_and_names_of_the_users_types() {
+        for name in [
+            "orders::Ledger",
+            "orders::state::machine::Ledger",
+            "orders::main::{{closure}}::Ledger",
+            "orders::Ledger<'_, u64, 8>",
+            "orders::Ledger<alloc::vec::Vec<u8, alloc::alloc::Global>>",
+            "orders::Ledger<orders::main::{{closure}}>",
+            "orders::Ledger<orders::main::{closure#0}>",
+            "raft_core::sessions::machine::Sessions<raft_core::typed::TypedAdapter<orders::a::Ledger>>",
+        ] {
+            assert_eq!(default_kind(name), "orders::Ledger", "{name}");
+        }
+        let wrapped = default_kind("tools::meter::Metered<orders::state::Ledger>");
+        assert_eq!(wrapped, "tools::Metered, orders::Ledger");
     }
 }

@@ -1,14 +1,88 @@
-//! Backups: a state of the group with its description, which names the cluster that may use it.
+//! Backups: a state of the group with its description, which says who may use it.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::ClusterId;
+use crate::id::{ClusterId, NodeId};
 use crate::snapshot::SnapshotMeta;
+use crate::state_machine::StateMachine;
 
-/// The description of a backup. Keep it together with the backup's bytes, in any format that serde
-/// supports.
+/// The description of a backup, from [`Node::create_backup`](super::Node::create_backup). Keep it together
+/// with the backup's bytes, in a format with field names, such as JSON. In such a format a stored
+/// [`BackupMeta`] is read as a description without kind, name and date, and a stored description is read as a
+/// `BackupMeta`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BackupDescription {
+    /// The cluster that the state belongs to; `None` if any cluster may use it.
+    #[serde(with = "as_text")]
+    pub cluster: Option<ClusterId>,
+    /// The size and checksum of the state machine's bytes, the last entry that they contain, and the
+    /// [command version](crate::snapshot::SnapshotHeader::command_version) that they need.
+    pub snapshot: SnapshotMeta,
+    /// The [kind](StateMachine::backup_kind) of the state machine that wrote the bytes; `None` if a machine
+    /// of any kind may use them.
+    #[serde(default)]
+    pub kind: Option<String>,
+    /// The name of the cluster, for people. A node knows only the [`ClusterId`], so this is `None` until the
+    /// caller sets it.
+    #[serde(default)]
+    pub cluster_name: Option<String>,
+    /// The date of the backup by the clock of its node, in UTC as in RFC 3339: `2026-03-01T02:00:00Z`. `None`
+    /// if it is not known.
+    #[serde(default)]
+    pub created_at: Option<String>,
+}
+
+/// The reason why an intact backup was rejected. The state has not changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupRejection {
+    /// A different kind of state machine wrote the backup.
+    #[error(
+        "the backup is of a state machine of kind {backup:?}, and this one is of kind {here:?}: restore a \
+         backup of this service or, if the machine was only renamed, use BackupDescription::for_any_kind"
+    )]
+    WrongKind {
+        /// The kind in the backup.
+        backup: String,
+        /// The kind of the machine that was to restore it.
+        here: String,
+    },
+    /// A program is too old for the backup.
+    #[error(
+        "the backup needs command version {needed}, and {} knows versions through {known}: start the newer \
+         program on every member first",
+        program(.member)
+    )]
+    TooNew {
+        /// The version that the backup needs.
+        needed: u16,
+        /// The member with the older program; `None` if it is the program that has checked the backup.
+        member: Option<NodeId>,
+        /// The latest version that the older program knows.
+        known: u16,
+    },
+    /// The disk of a member is too small for the backup.
+    #[error(
+        "node {member} has {} MiB of free disk space, and the restore needs {} MiB (the backup in the log, the \
+         backup as a snapshot, and disk_reserve): free some space there, or lower disk_reserve",
+        .free >> 20,
+        .needed.div_ceil(1 << 20)
+    )]
+    NoSpace {
+        /// The member.
+        member: NodeId,
+        /// Its free space, in bytes.
+        free: u64,
+        /// The free space that it needs, in bytes.
+        needed: u64,
+    },
+}
+
+/// The part of a [`BackupDescription`] without kind, name and date. Keep it together with the backup's bytes,
+/// in any format that serde supports.
 ///
 /// A snapshot does not name its owner, because it never leaves the stores and connections of its group. A
 /// backup does leave them, so its description names the cluster, and another cluster refuses it.
@@ -33,6 +107,109 @@ pub struct ForeignBackup {
     pub backup: ClusterId,
     /// The cluster that was to use it.
     pub here: ClusterId,
+}
+
+impl BackupDescription {
+    /// The same backup, for any cluster: see [`BackupMeta::for_any_cluster`].
+    #[must_use]
+    pub fn for_any_cluster(mut self) -> Self {
+        self.cluster = None;
+        self
+    }
+
+    /// The same backup, for a state machine of any kind. Use this if the machine's type or crate was renamed
+    /// since the backup. If the machine cannot restore the bytes and has no
+    /// [check](StateMachine::restore_check), every member stops permanently.
+    #[must_use]
+    pub fn for_any_kind(mut self) -> Self {
+        self.kind = None;
+        self
+    }
+
+    /// Checks kind and command version against `machine`, and returns the description that
+    /// [`NodeBuilder::initial_state`](super::NodeBuilder::initial_state) takes.
+    ///
+    /// # Errors
+    /// [`BackupRejection::WrongKind`] or [`BackupRejection::TooNew`].
+    pub fn into_meta_for(self, machine: &dyn StateMachine) -> Result<BackupMeta, BackupRejection> {
+        self.check_machine(&machine.backup_kind(), machine.command_versions().latest())?;
+        Ok(self.meta())
+    }
+
+    /// Checks that `member`, with `free` bytes on its disk and this
+    /// [`disk_reserve`](crate::config::Config::disk_reserve), can restore the backup and then accept writes.
+    ///
+    /// # Errors
+    /// [`BackupRejection::NoSpace`].
+    pub fn check_space(
+        &self,
+        member: NodeId,
+        free: u64,
+        disk_reserve: u64,
+    ) -> Result<(), BackupRejection> {
+        let copies = self.snapshot.size.saturating_mul(2);
+        check_space(member, free, copies.saturating_add(disk_reserve))
+    }
+
+    /// Checks a machine of this kind that knows commands through the version `known`.
+    pub(super) fn check_machine(&self, kind: &str, known: u16) -> Result<(), BackupRejection> {
+        if let Some(backup) = self.kind.clone().filter(|backup| backup != kind) {
+            let here = kind.to_owned();
+            return Err(BackupRejection::WrongKind { backup, here });
+        }
+        self.check_version(None, known)
+    }
+
+    /// Checks a program that knows commands through the version `known`.
+    pub(super) fn check_version(
+        &self,
+        member: Option<NodeId>,
+        known: u16,
+    ) -> Result<(), BackupRejection> {
+        let needed = self.snapshot.header.command_version;
+        match needed <= known {
+            true => Ok(()),
+            false => Err(BackupRejection::TooNew {
+                needed,
+                member,
+                known,
+            }),
+        }
+    }
+
+    pub(super) fn meta(&self) -> BackupMeta {
+        BackupMeta {
+            cluster: self.cluster,
+            snapshot: self.snapshot.clone(),
+        }
+    }
+}
+
+impl From<BackupMeta> for BackupDescription {
+    fn from(meta: BackupMeta) -> Self {
+        Self {
+            cluster: meta.cluster,
+            snapshot: meta.snapshot,
+            kind: None,
+            cluster_name: None,
+            created_at: None,
+        }
+    }
+}
+
+pub(super) fn check_space(member: NodeId, free: u64, needed: u64) -> Result<(), BackupRejection> {
+    match needed <= free {
+        true => Ok(()),
+        false => Err(BackupRejection::NoSpace {
+            member,
+            free,
+            needed,
+        }),
+    }
+}
+
+fn program(member: &Option<NodeId>) -> String {
+    member.map_or("this program".into(), |member| format!("node {member}"))
 }
 
 impl BackupMeta {
@@ -83,6 +260,26 @@ mod as_text {
         let number = text.map(|text| u128::from_str_radix(&text, 16));
         let number = number.transpose().map_err(D::Error::custom)?;
         Ok(number.map(ClusterId::new))
+    }
+}
+
+/// One line. The texts come from a file, so they are escaped.
+impl fmt::Display for BackupDescription {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.cluster_name, self.cluster) {
+            (Some(name), _) => write!(f, "backup of cluster {name:?}")?,
+            (None, Some(cluster)) => write!(f, "backup of cluster {cluster}")?,
+            (None, None) => write!(f, "backup for any cluster")?,
+        }
+        if let Some(date) = &self.created_at {
+            write!(f, " from {}", date.escape_debug())?;
+        }
+        match &self.kind {
+            Some(kind) => write!(f, ", kind {kind:?}")?,
+            None => write!(f, ", kind unknown")?,
+        }
+        let version = self.snapshot.header.command_version;
+        write!(f, ", command version {version}, {}", self.snapshot)
     }
 }
 

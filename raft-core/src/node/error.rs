@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::backup::ForeignBackup;
+use super::backup::{BackupRejection, ForeignBackup};
 use crate::config::ConfigError;
 use crate::consensus::{ChangeRefusal, Fault, RecoveryError, TransferError};
 use crate::hard_state::Identity;
@@ -218,6 +218,9 @@ pub enum RestoreError {
     /// The backup belongs to another cluster.
     #[error(transparent)]
     Foreign(#[from] ForeignBackup),
+    /// The backup does not suit this group's state machine, programs or disks.
+    #[error(transparent)]
+    Rejected(#[from] BackupRejection),
     /// The backup cannot be read, or differs from its description.
     #[error("the backup cannot be used: {0}")]
     Data(String),
@@ -521,6 +524,7 @@ impl RestoreError {
             | Self::Transferring { .. }
             | Self::InProgress
             | Self::Foreign(_)
+            | Self::Rejected(_)
             | Self::Unreadable(_)
             | Self::Data(_)
             | Self::LeadershipLost { end: None }

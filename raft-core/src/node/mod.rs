@@ -44,6 +44,7 @@ mod builder;
 mod check_config;
 mod clock;
 mod completion;
+mod create_backup;
 mod disk_space;
 mod error;
 mod event_loop;
@@ -78,7 +79,7 @@ mod threads;
 mod versions;
 mod workers;
 
-pub use backup::{BackupMeta, ForeignBackup};
+pub use backup::{BackupDescription, BackupMeta, BackupRejection, ForeignBackup};
 pub use builder::NodeBuilder;
 pub use check_config::SetConfigError;
 pub use error::{

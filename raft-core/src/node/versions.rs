@@ -6,9 +6,11 @@ use crate::id::LogId;
 use crate::state_machine::CommandVersions;
 
 impl Applier {
-    /// Asks the machine which commands it knows. From then on it gets no entry that needs a later version.
+    /// Asks the machine for its kind, and which commands it knows. From then on it gets no entry that needs
+    /// a later version.
     pub(super) fn learn_versions(&mut self) -> Result<CommandVersions, StopReason> {
-        let versions = self.call(|machine| Ok(machine.command_versions()))?;
+        let versions =
+            self.call(|machine| Ok(machine.command_versions().of_kind(machine.backup_kind())))?;
         self.command_version = versions.latest();
         Ok(versions)
     }

@@ -87,6 +87,7 @@ use crate::sessions::{is_of_a_session, refuse_sessions};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{
     CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
+    default_kind,
 };
 use crate::time::ClusterTime;
 
@@ -132,6 +133,11 @@ pub trait TypedStateMachine: Send + 'static {
     /// See [`StateMachine::membership_changed`].
     fn membership_changed(&mut self, at: LogId, membership: &Membership) {
         let _ = (at, membership);
+    }
+
+    /// See [`StateMachine::backup_kind`].
+    fn backup_kind(&self) -> String {
+        default_kind(std::any::type_name::<Self>())
     }
 
     /// See [`StateMachine::restore_check`].
@@ -187,6 +193,10 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
 
     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
         self.0.restore(&mut refuse_sessions(from)?)
+    }
+
+    fn backup_kind(&self) -> String {
+        self.0.backup_kind()
     }
 
     /// Checks only whether there are sessions, which need a machine in `Sessions`.

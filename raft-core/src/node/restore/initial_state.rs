@@ -47,7 +47,7 @@ impl InitialState {
             checksum: self.meta.snapshot.checksum,
         };
         let header = SnapshotHeader {
-            command_version: 0,
+            command_version: self.meta.snapshot.header.command_version,
             last: first,
             time: self.meta.snapshot.header.time,
             membership: Arc::new(membership),

@@ -6,6 +6,7 @@
 //! 2. There the pieces wait until ordinary proposals leave enough room (`waiting.rs`).
 //! 3. When a member applies the end of the restoration, it turns the pieces in its own log into a snapshot,
 //!    and restores the state machine from it (`replacing.rs`).
+//! 4. If the restore fails instead, an entry aborts it (`abort.rs`).
 //!
 //! The backup could also be sent as a snapshot, with one small entry that a member acknowledges only when it has
 //! the snapshot. But a member acknowledges entries in order, so every later write would wait until a majority has
@@ -15,6 +16,7 @@
 //! While the bytes are read, they are verified, and checked by the state machine if it has a check
 //! (`checking.rs`). The same is done with the initial state of a new group (`initial_state.rs`).
 
+mod abort;
 mod checking;
 mod initial_state;
 mod replacing;
@@ -35,22 +37,25 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use self::restorer::Restorer;
-use super::backup::BackupMeta;
-use super::error::RestoreError;
+use super::backup::{BackupDescription, BackupMeta};
+use super::error::{Outcome, RestoreError};
 use super::handle::{Node, Shared};
 use crate::time::Timestamp;
 
 impl Node {
-    /// Replaces the state of the state machine, on every member, by a backup from [`Node::backup`]. The
-    /// backup may come from another group of the cluster, but must belong to the same kind of machine. A
-    /// backup of another cluster is refused, unless it is [for any](BackupMeta::for_any_cluster). Only a
-    /// leader restores.
+    /// Replaces the state of the state machine, on every member, by a backup from [`Node::create_backup`].
+    /// The backup may come from a different group of the cluster. Only a leader restores.
     ///
-    /// **The machine must be able to read the backup.** The bytes are always verified. If the machine has a
-    /// [check](crate::state_machine::StateMachine::restore_check), it also verifies on this node that the
-    /// machine can restore them, and otherwise cancels the restoration. Without a check, every member stops
-    /// for good when its machine cannot restore the bytes. So first try the backup on a group of one node,
-    /// unless it comes from this very program.
+    /// Before the state changes, the node checks:
+    ///
+    /// - the backup's cluster, unless it is [for any](BackupDescription::for_any_cluster);
+    /// - its [kind](crate::state_machine::StateMachine::backup_kind), unless it is [for
+    ///   any](BackupDescription::for_any_kind);
+    /// - that every member knows its command version;
+    /// - the [free space](BackupDescription::check_space) on this node's disk. The node does not know the
+    ///   free space of other members; the admin API of `raft-admin` checks that too;
+    /// - its size and checksum, and its bytes by the machine's
+    ///   [check](crate::state_machine::StateMachine::restore_check), if there is one.
     ///
     /// The backup is written to the log like a command. So it is ordered with all commands, and takes
     /// effect at one entry, on every member or on none. Commands before that entry change the old state,
@@ -58,7 +63,7 @@ impl Node {
     /// table of sessions, so clients open new ones. The group keeps its members, term and index. Its time
     /// never goes back, and continues from the backup's if that is later.
     ///
-    /// `data` is read on a thread, in pieces, and verified against the size and the checksum in `meta`
+    /// `data` is read on a thread, in pieces, and verified against the size and the checksum in `backup`
     /// before the restoration is completed. Until the restoration ends or is cancelled, no member takes a
     /// snapshot, so the log keeps the pieces. A new leader cancels it too. If the future is dropped, the
     /// restoration is cancelled with its next piece, or completes.
@@ -66,50 +71,79 @@ impl Node {
     /// # Errors
     /// [`RestoreError`]. Its [outcome](RestoreError::outcome) says whether the backup may still become the
     /// state.
+    pub async fn restore_backup(
+        &self,
+        backup: BackupDescription,
+        data: impl Read + Send + 'static,
+    ) -> Result<Restored, RestoreError> {
+        self.restore_until(backup, Box::new(data), None).await
+    }
+
+    /// As [`Node::restore_backup`], but waits at most for `deadline` for the group. A call of `data` that
+    /// does not return is not interrupted.
+    ///
+    /// # Errors
+    /// As [`Node::restore_backup`], and [`RestoreError::TimedOut`].
+    pub async fn restore_backup_within(
+        &self,
+        backup: BackupDescription,
+        data: impl Read + Send + 'static,
+        deadline: Duration,
+    ) -> Result<Restored, RestoreError> {
+        let deadline = self.shared.clock.now() + deadline;
+        self.restore_until(backup, Box::new(data), Some(deadline))
+            .await
+    }
+
+    /// As [`Node::restore_backup`], for a backup from [`Node::backup`]. **Its kind is not known, and is not
+    /// checked.** If the machine cannot restore the bytes and has no
+    /// [check](crate::state_machine::StateMachine::restore_check), every member stops permanently.
+    ///
+    /// # Errors
+    /// As [`Node::restore_backup`].
     pub async fn restore(
         &self,
         meta: BackupMeta,
         data: impl Read + Send + 'static,
     ) -> Result<Restored, RestoreError> {
-        self.restore_until(meta, Box::new(data), None).await
+        self.restore_backup(meta.into(), data).await
     }
 
-    /// As [`Node::restore`], but waits at most for `deadline` for the group. A call of `data` that does not
-    /// return is not interrupted.
+    /// As [`Node::restore`], with a deadline as in [`Node::restore_backup_within`].
     ///
     /// # Errors
-    /// As [`Node::restore`], and [`RestoreError::TimedOut`].
+    /// As [`Node::restore_backup_within`].
     pub async fn restore_within(
         &self,
         meta: BackupMeta,
         data: impl Read + Send + 'static,
         deadline: Duration,
     ) -> Result<Restored, RestoreError> {
-        let deadline = self.shared.clock.now() + deadline;
-        self.restore_until(meta, Box::new(data), Some(deadline))
+        self.restore_backup_within(meta.into(), data, deadline)
             .await
     }
 
     async fn restore_until(
         &self,
-        meta: BackupMeta,
+        backup: BackupDescription,
         data: Box<dyn Read + Send>,
         deadline: Option<Timestamp>,
     ) -> Result<Restored, RestoreError> {
-        meta.check(self.identity().cluster)?;
+        self.check_backup(&backup).await?;
         let turn = Turn::take(&self.shared)?;
         let (reply, answer) = oneshot::channel();
-        let mut restorer = Restorer {
-            node: self.clone(),
-            meta: meta.snapshot,
-            data,
-            deadline,
-        };
+        let mut restorer = Restorer::new(self.clone(), backup, data, deadline);
         let run = move || {
             let outcome = restorer.run(&reply);
+            // The abort is queued before any later restore. The caller does not wait for it, because the
+            // group may be unable to commit.
+            let abort = restorer.into_abort();
             drop(turn);
             // Fails if the caller has gone.
             let _ = reply.send(outcome);
+            if let Some(abort) = abort {
+                abort.repeat_until_done();
+            }
         };
         thread::Builder::new()
             .name(format!("raft-{}-restore", self.id()))
@@ -117,6 +151,24 @@ impl Node {
             .map_err(|error| RestoreError::Data(format!("no thread to read it: {error}")))?;
         let gone = |_| Err(RestoreError::Data("the thread that read it is gone".into()));
         answer.await.unwrap_or_else(gone)
+    }
+
+    /// Checks cluster, kind and command version, before anything is written to the log. The core checks the
+    /// version again with the last entry, also for members that have not told theirs yet.
+    async fn check_backup(&self, backup: &BackupDescription) -> Result<(), RestoreError> {
+        backup.meta().check(self.identity().cluster)?;
+        let machine = &self.shared.command_versions;
+        backup.check_machine(machine.kind(), machine.latest())?;
+        let status = self.status().await.map_err(|reason| {
+            let outcome = Outcome::NeverApplied;
+            RestoreError::Stopped { reason, outcome }
+        })?;
+        for peer in status.raft.peers {
+            if let Some(known) = peer.command_version {
+                backup.check_version(Some(peer.id), known)?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -12,17 +12,20 @@ use std::io::Read;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
+use super::abort::Abort;
 use super::checking::{next_piece, take_all};
 use crate::config::Config;
+use crate::consensus::RoleName;
 use crate::entry::{Payload, Proposal};
 use crate::id::{LogId, Term};
+use crate::node::backup::{BackupDescription, check_space};
 use crate::node::error::{Outcome, ProposeError, RestoreError, StopReason};
 use crate::node::handle::Node;
 use crate::node::pending_proposals::Responder;
 use crate::node::request::{Request, RestorationPart};
 use crate::node::results::{Applied, ProposeResult};
 use crate::restoration::{CHUNK_HEAD_BYTES, Restoration};
-use crate::snapshot::{ContentDigest, SnapshotMeta};
+use crate::snapshot::ContentDigest;
 use crate::state_machine::RestoreCheck;
 use crate::time::Timestamp;
 
@@ -35,27 +38,48 @@ pub struct Restored {
 
 /// The thread that restores a backup.
 pub(super) struct Restorer {
-    pub(super) node: Node,
-    pub(super) meta: SnapshotMeta,
-    pub(super) data: Box<dyn Read + Send>,
-    pub(super) deadline: Option<Timestamp>,
+    node: Node,
+    backup: BackupDescription,
+    data: Box<dyn Read + Send>,
+    deadline: Option<Timestamp>,
+    /// The begin of a restore that has failed, and may be open in the log.
+    failed: Option<LogId>,
 }
 
 type Answer = oneshot::Receiver<ProposeResult>;
 
 impl Restorer {
+    pub(super) fn new(
+        node: Node,
+        backup: BackupDescription,
+        data: Box<dyn Read + Send>,
+        deadline: Option<Timestamp>,
+    ) -> Self {
+        Self {
+            node,
+            backup,
+            data,
+            deadline,
+            failed: None,
+        }
+    }
+
     /// Restores the backup, unless the caller of `reply` has gone. Blocks.
     pub(super) fn run(&mut self, reply: &oneshot::Sender<RestoreResult>) -> RestoreResult {
+        if let Some(free) = self.free_bytes() {
+            let reserve = self.node.config().disk_reserve;
+            self.backup.check_space(self.node.id(), free, reserve)?;
+        }
         let begin = Restoration::Begin {
-            size: self.meta.size,
-            checksum: self.meta.checksum,
+            size: self.backup.snapshot.size,
+            checksum: self.backup.snapshot.checksum,
         };
         let begun = self.propose(&begin, None);
         let begun = match self.wait(begun) {
             Ok(Applied { id, .. }) => id,
             Err(error) => {
-                if let ProposeError::TimedOut { appended: Some(id) } = error {
-                    self.abort(id);
+                if let ProposeError::TimedOut { appended } = error {
+                    self.failed = appended;
                 }
                 return Err(RestoreError::before_end(error));
             }
@@ -67,23 +91,33 @@ impl Restorer {
         if let Err(error) = &ended
             && error.outcome() == Outcome::NeverApplied
         {
-            self.abort(begun);
+            self.failed = Some(begun);
         }
         ended
     }
 
-    /// Cancels the restoration, without waiting for the result. The entry is queued before any later
-    /// restoration. If it cannot be appended, the first entry of another leader has the same effect.
-    fn abort(&mut self, begun: LogId) {
-        self.deadline = None;
-        let begin = begun.index;
-        drop(self.propose(&Restoration::Abort { begin }, Some(begun.term)));
+    /// Proposes the abort of the restore, if it has failed after its begin was appended.
+    pub(super) fn into_abort(self) -> Option<Abort> {
+        Some(Abort::propose(&self.node, self.failed?))
     }
 
+    /// The free space on this node's disk, if it is known and this node leads. Any other node must answer
+    /// that it does not lead.
+    fn free_bytes(&self) -> Option<u64> {
+        let leads = self.node.leadership.borrow().role == RoleName::Leader;
+        let measure = || self.node.shared.snapshots.free_bytes().ok().flatten();
+        leads.then(measure).flatten()
+    }
+
+    /// Proposes the end, which is the point of no return.
     fn end(&self, begun: LogId) -> RestoreResult {
+        // The disk may have filled meanwhile, and a node that cannot write the snapshot stops.
+        if let Some(free) = self.free_bytes() {
+            check_space(self.node.id(), free, self.backup.snapshot.size)?;
+        }
         let end = Restoration::End {
             begin: begun.index,
-            time: self.meta.header.time,
+            time: self.backup.snapshot.header.time,
         };
         let ended = self.propose(&end, Some(begun.term));
         match self.wait(ended) {
@@ -96,14 +130,20 @@ impl Restorer {
     /// The next piece after the bytes `read`. Empty if the data has ended as announced.
     fn read_piece(&mut self, read: &mut ContentDigest) -> Result<Bytes, RestoreError> {
         let bytes_max = piece_bytes(&self.node.config());
-        let piece = next_piece(self.data.as_mut(), &self.meta, read, bytes_max);
+        let piece = next_piece(self.data.as_mut(), &self.backup.snapshot, read, bytes_max);
         piece.map_err(RestoreError::Data)
     }
 
     fn propose(&self, part: &Restoration, expected_term: Option<Term>) -> Answer {
         let (reply, answer) = oneshot::channel();
+        // From the end on, the state needs the backup's command version. A failed restore must not raise the
+        // group's version.
+        let version = match part {
+            Restoration::End { .. } => self.backup.snapshot.header.command_version,
+            _ => 0,
+        };
         let part = RestorationPart {
-            proposal: Proposal::new(Payload::restoration(part)),
+            proposal: Proposal::new(Payload::restoration(part)).needing(version),
             responder: Responder {
                 reply: reply.into(),
                 deadline: self.deadline,
@@ -167,7 +207,7 @@ impl<'a> Pieces<'a> {
 
     /// Sends all pieces, and has them checked. On return they are applied, and equal the description.
     fn send(mut self, check: Option<&RestoreCheck>) -> Result<(), RestoreError> {
-        let meta = self.restorer.meta.clone();
+        let meta = self.restorer.backup.snapshot.clone();
         take_all(&meta, check, || self.next(), RestoreError::Unreadable)?;
         while let Some(answer) = self.sent.pop_front() {
             self.restorer.wait_for(Some(answer))?;
@@ -217,7 +257,7 @@ fn piece_bytes(config: &Config) -> usize {
 impl fmt::Debug for Restorer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Restorer")
-            .field("meta", &self.meta)
+            .field("backup", &self.backup)
             .finish_non_exhaustive()
     }
 }
@@ -251,9 +291,11 @@ impl RestoreError {
     /// The error for the end, which may be in the log.
     fn at_end(error: ProposeError) -> Self {
         match error {
-            ProposeError::LeadershipLost { appended } => Self::LeadershipLost {
-                end: Some(appended),
-            },
+            ProposeError::LeadershipLost { appended } | ProposeError::ResponseLost { appended } => {
+                Self::LeadershipLost {
+                    end: Some(appended),
+                }
+            }
             ProposeError::TimedOut { appended } => Self::TimedOut { end: appended },
             ProposeError::Stopped { reason, outcome } => Self::Stopped { reason, outcome },
             other => Self::in_the_middle(other),

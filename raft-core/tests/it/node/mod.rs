@@ -12,6 +12,8 @@ mod corrupt_snapshots;
 #[cfg(test)]
 mod damage;
 #[cfg(test)]
+mod described_backups;
+#[cfg(test)]
 mod events;
 #[cfg(test)]
 mod failures;

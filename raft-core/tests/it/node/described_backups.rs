@@ -1,0 +1,271 @@
+//! Kind, command version and free space are checked before a backup changes anything.
+
+use std::io::{self, Cursor, Read};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use raft_core::id::{LogId, LogIndex};
+use raft_core::memory::{MemoryStores, Network};
+use raft_core::node::{
+    BackupDescription, BackupMeta, BackupRejection, Node, NodeBuilder, Outcome, ProposeError,
+    RestoreError,
+};
+use raft_core::sessions::Sessions;
+use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
+use raft_core::state_machine::{
+    CommandVersions, Committed, SnapshotView, StateMachine, StateMachineError,
+};
+use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, Stores};
+
+use crate::node::support::{Book, Cluster, Member, at_once, id, members, snapshot_of, soon};
+
+/// A book of a different type, whose commands have the latest version that it knows.
+struct Diary(Book, u16);
+
+impl StateMachine for Diary {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        self.0.apply(batch)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.0.snapshot()
+    }
+
+    fn restore(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+    ) -> Result<(), StateMachineError> {
+        self.0.restore(meta, from)
+    }
+
+    fn command_versions(&self) -> CommandVersions {
+        let version = self.1;
+        CommandVersions::new(version, move |_| Some(version))
+    }
+
+    fn may_block(&self) -> bool {
+        false
+    }
+}
+
+fn builder(stores: Stores, machine: impl StateMachine) -> NodeBuilder {
+    Node::builder(1, stores, Network::new().transport(1), machine).initial_membership(members(1))
+}
+
+/// A group of one that has applied `line`.
+async fn alone_on(stores: Stores, machine: impl StateMachine, line: &'static str) -> Node {
+    let node = builder(stores, machine).start().await.unwrap();
+    soon(node.found()).await.unwrap();
+    soon(node.propose(line)).await.unwrap();
+    node
+}
+
+async fn alone(machine: impl StateMachine) -> Node {
+    alone_on(MemoryStores::new().open(), machine, "current").await
+}
+
+const SAVED: &str = "saved";
+
+async fn backup_of(machine: impl StateMachine) -> (BackupDescription, Cursor<Vec<u8>>) {
+    let node = alone_on(MemoryStores::new().open(), machine, SAVED).await;
+    let (description, mut data) = soon(node.create_backup()).await.unwrap();
+    let mut bytes = Vec::new();
+    data.read_to_end(&mut bytes).unwrap();
+    (description, Cursor::new(bytes))
+}
+
+/// Restores a backup that must be rejected before anything is in the log.
+async fn rejection(node: &Node, backup: &BackupDescription) -> BackupRejection {
+    let last = async || node.status().await.unwrap().raft.last;
+    let before = last().await;
+    let error = at_once(node.restore_backup(backup.clone(), io::empty())).await;
+    let error = error.unwrap_err();
+    assert_eq!(error.outcome(), Outcome::NeverApplied);
+    assert_eq!(last().await, before);
+    match error {
+        RestoreError::Rejected(rejection) => rejection,
+        other => panic!("{other}"),
+    }
+}
+
+#[tokio::test]
+async fn a_backup_of_a_different_kind_is_restored_only_with_the_override() {
+    let (backup, data) = backup_of(Diary(Book::new(), 0)).await;
+    let book = Book::new();
+    let node = alone(book.clone()).await;
+    let expected = BackupRejection::WrongKind {
+        backup: "it::Diary".into(),
+        here: "it::Book".into(),
+    };
+    assert_eq!(rejection(&node, &backup).await, expected);
+    assert_eq!(backup.clone().into_meta_for(&book), Err(expected));
+    let restored = node.restore_backup(backup.for_any_kind(), data);
+    soon(restored).await.unwrap();
+    assert_eq!(book.lines(), [SAVED]);
+}
+
+#[tokio::test]
+async fn adding_sessions_does_not_change_the_kind() {
+    let (backup, data) = backup_of(Book::new()).await;
+    let book = Book::new();
+    let node = alone(Sessions::new(book.clone())).await;
+    soon(node.restore_backup(backup, data)).await.unwrap();
+    assert_eq!(book.lines(), [SAVED]);
+}
+
+#[tokio::test]
+async fn stored_descriptions_with_and_without_a_kind_are_read_as_each_other() {
+    let (mut backup, data) = backup_of(Book::new()).await;
+    backup.cluster_name = Some("default".into());
+    humantime::parse_rfc3339(backup.created_at.as_ref().unwrap()).unwrap();
+    let json = serde_json::to_string(&backup).unwrap();
+    let read = |json: &str| serde_json::from_str::<BackupDescription>(json).unwrap();
+    assert_eq!(read(&json), backup);
+    let meta: BackupMeta = serde_json::from_str(&json).unwrap();
+    let without = read(&serde_json::to_string(&meta).unwrap());
+    assert_eq!(without, meta.into());
+    let book = Book::new();
+    let node = alone(book.clone()).await;
+    soon(node.restore_backup(without, data)).await.unwrap();
+    assert_eq!(book.lines(), [SAVED]);
+}
+
+#[tokio::test]
+async fn a_backup_needs_its_command_version_and_gives_it_to_the_group() {
+    let (backup, data) = backup_of(Diary(Book::new(), 2)).await;
+    let expected = BackupRejection::TooNew {
+        needed: 2,
+        member: None,
+        known: 1,
+    };
+    let old = alone(Diary(Book::new(), 1)).await;
+    assert_eq!(rejection(&old, &backup).await, expected);
+
+    let version = async |node: &Node| node.status().await.unwrap().raft.command_version;
+    let new = || Diary(Book::new(), 2);
+    let running = builder(MemoryStores::new().open(), new()).start().await;
+    let running = running.unwrap();
+    soon(running.found()).await.unwrap();
+    let failed = soon(running.restore_backup(backup.clone(), io::empty())).await;
+    assert!(matches!(failed, Err(RestoreError::Data(_))));
+    assert_eq!(version(&running).await, 0);
+    let restored = running.restore_backup(backup.clone(), data.clone());
+    soon(restored).await.unwrap();
+    assert_eq!(version(&running).await, 2);
+
+    let meta = backup.into_meta_for(&new()).unwrap();
+    let begun = builder(MemoryStores::new().open(), new()).initial_state(meta, data);
+    assert_eq!(version(&begun.start().await.unwrap()).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_is_rejected_while_one_member_is_too_old_for_it() {
+    let (backup, data) = backup_of(Diary(Book::new(), 1)).await;
+    let mut cluster = Cluster::start(3).await;
+    for id in 1..=3 {
+        cluster.stop_node(id).await;
+    }
+    let start = async |cluster: &mut Cluster, id, version| {
+        let book = Book::new();
+        let node = cluster.builder(id, Diary(book.clone(), version)).start();
+        let node = node.await.unwrap();
+        cluster.members.insert(id, Member { node, book });
+    };
+    start(&mut cluster, 1, 1).await;
+    start(&mut cluster, 2, 1).await;
+    let leader = cluster.node(cluster.leader().await).clone();
+    // The leader has not heard the version of node 3.
+    let error = at_once(leader.restore_backup(backup.clone(), data)).await;
+    let error = error.unwrap_err();
+    let is_too_new = matches!(error, RestoreError::Refused(ProposeError::TooNew { .. }));
+    assert!(is_too_new, "{error}");
+    start(&mut cluster, 3, 0).await;
+    let has_heard_all = async || {
+        let peers = leader.status().await.unwrap().raft.peers;
+        peers.iter().all(|peer| peer.command_version.is_some())
+    };
+    while !has_heard_all().await {
+        tokio::time::sleep(cluster.config.heartbeat_interval).await;
+    }
+    let expected = BackupRejection::TooNew {
+        needed: 1,
+        member: Some(id(3)),
+        known: 0,
+    };
+    assert_eq!(rejection(&leader, &backup).await, expected);
+}
+
+/// Snapshots on a disk with this many free bytes.
+struct Disk(Arc<dyn SnapshotStore>, Arc<AtomicU64>);
+
+impl SnapshotStore for Disk {
+    fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
+        self.0.list()
+    }
+
+    fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
+        self.0.create(header)
+    }
+
+    fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
+        self.0.open(last)
+    }
+
+    fn free_bytes(&self) -> Result<Option<u64>, StoreError> {
+        Ok(Some(self.1.load(Ordering::SeqCst)))
+    }
+
+    fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
+        self.0.retain(keep, through)
+    }
+}
+
+/// Leaves one free byte on the disk when it is read.
+struct Filling(Arc<AtomicU64>);
+
+impl Read for Filling {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        self.0.store(1, Ordering::SeqCst);
+        Ok(0)
+    }
+}
+
+#[tokio::test]
+async fn free_space_is_checked_before_the_first_and_the_last_entry() {
+    let (backup, data) = backup_of(Book::new()).await;
+    let (book, free) = (Book::new(), Arc::new(AtomicU64::new(u64::MAX / 2)));
+    let mut stores = MemoryStores::new().open();
+    stores.snapshots = Arc::new(Disk(stores.snapshots, Arc::clone(&free)));
+    let node = alone_on(stores, book.clone(), "current").await;
+    let no_space = |free, needed| BackupRejection::NoSpace {
+        member: id(1),
+        free,
+        needed,
+    };
+    let mut config = node.config();
+    let (size, reserve) = (backup.snapshot.size, config.disk_reserve);
+    let needed = 2 * size + reserve;
+    free.store(needed - 1, Ordering::SeqCst);
+    assert_eq!(
+        rejection(&node, &backup).await,
+        no_space(needed - 1, needed)
+    );
+
+    // Without a reserve the log accepts every entry, so only the check before the last one can reject.
+    config.disk_reserve = 0;
+    soon(node.set_config(config)).await.unwrap();
+    let filling = data.clone().chain(Filling(Arc::clone(&free)));
+    let error = soon(node.restore_backup(backup.clone(), filling)).await;
+    let Err(RestoreError::Rejected(late)) = error else {
+        panic!("{error:?}");
+    };
+    assert_eq!(late, no_space(1, size));
+    assert_eq!(book.lines(), ["current"]);
+    snapshot_of(&node).await;
+
+    free.store(2 * size, Ordering::SeqCst);
+    soon(node.restore_backup(backup, data)).await.unwrap();
+    assert_eq!(book.lines(), [SAVED]);
+}
