@@ -38,6 +38,8 @@
 
 #[cfg(feature = "server")]
 pub mod autopilot;
+#[cfg(feature = "server")]
+mod backup_file;
 #[cfg(feature = "certs")]
 pub mod certs;
 pub mod failure;

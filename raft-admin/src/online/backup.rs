@@ -1,21 +1,26 @@
 //! Backs a group up to a file, and restores it.
 
+use std::cmp::Ordering;
 use std::fs::File;
-use std::io::{self, Read, Write as _};
+use std::io::{self, BufReader, Cursor, Read, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_LENGTH;
 use axum::response::Response;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use futures_util::StreamExt as _;
 use futures_util::stream::iter;
 use indicatif::ProgressBar;
+use raft_core::node::BackupDescription;
+use raft_core::snapshot::ContentDigest;
 use raft_core::store::publish;
 use serde_json::json;
 use tokio::time::sleep;
 
 use super::client::Session;
+use crate::backup_file::{first_line, read_description};
 use crate::failure::{Failure, OrFail as _};
 use crate::private_file;
 use crate::server::{Changed, ClusterReport};
@@ -23,6 +28,68 @@ use crate::terminal::{progress_of_bytes, say, show_text, thousands};
 
 const PIECE_BYTES: usize = 256 << 10;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The options of `restore` that skip a check.
+///
+/// `OnlineCommand` is exhaustive, so its variant cannot have fields for them. The variant declares
+/// [`Self::arguments`], and its `AdminClient` reads them. For all other commands they are off.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RestoreOverrides {
+    any_cluster: bool,
+    any_kind: bool,
+}
+
+const ANY_CLUSTER: &str = "any-cluster";
+const ANY_KIND: &str = "any-kind";
+
+impl RestoreOverrides {
+    pub(super) fn arguments() -> [Arg; 2] {
+        let flag = |name| Arg::new(name).long(name).action(ArgAction::SetTrue);
+        [
+            flag(ANY_CLUSTER)
+                .help("Accept a backup of a different cluster, for instance in a disaster recovery drill"),
+            flag(ANY_KIND).help(
+                "Accept a backup of a different kind of state machine. Only for a machine that was renamed: \
+                 a state that the machine cannot read can stop every node permanently",
+            ),
+        ]
+    }
+
+    fn apply(self, mut backup: BackupDescription) -> BackupDescription {
+        if self.any_cluster {
+            backup = backup.for_any_cluster();
+        }
+        if self.any_kind {
+            backup = backup.for_any_kind();
+        }
+        backup
+    }
+}
+
+impl FromArgMatches for RestoreOverrides {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_set = |name| matches!(matches.try_get_one(name), Ok(Some(&true)));
+        Ok(Self {
+            any_cluster: is_set(ANY_CLUSTER),
+            any_kind: is_set(ANY_KIND),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for RestoreOverrides {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
+}
 
 /// Writes the backup to another name, syncs it, and renames it. So a file with this name is always
 /// complete. Only its owner may read it.
@@ -65,18 +132,28 @@ async fn receive(answer: Response, file: &Path) -> Result<u64, Failure> {
 }
 
 pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Result<(), Failure> {
-    let cannot = || format!("cannot read {}", file.display());
-    let data = File::open(file).or_fail(cannot)?;
+    let cannot = || format!("cannot restore {}", file.display());
+    let mut data = BufReader::new(File::open(file).or_fail(cannot)?);
+    let backup = read_description(&mut data).or_fail(cannot)?;
     if !yes {
+        verify(&backup, &mut data).or_fail(cannot)?;
         say(format_args!(
-            "nothing was changed: with --yes, the state of the group becomes that of {}, and what was written since is lost",
+            "{0} is an intact {backup}\nnothing was changed: with --yes, the state of the group becomes that of {0}, and what was written since is lost",
             file.display()
         ));
         return Ok(());
     }
-    let total = data.metadata().or_fail(cannot)?.len();
+    // A corrupt file need not enter the log. A pipe can be read only once, so only the leader verifies it.
+    if let Ok(start) = data.stream_position() {
+        verify(&backup, &mut data).or_fail(cannot)?;
+        data.seek(SeekFrom::Start(start)).or_fail(cannot)?;
+    }
+    let backup = session.overrides().apply(backup);
+    let first = first_line(&backup).or_fail(cannot)?;
+    let total = backup.snapshot.size.saturating_add(first.len() as u64);
     let bar = progress_of_bytes("sending the backup", total);
     // Reading blocks this thread, which has little else to do.
+    let data = Cursor::new(first).chain(data);
     let body = Body::from_stream(iter(pieces(data, bar.clone())));
     let restored = tokio::select! {
         restored = session.upload("/restore", body) => restored,
@@ -91,8 +168,32 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     )
 }
 
+/// Reads the bytes after the description to their end, and compares them with it.
+fn verify(backup: &BackupDescription, data: impl Read + Send) -> io::Result<()> {
+    let expected = &backup.snapshot;
+    let bar = progress_of_bytes("verifying the backup", expected.size);
+    let mut found = ContentDigest::NOTHING;
+    let data = data.take(expected.size.saturating_add(1));
+    let read = pieces(data, bar.clone()).try_for_each(|piece| piece.map(|piece| found.add(&piece)));
+    bar.finish_and_clear();
+    read?;
+    let (size, checksum) = (thousands(expected.size), expected.checksum);
+    let fault = match found.size.cmp(&expected.size) {
+        Ordering::Equal if found.checksum == checksum => return Ok(()),
+        Ordering::Equal => format!("checksum {:08x}, expected {checksum:08x}", found.checksum),
+        Ordering::Less => format!("it ends after {} of {size} bytes", thousands(found.size)),
+        Ordering::Greater => format!("it continues after its {size} bytes"),
+    };
+    let text =
+        format!("the backup is corrupt ({fault}): use a different copy; the group is unchanged");
+    Err(io::Error::new(io::ErrorKind::InvalidData, text))
+}
+
 /// The content of a file, in pieces. Ends after an error.
-fn pieces(data: File, bar: ProgressBar) -> impl Iterator<Item = io::Result<Bytes>> + Send {
+fn pieces(
+    data: impl Read + Send,
+    bar: ProgressBar,
+) -> impl Iterator<Item = io::Result<Bytes>> + Send {
     let mut data = Some(data);
     std::iter::from_fn(move || {
         let mut piece = Vec::with_capacity(PIECE_BYTES);

@@ -18,6 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::backup::RestoreOverrides;
 use crate::failure::{Failure, OrFail as _};
 use crate::http::watchdog::{SILENCE_MAX, while_alive};
 use crate::http::{HttpClient, TlsConfig};
@@ -38,6 +39,8 @@ pub struct AdminClient {
     /// Print JSON, for programs.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    overrides: RestoreOverrides,
 }
 
 /// The proof of a client's rights, as options of a command line.
@@ -107,6 +110,7 @@ impl AdminClient {
             proof,
             within: Some(HumanDuration(within)),
             json: false,
+            overrides: RestoreOverrides::default(),
         }
     }
 
@@ -184,6 +188,11 @@ impl Session<'_> {
             }
         }
         Ok((ClusterReport::new(views), failures))
+    }
+
+    /// The checks that `restore` is to skip.
+    pub(super) fn overrides(&self) -> RestoreOverrides {
+        self.options.overrides
     }
 
     /// Whether the results are for a program.

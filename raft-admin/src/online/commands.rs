@@ -162,7 +162,8 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Replace the state of the group by a backup.
+    /// Replace the state of the group by a backup. Without --yes, only verify the file and describe it.
+    #[command(args = backup::RestoreOverrides::arguments())]
     Restore {
         /// The file.
         file: PathBuf,

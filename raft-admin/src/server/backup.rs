@@ -1,39 +1,30 @@
-//! Snapshots and backups. A backup is one line of JSON, and after it the bytes that the state machine wrote.
-//! The line has the fields of [`BackupMeta`] and the version `format`. A line without it has format 1.
+//! Snapshots, backups and restores. `backup_file` has the format of a backup.
 
-use std::io::{self, BufRead as _, BufReader, Read};
+use std::io::{self, BufReader, Read};
 
 use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::IntoResponse;
 use futures_util::TryStreamExt as _;
-use raft_core::node::{BackupMeta, Node, ReadMode};
-use serde::{Deserialize, Serialize};
+use futures_util::future::join_all;
+use raft_core::id::NodeId;
+use raft_core::node::{BackupDescription, BackupRejection, Node, ReadMode, RestoreError};
+use raft_core::units::ByteSize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
+use super::cluster::ANSWER_WITHIN;
+use super::location::Location;
 use super::problem::Problem;
+use super::settings::SettingsReport;
+use super::state::Api;
+use super::status::NodeReport;
 use super::stream;
-
-/// The first line of a backup.
-#[derive(Serialize)]
-struct Description<'a> {
-    format: u64,
-    #[serde(flatten)]
-    meta: &'a BackupMeta,
-}
-
-/// The only field that every format has.
-#[derive(Deserialize)]
-struct Versioned {
-    format: Option<Value>,
-}
-
-const FORMAT: u64 = 1;
+use crate::backup_file::{first_line, read_description};
 
 pub(super) async fn snapshot(State(node): State<Node>) -> Result<Json<Value>, Problem> {
     let meta = node.snapshot().await?;
@@ -43,18 +34,14 @@ pub(super) async fn snapshot(State(node): State<Node>) -> Result<Json<Value>, Pr
 }
 
 /// Sends the state with every write that was answered before the request.
-pub(super) async fn backup(State(node): State<Node>) -> Result<impl IntoResponse, Problem> {
-    node.read_barrier(ReadMode::Linearizable).await?;
-    let (meta, data) = node.backup().await?;
-    let described = serde_json::to_vec(&Description {
-        format: FORMAT,
-        meta: &meta,
-    });
-    let mut first = described
+pub(super) async fn backup(State(api): State<Api>) -> Result<impl IntoResponse, Problem> {
+    api.node.read_barrier(ReadMode::Linearizable).await?;
+    let (mut backup, data) = api.node.create_backup().await?;
+    backup.cluster_name.clone_from(&api.cluster_name);
+    let first = first_line(&backup)
         .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "refused", &error))?;
-    first.push(b'\n');
     // So the client can tell how much is missing.
-    let length = first.len() as u64 + meta.snapshot.size;
+    let length = first.len() as u64 + backup.snapshot.size;
     let (parts, body) = mpsc::channel(PARTS_AHEAD);
     // Ends after the last part, or when the client has gone.
     tokio::task::spawn_blocking(move || send_parts(first, data, &parts));
@@ -88,54 +75,66 @@ fn send_parts(first: Vec<u8>, mut data: impl Read, parts: &mpsc::Sender<io::Resu
     }
 }
 
-pub(super) async fn restore(State(node): State<Node>, body: Body) -> Result<Json<Value>, Problem> {
+pub(super) async fn restore(State(api): State<Api>, body: Body) -> Result<Json<Value>, Problem> {
     let parts = body.into_data_stream().map_err(io::Error::other);
-    let data = BufReader::new(SyncIoBridge::new(StreamReader::new(parts)));
-    let read = tokio::task::spawn_blocking(move || read_meta(data)).await;
+    let mut data = BufReader::new(SyncIoBridge::new(StreamReader::new(parts)));
+    let read = tokio::task::spawn_blocking(move || Ok((read_description(&mut data)?, data))).await;
     let read = read.map_err(io::Error::other).flatten();
-    let (meta, data) = read.map_err(|error| {
-        let text = match error.kind() {
-            io::ErrorKind::Unsupported => error.to_string(),
-            _ => format!("the body is no backup: {error}"),
-        };
-        Problem::new(StatusCode::BAD_REQUEST, "refused", &text)
-    })?;
-    let restored = node.restore(meta, data).await?;
+    let (backup, data) =
+        read.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, "refused", &error))?;
+    check_space_of_peers(&api, &backup).await?;
+    let restored = api.node.restore_backup(backup.clone(), data).await;
+    let restored = restored.map_err(|error| for_operator(error, &backup))?;
     Ok(Json(
         json!({ "index": restored.id.index.get(), "term": restored.id.term.get() }),
     ))
 }
 
-fn read_meta<R: Read>(mut data: BufReader<R>) -> io::Result<(BackupMeta, BufReader<R>)> {
-    let mut line = Vec::new();
-    data.by_ref()
-        .take(META_BYTES_MAX)
-        .read_until(b'\n', &mut line)?;
-    let Versioned { format } = serde_json::from_slice(&line)?;
-    if let Some(found) = format.filter(|found| *found != FORMAT) {
-        let text = format!(
-            "the backup has format {found}, this build reads {FORMAT}: restore it with the build that \
-             wrote it, or a later one; the group is unchanged"
-        );
-        return Err(io::Error::new(io::ErrorKind::Unsupported, text));
-    }
-    Ok((serde_json::from_slice(&line)?, data))
+/// Checks the disks of the leader's peers; the leader checks its own. A peer whose free space is not known
+/// does not prevent a restore, which may be needed most while members are down.
+async fn check_space_of_peers(api: &Api, backup: &BackupDescription) -> Result<(), Problem> {
+    let peers = api.node.status().await?.raft.peers;
+    let checks = peers
+        .iter()
+        .map(async |peer| match disk(api, peer.id).await {
+            Some((free, reserve)) => backup.check_space(peer.id, free, reserve),
+            None => Ok(()),
+        });
+    let checked: Result<(), _> = join_all(checks).await.into_iter().collect();
+    Ok(checked.map_err(RestoreError::from)?)
+}
+
+/// The free space and the `disk_reserve` of a member, in bytes. `None` if it does not tell them.
+async fn disk(api: &Api, member: NodeId) -> Option<(u64, u64)> {
+    let node = Location::from(api.directory.url(member.get())?);
+    let get = |path| (Method::GET, path);
+    let (report, settings) = tokio::join!(
+        api.ask::<NodeReport>(&node, get("/status"), &(), ANSWER_WITHIN),
+        api.ask::<SettingsReport>(&node, get("/settings"), &(), ANSWER_WITHIN),
+    );
+    let report = report.ok().filter(|report| report.id == member.get())?;
+    let mut settings = settings.ok()?.settings.into_iter();
+    let reserve = settings.find(|setting| setting.name == "disk_reserve")?;
+    let ByteSize(reserve) = serde_json::from_value(reserve.value).ok()?;
+    Some((report.disk_free?, reserve))
+}
+
+/// The library's errors name its functions as overrides. An operator needs the options of `raftctl`.
+fn for_operator(error: RestoreError, backup: &BackupDescription) -> Problem {
+    let text = match error {
+        RestoreError::Foreign(foreign) => format!(
+            "this is a {backup}, and the group is of a different cluster ({}): restore a backup of this \
+             cluster or, to copy the state of the other one, use `raftctl restore --any-cluster`",
+            foreign.here
+        ),
+        RestoreError::Rejected(BackupRejection::WrongKind { here, .. }) => format!(
+            "this is a {backup}, and the group's state machine is of kind {here:?}: restore a backup of \
+             this service or, if its state machine was only renamed, use `raftctl restore --any-kind`"
+        ),
+        other => return other.into(),
+    };
+    Problem::new(StatusCode::CONFLICT, "refused", &text)
 }
 
 const PART_BYTES: usize = 256 << 10;
 const PARTS_AHEAD: usize = 4;
-/// Far more than the description of any group needs.
-const META_BYTES_MAX: u64 = 1 << 20;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_later_format_is_named_before_its_fields_are_judged() {
-        let later = BufReader::new(&b"{\"format\":2,\"snapshot\":7}\ndata"[..]);
-        let error = read_meta(later).unwrap_err();
-        assert_eq!(error.kind(), io::ErrorKind::Unsupported);
-        assert!(error.to_string().contains("format 2, this build reads 1"));
-    }
-}

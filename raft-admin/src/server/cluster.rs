@@ -42,7 +42,7 @@ pub struct NodeView {
 }
 
 /// The time that each node has to answer.
-const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// Reports this node alone.
 pub(super) async fn own(State(api): State<Api>) -> Json<NodeView> {

@@ -15,6 +15,7 @@ use crate::autopilot::Autopilot;
 #[derive(Clone, Debug)]
 pub struct AdminOptions {
     pub(super) access: Access,
+    pub(super) cluster_name: Option<String>,
     pub(super) url: Option<String>,
     pub(super) others: Vec<String>,
     pub(super) credentials: Option<Arc<Credentials>>,
@@ -29,6 +30,7 @@ impl AdminOptions {
     pub fn new(access: Access) -> Self {
         Self {
             access,
+            cluster_name: None,
             url: None,
             others: Vec::new(),
             credentials: None,
@@ -37,6 +39,14 @@ impl AdminOptions {
             #[cfg(feature = "metrics")]
             publish_every: None,
         }
+    }
+
+    /// The name of the cluster, which backups record for people. Without it they record only the cluster's id,
+    /// which is a hash of the name.
+    #[must_use]
+    pub fn cluster_name(mut self, name: impl Into<String>) -> Self {
+        self.cluster_name = Some(name.into());
+        self
     }
 
     /// The URL at which the other nodes reach this API, for example `https://10.0.0.1:9001/raft`.

@@ -34,6 +34,8 @@ pub(super) struct Api(Arc<Shared>);
 
 pub(super) struct Shared {
     pub(super) node: Node,
+    /// The name of the cluster, if the service has given it.
+    pub(super) cluster_name: Option<String>,
     /// The URLs of the other nodes' APIs.
     pub(super) directory: Directory,
     pub(super) recent: Arc<RecentEvents>,
@@ -94,6 +96,7 @@ impl Api {
             recent: RecentEvents::of(&node),
             joins: options.joins_at.is_some(),
             node,
+            cluster_name: options.cluster_name,
             stored_bytes: StoredBytes::default(),
             connections: OnceLock::new(),
             client,

@@ -1,6 +1,7 @@
 //! The integration tests of `raft-admin`. They are one program, because each program is compiled and linked separately.
 
 mod any_node;
+mod backups;
 mod common;
 mod http;
 mod in_a_browser;

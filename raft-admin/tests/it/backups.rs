@@ -1,0 +1,226 @@
+//! `raftctl restore` with backups that must not become the state.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "helpers of tests fail by panicking"
+)]
+#![cfg(feature = "client")]
+
+use std::fs;
+use std::io::{Read, Write as _};
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use bytes::Bytes;
+use raft_admin::server::{Access, AdminOptions, ClusterReport, router};
+use raft_core::change::MembershipChange;
+use raft_core::id::ClusterId;
+use raft_core::membership::Membership;
+use raft_core::memory::{MemoryStores, Network};
+use raft_core::node::{Node, NodeBuilder};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use raft_core::store::{FileSnapshotStore, Stores};
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+/// A machine of this kind, with a state of this size.
+struct Zeros(&'static str, usize);
+
+impl StateMachine for Zeros {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        Ok(vec![Bytes::new(); batch.len()])
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::of_bytes(vec![0; self.1]))
+    }
+
+    fn restore(&mut self, _: &SnapshotMeta, _: &mut dyn Read) -> Result<(), StateMachineError> {
+        Ok(())
+    }
+
+    fn backup_kind(&self) -> String {
+        self.0.into()
+    }
+}
+
+/// A group of one with its admin API, and a backup of it.
+struct Service {
+    network: Network,
+    node: Node,
+    url: String,
+    directory: TempDir,
+    backup: Vec<u8>,
+}
+
+async fn serve(builder: NodeBuilder, cluster: &str, others: &[&str]) -> (Node, String) {
+    let builder = builder.cluster(ClusterId::from_name(cluster));
+    let node = builder.start().await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/raft", listener.local_addr().unwrap());
+    let options = AdminOptions::new(Access::Loopback).cluster_name(cluster);
+    let options = options.url(&url).others(others.iter().copied());
+    let api = Router::new().nest("/raft", router(node.clone(), options));
+    let api = api.into_make_service_with_connect_info::<SocketAddr>();
+    tokio::spawn(async move { axum::serve(listener, api).await });
+    (node, url)
+}
+
+impl Service {
+    async fn start(cluster: &str, machine: Zeros) -> Self {
+        let network = Network::new();
+        let builder = Node::builder(1, MemoryStores::new().open(), network.transport(1), machine);
+        let builder = builder.initial_membership(Membership::of_voters([(1, "a:1")]).unwrap());
+        let (node, url) = serve(builder, cluster, &[]).await;
+        node.found().await.unwrap();
+        let mut service = Self {
+            network,
+            node,
+            url,
+            directory: tempfile::tempdir().unwrap(),
+            backup: Vec::new(),
+        };
+        service
+            .raftctl(&["backup", "own"], Vec::new())
+            .await
+            .unwrap();
+        service.backup = fs::read(service.directory.path().join("own")).unwrap();
+        service
+    }
+
+    /// The output of `raftctl`, or its error.
+    async fn raftctl(&self, arguments: &[&str], input: Vec<u8>) -> Result<String, String> {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_raftctl"));
+        command.args(arguments).env("RAFT_NODES", &self.url);
+        command.current_dir(&self.directory).stdin(Stdio::piped());
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let run = move || {
+            let mut child = command.spawn().unwrap();
+            child.stdin.take().unwrap().write_all(&input).unwrap();
+            child.wait_with_output().unwrap()
+        };
+        let output = spawn_blocking(run).await.unwrap();
+        match output.status.success() {
+            true => Ok(String::from_utf8(output.stdout).unwrap()),
+            false => Err(String::from_utf8(output.stderr).unwrap()),
+        }
+    }
+
+    async fn restore(&self, backup: &[u8], options: &[&str]) -> Result<String, String> {
+        fs::write(self.directory.path().join("file"), backup).unwrap();
+        let arguments = [&["restore", "file"], options].concat();
+        self.raftctl(&arguments, Vec::new()).await
+    }
+
+    /// The restore must fail with these words, before anything is in the log.
+    async fn rejects(&self, backup: &[u8], options: &[&str], words: &str) {
+        let last = async || self.node.status().await.unwrap().raft.last;
+        let before = last().await;
+        let said = self.restore(backup, options).await.unwrap_err();
+        assert!(said.contains(words), "{words:?} is not in {said}");
+        assert_eq!(last().await, before);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_of_a_different_cluster_or_kind_needs_the_option_that_the_error_names() {
+    let backup = Service::start("prod", Zeros("locks", 9)).await.backup;
+    let service = Service::start("staging", Zeros("orders", 9)).await;
+    let described = service.restore(&backup, &[]).await.unwrap();
+    for part in ["cluster \"prod\" from 2", "kind \"locks\"", "version 0"] {
+        assert!(described.contains(part), "{described}");
+    }
+    let mut options = vec!["--yes"];
+    for option in ["--any-cluster", "--any-kind"] {
+        service.rejects(&backup, &options, option).await;
+        options.push(option);
+    }
+    service.restore(&backup, &options).await.unwrap();
+    let misplaced = service.raftctl(&["status", "--any-kind"], Vec::new()).await;
+    assert!(misplaced.unwrap_err().contains("unexpected argument"));
+}
+
+/// The leader answers while the client still has most of the file to send.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_reason_for_rejecting_a_large_backup_reaches_the_operator() {
+    let backup = Service::start("prod", Zeros("locks", 24 << 20))
+        .await
+        .backup;
+    let service = Service::start("prod", Zeros("orders", 9)).await;
+    service.rejects(&backup, &["--yes"], "--any-kind").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_corrupt_file_is_rejected_with_and_without_confirmation() {
+    let service = Service::start("prod", Zeros("orders", 9)).await;
+    let cut = &service.backup[..service.backup.len() - 1];
+    for (file, words) in [
+        (cut, "ends after 8 of 9 bytes"),
+        (&[cut, b"x"].concat(), "checksum"),
+        (&[cut, b"\0\0"].concat(), "continues after"),
+        (b"cluster = \"prod\"\n", "not a backup"),
+    ] {
+        service.rejects(file, &[], words).await;
+        service.rejects(file, &["--yes"], words).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_without_kind_name_and_date_is_restored_also_from_a_pipe() {
+    let service = Service::start("prod", Zeros("orders", 9)).await;
+    let (line, state) = service.backup.split_at(service.backup.len() - 10);
+    let mut line: Value = serde_json::from_slice(line).unwrap();
+    let fields = line.as_object_mut().unwrap();
+    fields.retain(|name, _| name == "cluster" || name == "snapshot");
+    let backup = [line.to_string().as_bytes(), state].concat();
+    service.restore(&backup, &["--yes"]).await.unwrap();
+    let piped = service.raftctl(&["restore", "/dev/stdin", "--yes"], backup);
+    piped.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_is_rejected_if_a_different_member_has_no_space_for_it() {
+    let service = Service::start("prod", Zeros("orders", 9)).await;
+    let snapshots = FileSnapshotStore::open(service.directory.path().join("snapshots"));
+    let stores = Stores {
+        snapshots: Arc::new(snapshots.unwrap()),
+        ..MemoryStores::new().open()
+    };
+    let builder = Node::builder(2, stores, service.network.transport(2), Zeros("orders", 9));
+    let (learner, _) = serve(builder, "prod", &[&service.url]).await;
+    let add = MembershipChange::new().add_learner(2, "b:1");
+    service.node.change_membership(add).await.unwrap();
+    let is_known = async || {
+        let status = service.raftctl(&["status", "--json"], Vec::new()).await;
+        let cluster: ClusterReport = serde_json::from_str(&status.unwrap()).unwrap();
+        let report = cluster.nodes[1].report.as_ref();
+        let has_measured = report.is_some_and(|report| report.disk_free.is_some());
+        let membership = service.node.status().await.unwrap().raft.membership;
+        has_measured && membership.goal().is_none()
+    };
+    let known = timeout(Duration::from_secs(60), async {
+        while !is_known().await {}
+    });
+    known.await.unwrap();
+    let with_reserve = async |bytes| {
+        let mut config = learner.config();
+        config.disk_reserve = bytes;
+        learner.set_config(config).await.unwrap();
+    };
+    with_reserve(1 << 60).await;
+    let said = service.restore(&service.backup, &["--yes"]).await;
+    assert!(
+        said.as_ref().unwrap_err().contains("node 2 has"),
+        "{said:?}"
+    );
+    with_reserve(1).await;
+    service.restore(&service.backup, &["--yes"]).await.unwrap();
+}
