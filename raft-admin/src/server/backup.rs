@@ -1,6 +1,7 @@
 //! Snapshots, backups and restores. `backup_file` has the format of a backup.
 
 use std::io::{self, BufReader, Read};
+use std::time::Duration;
 
 use axum::Json;
 use axum::body::{Body, Bytes};
@@ -8,13 +9,14 @@ use axum::extract::State;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::IntoResponse;
-use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use raft_core::id::NodeId;
 use raft_core::node::{BackupDescription, BackupRejection, Node, ReadMode, RestoreError};
 use raft_core::units::ByteSize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::cluster::ANSWER_WITHIN;
@@ -76,7 +78,9 @@ fn send_parts(first: Vec<u8>, mut data: impl Read, parts: &mpsc::Sender<io::Resu
 }
 
 pub(super) async fn restore(State(api): State<Api>, body: Body) -> Result<Json<Value>, Problem> {
-    let parts = body.into_data_stream().map_err(io::Error::other);
+    let (sender, parts) = mpsc::channel(PARTS_AHEAD);
+    tokio::spawn(receive_parts(body, sender));
+    let parts = stream::of(parts);
     let mut data = BufReader::new(SyncIoBridge::new(StreamReader::new(parts)));
     let read = tokio::task::spawn_blocking(move || Ok((read_description(&mut data)?, data))).await;
     let read = read.map_err(io::Error::other).flatten();
@@ -88,6 +92,27 @@ pub(super) async fn restore(State(api): State<Api>, body: Body) -> Result<Json<V
     Ok(Json(
         json!({ "index": restored.id.index.get(), "term": restored.id.term.get() }),
     ))
+}
+
+/// Passes the parts of an upload on. After the restore has failed, it discards them for a while: if the
+/// connection were closed, a client that is still sending would get a broken pipe instead of the reason.
+async fn receive_parts(body: Body, parts: mpsc::Sender<io::Result<Bytes>>) {
+    let mut body = body.into_data_stream().map_err(io::Error::other);
+    loop {
+        let part = tokio::select! {
+            part = body.next() => part,
+            () = parts.closed() => break,
+        };
+        let Some(part) = part else { return };
+        let is_last = part.is_err();
+        // Fails if the restore has ended, which the next turn notices.
+        let _ = parts.send(part).await;
+        if is_last {
+            return;
+        }
+    }
+    let discard = async { while let Some(Ok(_)) = body.next().await {} };
+    let _ = timeout(DISCARD_WITHIN, discard).await;
 }
 
 /// Checks the disks of the leader's peers; the leader checks its own. A peer whose free space is not known
@@ -138,3 +163,5 @@ fn for_operator(error: RestoreError, backup: &BackupDescription) -> Problem {
 
 const PART_BYTES: usize = 256 << 10;
 const PARTS_AHEAD: usize = 4;
+/// The time that a client has to notice the answer to an upload that it has not completed.
+const DISCARD_WITHIN: Duration = Duration::from_secs(30);

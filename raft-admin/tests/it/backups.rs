@@ -1,10 +1,6 @@
 //! `raftctl restore` with backups that must not become the state.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "helpers of tests fail by panicking"
-)]
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 #![cfg(feature = "client")]
 
 use std::fs;
