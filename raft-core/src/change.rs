@@ -10,6 +10,10 @@ use crate::membership::{Goal, Member, Membership, Priority};
 /// The leader, or any leader after it, drives the group to the goal. New voters join as learners and get
 /// their vote when they have caught up (thesis §4.2.1); a change of more than one voter goes through joint
 /// consensus (thesis §4.3).
+///
+/// A change is rejected if the running voters could not commit after it. While a change waits for a new voter,
+/// the [membership](Membership::goal) shows its goal. It is aborted when it has made no progress for 1,000
+/// election timeouts, or when a member that does not answer is removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembershipChange {
     steps: Vec<Step>,
@@ -47,6 +51,18 @@ pub enum ChangeError {
     /// An address is empty.
     #[error("node {0} needs an address: say where it is reached")]
     NoAddress(NodeId),
+    /// The voters that are running would not form a quorum of the new membership. A voter that is removed and
+    /// added in one change counts only after the change is committed.
+    #[error(
+        "the group could not commit after this change, because these voters would be down or not counted yet: {}; \
+         start them or remove them first, or add a voter first",
+        missing.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
+    )]
+    #[non_exhaustive]
+    NoQuorum {
+        /// The voters of the new membership that do not count.
+        missing: BTreeSet<NodeId>,
+    },
     /// Another change is in progress.
     #[error(
         "a change of membership is in progress, with {goal} as its goal: wait for it, or abort it"
@@ -141,6 +157,12 @@ impl MembershipChange {
             abort: true,
             ..Self::default()
         }
+    }
+
+    /// Whether this change only removes nodes for which `is_meant` holds.
+    pub(crate) fn only_removes(&self, is_meant: impl Fn(NodeId) -> bool) -> bool {
+        let removes = |step: &Step| matches!(step, Step::Remove(node) if is_meant(*node));
+        !self.steps.is_empty() && self.steps.iter().all(removes)
     }
 
     /// Whether this aborts another change.

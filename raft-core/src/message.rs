@@ -68,7 +68,7 @@ pub enum Rejection {
         /// The latest version that the member knows; `None` if it has not told this leader yet.
         known: Option<u16>,
     },
-    /// The disk of the leader is nearly full.
+    /// No quorum has room on its disks.
     DiskFull,
 }
 
@@ -163,8 +163,8 @@ pub enum Body {
         /// The former incarnation of the sender that still has its vote in the group, if that one is over:
         /// its data was damaged, and the sender's stores were rebuilt.
         supersedes: Option<Incarnation>,
-        /// The end of the sender's log, if it lacks entries that it had acknowledged: its disk is an old
-        /// copy, or has lied.
+        /// The index after which the sender's log lacks entries that it had acknowledged: its disk is an old
+        /// copy, or has lied. The greatest index means instead that its disk is nearly full.
         lost_after: Option<LogIndex>,
         /// The latest version of commands that the sender's state machine knows.
         command_version: u16,

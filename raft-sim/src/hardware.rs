@@ -18,7 +18,7 @@ use super::story::Mark;
 pub(super) struct Hardware {
     /// The disk is full until this time.
     pub(super) full_until: Timestamp,
-    /// Whether the disk is nearly full, so that the node ignores commands.
+    /// Whether the disk is nearly full, so that the node reports it.
     pub(super) has_little_room: bool,
     /// Every sync is slow until this time.
     pub(super) slow_until: Timestamp,

@@ -23,9 +23,9 @@ impl NodeState {
     }
 
     /// Whether this node may campaign when its leader orders it to. In addition to the conditions of
-    /// [`could_lead`](Self::could_lead), its log has every entry that it has heard to be committed.
+    /// [`could_lead`](Self::could_lead), its log has every entry on which its leader relied.
     pub(super) fn may_take_over(&self) -> bool {
-        self.could_lead() && self.covers_heard_commit(self.log.last().id)
+        self.could_lead() && self.covers_relied_on(self.log.last().id)
     }
 
     /// Whether this node could lead if it had the leader's whole log: it has a vote, and is able to lead. A
@@ -42,7 +42,7 @@ impl NodeState {
     pub(super) fn is_free_to_campaign(&self) -> bool {
         self.is_able_to_lead()
             && !self.is_bound_against(self.id)
-            && self.covers_heard_commit(self.log.last().id)
+            && self.covers_relied_on(self.log.last().id)
     }
 
     /// Whether nothing on this node itself prevents it from leading. Its data must not have been lost, its
@@ -160,25 +160,20 @@ impl NodeState {
         }
     }
 
-    /// A leader has reported that everything through `entry` is committed.
-    pub(super) fn hear_commit(&mut self, entry: LogId) {
-        self.heard_commit = self.heard_commit.max(entry);
-    }
-
-    /// Whether a log that ends with `last` can contain the last entry that this node has heard to be
-    /// committed.
-    ///
-    /// In an election without lost data, the comparison of the logs already ensures this. It matters if a
-    /// disk has lost entries that it had acknowledged (`lost_entries`). Then no node is elected until a node
-    /// that has the committed entries is back.
-    pub(super) fn covers_heard_commit(&self, last: LogId) -> bool {
-        last >= self.heard_commit
-    }
-
     /// Whether the log of a candidate, which ends with `last`, is at least as up-to-date as this node's log
-    /// (thesis §3.6.1). It must also contain the entries that this node has heard to be committed.
+    /// (thesis §3.6.1). It must also contain the entries on which the last leader relied.
     pub(super) fn is_up_to_date(&self, last: LogId) -> bool {
-        self.covers_heard_commit(last) && last >= self.log.last().id
+        self.covers_relied_on(last) && last >= self.log.last().id
+    }
+
+    /// Called at the start. The only voter campaigns at once, because no other node can lead or hold a lease.
+    pub(super) fn await_first_leader(&mut self) {
+        let is_alone = |it: &Membership| it.voters().iter().eq([&self.id]) && !it.is_joint();
+        if self.memberships.since(self.committed).all(is_alone) && self.may_campaign() {
+            return self.timers.set(Timer::Election, self.now);
+        }
+        self.restart_election_timer();
+        self.keep_former_promise();
     }
 
     /// Waits for a leader for a random time, from one to two election timeouts. A removed node waits much

@@ -4,15 +4,19 @@ use super::effect::{Effect, Effects};
 use super::state::{Compaction, NodeState};
 use super::timer::Timer;
 use crate::config::Config;
-use crate::id::{LogId, LogIndex};
+use crate::id::LogIndex;
 use crate::snapshot::SnapshotMeta;
 use crate::time::Timestamp;
 
+/// On a full disk a snapshot is taken when it frees more of the log than this, and more than it needs itself.
+const WORTH_PURGING_BYTES: u64 = 1 << 20;
+
 impl Compaction {
     /// The state of a node that starts with this snapshot.
-    pub(super) fn after(snapshot: Option<LogId>) -> Self {
+    pub(super) fn after(snapshot: Option<&SnapshotMeta>) -> Self {
         Self {
-            snapshot,
+            snapshot: snapshot.map(SnapshotMeta::id),
+            snapshot_bytes: snapshot.map_or(0, |meta| meta.size),
             ..Self::default()
         }
     }
@@ -23,8 +27,11 @@ impl NodeState {
     pub(super) fn consider_snapshot(&mut self, out: &mut Effects) {
         let last = self.snapshot_end().max(self.compaction.failed_at);
         let entries = self.apply.applied().distance_from(last);
+        let bytes = self.apply.bytes_since_snapshot;
+        let makes_room =
+            self.disk_is_full && bytes > self.compaction.snapshot_bytes.max(WORTH_PURGING_BYTES);
         let is_due = entries >= self.config.snapshot_entries
-            || (entries > 0 && self.apply.bytes_since_snapshot >= self.config.snapshot_bytes);
+            || (entries > 0 && (bytes >= self.config.snapshot_bytes || makes_room));
         if is_due {
             self.ask_for_snapshot(out);
         }
@@ -68,11 +75,16 @@ impl NodeState {
     /// A snapshot is durable, so the log that it replaces is purged. Two parts of that log stay: a limited
     /// number of the newest entries, so that a follower that lags a little needs no snapshot; and the entries
     /// after `needed_after`, for followers that are catching up (rule 106).
-    pub(super) fn on_snapshot_taken(&mut self, meta: &SnapshotMeta, needed_after: LogIndex) {
+    pub(super) fn on_snapshot_taken(
+        &mut self,
+        meta: &SnapshotMeta,
+        needed_after: LogIndex,
+        out: &mut Effects,
+    ) {
         self.compaction.is_taking = false;
         self.keep_snapshot(meta, needed_after);
         self.timers.stop(Timer::Snapshot);
-        self.await_snapshot();
+        self.consider_snapshot(out);
     }
 
     fn keep_snapshot(&mut self, meta: &SnapshotMeta, needed_after: LogIndex) {
@@ -88,6 +100,7 @@ impl NodeState {
         }
         let end = meta.id().index;
         self.compaction.snapshot = Some(meta.id());
+        self.compaction.snapshot_bytes = meta.size;
         self.count_bytes_since_snapshot();
         let Config {
             trailing_entries,
@@ -101,9 +114,14 @@ impl NodeState {
         self.purge_unneeded(needed_after.max(needed_at_most));
     }
 
-    /// Purges the log that the newest snapshot replaces, except entries after `needed_after`.
+    /// Purges the log that the newest snapshot replaces, except entries after `needed_after`. A full disk keeps
+    /// no other entries of that part.
     pub(super) fn purge_unneeded(&mut self, needed_after: LogIndex) {
-        self.purge(self.compaction.purge_through.min(needed_after));
+        let through = match self.disk_is_full {
+            true => self.snapshot_end(),
+            false => self.compaction.purge_through,
+        };
+        self.purge(through.min(needed_after));
     }
 
     /// Called when the node starts. Entries that were applied before the start count for the next snapshot

@@ -188,12 +188,12 @@ pub enum Effect {
     },
     /// The node has all of the lost data, and the group counts its present incarnation like the former one.
     Rebuilt,
-    /// The log of this node ends before entries that it has acknowledged: its disk is an old copy, or has
+    /// The log of this node lacks entries that it has acknowledged: its disk is an old copy, or has
     /// lied. The leader sends the entries again. Reported once.
     LossFound {
         /// The last entry that it had acknowledged.
         acknowledged: LogIndex,
-        /// The last entry that it has.
+        /// The last entry that it certainly has.
         last: LogIndex,
     },
     /// On a leader: another node has lost entries that it had acknowledged. Its acknowledgements no longer
@@ -203,7 +203,7 @@ pub enum Effect {
         node: NodeId,
         /// The last entry that it had acknowledged.
         acknowledged: LogIndex,
-        /// The last entry that it has.
+        /// The last entry that it certainly has.
         last: LogIndex,
     },
     /// This node has campaigned, and this reason keeps the group from having a leader. Reported once for
@@ -309,7 +309,7 @@ pub enum Refusal {
     },
     /// The leadership is being transferred to this node. Try again there, or here a little later.
     Transferring(NodeId),
-    /// The disk of this node, which leads, is nearly full. Try again later.
+    /// No quorum has room, and the disk of this voter is nearly full. Try again later.
     DiskFull(NodeId),
     /// A member may not know the command.
     TooNew {

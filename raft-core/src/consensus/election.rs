@@ -80,6 +80,7 @@ impl Raft {
         let last = self.state.log.last().id;
         let term = self.state.term().next();
         for peer in self.voting_peers() {
+            self.state.greet(peer, out);
             let question = Body::PreVote { last, transfer };
             let message = Message {
                 term,
@@ -335,7 +336,7 @@ impl VoteTally {
     pub(super) fn outcome(&self, state: &NodeState) -> Option<bool> {
         let membership = state.membership();
         if state.is_founding() {
-            return self.unanimity(membership);
+            return self.unanimity(state);
         }
         if quorum::has_majority(membership, |voter| self.granted.contains_key(&voter)) {
             return (!self.awaits_leader(state)).then_some(true);

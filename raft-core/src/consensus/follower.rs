@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::Raft;
 use super::effect::{Effects, Fault, InvalidMessage};
+use super::full_disk::DISK_IS_FULL;
 use super::leadership::LeadershipReason;
 use super::role::{Follower, Role};
 use super::state::NodeState;
@@ -41,7 +42,7 @@ impl Raft {
         follower.leader = Some(from);
         follower.last_contact = Some(self.state.now);
         self.state.announce_repair(out);
-        self.state.promise(Some(from));
+        self.state.promise(from);
         Some((follower, &mut self.state))
     }
 
@@ -93,24 +94,36 @@ impl Follower {
         if !is_contiguous(previous, &entries, state.term()) {
             return state.drop_invalid(InvalidMessage::MalformedEntries { from }, out);
         }
-        if state.has_no_room_for(previous.index, &entries) {
-            return;
-        }
         state.give_up_other_beginning(previous, &entries, out);
         // The last entry that the message covers.
         let covered = entries.last().map_or(previous, Entry::id);
         // Entries that are committed here are also in the leader's log. So they need no comparison, which
         // would be impossible if they are purged (rule 36).
         let known = state.committed;
-        if previous.index > known && state.log.term_at(previous.index) != Some(previous.term) {
-            let hint = state.log.agreement_hint(previous.index, previous.term);
+        // Every initial membership is entry 1.1, so only a checksum shows that two of them are equal.
+        let is_doubtful = entries.is_empty()
+            && previous.index == LogIndex::FIRST
+            && self.verified.max(self.acknowledged) == LogIndex::ZERO;
+        let has_previous = state.log.term_at(previous.index) == Some(previous.term);
+        if previous.index > known && (is_doubtful || !has_previous) {
+            self.has_rejected_acknowledged |= previous.index <= self.acknowledged;
+            let hint = match is_doubtful {
+                true => LogId::ORIGIN,
+                false => state.log.agreement_hint(previous.index, previous.term),
+            };
             let body = Body::AppendRejected {
                 previous: previous.index,
                 hint,
             };
             return state.send(from, body, out);
         }
-        if let Some(fault) = contradiction(state, from, previous, &entries) {
+        let before = entries.first().map(|first| ChainLink {
+            id: previous,
+            checksum: first.previous_checksum(),
+        });
+        let mut links = before.into_iter().chain(entries.iter().map(Entry::link));
+        let fault = links.find_map(|link| state.contradiction(from, link));
+        if let Some(fault) = fault.or_else(|| state.conflict(previous)) {
             return state.halt(fault, out);
         }
         let is_new = |entry: &&Entry| {
@@ -153,12 +166,18 @@ impl Follower {
         out: &mut Effects,
     ) {
         let through = commit.id.index;
-        state.hear_commit(commit.id);
         if state.log.link_at(through) == Some(commit) {
             self.verified = self.verified.max(through);
+        } else if through <= state.committed
+            && let Some(fault) = state.contradiction(from, commit)
+        {
+            return state.halt(fault, out);
         }
         state.commit_through(through.min(self.verified), out);
-        let lost_after = state.note_loss(from, acknowledged, out);
+        let acknowledged = acknowledged.filter(|it| it.incarnation == state.incarnation);
+        self.acknowledged = acknowledged.map_or(LogIndex::ZERO, |it| it.through);
+        let lost_after = self.note_loss(state, from, commit.id, out);
+        let lost_after = lost_after.or(state.disk_is_full.then_some(DISK_IS_FULL));
         let may_lead = state.could_lead() && !Self::lags(state) && !state.disk_is_full;
         state.send(
             from,
@@ -191,15 +210,17 @@ impl Follower {
         out: &mut Effects,
     ) {
         let last = meta.header.last;
-        if last.id.index > state.committed {
-            if state.log.term_at(last.id.index) == Some(last.id.term) {
-                // The log has all entries that the snapshot replaces.
-                self.verified = self.verified.max(last.id.index);
-                state.commit_through(last.id.index, out);
-            } else {
-                self.verified = last.id.index;
-                state.install(meta, out);
+        if last.id.index <= state.committed {
+            if let Some(fault) = state.contradiction(from, last) {
+                return state.halt(fault, out);
             }
+        } else if state.log.link_at(last.id.index) == Some(last) {
+            // The log has all entries that the snapshot replaces.
+            self.verified = self.verified.max(last.id.index);
+            state.commit_through(last.id.index, out);
+        } else {
+            self.verified = last.id.index;
+            state.install(meta, out);
         }
         let through = last.id.index.max(state.committed);
         state.send_when_durable(from, Body::SnapshotInstalled { through }, out);
@@ -219,9 +240,39 @@ impl NodeState {
         self.announce_membership(out);
         self.committed = header.last.id.index;
         self.compaction.snapshot = Some(meta.id());
+        self.compaction.snapshot_bytes = meta.size;
         self.apply.bytes_since_snapshot = 0;
         self.timers.stop(Timer::Snapshot);
         self.restore(meta, out);
+    }
+
+    /// Compares an entry of the leader with this log, for a fault that Raft excludes as long as no disk loses
+    /// data: the same term and index with a different checksum, or a [`conflict`](Self::conflict) (rule 32).
+    fn contradiction(&self, leader: NodeId, theirs: ChainLink) -> Option<Fault> {
+        match self.log.link_at(theirs.id.index) {
+            Some(ours) if ours.id == theirs.id => (ours != theirs).then_some(Fault::Divergence {
+                at: theirs.id,
+                leader,
+                ours: ours.checksum,
+                theirs: theirs.checksum,
+            }),
+            Some(_) | None => self.conflict(theirs.id),
+        }
+    }
+
+    /// The fault if this node has committed a different entry than the leader's entry `theirs`. A purged entry
+    /// had at most the term of the last purged one.
+    pub(super) fn conflict(&self, theirs: LogId) -> Option<Fault> {
+        if theirs.index > self.committed {
+            return None;
+        }
+        let (term, base) = (self.term(), self.log.base().id);
+        let ours = match self.log.term_at(theirs.index) {
+            Some(ours) if ours != theirs.term => LogId::new(ours, theirs.index),
+            None if theirs.term > base.term => base,
+            Some(_) | None => return None,
+        };
+        Some(Fault::CommittedConflict { term, ours, theirs })
     }
 }
 
@@ -248,38 +299,4 @@ fn is_contiguous(previous: LogId, entries: &[Entry], term: Term) -> bool {
         let is_possible = entry.term() <= term && entry.committed() < entry.index();
         entry.follows(before) && is_possible
     })
-}
-
-/// Looks for a fault that Raft excludes as long as no disk loses data: an entry of the leader with the same
-/// term and index as one of this log, but with another content; or another entry where this node has
-/// committed one (rule 32).
-fn contradiction(
-    state: &NodeState,
-    leader: NodeId,
-    previous: LogId,
-    entries: &[Entry],
-) -> Option<Fault> {
-    let differs = |theirs: ChainLink| {
-        let ours = state.log.link_at(theirs.id.index)?;
-        if ours.id.term != theirs.id.term {
-            let (term, ours, theirs) = (state.term(), ours.id, theirs.id);
-            let is_committed = theirs.index <= state.committed;
-            return is_committed.then_some(Fault::CommittedConflict { term, ours, theirs });
-        }
-        let (at, ours, theirs) = (theirs.id, ours.checksum, theirs.checksum);
-        (ours != theirs).then_some(Fault::Divergence {
-            at,
-            leader,
-            ours,
-            theirs,
-        })
-    };
-    let before = entries.first().map(|first| ChainLink {
-        id: previous,
-        checksum: first.previous_checksum(),
-    });
-    before
-        .into_iter()
-        .chain(entries.iter().map(Entry::link))
-        .find_map(differs)
 }

@@ -16,9 +16,9 @@ use std::collections::BTreeSet;
 
 use super::effect::{Effects, InvalidMessage};
 use super::obstacle::Obstacle;
-use super::quorum;
 use super::role::{Leader, VoteTally};
-use super::state::NodeState;
+use super::state::{Freshness, NodeState};
+use super::{Raft, quorum};
 use crate::entry::{Entry, Payload};
 use crate::id::{ChainLink, FoundingId, LogId, LogIndex, NodeId};
 use crate::membership::Membership;
@@ -145,16 +145,49 @@ impl NodeState {
     }
 }
 
+impl NodeState {
+    /// Whether this node must learn the present term of `voter` before it can be elected, because it started on
+    /// empty stores and votes count by name. Otherwise it could take late votes for its former incarnation as
+    /// its own, and lead that term a second time. Votes do not name a question, so it asks for a read index:
+    /// every node answers that, with its term and the question's random number.
+    pub(super) fn must_greet(&self, voter: NodeId) -> bool {
+        let is_new = self.repair.is_some() && self.is_founding();
+        is_new && voter != self.id && !self.greeting.1.contains(&voter)
+    }
+
+    /// Asks `voter` for its term, if that is necessary.
+    pub(super) fn greet(&self, voter: NodeId, out: &mut Effects) {
+        if self.must_greet(voter) {
+            self.send(
+                voter,
+                Freshness::Linearizable.question(self.greeting.0),
+                out,
+            );
+        }
+    }
+}
+
+impl Raft {
+    /// `from` has answered the greeting, and this node's term is at least that of the answer.
+    pub(super) fn on_greeted(&mut self, from: NodeId, out: &mut Effects) {
+        if self.state.must_greet(from) && self.state.membership().contains(from) {
+            self.state.greeting.1.push(from);
+            self.count_pre_vote(self.state.own(), true, out);
+        }
+    }
+}
+
 impl VoteTally {
     /// `Some(true)` if every voter has granted its vote, `Some(false)` if one has refused, otherwise
     /// `None`.
-    pub(super) fn unanimity(&self, membership: &Membership) -> Option<bool> {
-        let voters = membership.voters();
+    pub(super) fn unanimity(&self, state: &NodeState) -> Option<bool> {
+        let voters = state.membership().voters();
         if voters.iter().any(|voter| self.refused.contains(voter)) {
             return Some(false);
         }
-        let is_won = voters.iter().all(|voter| self.granted.contains_key(voter));
-        is_won.then_some(true)
+        let has_granted =
+            |voter: &NodeId| self.granted.contains_key(voter) && !state.must_greet(*voter);
+        voters.iter().all(has_granted).then_some(true)
     }
 
     /// The reason why this election cannot be won, according to the answers so far. `None` if they show none.

@@ -142,7 +142,7 @@ impl Leader {
             progress.incarnation.filter(|_| ready.contains(&node))
         });
         if let Some(step) = step {
-            // A membership that was encoded once can be encoded again.
+            // A step that is rejected is tried again with the next reply or heartbeat.
             let _ = self.append_membership(state, step, out);
         }
     }

@@ -66,6 +66,8 @@ impl Leader {
             grace_until: state.now,
             sent_rounds: VecDeque::new(),
             catching_up: BTreeMap::new(),
+            change_waits_since: state.now,
+            full_disks: Vec::new(),
             commit_notices: BTreeMap::new(),
             preferred: PreferredLeader::new(next.previous(), predecessor),
             last_settled: state.memberships.current_at(),
@@ -176,8 +178,8 @@ impl Leader {
         command: &Proposal,
         before: usize,
     ) -> Option<Refusal> {
-        if state.disk_is_full {
-            return Some(Refusal::DiskFull(state.id));
+        if let Some(voter) = self.full_voter(state, command) {
+            return Some(Refusal::DiskFull(voter));
         }
         let bytes = command.len();
         let bytes_max = state.config.entry_bytes_max;

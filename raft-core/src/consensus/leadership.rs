@@ -23,6 +23,8 @@ pub enum LeadershipReason {
     HigherTerm(NodeId),
     /// The node was the leader, and has committed a membership in which it has no vote.
     Removed,
+    /// The node has stopped.
+    Stopped,
 }
 
 impl fmt::Display for LeadershipReason {
@@ -37,6 +39,7 @@ impl fmt::Display for LeadershipReason {
             Self::HandedOver(to) => write!(f, "leadership was handed over to node {to}"),
             Self::HigherTerm(from) => write!(f, "node {from} told of a higher term"),
             Self::Removed => f.write_str("this node led, and has no vote any more"),
+            Self::Stopped => f.write_str("this node has stopped"),
         }
     }
 }

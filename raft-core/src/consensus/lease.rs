@@ -13,33 +13,33 @@
 use std::time::Duration;
 
 use super::role::Leader;
-use super::state::{NodeState, Promise};
+use super::state::NodeState;
 use crate::id::NodeId;
 use crate::queue::pop_front_if;
 use crate::time::Timestamp;
 
 impl NodeState {
     /// Promises to vote for no other node than `leader` within an election timeout, if the group reads by
-    /// lease. `None` means no node at all.
-    pub(super) fn promise(&mut self, leader: Option<NodeId>) {
+    /// lease.
+    pub(super) fn promise(&mut self, leader: NodeId) {
         if self.config.lease_reads {
-            self.promise = Some(Promise {
-                to: leader,
-                until: self.now + self.config.election_timeout,
-            });
+            self.promise = Some((leader, self.now + self.config.election_timeout));
         }
     }
 
     /// Called at the start. This node may have made a promise before, which is not stored. So it grants no
-    /// vote until such a promise would have ended.
+    /// vote until such a promise would have ended. Hearing a leader does not release it, because that may be
+    /// an earlier leader than the one that holds the promise.
     pub(super) fn keep_former_promise(&mut self) {
-        self.promise(None);
+        if self.config.lease_reads {
+            self.former_promise = self.now + self.config.election_timeout;
+        }
     }
 
     /// Whether a promise prevents this node from voting for `candidate`.
     pub(super) fn is_bound_against(&self, candidate: NodeId) -> bool {
-        self.promise
-            .is_some_and(|promise| self.now < promise.until && promise.to != Some(candidate))
+        let binds = |(to, until)| self.now < until && to != candidate;
+        self.now < self.former_promise || self.promise.is_some_and(binds)
     }
 }
 

@@ -17,7 +17,7 @@
 //! | replication | `replication`: what to send to a follower next; `progress`: what a leader knows of a follower; `log_view`: the log in memory; `apply`: from the log to the state machine |
 //! | snapshots | `compaction`: when to take one; `snapshot_attempts`, `unreadable_snapshot`: sending one |
 //! | membership | `reconfigure`: the steps of a change; `memberships`: the one in force; `removal`: how a removed node learns of it |
-//! | disks | `full_disk`: a node without room for commands; `incarnations`: whose votes and acknowledgements count; `founding`: the first election of a group; `repair`: how a rebuilt node gets its vote back; `lost_entries`: a disk that is an old copy |
+//! | disks | `full_disk`: a group without room for commands; `incarnations`: whose votes and acknowledgements count; `founding`: the first election of a group; `repair`: how a rebuilt node gets its vote back; `lost_entries`: a disk that is an old copy |
 //! | reads | `read`, `read_quorum`, `lease`; `group_time`: the time in the log |
 //! | proposals | `forward`: from a follower to its leader; `dedup`; `command_versions`; `restore`: a backup in the log |
 //! | the choice of a leader | `transfer`, `priority`; `lost_leader`, `leadership`, `obstacle`: the reasons that people are told |
@@ -31,7 +31,7 @@
 //! | a node grants its vote | `Raft::on_vote` in `election`, with `NodeState::is_up_to_date` in `all_roles` |
 //! | a candidate has won | `VoteTally::outcome` in `election` |
 //! | an entry is removed | `Follower::on_append` in `follower` |
-//! | a membership may change | `Leader::may_step` in `reconfigure` |
+//! | a membership may change | `Leader::may_step` and `Leader::check_quorum` in `reconfigure` |
 //! | a read may be served | `Leader::await_round` in `leader`, and `NodeState::release_reads` in `read` |
 //!
 //! # How to read the code
@@ -113,6 +113,7 @@ use timer::Timers;
 
 use crate::config::Config;
 use crate::id::{GroupId, Incarnation, LogId, LogIndex, NodeId};
+use crate::message::ReadId;
 use crate::time::Timestamp;
 
 /// One node's part in the protocol.
@@ -189,16 +190,16 @@ impl Raft {
             pending: Pending::default(),
             timers,
             committed,
-            heard_commit: LogId::ORIGIN,
-            lost: None,
+            relied_on: LogId::ORIGIN,
             removed: None,
             lost_leader: LostLeader::at_start(now),
             group_heard: None,
             has_listened: false,
+            greeting: (ReadId(first_request.wrapping_sub(1)), Vec::new()),
             may_found_alone: false,
             obstacle: None,
             apply: ApplyQueue::new(applied),
-            compaction: Compaction::after(snapshot.map(|meta| meta.id())),
+            compaction: Compaction::after(snapshot.as_ref()),
             reads: Reads::new(first_request),
             forwards: Forwards::new(first_request),
             now,
@@ -206,13 +207,13 @@ impl Raft {
             dropped: 0,
             transfer: None,
             promise: None,
+            former_promise: Timestamp::ZERO,
             backoff: PriorityBackoff::default(),
             failures: BTreeMap::new(),
             halted: false,
         };
-        state.restart_election_timer();
+        state.await_first_leader();
         state.begin_compaction();
-        state.keep_former_promise();
         Self {
             state,
             role: Role::Follower(Follower::default()),

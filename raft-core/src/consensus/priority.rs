@@ -211,10 +211,11 @@ impl Leader {
     /// lately.
     fn is_ready(&self, state: &NodeState, node: NodeId) -> bool {
         self.counted_progress(state, node).is_some_and(|progress| {
-            let is_heard = state.now.since(progress.last_contact) < state.config.election_timeout;
             let is_able =
                 !self.preferred.unable_to_lead.contains(&node) && !state.has_failed_lately(node);
-            is_heard && is_able && progress.matched >= self.preferred.caught_up_from
+            state.has_heard(progress)
+                && is_able
+                && progress.matched >= self.preferred.caught_up_from
         })
     }
 }

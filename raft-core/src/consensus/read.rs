@@ -56,7 +56,7 @@ impl Freshness {
     }
 
     /// The request to the leader for the index of these reads.
-    fn question(self, read: ReadId) -> Body {
+    pub(super) fn question(self, read: ReadId) -> Body {
         Body::ReadIndex {
             read,
             lease: self == Self::Lease,

@@ -7,14 +7,15 @@
 //!
 //! A leader takes a step only when the membership in force is committed, and also an entry of its own term
 //! ([`may_step`](Leader::may_step)). Otherwise two leaders could each complete a change that the other does
-//! not know of (the 2015 correction to thesis §4.1).
+//! not know of (the 2015 correction to thesis §4.1). And it takes no step that the running voters could not
+//! commit ([`check_quorum`](Leader::check_quorum)).
 
 use super::effect::{ChangeRefusal, Effect, Effects};
 use super::progress::Progress;
 use super::quorum;
 use super::role::{CatchUp, Leader};
 use super::state::NodeState;
-use crate::change::MembershipChange;
+use crate::change::{ChangeError, MembershipChange};
 use crate::entry::{Payload, Proposal};
 use crate::id::{LogId, LogIndex, NodeId};
 use crate::membership::Membership;
@@ -22,6 +23,10 @@ use crate::membership::Membership;
 /// The number of election timeouts for which a leader still sends entries to a removed member, so that the
 /// member learns of its removal.
 const REMOVED_PEER_GRACE: u32 = 2;
+/// A leader aborts a change that has made no progress for this many election timeouts.
+const CHANGE_DEADLINE: u32 = 1_000;
+/// After this many rounds of catching up, a further one no longer counts as progress (thesis §4.2.1).
+const CATCH_UP_ROUNDS_MAX: u32 = 10;
 
 impl Leader {
     /// A change of membership was requested.
@@ -48,19 +53,23 @@ impl Leader {
         if is_early || state.transfer.is_some() {
             return Err(ChangeRefusal::NotReady);
         }
-        let step = change
-            .first_step(state.membership(), at)
-            .map_err(ChangeRefusal::Invalid)?;
+        // The removal of dead nodes replaces a change that waits, perhaps for these very nodes.
+        let is_dead = |node| self.peers.get(&node).is_some_and(|it| !state.has_heard(it));
+        let current = match change.only_removes(is_dead) {
+            true => &state.membership().without_goal(),
+            false => &**state.membership(),
+        };
+        let step = change.first_step(current, at);
+        let step = step.map_err(ChangeRefusal::Invalid)?;
         // In two cases the first step only announces the goal, and `drive_change` takes the next step later:
-        // if the leader removes itself, because it first transfers its leadership; and if the new voters
-        // could not commit the step yet.
+        // if the leader removes itself, because it first transfers its leadership; and if the leader is so
+        // new that voters may not have answered yet.
         let leaves = step.goal().is_none() && !step.is_voter(state.id);
-        let votes_move = step.voters() != state.membership().voters();
-        let is_sound = knows_new_voters(state, &step) && self.could_decide(state, &step);
-        let step = if leaves || (votes_move && !is_sound) {
-            state.membership().announcing(step)
-        } else {
-            step
+        let is_new = state.now.since(self.elected_at) < state.config.election_timeout;
+        let step = match self.check_quorum(state, &step) {
+            Ok(()) if !leaves => step,
+            Err(refusal) if !is_new => return Err(refusal),
+            Ok(()) | Err(_) => current.announcing(step),
         };
         self.append_membership(state, step, out)
     }
@@ -85,6 +94,12 @@ impl Leader {
         let Some(goal) = membership.goal() else {
             return self.settle_change(state, &membership, out);
         };
+        let is_overdue = state.now.since(self.change_waits_since)
+            >= CHANGE_DEADLINE * state.config.election_timeout;
+        if is_overdue && !membership.is_joint() && state.transfer.is_none() {
+            let _ = self.append_membership(state, membership.without_goal(), out);
+            return;
+        }
         if !self.have_caught_up(state, &membership.joining()) {
             return;
         }
@@ -98,26 +113,43 @@ impl Leader {
         }
         if state.transfer.is_none()
             && let Some(step) = membership.next_step(|node| self.incarnation_of(state, node))
-            && knows_new_voters(state, &step)
-            && self.could_decide(state, &step)
         {
-            // A membership that was encoded once can be encoded again.
+            // A step that is rejected is tried again with the next reply or heartbeat.
             let _ = self.append_membership(state, step, out);
         }
     }
 
-    /// Whether a majority of the voters in `step` is running, each in its recorded incarnation. Without
-    /// one, the group could decide nothing any more, including its next change.
-    fn could_decide(&self, state: &NodeState, step: &Membership) -> bool {
-        let is_at_work = |voter: NodeId| {
-            self.peers.get(&voter).is_some_and(|progress| {
-                let has_answered = progress.is_alive || progress.matched > LogIndex::ZERO;
-                let is_heard =
-                    state.now.since(progress.last_contact) < state.config.election_timeout;
-                has_answered && is_heard && progress.incarnation == step.incarnation(voter)
-            })
+    /// The guard of every step: the voters of `step` that are running, each in its recorded incarnation, must
+    /// form a quorum. Otherwise the group could commit nothing any more, including its next change.
+    fn check_quorum(&self, state: &NodeState, step: &Membership) -> Result<(), ChangeRefusal> {
+        // If the step takes the vote of a lost disk, other disks may have been lost together with it. So only
+        // voters count that have answered a round since that disk was last heard.
+        let is_lost = |node: NodeId, progress: &Progress| {
+            let recorded = state.membership().incarnation(node);
+            recorded.is_some()
+                && recorded != progress.incarnation
+                && recorded != step.incarnation(node)
         };
-        quorum::has_majority(step, |voter| voter == state.id || is_at_work(voter))
+        let lost = self.peers.iter().filter(|(node, it)| is_lost(**node, it));
+        let is_running = |voter: NodeId| {
+            voter == state.id
+                || self.peers.get(&voter).is_some_and(|progress| {
+                    let has_answered = progress.is_alive || progress.matched > LogIndex::ZERO;
+                    let is_recent = lost
+                        .clone()
+                        .all(|(_, lost)| lost.was_away_at(progress.round));
+                    let counts = progress
+                        .incarnation
+                        .is_some_and(|it| step.admits(voter, it));
+                    has_answered && is_recent && counts && state.has_heard(progress)
+                })
+        };
+        if quorum::has_majority(step, is_running) {
+            return Ok(());
+        }
+        let voters = step.voters().union(step.outgoing()).copied();
+        let missing = voters.filter(|voter| !is_running(*voter)).collect();
+        Err(ChangeRefusal::Invalid(ChangeError::NoQuorum { missing }))
     }
 
     /// The change is complete: its last step is committed, and has no further goal.
@@ -144,6 +176,8 @@ impl Leader {
         // This node is running, so its incarnation can always be recorded.
         let own = |node| (node == state.id).then_some(state.incarnation);
         let membership = membership.recording(own).unwrap_or(membership);
+        self.check_quorum(state, &membership)?;
+        self.change_waits_since = state.now;
         let before = state.membership().clone();
         let payload = Payload::membership(membership);
         let payload = payload.map_err(|error| ChangeRefusal::TooLarge(error.to_string()))?;
@@ -201,15 +235,16 @@ impl Leader {
         let mut all = true;
         // This node itself may be among them, if it leads without a vote and is to get one.
         for node in joining.iter().filter(|node| **node != state.id) {
-            let matched = self
-                .peers
-                .get(node)
-                .map_or(LogIndex::ZERO, |progress| progress.matched);
+            let progress = self.peers.get(node);
+            let matched = progress.map_or(LogIndex::ZERO, |progress| progress.matched);
             let round = self.catching_up.entry(*node).or_insert(CatchUp {
                 through: state.log.last().id.index,
                 since: state.now,
                 rounds: 0,
             });
+            if let Some(progress) = progress.filter(|_| round.rounds < CATCH_UP_ROUNDS_MAX) {
+                self.change_waits_since = self.change_waits_since.max(progress.last_progress);
+            }
             if matched < round.through {
                 all = false;
             } else if state.now.since(round.since) > state.config.election_timeout {
@@ -223,13 +258,4 @@ impl Leader {
         }
         all
     }
-}
-
-/// Whether `step` has a recorded incarnation for each node that it gives a vote, except perhaps this node.
-/// The other voters may have none: such a voter has lost its disk, does not count before it has caught up, and
-/// may never come back.
-fn knows_new_voters(state: &NodeState, step: &Membership) -> bool {
-    let before = state.membership();
-    let mut new = step.voters().iter().filter(|node| !before.is_voter(**node));
-    new.all(|node| *node == state.id || step.incarnation(*node).is_some())
 }

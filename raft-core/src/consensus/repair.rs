@@ -17,7 +17,6 @@
 //! because a voter would lose its vote by an ordinary change of membership.
 
 use super::effect::{Effect, Effects};
-use super::quorum;
 use super::role::Leader;
 use super::state::{NodeState, Repair};
 use crate::former_incarnations::FormerIncarnations;
@@ -143,8 +142,8 @@ impl Leader {
     /// vote. The present one gets it when it has caught up (`Leader::record_voters`).
     ///
     /// This is possible in the middle of another change of membership, which may be waiting for this very
-    /// vote. If the last membership is not committed yet, or during a transfer of leadership, the report is
-    /// ignored. The next reply to a heartbeat repeats it.
+    /// vote. The report is ignored during a transfer of leadership, while the last membership is not committed,
+    /// and while the other voters do not form a quorum. The next reply to a heartbeat repeats it.
     pub(super) fn on_incarnation_ended(
         &mut self,
         state: &mut NodeState,
@@ -158,20 +157,9 @@ impl Leader {
         let membership = state.membership();
         let recorded = membership.incarnation(node);
         let is_recorded = recorded == Some(over);
-        // The other voters must be able to commit the change without this node. In a group of two, the other
-        // voter alone cannot. If several disks were lost together, the other nodes may be gone too, and their
-        // last replies old. So only those count that have answered a round since the former incarnation was
-        // last heard.
-        let lost = self.peers.get(&node);
-        let is_counted = |voter| {
-            let known = self.counted_progress(state, voter).zip(lost);
-            voter == state.id || known.is_some_and(|(other, lost)| lost.was_away_at(other.round))
-        };
-        let can_end = quorum::has_majority(membership, |voter| voter != node && is_counted(voter));
-        let is_over = is_recorded && can_end && self.incarnation_of(state, node) != recorded;
+        let is_over = is_recorded && self.incarnation_of(state, node) != recorded;
         if is_over && self.may_step(state) && state.transfer.is_none() {
             let step = membership.without_incarnation_of(node);
-            // A membership that was encoded once can be encoded again.
             let _ = self.append_membership(state, step, out);
         }
     }

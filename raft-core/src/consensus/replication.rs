@@ -237,6 +237,7 @@ impl Leader {
             && matches!(progress.state, Replication::Snapshot { .. })
         {
             progress.last_contact = state.now;
+            progress.note_progress(state.now);
             progress.snapshot_progressed(confirmed);
         }
     }
@@ -268,11 +269,9 @@ impl Leader {
     /// catching up after one (rule 106). If these entries were purged, such a follower would need another
     /// snapshot, and so on.
     pub(super) fn needed_after(&self, state: &NodeState) -> LogIndex {
-        let needed = self.peers.values().filter_map(|progress| {
-            // The log is not kept for a follower that does not answer.
-            let is_heard = state.now.since(progress.last_contact) < state.config.election_timeout;
-            progress.needed_after(is_heard)
-        });
+        // The log is not kept for a follower that does not answer.
+        let needed_after = |progress: &Progress| progress.needed_after(state.has_heard(progress));
+        let needed = self.peers.values().filter_map(needed_after);
         needed.min().unwrap_or(LogIndex::new(u64::MAX))
     }
 }
@@ -303,8 +302,7 @@ fn next_for(progress: &Progress, state: &NodeState) -> Next {
     let previous = progress.next.previous();
     let Some(term) = state.log.term_at(previous) else {
         // A snapshot is sent only to a follower that was heard recently.
-        let is_heard = state.now.since(progress.last_contact) < config.election_timeout;
-        return if is_heard && progress.may_have_snapshot(state.now) {
+        return if state.has_heard(progress) && progress.may_have_snapshot(state.now) {
             Next::Snapshot
         } else {
             Next::Nothing

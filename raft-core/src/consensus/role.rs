@@ -30,6 +30,12 @@ pub(super) struct Follower {
     pub(super) last_contact: Option<Timestamp>,
     /// The index through which the log was found equal to the leader's. It may not be on disk yet.
     pub(super) verified: LogIndex,
+    /// The index through which this node has acknowledged the log, according to the last heartbeat.
+    pub(super) acknowledged: LogIndex,
+    /// Whether an append since that heartbeat did not fit this part of the log (`lost_entries`).
+    pub(super) has_rejected_acknowledged: bool,
+    /// The last acknowledged entry whose loss was reported.
+    pub(super) lost: Option<LogIndex>,
     /// Set while the leader wants to transfer its leadership to this node: the time at which this node began
     /// to ask the voters, and their answers.
     pub(super) readiness: Option<(Timestamp, VoteTally)>,
@@ -87,6 +93,10 @@ pub(super) struct Leader {
     pub(super) sent_rounds: VecDeque<(Round, Timestamp)>,
     /// The progress of nodes that are to get a vote.
     pub(super) catching_up: BTreeMap<NodeId, CatchUp>,
+    /// The time of the election, or of the last step or progress of a change of membership.
+    pub(super) change_waits_since: Timestamp,
+    /// The peers whose last reply to a heartbeat reported a full disk.
+    pub(super) full_disks: Vec<NodeId>,
     /// The nodes that have forwarded proposals, each with the last entry that was made from them, and the nodes
     /// whose reads wait for an entry. A node is told as soon as that entry is committed.
     pub(super) commit_notices: BTreeMap<NodeId, LogIndex>,

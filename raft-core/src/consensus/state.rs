@@ -14,6 +14,7 @@ use super::log_view::LogView;
 use super::memberships::Memberships;
 use super::obstacle::Obstacle;
 use super::pending::Pending;
+use super::progress::Progress;
 use super::timer::Timers;
 use crate::config::Config;
 use crate::former_incarnations::FormerIncarnations;
@@ -48,10 +49,9 @@ pub(super) struct NodeState {
 
     /// The index through which everything is committed, as far as this node knows.
     pub(super) committed: LogIndex,
-    /// The last entry that a leader's heartbeat has named as committed, whether this log has it or not. This
-    /// node neither votes for a log that lacks the entry nor campaigns with one (thesis §3.4, leader
-    /// completeness).
-    pub(super) heard_commit: LogId,
+    /// The last entry on which the last leader relied, whether this log has it or not: its commit, or an entry
+    /// that this node has acknowledged and lost (`lost_entries`).
+    pub(super) relied_on: LogId,
     pub(super) apply: ApplyQueue,
     pub(super) compaction: Compaction,
     pub(super) reads: Reads,
@@ -62,8 +62,10 @@ pub(super) struct NodeState {
     pub(super) timers: Timers,
     /// The reason why the last known leader was lost.
     pub(super) lost_leader: LostLeader,
-    /// The promise to vote for no other node than the leader, if the group reads by lease.
-    pub(super) promise: Option<Promise>,
+    /// The only node that this one may vote for, and the end of that promise, if the group reads by lease.
+    pub(super) promise: Option<(NodeId, Timestamp)>,
+    /// Until this time a promise from before the start may bind this node, to a leader that it does not know.
+    pub(super) former_promise: Timestamp,
     /// The transfer of leadership that this node has begun, until it ends.
     pub(super) transfer: Option<Transfer>,
     /// The number of election timeouts that this node has left to nodes of higher priority.
@@ -79,6 +81,8 @@ pub(super) struct NodeState {
     /// Whether this node has let one election timeout pass since its start to hear members of an existing
     /// group.
     pub(super) has_listened: bool,
+    /// The number of this node's question for the terms of the other founders, and those that have answered.
+    pub(super) greeting: (ReadId, Vec<NodeId>),
     /// Whether an operator has told this node to found a group of one.
     pub(super) may_found_alone: bool,
     /// The entry since which this node no longer belongs to the group, if it knows of one.
@@ -87,10 +91,8 @@ pub(super) struct NodeState {
     pub(super) superseded_by: Option<Incarnation>,
     /// The repair of damaged or empty stores. `None` when the group counts this incarnation.
     pub(super) repair: Option<Repair>,
-    /// Set if this node's log has lost entries that it had acknowledged: the last of them.
-    pub(super) lost: Option<LogIndex>,
 
-    /// Whether the disk has so little room left that no more commands are stored (`full_disk`).
+    /// Whether the free space on the disk is below the reserve (`full_disk`).
     pub(super) disk_is_full: bool,
     /// The number of invalid messages that were dropped.
     pub(super) dropped: u64,
@@ -126,6 +128,8 @@ pub(super) struct ApplyQueue {
 pub(super) struct Compaction {
     /// The last entry of the newest snapshot.
     pub(super) snapshot: Option<LogId>,
+    /// The size of that snapshot, in bytes.
+    pub(super) snapshot_bytes: u64,
     /// Whether a snapshot is being taken.
     pub(super) is_taking: bool,
     /// The index through which the log can be purged as soon as no follower needs the entries.
@@ -207,15 +211,6 @@ pub(super) enum Freshness {
     Bounded(Duration),
     /// Sees everything through an index that the caller knows. No leader is asked.
     Known,
-}
-
-/// The promise not to vote for any other node than one leader (`lease`).
-#[derive(Clone, Copy, Debug, Hash)]
-pub(super) struct Promise {
-    /// The leader. `None` after a start: the node may have made a promise before it, and does not know to
-    /// which leader.
-    pub(super) to: Option<NodeId>,
-    pub(super) until: Timestamp,
 }
 
 /// The reason why the last known leader was lost, and the time (`lost_leader`).
@@ -301,6 +296,11 @@ impl NodeState {
 
     pub(super) fn membership(&self) -> &Arc<Membership> {
         self.memberships.current()
+    }
+
+    /// Whether the follower with this progress was heard within an election timeout.
+    pub(super) fn has_heard(&self, progress: &Progress) -> bool {
+        self.now.since(progress.last_contact) < self.config.election_timeout
     }
 
     /// Every other member.

@@ -36,7 +36,7 @@ pub struct RaftStatus {
     /// heartbeat. Zero if the state machine keeps up. A leader that is behind transfers its leadership to a
     /// voter that keeps up.
     pub apply_lag: Duration,
-    /// Whether the disk is nearly full, so that this node stores no more commands.
+    /// Whether the disk is nearly full. A leader rejects commands while no quorum has room.
     pub disk_is_full: bool,
     /// The index through which everything is known to be committed.
     pub committed: LogIndex,
@@ -152,7 +152,7 @@ impl Raft {
             apply_lag: state.apply.lag(state.now),
             disk_is_full: state.disk_is_full,
             committed: state.committed,
-            heard_commit: state.heard_commit.index.max(state.committed),
+            heard_commit: state.relied_on.index.max(state.committed),
             applied: state.apply.applied(),
             purged: state.log.base().id.index,
             snapshot: state.compaction.snapshot,

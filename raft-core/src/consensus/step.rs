@@ -4,6 +4,7 @@
 use super::Raft;
 use super::effect::{ChangeRefusal, Effect, Effects, InvalidMessage, Refusal, TransferError};
 use super::event::{Conditions, Event, Reader, Sequence, TransferTarget};
+use super::full_disk::DISK_IS_FULL;
 use super::invariants::{self, Mark};
 use super::leader::LeaderCheck;
 use super::leadership::LeadershipReason;
@@ -13,7 +14,7 @@ use super::state::{Freshness, NodeState, Replica};
 use super::timer::Timer;
 use crate::change::MembershipChange;
 use crate::entry::Proposal;
-use crate::id::{LogIndex, NodeId, Term};
+use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::message::{Body, Message, ReadId, Round};
 use crate::snapshot::SnapshotMeta;
 use crate::time::Timestamp;
@@ -81,8 +82,8 @@ impl Raft {
                     self.if_leader(|leader, state| leader.on_fetch_purged(state, to, out));
                 }
             },
-            Event::DiskSpaceChanged { is_full } => self.state.disk_is_full = is_full,
-            Event::SnapshotTaken(meta) => self.on_snapshot_taken(&meta),
+            Event::DiskSpaceChanged { is_full } => self.on_disk_space_changed(is_full, out),
+            Event::SnapshotTaken(meta) => self.on_snapshot_taken(&meta, out),
             Event::SnapshotNotTaken => self.state.on_snapshot_not_taken(),
             Event::SnapshotReceived { from, term, meta } => {
                 self.on_snapshot_received(from, term, meta, out);
@@ -150,9 +151,15 @@ impl Raft {
         });
     }
 
-    fn on_snapshot_taken(&mut self, meta: &SnapshotMeta) {
+    fn on_snapshot_taken(&mut self, meta: &SnapshotMeta, out: &mut Effects) {
         let needed = self.needed_after();
-        self.state.on_snapshot_taken(meta, needed);
+        self.state.on_snapshot_taken(meta, needed, out);
+    }
+
+    fn on_disk_space_changed(&mut self, is_full: bool, out: &mut Effects) {
+        self.state.disk_is_full = is_full;
+        self.state.purge_unneeded(self.needed_after());
+        self.state.consider_snapshot(out);
     }
 
     /// The index after which entries must not be purged, because followers need them. Without followers there
@@ -215,6 +222,10 @@ impl Raft {
         if state.drop_other_founding(from, message.founding, out) {
             return;
         }
+        if matches!(message.body, Body::Heartbeat { commit, .. } if commit.id.term > message.term) {
+            let claim = "to have committed an entry of a later term than its own";
+            return state.drop_invalid(InvalidMessage::Impossible { from, claim }, out);
+        }
         if !self.accept_term(&message, out) {
             return;
         }
@@ -245,6 +256,10 @@ impl Raft {
                 self.note_greater_term(&message);
                 self.observe_term(message.term, out);
             }
+        }
+        if matches!(message.body, Body::ReadIndexReply { read, .. } if read == self.state.greeting.0)
+        {
+            return self.on_greeted(from, out);
         }
         // Forwarded commands and their answers are valid in every later term.
         let Some(body) = self.on_forwarding((from, message.term), message.body, out) else {
@@ -355,6 +370,7 @@ impl Raft {
                 command_version,
             } => self.on_reply(sender, Some(round), |leader, state| {
                 leader.note_may_lead(state, from, may_lead);
+                leader.note_room(from, lost_after == Some(DISK_IS_FULL));
                 if let Some(last) = lost_after {
                     leader.on_loss(state, from, last, out);
                 }
@@ -367,9 +383,7 @@ impl Raft {
                 leader.on_ready_to_lead(state, from, out);
             }),
             question @ Body::ReadIndex { .. } => self.on_read_index(from, &question, out),
-            Body::ReadIndexReply { read, index } => {
-                self.state.on_read_index_reply(read, index, out);
-            }
+            Body::ReadIndexReply { read, index } => self.on_read_index_reply(read, index, out),
             Body::MemberMoved { node, address } => self.on_member_moved(from, node, address, out),
         }
     }
@@ -473,6 +487,16 @@ impl Raft {
         if let Some(reads) = self.state.admit_reads(reads, Freshness::Known, out) {
             self.state.await_applied(reads, index);
             self.state.release_reads(out);
+        }
+    }
+
+    /// A read index is that of an entry of the leader's term. If this node has committed a different entry
+    /// there, its state machine has a different history, and must not serve the read.
+    fn on_read_index_reply(&mut self, read: ReadId, index: Option<LogIndex>, out: &mut Effects) {
+        let state = &mut self.state;
+        match index.and_then(|index| state.conflict(LogId::new(state.term(), index))) {
+            Some(fault) => state.halt(fault, out),
+            None => state.on_read_index_reply(read, index, out),
         }
     }
 

@@ -68,6 +68,11 @@ impl Proposal {
         }
     }
 
+    /// The payload.
+    pub(crate) fn payload(&self) -> &Payload {
+        &self.payload
+    }
+
     /// The checksum.
     pub fn check(&self) -> u32 {
         self.payload_check

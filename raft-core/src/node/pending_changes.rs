@@ -1,10 +1,16 @@
 //! Callers that wait for a change of membership, or for a transfer of leadership.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use tokio::sync::oneshot;
 
 use super::error::{ChangeMembershipError, StopReason, TransferLeadershipError};
 use crate::consensus::{ChangeRefusal, TransferError};
+use crate::entry::{Entry, Payload};
 use crate::id::{LogId, NodeId};
+use crate::membership::Membership;
+use crate::time::Timestamp;
 
 /// The result of a change of the membership.
 pub type ChangeResult = Result<LogId, ChangeMembershipError>;
@@ -15,27 +21,52 @@ pub type TransferResult = Result<NodeId, TransferLeadershipError>;
 #[derive(Debug, Default)]
 pub struct Administration {
     /// The change that is being stepped.
-    changing: Option<Changing>,
-    /// Changes in progress, each with the entry that began it.
-    changes: Vec<(LogId, Changing)>,
+    changing: Option<oneshot::Sender<ChangeResult>>,
+    /// The changes that have begun.
+    changes: Vec<Changing>,
+    /// The membership in force, if it has changed since the start.
+    membership: Option<Arc<Membership>>,
     /// The transfer that is being stepped.
     transferring: Option<oneshot::Sender<TransferResult>>,
     /// The transfer in progress.
     transfer: Option<oneshot::Sender<TransferResult>>,
 }
 
-/// A caller that has requested a change.
+/// A caller whose change has begun.
 #[derive(Debug)]
 struct Changing {
     reply: oneshot::Sender<ChangeResult>,
-    /// Whether the change aborts the earlier ones.
-    is_abort: bool,
+    begun: LogId,
+    /// The voters at the end of the change. If the group settles with different ones, the change was aborted.
+    voters: BTreeSet<NodeId>,
+    /// Set once this node no longer leads: the time until which the caller waits for the next leader.
+    until: Option<Timestamp>,
+}
+
+impl Changing {
+    /// The group has settled with `membership`, of the entry `at`.
+    fn settle(self, at: LogId, membership: &Membership) {
+        let answer = match *membership.voters() == self.voters {
+            true => Ok(at),
+            false => Err(ChangeMembershipError::Aborted { at }),
+        };
+        // Fails if the caller has gone, as below.
+        drop(self.reply.send(answer));
+    }
+
+    fn give_up(self) {
+        let begun = self.begun;
+        drop(
+            self.reply
+                .send(Err(ChangeMembershipError::LeadershipLost { begun })),
+        );
+    }
 }
 
 impl Administration {
     /// Called before a change is stepped. The step answers it.
-    pub fn change_asked(&mut self, reply: oneshot::Sender<ChangeResult>, is_abort: bool) {
-        self.changing = Some(Changing { reply, is_abort });
+    pub fn change_asked(&mut self, reply: oneshot::Sender<ChangeResult>, _: bool) {
+        self.changing = Some(reply);
     }
 
     /// Whether the change that is being stepped was not answered yet.
@@ -60,45 +91,80 @@ impl Administration {
         }
     }
 
-    /// The change that is being stepped has begun, or was refused.
+    /// A different membership is in force.
+    pub(super) fn membership_changed(&mut self, membership: &Arc<Membership>) {
+        self.membership = Some(Arc::clone(membership));
+    }
+
+    /// The change that is being stepped has begun with the membership in force, or was rejected.
     pub(super) fn change_answered(&mut self, answer: Result<LogId, ChangeRefusal>) {
-        let Some(changing) = self.changing.take() else {
+        let Some(reply) = self.changing.take() else {
             return;
         };
+        let end = |first: &Membership| {
+            first
+                .goal()
+                .map_or(first.voters(), |goal| &goal.voters)
+                .clone()
+        };
         match answer {
-            Ok(begun) => self.changes.push((begun, changing)),
-            // Fails if the caller has gone, as below.
-            Err(refusal) => drop(
-                changing
-                    .reply
-                    .send(Err(ChangeMembershipError::Refused(refusal))),
-            ),
+            Ok(begun) => self.changes.push(Changing {
+                reply,
+                begun,
+                voters: self.membership.as_deref().map(end).unwrap_or_default(),
+                until: None,
+            }),
+            Err(refusal) => drop(reply.send(Err(ChangeMembershipError::Refused(refusal)))),
         }
     }
 
-    /// The group has reached the goal of its changes.
+    /// This leader has committed the membership in force, which has no goal.
     pub(super) fn settled(&mut self, at: LogId) {
-        let aborted = self.changes.iter().rposition(|(_, one)| one.is_abort);
-        for (place, (_, changing)) in self.changes.drain(..).enumerate() {
-            let is_given_up = aborted.is_some_and(|abort| place < abort);
-            let answer = if is_given_up {
-                Err(ChangeMembershipError::Aborted { at })
-            } else {
-                Ok(at)
-            };
-            drop(changing.reply.send(answer));
+        if let Some(membership) = &self.membership {
+            let own = self.changes.extract_if(.., |change| change.until.is_none());
+            own.for_each(|change| change.settle(at, membership));
         }
     }
 
-    /// The next leader continues the changes, and this node does not learn their end.
-    pub(super) fn leadership_lost(&mut self) {
-        for (begun, changing) in self.changes.drain(..) {
-            drop(
-                changing
-                    .reply
-                    .send(Err(ChangeMembershipError::LeadershipLost { begun })),
-            );
+    /// The next leader continues the changes, which is the usual case if one takes this node's vote. The callers
+    /// wait until `until` for the outcome in the log.
+    pub(super) fn leadership_lost(&mut self, until: Timestamp) {
+        for change in &mut self.changes {
+            change.until.get_or_insert(until);
         }
+    }
+
+    /// These entries are committed. They may end changes that a later leader has continued or replaced.
+    pub(super) fn committed(&mut self, entries: &[Entry]) {
+        if self.deadline().is_none() {
+            return;
+        }
+        for entry in entries {
+            let at = entry.id();
+            let is_replaced = |it: &mut Changing| it.begun.index == at.index && it.begun != at;
+            self.changes
+                .extract_if(.., is_replaced)
+                .for_each(Changing::give_up);
+            if let Payload::Membership { membership, .. } = entry.payload()
+                && membership.goal().is_none()
+            {
+                let ended = self.changes.extract_if(.., |it| it.begun.index <= at.index);
+                ended.for_each(|change| change.settle(at, membership));
+            }
+        }
+    }
+
+    /// The time at which the next caller stops waiting for a later leader.
+    pub(super) fn deadline(&self) -> Option<Timestamp> {
+        self.changes.iter().filter_map(|change| change.until).min()
+    }
+
+    /// Answers the callers that wait for a later leader until a time for which `is_over` holds.
+    pub(super) fn give_up(&mut self, is_over: impl Fn(Timestamp) -> bool) {
+        let over = self
+            .changes
+            .extract_if(.., |change| change.until.is_some_and(&is_over));
+        over.for_each(Changing::give_up);
     }
 
     /// A transfer has ended: the one that was just requested, or otherwise the one in progress.
@@ -110,13 +176,9 @@ impl Administration {
 
     /// Answers every caller, because the node stops.
     pub(super) fn fail_all(&mut self, reason: &StopReason) {
-        let changes = self.changes.drain(..).map(|(_, changing)| changing);
-        for changing in changes.chain(self.changing.take()) {
-            drop(
-                changing
-                    .reply
-                    .send(Err(ChangeMembershipError::Stopped(reason.clone()))),
-            );
+        let changes = self.changes.drain(..).map(|changing| changing.reply);
+        for reply in changes.chain(self.changing.take()) {
+            drop(reply.send(Err(ChangeMembershipError::Stopped(reason.clone()))));
         }
         for reply in self
             .transferring

@@ -17,7 +17,7 @@ use crate::consensus::Effect;
 use crate::id::LogIndex;
 use crate::time::{ClusterTime, Timestamp};
 
-/// The time for which a forwarded proposal waits for a leader, in election timeouts.
+/// The time for which a forwarded proposal or a change of membership waits for a leader, in election timeouts.
 const FORWARD_PATIENCE: u32 = 10;
 
 /// The callers since the node started. Each is answered, whatever happens to the node (rule 6).
@@ -33,6 +33,8 @@ pub struct PendingRequests {
     pub administration: Administration,
     /// The time of the last applied entry.
     pub time: ClusterTime,
+    /// The time for which a caller waits for the next leader.
+    patience: Duration,
 }
 
 impl PendingRequests {
@@ -44,12 +46,14 @@ impl PendingRequests {
             owed: OwedResponses::default(),
             administration: Administration::default(),
             time: ClusterTime::ZERO,
+            patience: patience(config),
         }
     }
 
     /// The settings have changed.
     pub fn set_patience(&mut self, config: &Config) {
-        self.forwarding.set_patience(patience(config));
+        self.patience = patience(config);
+        self.forwarding.set_patience(self.patience);
     }
 
     /// Answers the callers that an effect of the core concerns. The ends of transfers are left to the event
@@ -60,6 +64,12 @@ impl PendingRequests {
                 if let Some(last) = entries.last() {
                     self.proposals.applying(last.index());
                 }
+                self.administration.committed(entries);
+            }
+            // A snapshot does not show what has become of a change.
+            Effect::Restore(_) => self.administration.give_up(|_| true),
+            Effect::MembershipChanged { membership, .. } => {
+                self.administration.membership_changed(membership);
             }
             Effect::Accepted { term, indexes } => self.proposals.accepted(*term, indexes),
             Effect::Refused { count, reason } => self.proposals.refused(*count, reason),
@@ -93,7 +103,7 @@ impl PendingRequests {
             Effect::ReadFailed { reads, reason } => self.proposals.reads_failed(reads, reason),
             Effect::LeadershipLost { term } => {
                 self.proposals.leadership_lost(*term);
-                self.administration.leadership_lost();
+                self.administration.leadership_lost(now + self.patience);
             }
             Effect::ChangeAnswered(answer) => self.administration.change_answered(answer.clone()),
             Effect::MembershipSettled { at } => self.administration.settled(*at),
@@ -132,7 +142,11 @@ impl PendingRequests {
 
     /// The time at which [`PendingRequests::expire`] is to be called.
     pub fn deadline(&self) -> Option<Timestamp> {
-        let deadlines = [self.proposals.deadline(), self.forwarding.deadline()];
+        let deadlines = [
+            self.proposals.deadline(),
+            self.forwarding.deadline(),
+            self.administration.deadline(),
+        ];
         deadlines.into_iter().flatten().min()
     }
 
@@ -140,6 +154,7 @@ impl PendingRequests {
     pub fn expire(&mut self, now: Timestamp) {
         self.proposals.expire(now);
         self.forwarding.expire(now);
+        self.administration.give_up(|until| until <= now);
     }
 
     /// Answers every caller, because the node stops.

@@ -119,13 +119,12 @@ async fn a_leader_that_removes_itself_hands_over_and_its_successor_completes_the
     let leader = cluster.leader().await;
     cluster.write(leader, 0..1).await;
     let change = MembershipChange::new().remove(leader);
-    let error = soon(cluster.node(leader).change_membership(change)).await;
-    let error = error.unwrap_err();
-    assert!(
-        matches!(error, ChangeMembershipError::LeadershipLost { .. }),
-        "{error}"
-    );
+    let at = soon(cluster.node(leader).change_membership(change))
+        .await
+        .unwrap();
     let successor = cluster.leader_other_than(leader).await;
+    let status = cluster.node(successor).status().await.unwrap();
+    assert_eq!(status.raft.membership_at, at);
     let rest: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
     has_voters(cluster.node(successor), &rest).await;
     cluster.write(successor, 1..3).await;
@@ -158,6 +157,25 @@ async fn a_change_that_is_given_up_says_so_to_its_caller() {
         "{error}"
     );
     assert!(membership(node).await.goal().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_the_leader_aborts_says_so_to_its_caller() {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    cluster.write(leader, 0..1).await;
+    let dead = cluster.other_than(leader);
+    cluster.stop_node(dead).await;
+    let node = cluster.node(leader);
+    let change = begin_endless_change(node).await;
+    tokio::time::sleep(2 * node.config().election_timeout).await; // The clock is simulated.
+    let removal = MembershipChange::new().remove(dead);
+    let at = soon(node.change_membership(removal)).await.unwrap();
+    let error = soon(change).await.unwrap().unwrap_err();
+    assert!(
+        matches!(error, ChangeMembershipError::Aborted { at: aborted } if aborted == at),
+        "{error}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use raft_core::entry::{Entries, Entry, Proposal};
 use raft_core::id::{GroupId, Incarnation, LogId, LogIndex, NodeId, Term};
 use raft_core::membership::Peer;
 use raft_core::memory::MemoryStores;
-use raft_core::message::{Body, Message};
+use raft_core::message::{Body, Message, ReadId};
 use raft_core::node::{Node, Outcome};
 use raft_core::time::ClusterTime;
 use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
@@ -85,6 +85,13 @@ fn entries_of(body: Body) -> Option<Entries> {
     }
 }
 
+fn greeting(body: Body) -> Option<ReadId> {
+    match body {
+        Body::ReadIndex { read, .. } => Some(read),
+        _ => None,
+    }
+}
+
 const GRANTED: Body = Body::PreVoteReply {
     granted: true,
     transfer: false,
@@ -111,9 +118,9 @@ async fn entries_that_are_replaced_before_they_are_read_do_not_stop_the_node() {
     let node = builder.start().await.unwrap();
 
     node.campaign();
-    let asks = |body| matches!(body, Body::PreVote { .. }).then_some(());
-    others.told(2, asks).await;
+    let read = others.told(2, greeting).await;
     for founder in [2, 3] {
+        others.say(founder, 1, Body::ReadIndexReply { read, index: None });
         others.say(founder, 2, GRANTED);
     }
     let asks = |body| matches!(body, Body::Vote { .. }).then_some(());

@@ -163,9 +163,9 @@ async fn a_machine_that_keeps_its_state_goes_on_where_it_was_or_is_refused() {
         assert!(matches!(error, StartError::MachineAhead { .. }), "{error}");
     }
     let node = cluster.builder(1, Ahead(applied.id)).start().await.unwrap();
-    node.campaign();
+    // The only voter leads at once, and applies its first entry.
     let status = node.status().await.unwrap();
-    assert_eq!(status.raft.applied, applied.id.index);
+    assert_eq!(status.raft.applied, applied.id.index.next());
 }
 
 fn entry(previous: ChainLink) -> Entry {

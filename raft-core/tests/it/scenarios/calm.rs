@@ -40,6 +40,7 @@ fn calm(world: &mut Cluster) {
     world.slow_reader = false;
     world.slowest_reader = false;
     world.no_snapshots = false;
+    world.slow_snapshots = false;
     let nodes: Vec<NodeId> = world.members.keys().copied().collect();
     for node in nodes {
         if world.raft(node).is_none() {
@@ -51,6 +52,7 @@ fn calm(world: &mut Cluster) {
         while let Some(event) = world.member(node).fetched.pop_front() {
             world.step(node, event);
         }
+        world.step(node, Event::DiskSpaceChanged { is_full: false });
         world.let_apply(node);
     }
 }

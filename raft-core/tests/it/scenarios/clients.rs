@@ -324,7 +324,7 @@ impl Clients {
 
 fn unsent(refused: Option<Result<LogId, Refusal>>) -> ProposeError {
     match refused {
-        Some(Err(Refusal::Overloaded)) => ProposeError::Overloaded,
+        Some(Err(Refusal::Overloaded | Refusal::DiskFull(_))) => ProposeError::Overloaded,
         Some(Err(Refusal::Transferring(to))) => ProposeError::Transferring { to },
         Some(Err(Refusal::NotLeader(leader))) => ProposeError::NotLeader { leader },
         None => ProposeError::NotLeader { leader: None },

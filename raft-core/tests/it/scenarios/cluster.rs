@@ -17,7 +17,7 @@ use raft_core::wire::{Hello, Lane};
 
 use super::checks::Checks;
 use super::disk::Image;
-use super::machine::{Applied, Snapshot};
+use super::machine::Applied;
 use super::member::Member;
 use super::print::{self, Parcel};
 use super::watch::LostDisk;
@@ -62,6 +62,8 @@ pub(crate) struct Cluster {
     pub(crate) slowest_reader: bool,
     /// Whether connections without a message are shown.
     pub(crate) shows_calls: bool,
+    /// Whether the report of a snapshot waits for the command `fetch`.
+    pub(crate) slow_snapshots: bool,
     /// Whether taking a snapshot fails.
     pub(crate) no_snapshots: bool,
     /// Whether the state machines store their state on a disk of their own.
@@ -85,7 +87,7 @@ pub(crate) struct Cluster {
     /// The number of disks that each node has lost, whatever copy it uses now.
     pub(crate) renewals: BTreeMap<NodeId, u64>,
     refusals: BTreeSet<(NodeId, NodeId)>,
-    follow_ups: VecDeque<(NodeId, Event)>,
+    pub(super) follow_ups: VecDeque<(NodeId, Event)>,
     /// Nodes that have stopped to protect their data.
     pub(crate) halted: Vec<NodeId>,
     /// Invalid messages that nodes have dropped.
@@ -188,14 +190,6 @@ impl Cluster {
                 self.member(node).stop(keep);
             }
         }
-    }
-
-    fn snapshot_is_due(&mut self, node: NodeId) {
-        if !self.slow_machine {
-            return self.take_snapshot(node);
-        }
-        self.member(node).to_freeze = true;
-        self.see(format!("{node}: is to take a snapshot"));
     }
 
     fn serve(&mut self, node: NodeId, reads: &[ReadId], index: LogIndex) {
@@ -332,50 +326,6 @@ impl Cluster {
         }
     }
 
-    /// Takes a snapshot of `node`, unless it would end within a restoration.
-    pub(crate) fn take_snapshot(&mut self, node: NodeId) {
-        let member = self.member(node);
-        member.is_delayed = member.machine.is_gathering();
-        if member.is_delayed {
-            self.see(format!(
-                "{node}: takes a snapshot when the restoration is over"
-            ));
-            return;
-        }
-        let frozen = member.machine.snapshot();
-        let event = match frozen.filter(|_| !self.no_snapshots) {
-            Some(snapshot) => {
-                let meta = snapshot.meta.clone();
-                self.member(node).disk.keep_snapshot(snapshot);
-                self.see(format!("{node}: takes snapshot {}", meta.id()));
-                Event::SnapshotTaken(meta)
-            }
-            None => {
-                self.see(format!("{node}: takes no snapshot"));
-                Event::SnapshotNotTaken
-            }
-        };
-        self.follow_ups.push_back((node, event));
-    }
-
-    fn send_snapshot(&mut self, node: NodeId, to: NodeId, term: Term, reaches: LogIndex) {
-        let newest = self.members[&node].disk.newest_snapshot();
-        let newest = newest.filter(|newest| newest.meta.id().index >= reaches);
-        match newest.filter(|newest| !newest.is_spoilt).cloned() {
-            Some(snapshot) => self.post(Parcel::Snapshot {
-                from: node,
-                to,
-                term,
-                snapshot,
-            }),
-            None => {
-                self.see(format!("{node}: cannot read its snapshot for {to}"));
-                let event = Event::SnapshotUnreadable { to, term };
-                self.follow_ups.push_back((node, event));
-            }
-        }
-    }
-
     /// Sends a message, unless the network is cut there.
     pub(crate) fn post(&mut self, parcel: Parcel) {
         let lost = self.is_cut(&parcel);
@@ -434,17 +384,6 @@ impl Cluster {
                 snapshot,
             } => self.hand_over(from, to, term, snapshot),
         }
-    }
-
-    fn hand_over(&mut self, from: NodeId, to: NodeId, term: Term, snapshot: Snapshot) {
-        let meta = snapshot.meta.clone();
-        let last = meta.id();
-        let stored = &mut self.member(to).disk.snapshots;
-        if !stored.iter().any(|one| one.meta == meta) {
-            stored.push(snapshot);
-        }
-        self.step(to, Event::SnapshotReceived { from, term, meta });
-        self.step(from, Event::SnapshotSent { to, term, last });
     }
 
     /// Executes everything that is due at once.
@@ -557,6 +496,11 @@ impl Cluster {
         let checks = self.checks.entry(former).or_default();
         let checks = checks.recovered(&member.disk.durable);
         self.checks.insert(epoch, checks);
+    }
+
+    /// The group has lost the committed entries that the disk of `node` lacks, and the checks accept that.
+    pub(crate) fn forget(&mut self, node: NodeId) {
+        self.recovered(node, self.members[&node].epoch);
     }
 
     /// The history of the group of `node`.

@@ -5,7 +5,7 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `nodes 1..3 [incarnations=unknown] [priority=1:50,2:0] [disk=instant] [machine=slow\|durable\|sessions] [reader=slow\|slowest] [snapshots=fail\|in-parts] [FIELD=NUMBER]` | creates a new group and starts it, by default with all incarnations recorded; fields are those of the configuration |
+//! | `nodes 1..3 [incarnations=unknown] [priority=1:50,2:0] [disk=instant] [machine=slow\|durable\|sessions] [reader=slow\|slowest] [snapshots=fail\|slow\|in-parts] [FIELD=NUMBER]` | creates a new group and starts it, by default with all incarnations recorded; fields are those of the configuration |
 //! | `load 1 terms=1,1,4 [term=5] [vote=2] [epoch=1]` | restarts node 1 on a log with entries of these terms, or on an empty disk (`terms=none`) |
 //! | `campaign 1`, `elect 1` | requests an election at node 1; `elect` also lets it win |
 //! | `propose 1 a b [by=leader] [term=2] [bytes=1000] [version=1]` | proposes commands at node 1, which forwards them to its leader; only in term 2; with this many bytes; of this version |
@@ -20,7 +20,7 @@
 //! | `persist 1,2 [count=1]` | makes the oldest writes durable, without a count all |
 //! | `stall 1`, `unstall 1` | the disk of node 1 completes no write until `unstall`, except by `persist` |
 //! | `apply 1` | lets a slow state machine do its waiting jobs |
-//! | `fetch 1` | completes the oldest read of the log of node 1, if its reader is `slow`; with `slowest`, reads for the state machine wait for this command, too |
+//! | `fetch 1` | completes the oldest read of the log of node 1, if its reader is `slow`; with `slowest`, reads for the state machine wait for this command, too. Also completes a `slow` snapshot |
 //! | `stabilize` | delivers and persists until nothing happens any more |
 //! | `advance 300ms` | time passes, nothing arrives |
 //! | `pause 300ms` | time passes, and no process notices it before the end |
@@ -28,9 +28,10 @@
 //! | `suspend 1`, `resume 1` | the process of node 1 is suspended until `resume`, and receives neither time nor messages |
 //! | `run 300ms` | time passes, everything arrives at once; heartbeats and losses are not shown |
 //! | `crash 1 [keep=1] [torn]` | node 1 loses power; `keep` unsynced writes had become durable, and with `torn` also term and vote of the next one |
-//! | `wipe 1 [joins]` | node 1 lost its disk, and starts with the initial membership, or without any |
+//! | `wipe 1 [joins] [voters=1,4]` | node 1 lost its disk, and starts with the initial membership, without any, or with a different one |
 //! | `damage 1 [unreadable]` | node 1 has found its disk damaged, and starts with rebuilt stores; with `unreadable` they do not know their former owner |
 //! | `copy 1`, `put-back 1` | keeps a copy of the disk of node 1; starts the node on that copy, as the incarnation that it was then |
+//! | `forget 2` | the checks accept the loss of the committed entries that the disk of node 2 lacks |
 //! | `restart 1 [program=1]` | starts node 1 on its disk, with a program that knows commands through this version |
 //! | `partition 1\|2,3`, `heal` | cuts the network, joins it |
 //! | `cut 1,2 3` | loses all messages from nodes 1 and 2 to node 3 until `heal` |
@@ -80,7 +81,7 @@ pub(crate) struct Teller {
     pub(crate) cluster: Cluster,
     reads: u64,
     pub(crate) clients: Clients,
-    backups: Backups,
+    pub(crate) backups: Backups,
     survivors: Survivors,
     streams: Streams,
 }
@@ -239,6 +240,7 @@ impl Teller {
             "messages" => world.seen.extend(world.pool.iter().map(Parcel::line)),
             "copy" => incarnations::copy(world, command),
             "put-back" => incarnations::put_back(world, command),
+            "forget" => world.forget(command.node()),
             "client" => self.clients.open(command),
             "ask" => self.clients.ask(command),
             "keep" => self.clients.keep(command),
@@ -310,6 +312,7 @@ impl Teller {
                 ("reader", "slowest") => world.slowest_reader = true,
                 ("calls", "shown") => world.shows_calls = true,
                 ("snapshots", "fail") => world.no_snapshots = true,
+                ("snapshots", "slow") => world.slow_snapshots = true,
                 ("machine", "sessions") => world.in_sessions = true,
                 ("snapshots", "in-parts") => world.in_parts = true,
                 ("machine", "durable") => world.durable_machine = true,

@@ -72,6 +72,7 @@ fn message(command: &Command<'_>, world: &Cluster) -> Message {
             lease: false,
             time_within: None,
         },
+        "read-index-reply" => read_index_reply(index("index"), world),
         "timeout-now" => Body::TimeoutNow,
         "prepare-to-lead" => Body::PrepareToLead,
         "ready-to-lead" => Body::ReadyToLead,
@@ -92,8 +93,26 @@ fn message(command: &Command<'_>, world: &Cluster) -> Message {
     }
 }
 
-/// `commit=4`: the receiver's own entry 4, as if the sender had the same.
+/// The reply to the last request for a read index that is on its way.
+fn read_index_reply(index: LogIndex, world: &Cluster) -> Body {
+    let asked = world.pool.iter().rev().find_map(|parcel| match parcel {
+        Parcel::Message(Message {
+            body: Body::ReadIndex { read, .. },
+            ..
+        }) => Some(*read),
+        _ => None,
+    });
+    let read = asked.expect("a node has asked for a read index");
+    let index = Some(index);
+    Body::ReadIndexReply { read, index }
+}
+
+/// `commit=4`: the receiver's own entry 4, as if the sender had the same. `names=4.2`: an invented entry.
 fn committed(command: &Command<'_>, world: &Cluster) -> ChainLink {
+    if command.value("names").is_some() {
+        let id = command.log_id("names");
+        return ChainLink { id, checksum: 0 };
+    }
     let receiver = NodeId::new(command.number("to").unwrap_or_default());
     let log = world.members[&receiver].disk.with_queue();
     let index = LogIndex::new(command.number("commit").unwrap_or_default());

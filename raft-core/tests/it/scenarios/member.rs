@@ -156,7 +156,7 @@ impl Member {
             group: GROUP,
             config,
             command_version: self.program,
-            seed: self.id.get(),
+            seed: self.incarnation().get(),
         };
         let applied = self.machine.last.id.index;
         let snapshots = self.disk.arriving.open().snapshots;

@@ -35,6 +35,8 @@ mod random;
 #[cfg(test)]
 mod restoring;
 #[cfg(test)]
+mod snapshots;
+#[cfg(test)]
 mod stories;
 #[cfg(test)]
 mod story;

@@ -22,12 +22,18 @@ pub(crate) struct Backups {
 const PIECE: u64 = 4;
 
 impl Backups {
+    /// Whether there is a backup to restore.
+    pub(crate) fn has_one(&self) -> bool {
+        self.kept.is_some()
+    }
+
     /// `backup 1`: keeps the newest snapshot of node 1.
     pub(crate) fn keep(&mut self, world: &mut Cluster, node: NodeId) {
         let newest = world.member(node).disk.newest_snapshot();
         let snapshot = newest.expect("a snapshot comes first").clone();
         let (id, size) = (snapshot.meta.id(), snapshot.meta.size);
         self.kept = Some((snapshot.meta, snapshot.bytes));
+        self.sent = 0;
         world.see(format!(
             "the backup is snapshot {id} of node {node}, {size} bytes"
         ));

@@ -24,6 +24,7 @@ stories! {
     election {
         a_candidate_asks_only_with_a_durable_vote
         a_candidate_of_an_earlier_term_is_told
+        a_false_heartbeat_takes_no_vote
         a_follower_with_a_slow_disk_keeps_its_leader
         a_granted_pre_vote_buys_nobody_time
         a_greater_term_ends_a_leadership
@@ -80,7 +81,6 @@ stories! {
     }
 
     replication {
-        a_full_disk_stores_no_commands
         a_command_over_the_limit_is_refused
         a_deposed_leader_discards_its_tail
         a_follower_that_lost_its_disk_is_not_asked_again_and_again
@@ -89,6 +89,7 @@ stories! {
         a_late_rejection_is_ignored
         a_lost_append_is_sent_again
         a_member_that_comes_back_starts_over
+        a_node_that_has_committed_more_than_its_leader_stops
         a_probe_comes_before_the_pipeline
         a_rejection_names_where_the_logs_may_agree
         a_slow_disk_is_not_a_lost_message
@@ -101,9 +102,11 @@ stories! {
         an_answer_of_an_earlier_term_is_ignored
         an_old_acknowledgement_does_not_end_the_asking
         an_old_copy_of_a_disk_is_found_out
+        an_old_copy_with_a_different_tail_is_found_out
         an_unreachable_follower_is_probed
         appends_may_arrive_in_any_order
         bytes_in_flight_are_limited
+        commands_are_rejected_while_no_quorum_has_room
         entries_that_were_replaced_are_not_sent_from_the_disk
         logs_that_a_leader_meets
         malformed_entries_are_dropped
@@ -145,6 +148,7 @@ stories! {
     }
 
     snapshots {
+        a_full_disk_purges_its_log
         a_lagging_follower_receives_a_snapshot
         a_late_append_reaches_into_the_purged_part
         a_leader_that_cannot_read_its_snapshot_hands_over
@@ -163,6 +167,7 @@ stories! {
         a_snapshot_overtakes_a_slow_disk
         a_snapshot_replaces_a_log_that_contradicts_it
         a_snapshot_that_fails_is_tried_again_much_later
+        a_snapshot_that_falls_due_during_another_follows_it
         a_tail_may_be_longer_than_the_log
         an_old_snapshot_does_not_bring_the_past_back
         bytes_ask_for_a_snapshot_too
@@ -188,6 +193,7 @@ stories! {
         a_former_leader_refuses_to_answer
         a_joint_lease_needs_both_halves
         a_late_answer_confirms_nothing
+        a_late_heartbeat_ends_no_promise_from_before_a_restart
         a_leader_without_a_majority_serves_nothing
         a_lease_answers_followers_and_learners
         a_lease_answers_without_messages
@@ -202,6 +208,7 @@ stories! {
         a_question_of_an_earlier_term_is_refused
         a_question_that_nobody_answers_times_out
         a_read_does_not_wait_long_for_a_chosen_voter
+        a_read_index_from_a_different_history_is_not_served
         a_read_is_told_the_time_of_a_committed_entry
         a_read_may_wait_for_an_entry
         a_read_waits_for_a_commit_of_this_term
@@ -234,6 +241,7 @@ stories! {
         a_state_machine_on_disk_goes_on_where_it_was
         an_election_may_crash_at_every_write
         term_and_vote_are_one_record
+        the_only_voter_leads_at_once
         the_whole_group_may_lose_power
         what_was_acknowledged_is_there
     }
@@ -243,6 +251,9 @@ stories! {
         a_change_is_given_up
         a_change_may_depend_on_what_was_seen
         a_change_that_makes_no_sense_is_refused
+        a_change_that_waits_does_not_keep_a_dead_node
+        a_change_that_waits_has_a_deadline
+        a_change_without_a_running_quorum_is_rejected
         a_demoted_voter_goes_on_as_a_learner
         a_follower_tells_its_leader_who_has_moved
         a_joint_leader_needs_both_majorities
@@ -285,11 +296,13 @@ stories! {
     }
 
     founding {
+        a_different_first_entry_is_not_committed
         a_group_of_one_is_founded_by_an_act_of_somebody
         a_group_that_was_founded_apart_is_not_heard
         a_late_founder_waits_for_nobody_who_has_founded
         every_founder_has_to_vote
         founders_with_new_disks_hear_that_the_group_exists
+        late_votes_found_no_second_group
         new_disks_found_nothing_beside_a_living_group
     }
     incarnations {
@@ -373,6 +386,7 @@ stories! {
         a_backup_brings_its_own_sessions
         a_backup_of_another_group_is_restored
         a_backup_takes_the_place_of_the_state
+        an_abort_needs_no_room
         an_end_that_was_not_answered_may_count
         another_leader_ends_a_restoration
         commands_before_the_end_act_on_the_old_state

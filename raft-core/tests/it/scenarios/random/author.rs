@@ -30,7 +30,7 @@ type Draw = fn(&mut Author, &Cluster) -> String;
 
 /// The possible commands with their relative frequencies. If a command makes no sense at the moment,
 /// another one is chosen.
-const COMMANDS: [(u64, Draw); 24] = [
+const COMMANDS: [(u64, Draw); 28] = [
     (70, Author::time),
     (18, Author::proposal),
     (12, Author::network),
@@ -83,6 +83,10 @@ const COMMANDS: [(u64, Draw); 24] = [
     (8, |author, world| format!("apply {}", author.any(world))),
     (6, |author, world| format!("fetch {}", author.any(world))),
     (10, Author::client),
+    (4, |author, world| format!("full {}", author.running(world))),
+    (3, |author, world| format!("room {}", author.running(world))),
+    (3, Author::setting),
+    (5, Author::restore),
 ];
 
 /// Times around a heartbeat of 50 ms and an election timeout of 300 to 600 ms.
@@ -199,7 +203,7 @@ impl Author {
     fn group(&mut self) -> String {
         let nodes = self.one_of(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5]);
         let mut group = format!("nodes 1..{nodes}");
-        let options: [(u64, &str); 15] = [
+        let options: [(u64, &str); 16] = [
             (70, " disk=instant"),
             (25, " incarnations=unknown"),
             (15, " priority=1:50"),
@@ -211,6 +215,7 @@ impl Author {
             (12, " machine=sessions"),
             (5, " reader=slow"),
             (3, " reader=slowest"),
+            (5, " snapshots=slow"),
             (10, " cached_bytes_max=1"),
             (15, " lease_reads=1"),
             (8, " append_bytes_max=1"),
@@ -314,10 +319,12 @@ impl Author {
         let founders = world.membership.as_ref();
         let id = NodeId::new(node);
         let is_founder = founders.is_some_and(|founders| founders.is_voter(id));
-        match self.below(6) {
+        match self.below(7) {
             0..=2 => format!("damage {node}"),
             3 => format!("damage {node} unreadable"),
             4 if is_founder => format!("wipe {node}"),
+            // Node 9 never starts, so these voters found no group.
+            5 => format!("wipe {node} voters={node},9"),
             _ => format!("wipe {node} joins"),
         }
     }
@@ -329,7 +336,10 @@ impl Author {
         }
         let leader = self.leader(world);
         let what = self.one_of(&["voter", "voter", "learner", "promote", "demote", "remove"]);
-        match self.below(8) {
+        match self.below(11) {
+            8 => format!("change {leader} remove={other} voter={other}"),
+            9 => format!("change {leader} demote={other} promote={other}"),
+            10 => format!("change {leader} readdress={other}"),
             0 => format!("change {leader} abort"),
             1 => format!(
                 "change {leader} priority={other}:{}",
@@ -341,8 +351,41 @@ impl Author {
     }
 
     fn read(&mut self, world: &Cluster) -> String {
-        let how = self.one_of(&["", "", " lease", " lag=100", " lag=500"]);
+        let how = self.one_of(&[
+            "",
+            "",
+            " lease",
+            " lag=100",
+            " lag=500",
+            " timed=100",
+            " at=5",
+        ]);
         format!("read {}{how}", self.leader(world))
+    }
+
+    fn setting(&mut self, world: &Cluster) -> String {
+        let setting = self.one_of(&[
+            "heartbeat_interval=20",
+            "heartbeat_interval=50",
+            "snapshot_entries=1",
+            "snapshot_interval=400",
+            "trailing_entries=0",
+            "cached_bytes_max=1",
+            "in_flight_messages_max=1",
+            "reads_max=1",
+        ]);
+        format!("configure {} {setting}", self.running(world))
+    }
+
+    /// Takes a backup, and restores it. Parts may be missing, and other commands come between them.
+    fn restore(&mut self, world: &Cluster) -> String {
+        let leader = self.leader(world);
+        let last = self.one_of(&["end", "end", "end late", "abort"]);
+        let parts = ["begin", "piece", "piece bytes=100000", last];
+        self.plot.push_back(format!("backup {leader}"));
+        self.plot
+            .extend(parts.map(|part| format!("restore {leader} {part}")));
+        format!("snapshot {leader}")
     }
 
     fn client(&mut self, world: &Cluster) -> String {

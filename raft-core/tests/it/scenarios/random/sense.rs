@@ -23,8 +23,18 @@ pub(super) fn makes_sense(teller: &Teller, line: &str) -> bool {
         }
         "restart" => all(world, &command, |member| member.raft.is_none()),
         "crash" | "campaign" | "propose" | "read" | "change" | "transfer" | "snapshot"
-        | "unreachable" | "suspend" => all(world, &command, |member| {
+        | "unreachable" | "suspend" | "full" | "room" | "configure" => {
+            all(world, &command, |member| {
+                member.raft.is_some() && !world.suspended.contains(&member.id)
+            })
+        }
+        // The checks of clients do not expect that their answered commands are replaced.
+        "restore" if world.in_sessions || !teller.backups.has_one() => false,
+        "restore" => all(world, &command, |member| {
             member.raft.is_some() && !world.suspended.contains(&member.id)
+        }),
+        "backup" => all(world, &command, |member| {
+            member.disk.newest_snapshot().is_some()
         }),
         "resume" => all(world, &command, |member| {
             world.suspended.contains(&member.id)
