@@ -56,11 +56,11 @@ impl Raft {
         self.state.log.durable()
     }
 
-    /// The size of the entries that are in the log although the newest snapshot replaces them.
+    /// The size of the entries that are in the log although every snapshot in use replaces them.
     pub fn bytes_behind_snapshot(&self) -> u64 {
-        let end = self.state.compaction.snapshot;
-        let end = end.map_or(LogIndex::ZERO, |last| last.index);
-        self.state.log.bytes_between(LogIndex::ZERO, end)
+        self.state
+            .log
+            .bytes_between(LogIndex::ZERO, self.state.fallback_end())
     }
 
     /// The term of an entry that is not purged.

@@ -72,9 +72,18 @@ impl NodeState {
         newest.map_or(LogIndex::ZERO, |last| last.index)
     }
 
-    /// A snapshot is durable, so the log that it replaces is purged. Two parts of that log stay: a limited
-    /// number of the newest entries, so that a follower that lags a little needs no snapshot; and the entries
-    /// after `needed_after`, for followers that are catching up (rule 106).
+    /// The last index of the oldest snapshot that the node can start from. It is useless without the log after it.
+    pub(super) fn fallback_end(&self) -> LogIndex {
+        let previous = self
+            .compaction
+            .previous
+            .filter(|_| self.config.snapshots_retained > 1);
+        previous.map_or(self.snapshot_end(), |last| last.index)
+    }
+
+    /// A snapshot is durable, so the log that it replaces is purged. Three parts of that log stay: a limited
+    /// number of the newest entries, so that a follower that lags a little needs no snapshot; the entries after
+    /// `needed_after`, for followers that are catching up (rule 106); and those after the fallback snapshot.
     pub(super) fn on_snapshot_taken(
         &mut self,
         meta: &SnapshotMeta,
@@ -99,7 +108,7 @@ impl NodeState {
             return self.purge_unneeded(needed_after);
         }
         let end = meta.id().index;
-        self.compaction.snapshot = Some(meta.id());
+        self.compaction.previous = self.compaction.snapshot.replace(meta.id());
         self.compaction.snapshot_bytes = meta.size;
         self.count_bytes_since_snapshot();
         let Config {
@@ -119,7 +128,7 @@ impl NodeState {
     pub(super) fn purge_unneeded(&mut self, needed_after: LogIndex) {
         let through = match self.disk_is_full {
             true => self.snapshot_end(),
-            false => self.compaction.purge_through,
+            false => self.compaction.purge_through.min(self.fallback_end()),
         };
         self.purge(through.min(needed_after));
     }

@@ -130,6 +130,8 @@ pub(super) struct Compaction {
     pub(super) snapshot: Option<LogId>,
     /// The size of that snapshot, in bytes.
     pub(super) snapshot_bytes: u64,
+    /// The last entry of the snapshot before it. The node falls back to that one if the newest is corrupt.
+    pub(super) previous: Option<LogId>,
     /// Whether a snapshot is being taken.
     pub(super) is_taking: bool,
     /// The index through which the log can be purged as soon as no follower needs the entries.

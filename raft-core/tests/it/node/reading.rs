@@ -85,9 +85,9 @@ fn entries_of(body: Body) -> Option<Entries> {
     }
 }
 
-fn greeting(body: Body) -> Option<ReadId> {
+fn greeting(body: &Body) -> Option<ReadId> {
     match body {
-        Body::ReadIndex { read, .. } => Some(read),
+        Body::ReadIndex { read, .. } => Some(*read),
         _ => None,
     }
 }
@@ -118,7 +118,7 @@ async fn entries_that_are_replaced_before_they_are_read_do_not_stop_the_node() {
     let node = builder.start().await.unwrap();
 
     node.campaign();
-    let read = others.told(2, greeting).await;
+    let read = others.told(2, |body| greeting(&body)).await;
     for founder in [2, 3] {
         others.say(founder, 1, Body::ReadIndexReply { read, index: None });
         others.say(founder, 2, GRANTED);

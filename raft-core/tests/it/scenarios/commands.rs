@@ -5,7 +5,7 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `nodes 1..3 [incarnations=unknown] [priority=1:50,2:0] [disk=instant] [machine=slow\|durable\|sessions] [reader=slow\|slowest] [snapshots=fail\|slow\|in-parts] [FIELD=NUMBER]` | creates a new group and starts it, by default with all incarnations recorded; fields are those of the configuration |
+//! | `nodes 1..3 [incarnations=unknown] [priority=1:50,2:0] [disk=instant] [machine=slow\|durable\|sessions] [reader=slow\|slowest] [snapshots=fail\|slow\|in-parts] [FIELD=NUMBER]` | creates a new group and starts it, by default with all incarnations recorded and one retained snapshot; fields are those of the configuration |
 //! | `load 1 terms=1,1,4 [term=5] [vote=2] [epoch=1]` | restarts node 1 on a log with entries of these terms, or on an empty disk (`terms=none`) |
 //! | `campaign 1`, `elect 1` | requests an election at node 1; `elect` also lets it win |
 //! | `propose 1 a b [by=leader] [term=2] [bytes=1000] [version=1]` | proposes commands at node 1, which forwards them to its leader; only in term 2; with this many bytes; of this version |
@@ -302,6 +302,7 @@ impl Teller {
         self.cluster = Cluster::default();
         self.clients = Clients::default();
         let world = &mut self.cluster;
+        world.config.snapshots_retained = 1;
         let mut wanted = Vec::new();
         let mut is_founded = true;
         for (key, value) in &command.pairs {
@@ -568,6 +569,7 @@ fn configure(config: &mut Config, field: &str, value: &str) {
         "rejoin_with_empty_stores" => config.rejoin_with_empty_stores = number != 0,
         "snapshot_bytes" => config.snapshot_bytes = number,
         "snapshot_interval" => config.snapshot_interval = Some(Duration::from_millis(number)),
+        "snapshots_retained" => config.snapshots_retained = to_usize(number),
         "trailing_entries" => config.trailing_entries = number,
         "trailing_bytes" => config.trailing_bytes = number,
         "catch_up_bytes" => config.catch_up_bytes = number,

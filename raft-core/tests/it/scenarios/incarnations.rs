@@ -18,7 +18,8 @@ pub(crate) fn wipe(world: &mut Cluster, command: &Command<'_>) {
     let terms: &[u64] = if joins { &[] } else { &[1] };
     let voters = command.value("voters").map(|voters| {
         let voters = list(voters).into_iter();
-        Membership::of_voters(voters.map(|node| (node, format!("node-{node}")))).unwrap()
+        Membership::of_voters(voters.map(|node| (node, format!("node-{node}"))))
+            .expect("they differ")
     });
     let former = FormerIncarnations::of_empty_stores();
     rebuild(world, command.node(), (terms, voters), former);

@@ -176,6 +176,7 @@ stories! {
         compaction_keeps_a_tail
         one_snapshot_is_taken_at_a_time
         power_is_lost_while_a_snapshot_is_installed
+        the_log_reaches_back_to_the_fallback_snapshot
         the_term_before_the_first_entry_is_known
         time_asks_for_a_snapshot_too
         what_an_earlier_leadership_sent_is_no_news

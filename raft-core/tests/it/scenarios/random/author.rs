@@ -373,6 +373,7 @@ impl Author {
             "cached_bytes_max=1",
             "in_flight_messages_max=1",
             "reads_max=1",
+            "snapshots_retained=2",
         ]);
         format!("configure {} {setting}", self.running(world))
     }
