@@ -311,8 +311,9 @@ impl Cluster {
         let end = Timestamp::ZERO + self.plan.length;
         self.run_until(end)?;
         self.end_faults()?;
+        let healed = self.checks.committed();
         self.recover()?;
-        self.stay_calm()?;
+        self.stay_calm(healed)?;
         self.be_idle()?;
         self.bear_a_lasting_fault()?;
         for (id, node) in &self.nodes {

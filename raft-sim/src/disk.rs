@@ -314,6 +314,10 @@ impl Image {
         }
     }
 
+    pub(super) fn last_link(&self) -> Option<ChainLink> {
+        self.entry(self.last()).map(Entry::link)
+    }
+
     fn last_contained(&self) -> LogIndex {
         self.snapshots
             .last()

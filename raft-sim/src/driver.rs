@@ -6,7 +6,7 @@ use std::time::Duration;
 use raft_core::config::Config;
 use raft_core::consensus::{Effect, Effects, Event, InvalidMessage, Raft, RoleName, Setup};
 use raft_core::entry::Entries;
-use raft_core::id::{LogIndex, NodeId};
+use raft_core::id::{Incarnation, LogIndex, NodeId};
 use raft_core::internal::{Applier, Job, LogWriter};
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message};
@@ -68,8 +68,8 @@ pub(super) struct SimNode {
     pub(super) elected_at: Option<Timestamp>,
     /// The time at which the sync in progress began.
     pub(super) syncing_since: Option<Timestamp>,
-    /// The end of its log when an old copy of the whole disk was put back.
-    pub(super) had_through: Option<LogIndex>,
+    /// The contents of its disks when old copies took their place, each with its incarnation.
+    pub(super) overwritten: Vec<(Incarnation, Image)>,
     /// The time of a crash while a replaced tail was on its way to the disk.
     pub(super) tail_lost_at: Option<Timestamp>,
     /// The configuration of the last start.
@@ -119,7 +119,7 @@ impl SimNode {
             watched: Watched::default(),
             elected_at: None,
             syncing_since: None,
-            had_through: None,
+            overwritten: Vec::new(),
             tail_lost_at: None,
             config: plan.config_of(id, 0),
             clock: Clock::new(chance.below(1 << 40), drift),
@@ -317,9 +317,6 @@ impl Cluster {
         };
         if let Event::Received(message) = &event {
             self.sent_once.arrives(message);
-            if node.hardware.has_little_room {
-                self.sent_once.is_disturbed(message.from, id);
-            }
         }
         let (before, mut effects) = (raft.status_brief(), Effects::new());
         let seen = self.observe_event(&before, &event);
@@ -376,12 +373,14 @@ impl Cluster {
             return Ok(());
         };
         let after = raft.status().membership;
-        let holds = |voter: &NodeId| {
-            let node = self.nodes.get(voter);
-            node.is_some_and(|node| node.has_held(link))
+        let by = |membership: &Membership| {
+            Checks::committed_by_leader(id, link, membership, |voter| {
+                let recorded = self.nodes.get(voter).zip(membership.incarnation(*voter));
+                recorded
+                    .is_some_and(|(node, incarnation)| node.has_held((*voter, incarnation), link))
+            })
         };
-        Checks::committed_by_leader(id, link, before, holds)
-            .or_else(|_| Checks::committed_by_leader(id, link, &after, holds))
+        by(before).or_else(|_| by(&after))
     }
 
     fn execute(&mut self, id: NodeId, effect: Effect) -> Result<(), Broken> {

@@ -103,6 +103,9 @@ impl Cluster {
                 (false, _) => change.add_learner(node, address),
                 (true, false) if choice => change.promote(node),
                 (true, true) if choice => change.demote(node),
+                (true, true) if self.asks.below(4) == 0 => {
+                    change.remove(node).add_voter(node, address)
+                }
                 (true, _) => change.remove(node),
             };
         }

@@ -10,6 +10,7 @@ use raft_core::membership::Membership;
 
 use super::check::{Broken, Held};
 use super::cluster::{Cluster, Happening};
+use super::disk::Image;
 use super::driver::SimNode;
 use super::fault_rates::Operator;
 use super::situation::Situation;
@@ -36,8 +37,8 @@ impl Cluster {
     pub(super) fn is_impaired(&self, id: NodeId) -> bool {
         let node = self.nodes.get(&id);
         let is_unsound = |node: &SimNode| {
-            let lacks = |through| node.disk.durable().last() < through;
-            node.disk.is_damaged() || node.is_repairing() || node.had_through.is_some_and(lacks)
+            let lacks = |(_, had): &(_, Image)| node.machine.applied() < had.last();
+            node.disk.is_damaged() || node.is_repairing() || node.overwritten.iter().any(lacks)
         };
         self.is_lost(id) || self.operator.wiped.contains(id) || node.is_some_and(is_unsound)
     }

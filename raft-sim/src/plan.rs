@@ -74,10 +74,8 @@ pub struct Plan {
     /// The rate at which a disk is replaced by an older image or by another node's disk, for each
     /// millisecond. Zero unless lost nodes are replaced.
     pub tampering: u64,
-    /// Whether some of these images are old copies of the whole disk, including the data by which a store
-    /// notices a loss. No seed sets this yet. Such a node learns from its leader that it lacks acknowledged
-    /// entries, but before that it may help to elect another leader. If a seed sets this, add "disks
-    /// restored from a copy" to [`FAULTS`](super::FAULTS).
+    /// Whether the older images are copies of the whole disk, including the data by which a store notices a
+    /// loss. Such a node learns from its leader that it lacks acknowledged entries.
     pub restores_old_copies: bool,
 }
 
@@ -134,7 +132,7 @@ impl Plan {
             adversary: adversary.clone(),
             mishaps: Mishaps::default(),
             tampering: 0,
-            restores_old_copies: false,
+            restores_old_copies: Chance::new(seed, 62).coin(),
         };
         plan.config.lease_reads = lease_reads;
         adversary.sharpen(&mut plan);
@@ -240,6 +238,12 @@ fn config(chance: &mut Chance) -> Config {
     if chance.coin() {
         config.snapshot_entries = chance.between(2, 50);
         config.trailing_entries = chance.below(30);
+        // With two, the log reaches back to the older one, so fewer snapshots are sent.
+        config.snapshots_retained = if config.trailing_entries.is_multiple_of(4) {
+            2
+        } else {
+            1
+        };
     }
     if chance.coin() {
         config.append_bytes_max = usize_between(chance, 1, 400);

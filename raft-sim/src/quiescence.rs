@@ -1,8 +1,8 @@
 //! When all faults have ended, the group stays stable. The leader keeps its leadership, and no node
 //! disturbs it.
 
-use raft_core::consensus::{Event, RoleName};
-use raft_core::id::{NodeId, Term};
+use raft_core::consensus::{Event, Raft, RoleName};
+use raft_core::id::{LogIndex, NodeId, Term};
 
 use super::check::{Broken, Held, broken};
 use super::cluster::Cluster;
@@ -14,13 +14,15 @@ const CATCH_UP_TIMEOUTS: u32 = 100;
 
 impl Cluster {
     /// After the recovery, checks that no node campaigns. Then makes members campaign as if only they had
-    /// lost the connection to the leader, and checks that they do not depose it.
-    pub(super) fn stay_calm(&mut self) -> Result<(), Broken> {
+    /// lost the connection to the leader, and checks that they do not depose it. `healed` is the commit index when the
+    /// last fault had ended.
+    pub(super) fn stay_calm(&mut self, healed: LogIndex) -> Result<(), Broken> {
         if self.plan.mishaps.is_beyond_contract {
             return Ok(()); // Such a group may have no leader.
         }
         let timeout = self.plan.config.election_timeout;
         self.run_until(self.now + 2 * timeout)?;
+        let committed = self.checks.committed();
         self.state_machines_catch_up()?;
         self.end_of_hand_over()?;
         let leadership = self.newest_leadership();
@@ -29,6 +31,7 @@ impl Cluster {
         let members = raft.map(|raft| raft.membership().members().keys().copied().collect());
         self.calm = members.unwrap_or_default();
         self.run_until(self.now + CALM_TIMEOUTS * timeout)?;
+        self.have_taken_snapshots(healed, committed)?;
         self.calm.clear();
         self.end_of_hand_over()?;
         self.is_still_led_by(leadership)?;
@@ -40,6 +43,24 @@ impl Cluster {
         self.run_until(self.now + timeout)?;
         self.end_of_hand_over()?;
         self.is_still_led_by(leadership)
+    }
+
+    /// Checks that the members have taken the snapshots that fell due between these two commit indexes.
+    fn have_taken_snapshots(&self, healed: LogIndex, committed: LogIndex) -> Held {
+        for (id, node) in self.nodes.iter().filter(|(id, _)| self.calm.contains(id)) {
+            let Some(status) = node.raft.as_ref().map(Raft::status) else {
+                continue;
+            };
+            let newest = status
+                .snapshot
+                .map_or(healed, |last| last.index.max(healed));
+            let since = committed.min(status.applied).distance_from(newest);
+            if since >= node.config.snapshot_entries {
+                let detail = format!("node {id} has applied {since} entries without a snapshot");
+                return broken("bounded log", detail);
+            }
+        }
+        Ok(())
     }
 
     /// Waits until all members have applied what is committed now. A new member may have received a long log

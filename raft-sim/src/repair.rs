@@ -51,10 +51,16 @@ impl SimNode {
         }
     }
 
-    /// Whether any incarnation of this node has had the entry on its disk.
-    pub(super) fn has_held(&self, link: ChainLink) -> bool {
-        let former = self.former_disks.iter();
-        let mut disks = former.chain([self.disk.durable()]);
+    /// Whether this incarnation of the node has had the entry on its disk.
+    pub(super) fn has_held(
+        &self,
+        (id, incarnation): (NodeId, Incarnation),
+        link: ChainLink,
+    ) -> bool {
+        let overwritten = self.overwritten.iter().filter(|(of, _)| *of == incarnation);
+        let mut disks = overwritten
+            .map(|(_, disk)| disk)
+            .chain(self.disk_of(id, incarnation));
         disks.any(|disk| disk.holds(link))
     }
 

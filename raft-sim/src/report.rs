@@ -48,6 +48,7 @@ pub const FAULTS: &[&str] = &[
     "rotten descriptions",
     "lost disks",
     "disks rolled back",
+    "disks restored from a copy",
     "disks swapped",
     "disks wiped",
     "disks stalled by aim",

@@ -125,7 +125,14 @@ impl Cluster {
         if !self.may_lose(victim) || self.is_impaired(other) || !self.has_spare_name() {
             return Ok(());
         }
-        let restores_all = self.plan.restores_old_copies && self.asks.coin();
+        let restores_all = self.plan.restores_old_copies && !swaps;
+        if restores_all && !self.may_get_its_copy(victim) {
+            if let Some(node) = self.nodes.get_mut(&victim) {
+                node.disk.apart.copy = None;
+            }
+            self.copies(victim);
+            return Ok(());
+        }
         let theirs = self
             .nodes
             .get(&other)
@@ -148,13 +155,12 @@ impl Cluster {
             (copy, Tampered::RolledBack)
         };
         disk.apart.replaced_by = image;
-        let last = snapshots.last();
         if let Some(node) = self
             .nodes
             .get_mut(&victim)
             .filter(|_| tampered == Tampered::Restored)
         {
-            node.had_through = Some(last);
+            node.overwritten.push((node.incarnation(victim), snapshots));
         }
         self.operator.harms_left -= 1;
         self.count(match tampered {
@@ -166,10 +172,32 @@ impl Cluster {
         self.stop_and_reopen(victim, "is stopped")
     }
 
+    /// Whether Raft's guarantees hold if the whole disk of `victim` is replaced by its copy. No node can notice
+    /// that before the next heartbeat, so the copy must have the same term and vote, and every other voter must
+    /// have the entries that are lost.
+    fn may_get_its_copy(&self, victim: NodeId) -> bool {
+        let Some(disk) = self.nodes.get(&victim).map(|node| &node.disk) else {
+            return false;
+        };
+        let (present, copy) = (disk.durable(), disk.apart.copy.as_deref());
+        let Some(last) = present.last_link() else {
+            return false;
+        };
+        let has_all = |voter: &NodeId| {
+            let node = self.nodes.get(voter).filter(|_| !self.is_impaired(*voter));
+            node.is_some_and(|node| node.disk.durable().holds(last))
+        };
+        let memberships = self.appended.that_may_count(&self.checks);
+        let mut voters = memberships
+            .iter()
+            .flat_map(|it| it.voters().union(it.outgoing()));
+        copy.is_some_and(|copy| copy.hard_state == present.hard_state) && voters.all(has_all)
+    }
+
     /// A node reports that its disk, or a follower's disk, lacks acknowledged entries.
     pub(super) fn on_loss(&mut self, id: NodeId, acknowledged: LogIndex) -> Held {
         let node = self.nodes.get(&id);
-        if node.is_some_and(|node| node.had_through.is_some()) {
+        if node.is_some_and(|node| !node.overwritten.is_empty()) {
             self.count("old copies found out");
             return Ok(());
         }

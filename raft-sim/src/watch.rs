@@ -121,8 +121,7 @@ pub(super) struct Watched {
     /// The last entry that the state machine was given.
     pub(super) fed: LogIndex,
     pub(super) rounds: Rounds,
-    /// The time until which it keeps the promises of an earlier process, unless it hears a leader before
-    /// that.
+    /// The time until which it keeps the promises of an earlier process.
     pub(super) silent_until: Option<Timestamp>,
     pub(super) last_step: Timestamp,
     /// The time of the last step that proves that the node was not paused.
@@ -278,7 +277,6 @@ impl Watched {
                 says: Says::Leads,
             } if term == after.term && step.raft.leadership().leader == Some(from) => {
                 self.leader_heard = Some((from, moment.local));
-                self.silent_until = None;
             }
             Took::Unreachable(peer) => {
                 self.leader_heard = self.leader_heard.filter(|(leader, _)| *leader != peer);

@@ -60,8 +60,9 @@ impl Step<'_> {
         let incarnation = known.and_then(|known| known.incarnation);
         let disk = incarnation.and_then(|incarnation| node.disk_of(from, incarnation));
         // Of what a later leader has put in its place, this one does not know.
-        let is_true = |disk: &Image| disk.term() > self.after.term || disk.holds(matched);
-        if disk.is_some_and(is_true) || matched == ChainLink::ORIGIN {
+        let has_moved_on = disk.is_some_and(|disk| disk.term() > self.after.term);
+        let has_held = incarnation.is_some_and(|it| node.has_held((from, it), matched));
+        if has_moved_on || has_held || matched == ChainLink::ORIGIN {
             return Ok(());
         }
         let node = self.node;

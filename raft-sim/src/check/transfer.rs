@@ -44,7 +44,9 @@ impl Step<'_> {
             // This leader does not know which entries a later leader has written instead.
             let is_later = target.latest_term() > self.after.term;
             let last = self.raft.link_at(self.after.last.index);
-            if !is_later && last.is_some_and(|last| !target.has_held(last)) {
+            let voter = self.raft.membership().incarnation(order.to);
+            let lacks = |(voter, last)| !target.has_held((order.to, voter), last);
+            if !is_later && voter.zip(last).is_some_and(lacks) {
                 let (node, to) = (self.node, order.to);
                 let detail = format!("node {node} orders {to} to campaign, which lacks {last:?}");
                 return broken(PROPERTY, detail);
