@@ -42,7 +42,8 @@ pub trait Transport: Send + Sync + 'static {
     /// Begins to listen, and to deliver into `inbox`.
     ///
     /// # Errors
-    /// Those of the system, for instance an address in use.
+    /// Those of the system, for instance an address in use. After an error the node drops the transport and
+    /// does not call [`Transport::stop`], so a second start must leave the first one running.
     fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()>;
 
     /// Sends a message to `to`, and connects first if necessary. If the address of `to` has changed, the

@@ -100,7 +100,13 @@ impl Transport for StreamTransport {
             return Err(misuse("a transport can be started once".into()));
         }
         let tasks = Tasks::new(runtime);
-        self.streams.start(local, &tasks)?;
+        if let Err(error) = self.streams.start(local, &tasks) {
+            // Frees the port, even if the caller keeps a clone of the transport.
+            tasks.stop();
+            self.streams.stop();
+            *state = State::Stopped(Some(tasks));
+            return Err(error);
+        }
         let context = Arc::new(Context {
             epoch_warnings: EpochWarnings::default(),
             config: self.config.clone(),

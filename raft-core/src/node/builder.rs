@@ -154,7 +154,9 @@ impl<H> NodeBuilder<H> {
     /// future is dropped, the starting node shuts down.
     ///
     /// # Errors
-    /// [`StartError`], with the remedy. A failed start loses no stored data.
+    /// [`StartError`], with the remedy. A failed start loses no stored data. It drops the stores and the
+    /// transport before it returns, so the next attempt can open the same directory and bind the same port.
+    /// It stops only a transport that it has started itself, so a node that runs on a clone is not affected.
     pub async fn start(self) -> Result<H, StartError> {
         let parts = &self.parts;
         parts.config.validate()?;

@@ -128,6 +128,9 @@ impl Node {
 
     /// Role, term and known leader, as a value that changes. Reading it is cheap, and does not involve the
     /// event loop.
+    ///
+    /// A node that stops, for whatever reason, publishes a last value before [`Node::stopped`] resolves: it
+    /// is a follower and knows no leader. Then the channel closes.
     pub fn watch(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
     }

@@ -4,7 +4,7 @@
 //! 2. [`run`] prepares the stores and the state machine (`node/stores.rs`), and picks the runtime.
 //! 3. [`serve`] runs the event loop there, and tells the caller.
 //! 4. Before that, [`assemble`] makes the transport, core, threads, handle and event loop.
-//! 5. [`Ended::join`] waits for the threads, and reports that the node has stopped.
+//! 5. [`Ended::join`] waits for the threads, and reports that the node has stopped or did not start.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -83,7 +83,10 @@ fn run(parts: NodeParts, runtime: Option<Handle>, started: Started) {
     } = parts;
     let recovered = match recover(&who, &config, stores, machine, initial_state) {
         Ok(recovered) => recovered,
-        Err(error) => return refuse(started, error),
+        Err(error) => {
+            drop(transport);
+            return refuse(started, error);
+        }
     };
     let sync_timeout = config.blocking_sync_timeout;
     let node = |loan, timer: fn() -> Timer, started| {
@@ -105,7 +108,10 @@ fn run(parts: NodeParts, runtime: Option<Handle>, started: Started) {
             let node = node(loan, Timer::of_system, started);
             own.run(node, RUNTIME_END_MAX).join();
         }
-        Err(error) => refuse(started, StartError::Thread(error)),
+        Err(error) => {
+            drop(node);
+            refuse(started, StartError::Thread(error));
+        }
     }
 }
 
@@ -130,11 +136,14 @@ async fn serve(
         (completions, timer()),
         &stop_notifier,
     );
+    let mut failed_start = None;
     let reason = match assembled {
         Ok((node, event_loop)) => {
             // If the caller no longer waits, the last handle is dropped here, and the node shuts down.
             let _ = started.send(Ok(node));
-            match tokio::spawn(event_loop.run().instrument(span)).await {
+            let ended = tokio::spawn(event_loop.run().instrument(span)).await;
+            transport.stop();
+            match ended {
                 Ok(reason) => reason,
                 Err(error) => match error.try_into_panic() {
                     Ok(panic) => StopReason::Panicked {
@@ -146,17 +155,18 @@ async fn serve(
             }
         }
         Err(error) => {
-            // Done first, so that another attempt finds the address free.
-            transport.stop();
-            refuse(started, error);
+            // A transport that did not start may be a clone of one that serves a different node.
+            if !matches!(error, StartError::Transport { .. }) {
+                transport.stop();
+            }
+            failed_start = Some((started, error));
             StopReason::Shutdown
         }
     };
-    // The event loop has done both already, unless it panicked.
     threads.stop();
-    transport.stop();
     Ended {
         reason,
+        failed_start,
         threads,
         stop_notifier,
     }
@@ -247,7 +257,8 @@ fn start_transport(
     })
 }
 
-/// Returns an error to the caller of [`start`].
+/// Returns an error to the caller of [`start`]. The stores and the transport must be dropped before, because the
+/// caller may open and bind them again at once.
 fn refuse(started: Started, error: StartError) {
     tracing::error!(%error, "node not started");
     // Fails if the caller has gone.
@@ -257,6 +268,8 @@ fn refuse(started: Started, error: StartError) {
 /// A node whose event loop has ended.
 struct Ended {
     reason: StopReason,
+    /// The caller of [`start`] and its error, if the event loop never ran.
+    failed_start: Option<(Started, StartError)>,
     threads: Threads,
     stop_notifier: StopNotifier,
 }
@@ -265,6 +278,9 @@ impl Ended {
     /// Waits for the threads, then reports the end. Blocks.
     fn join(self) {
         self.threads.join();
+        if let Some((started, error)) = self.failed_start {
+            refuse(started, error);
+        }
         self.stop_notifier.say(self.reason);
     }
 }

@@ -30,7 +30,7 @@ use super::snapshotting::Snapshotting;
 use super::stated_addresses::StatedAddresses;
 use super::status::Counters;
 use super::workers::Workers;
-use crate::consensus::{Effects, Event, Fault, Leadership, Raft, Write};
+use crate::consensus::{Effects, Event, Fault, Leadership, Raft, RoleName, Write};
 use crate::id::LogIndex;
 use crate::time::Timestamp;
 use crate::transport::Transport;
@@ -238,6 +238,7 @@ impl EventLoop {
             StopReason::Shutdown => tracing::info!("node shuts down"),
             reason => tracing::error!(%reason, "node stops"),
         }
+        self.resign();
         if let StopReason::Fault(fault) = &reason {
             self.write_down(fault);
         }
@@ -252,6 +253,20 @@ impl EventLoop {
         reason
     }
 
+    /// Publishes that this node neither leads nor knows a leader, because it no longer hears the group.
+    fn resign(&self) {
+        let before = *self.leadership.borrow();
+        let last = Leadership {
+            role: RoleName::Follower,
+            leader: None,
+            ..before
+        };
+        if last != before {
+            self.leadership.send_replace(last);
+            self.publish(NodeEvent::LeadershipChanged(last));
+        }
+    }
+
     /// Records the reason of a protective stop, so that a supervisor cannot start the node again. If the
     /// store has failed and the record cannot be written, the next start finds the fault again.
     fn write_down(&mut self, fault: &Fault) {
@@ -261,5 +276,12 @@ impl EventLoop {
         });
         self.write_log();
         self.workers.log.hand_off();
+    }
+}
+
+impl Drop for EventLoop {
+    /// A panic and the end of the runtime skip [`EventLoop::finish`].
+    fn drop(&mut self) {
+        self.resign();
     }
 }

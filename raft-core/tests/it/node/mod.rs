@@ -16,6 +16,8 @@ mod described_backups;
 #[cfg(test)]
 mod events;
 #[cfg(test)]
+mod failed_start;
+#[cfg(test)]
 mod failures;
 #[cfg(test)]
 mod forwarding;

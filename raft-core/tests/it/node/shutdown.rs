@@ -99,3 +99,30 @@ async fn a_stop_and_a_snapshot_do_not_wait_for_each_other() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_has_stopped_no_longer_says_that_it_leads() {
+    for disk_fails in [false, true] {
+        let cluster = Cluster::start(1).await;
+        let node = cluster.node(cluster.leader().await);
+        let leadership = node.watch();
+        if disk_fails {
+            cluster.disks[&1].crash();
+            soon(node.propose("a")).await.unwrap_err();
+        }
+        assert_eq!(soon(node.shutdown()).await.is_err(), disk_fails);
+        let last = *leadership.borrow();
+        assert_eq!((last.role, last.leader), (RoleName::Follower, None));
+    }
+}
+
+#[test]
+fn a_leader_whose_runtime_is_gone_no_longer_says_that_it_leads() {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().start_paused(true).build().unwrap();
+    let cluster = runtime.block_on(Cluster::start(1));
+    let leadership = cluster.node(runtime.block_on(cluster.leader())).watch();
+    drop(runtime);
+    let last = *leadership.borrow();
+    assert_eq!((last.role, last.leader), (RoleName::Follower, None));
+}
