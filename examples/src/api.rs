@@ -22,7 +22,9 @@
 //! **A change once.** The server repeats a change, also across changes of the leader, and makes it once. A
 //! client that gets no answer cannot know whether the change was made. It may send the change again, to any
 //! node, if both requests have the same `Idempotency-Key` header: a change that was made is then not made again
-//! for ten minutes.
+//! for ten minutes. Meanwhile the same header with a different change of the same keys gets the status 422. The
+//! cluster remembers at least 1,400 such changes a second, in up to 512 MiB. When that is full, new ones get the
+//! status 503, and changes without the header go on.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use raft_admin::server::Problem;

@@ -4,7 +4,7 @@
 //! Without a session, a repetition could undo the changes of others: the first attempt is carried out and
 //! its answer is lost, another client writes the same key, and the second attempt overwrites that value.
 //!
-//! Most clients are a command line with a single change. So the first change brings its own session, in one
+//! Most clients are a command line with a single change. So the first change is a named request, in one
 //! entry. A client that makes more changes then opens one session for all others.
 
 use std::sync::Arc;
@@ -73,7 +73,7 @@ impl Changes {
         }
     }
 
-    /// Has a command executed in a session of its own.
+    /// Has a command executed as a named request.
     async fn execute_first(
         &self,
         command: &Bytes,
@@ -85,13 +85,17 @@ impl Changes {
         let now = now.unwrap_or(ClusterTime::ZERO);
         let limits = SessionLimits {
             lifetime: within.saturating_add(REMEMBERED_LONGER),
-            ..FIRST_LIMITS
+            ..LIMITS
         };
         match execute_once(sender, command.clone(), limits, now, left()).await {
-            // The time came from an earlier leader, or from a server that does not lead.
-            Err(SessionError::Expired {
-                outcome: Outcome::NeverApplied,
-            }) => self.session.execute(command, left()).await,
+            // The time came from an earlier leader or from a server that does not lead, or the table of named
+            // requests is full.
+            Err(
+                SessionError::Expired {
+                    outcome: Outcome::NeverApplied,
+                }
+                | SessionError::TooManySessions,
+            ) => self.session.execute(command, left()).await,
             executed => executed,
         }
     }
@@ -133,13 +137,6 @@ async fn time(sender: &Sender, deadline: Instant) -> ClusterTime {
         }
     }
 }
-
-/// The limits for a change that brings its own session. The servers remember this many for some seconds.
-const FIRST_LIMITS: SessionLimits = SessionLimits {
-    sessions_max: 100_000,
-    window_max: 1,
-    ..LIMITS
-};
 
 /// The servers remember a change for this much longer than its client repeats it.
 const REMEMBERED_LONGER: Duration = Duration::from_secs(5);

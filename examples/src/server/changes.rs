@@ -10,8 +10,8 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use raft_admin::server::Problem;
-use raft_core::node::ReadMode;
-use raft_core::sessions::{SessionLimits, execute_named};
+use raft_core::node::{Outcome, ReadMode};
+use raft_core::sessions::{NamedLimits, SessionError, execute_named_with};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::service::{PATIENCE, Service, failed};
@@ -71,7 +71,7 @@ impl Service {
         })?;
         let response = match headers.get(IDEMPOTENCY_KEY) {
             None => self.session.execute(&encoded, PATIENCE).await?,
-            Some(name) => self.change_named(name, encoded).await?,
+            Some(header) => self.change_named(header, &command, encoded).await?,
         };
         let Done { id, effect } = Done::decode(&response).map_err(|error| failed(&error))?;
         match effect {
@@ -93,15 +93,31 @@ impl Service {
         }
     }
 
-    async fn change_named(&self, name: &HeaderValue, command: Bytes) -> Result<Bytes, Problem> {
+    /// Makes two named requests. The first reserves the header for these changes of these keys. The second
+    /// makes the changes, under the name that servers of every release give them, so that a retry during a
+    /// rolling upgrade is recognized.
+    async fn change_named(
+        &self,
+        header: &HeaderValue,
+        Command(changes): &Command,
+        command: Bytes,
+    ) -> Result<Bytes, Problem> {
         let within = REMEMBERED / 10;
         let now = self.node().read_point(ReadMode::Timed { within }).await?;
-        let mut hash = Xxh3::new();
-        hash.update(name.as_bytes());
-        hash.update(&command);
-        let name = hash.digest128();
-        let executed = execute_named(self.node(), name, command, LIMITS, now.time, PATIENCE).await;
-        executed.map_err(Problem::from)
+        let mut limits = NamedLimits::default();
+        limits.lifetime = REMEMBERED;
+        limits.response_bytes_max = RESPONSE_BYTES_MAX;
+        limits.table_bytes_max = TABLE_BYTES_MAX;
+        let execute = |name, command| {
+            execute_named_with(self.node(), name, command, limits, now.time, PATIENCE)
+        };
+        let mut name = Xxh3::new();
+        name.update(header.as_bytes());
+        name.update(&command);
+        let name = name.digest128();
+        let reserved = execute(reservation_name(header, changes), reservation(name)?).await;
+        reserved.map_err(not_reserved)?;
+        Ok(execute(name, command).await?)
     }
 }
 
@@ -109,12 +125,50 @@ impl Service {
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// How long a change with that header is remembered.
 const REMEMBERED: Duration = Duration::from_secs(700);
-const LIMITS: SessionLimits = SessionLimits {
-    lifetime: REMEMBERED,
-    sessions_max: 100_000,
-    window_max: 1,
-    response_bytes_max: 64,
-};
+/// More than any [`Done`] takes.
+const RESPONSE_BYTES_MAX: u32 = 64;
+/// Room for 1,400 changes a second.
+const TABLE_BYTES_MAX: u64 = 512 << 20;
+
+/// The name of a header's reservation. The same header may be used for different keys.
+fn reservation_name(header: &HeaderValue, changes: &[Change]) -> u128 {
+    let mut hash = Xxh3::with_seed(1);
+    let keys = changes.iter().map(|change| change.key.as_bytes());
+    for part in [header.as_bytes()].into_iter().chain(keys) {
+        hash.update(&(part.len() as u64).to_le_bytes());
+        hash.update(part);
+    }
+    hash.digest128()
+}
+
+/// A command that differs for each `name`, and changes nothing, because its condition never holds.
+fn reservation(name: u128) -> Result<Bytes, Problem> {
+    let change = Change {
+        key: format!("{name:032x}"),
+        value: None,
+        condition: Condition::ChangedBy(u64::MAX),
+    };
+    Command(vec![change])
+        .encode()
+        .map_err(|error| failed(&error))
+}
+
+/// The answer if a header was not reserved. The changes were not proposed then.
+fn not_reserved(error: SessionError) -> Problem {
+    match error {
+        SessionError::NameReused => {
+            let text = "nothing was changed: this Idempotency-Key was used for a different change of the same \
+                        keys. Give each change its own";
+            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "refused", &text)
+        }
+        SessionError::Unanswered { cause, .. } if cause.outcome() == Outcome::NeverApplied => {
+            cause.into()
+        }
+        other => Problem::unavailable(&format!(
+            "nothing was changed: cannot reserve the Idempotency-Key: {other}"
+        )),
+    }
+}
 
 /// The version of a key: the entry that was the last to change it.
 pub(super) fn etag(changed_by: u64) -> String {

@@ -140,7 +140,9 @@ async fn start(config: &ServerConfig) -> Result<Result<(Node, SharedState), Stri
     };
     let (machine, state) = KvMachine::new();
     let machine = Box::new(Sessions::new(machine));
+    let meter = machine.meter();
     let mut builder = Node::builder_boxed(config.id, stores, transport, machine)
+        .session_meter(meter)
         .cluster(ClusterId::from_name(&config.cluster))
         .config(config.raft.tuning.clone())
         .recovery_epoch(RecoveryEpoch::new(config.recovery_epoch));

@@ -100,7 +100,17 @@ async fn a_request_with_an_idempotency_key_may_be_sent_again_to_any_node() {
     put(2, &[], "Delft");
     assert_eq!(put(3, &named, "Utrecht"), first);
     let key = format!("{}/kv/city", cluster.url(1));
+    let (status, _, body) = http(("PUT", &key), &named, "Leiden");
+    assert_eq!(status, 422, "{body}");
     assert_eq!(http(("GET", &key), &[], "").2, "Delft");
+    let different_key = format!("{}/kv/town", cluster.url(1));
+    assert_eq!(http(("PUT", &different_key), &named, "Leiden").0, 200);
+    assert_eq!(http(("GET", &different_key), &[], "").2, "Leiden");
+    let metrics = format!("{}/raft/metrics", cluster.url(1));
+    let metrics = http(("GET", &metrics), &[], "").2;
+    let mut lines = metrics.lines();
+    let remembered = lines.find(|line| line.starts_with("raft_named_requests{"));
+    assert!(remembered.unwrap().ends_with(" 4"), "{metrics}");
     cluster.stop_all().await.unwrap();
 }
 

@@ -48,6 +48,7 @@ impl Measured<'_> {
         all.extend(self.of_waiting());
         all.extend(self.of_machine());
         all.extend(self.of_connections());
+        all.extend(self.of_sessions());
         all.extend(self.of_counters());
         all.extend(of_latencies(&self.status.latencies));
         all.extend(self.of_members());
@@ -191,6 +192,27 @@ impl Measured<'_> {
                 "raft_peer_connections",
                 "Open connections between this node and the others, in both directions.",
                 self.status.peer_connections.map(number),
+            ),
+        ]
+    }
+
+    fn of_sessions(&self) -> Vec<Metric> {
+        let usage = self.status.sessions;
+        vec![
+            gauge(
+                "raft_sessions",
+                "Open client sessions.",
+                usage.map(|usage| number(usage.sessions)),
+            ),
+            gauge(
+                "raft_named_requests",
+                "Named requests that are remembered, so that a retry is idempotent.",
+                usage.map(|usage| number(usage.named_requests)),
+            ),
+            gauge(
+                "raft_named_requests_bytes",
+                "The size of the table of named requests.",
+                usage.map(|usage| number(usage.named_bytes)),
             ),
         ]
     }

@@ -11,7 +11,8 @@ use super::check_config::check_transport;
 use super::error::StartError;
 use super::handle::Node;
 use super::restore::InitialState;
-use super::start::{NodeParts, start};
+use super::session_usage::SessionMeter;
+use super::start::{NodeParts, Surroundings, start};
 use super::stores::Who;
 use crate::config::Config;
 use crate::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
@@ -75,9 +76,12 @@ impl<H> NodeBuilder<H> {
             who,
             config: Config::default(),
             stores,
-            transport,
             machine,
             initial_state: None,
+            surroundings: Surroundings {
+                transport,
+                session_meter: None,
+            },
         };
         Self {
             parts,
@@ -143,6 +147,13 @@ impl<H> NodeBuilder<H> {
         self
     }
 
+    /// Shows the size of the machine's session tables in the node's [status](super::Status::sessions), and so
+    /// in its metrics. Default: the status does not have it.
+    pub fn session_meter(mut self, meter: SessionMeter) -> Self {
+        self.parts.surroundings.session_meter = Some(meter);
+        self
+    }
+
     /// Runs the event loop and the transport on this runtime. Default: on a thread of the node's own, so
     /// that a busy application cannot delay heartbeats. Stop the node before the runtime.
     pub fn runtime(mut self, runtime: Handle) -> Self {
@@ -160,7 +171,7 @@ impl<H> NodeBuilder<H> {
     pub async fn start(self) -> Result<H, StartError> {
         let parts = &self.parts;
         parts.config.validate()?;
-        check_transport(parts.transport.as_ref(), &parts.config)?;
+        check_transport(parts.surroundings.transport.as_ref(), &parts.config)?;
         if let Some(membership) = &parts.who.initial_membership
             && !membership.contains(parts.who.node)
         {

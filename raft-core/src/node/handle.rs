@@ -15,6 +15,7 @@ use super::error::{
 use super::events::{EventStream, NodeEvent};
 use super::reply_queue::ReplyQueues;
 use super::request::{ProposalLimit, Request};
+use super::session_usage::SessionMeter;
 use super::status::{ReadMode, ReadPoint, Status};
 use crate::change::MembershipChange;
 use crate::config::Config;
@@ -51,6 +52,8 @@ pub(super) struct Shared {
     pub(super) restore_check: Option<RestoreCheck>,
     /// The commands that the state machine knows.
     pub(super) command_versions: CommandVersions,
+    /// Reads the size of the state machine's session tables.
+    pub(super) session_meter: Option<SessionMeter>,
     /// Whether a backup is being restored through one of the handles.
     pub(super) restores: AtomicBool,
     pub(super) snapshots: Arc<dyn SnapshotStore>,

@@ -29,6 +29,7 @@ use super::pending_requests::PendingRequests;
 use super::reply_queue::ReplyQueues;
 use super::request::ProposalLimit;
 use super::restore::InitialState;
+use super::session_usage::SessionMeter;
 use super::snapshots::SnapshotWorker;
 use super::snapshotting::Snapshotting;
 use super::stores::{Recovered, Who, recover};
@@ -47,9 +48,15 @@ pub(super) struct NodeParts {
     pub(super) who: Who,
     pub(super) config: Config,
     pub(super) stores: Stores,
-    pub(super) transport: Arc<dyn Transport>,
     pub(super) machine: Box<dyn StateMachine>,
     pub(super) initial_state: Option<InitialState>,
+    pub(super) surroundings: Surroundings,
+}
+
+/// The parts that a node needs only after its stores are prepared.
+pub(super) struct Surroundings {
+    pub(super) transport: Arc<dyn Transport>,
+    pub(super) session_meter: Option<SessionMeter>,
 }
 
 /// Returns the first handle to the caller of [`start`], or the error.
@@ -77,20 +84,20 @@ fn run(parts: NodeParts, runtime: Option<Handle>, started: Started) {
         who,
         config,
         stores,
-        transport,
         machine,
         initial_state,
+        surroundings,
     } = parts;
     let recovered = match recover(&who, &config, stores, machine, initial_state) {
         Ok(recovered) => recovered,
         Err(error) => {
-            drop(transport);
+            drop(surroundings);
             return refuse(started, error);
         }
     };
     let sync_timeout = config.blocking_sync_timeout;
     let node = |loan, timer: fn() -> Timer, started| {
-        serve(recovered, config, transport, loan, timer, started)
+        serve(recovered, config, surroundings, loan, timer, started)
     };
     if let Some(runtime) = runtime {
         let node = node(None, Timer::of_runtime, started);
@@ -119,7 +126,7 @@ fn run(parts: NodeParts, runtime: Option<Handle>, started: Started) {
 async fn serve(
     recovered: Recovered,
     config: Config,
-    transport: Arc<dyn Transport>,
+    surroundings: Surroundings,
     loan: Option<RuntimeLoan>,
     timer: fn() -> Timer,
     started: Started,
@@ -131,12 +138,12 @@ async fn serve(
     let assembled = assemble(
         recovered,
         config,
-        &transport,
+        &surroundings,
         &mut threads,
         (completions, timer()),
         &stop_notifier,
     );
-    let mut failed_start = None;
+    let (transport, mut failed_start) = (surroundings.transport, None);
     let reason = match assembled {
         Ok((node, event_loop)) => {
             // If the caller no longer waits, the last handle is dropped here, and the node shuts down.
@@ -177,23 +184,16 @@ async fn serve(
 fn assemble(
     recovered: Recovered,
     config: Config,
-    transport: &Arc<dyn Transport>,
+    surroundings: &Surroundings,
     threads: &mut Threads,
     (completions, timer): (mpsc::UnboundedReceiver<Completion>, Timer),
     stop_notifier: &StopNotifier,
 ) -> Result<(Node, EventLoop), StartError> {
-    let identity = recovered.identity;
+    let (identity, transport) = (recovered.identity, &surroundings.transport);
     let (inbox, inbound) = Inbox::new(inbox_bytes_max(&config), Arc::clone(&recovered.snapshots));
     start_transport(transport.as_ref(), identity, &inbox)?;
     let clock = Clock::start();
-    let setup = Setup {
-        id: identity.node,
-        incarnation: identity.incarnation,
-        group: identity.group,
-        config: config.clone(),
-        command_version: recovered.command_versions.latest(),
-        seed: entropy(),
-    };
+    let setup = setup(&recovered, &config);
     let raft = Raft::new(setup, recovered.recovery, recovered.applied, clock.now());
     let mut pending = PendingRequests::new(&config, recovered.applied);
     pending.time = recovered.applier.position.time;
@@ -217,6 +217,7 @@ fn assemble(
         clock,
         restore_check: recovered.restore_check,
         command_versions: recovered.command_versions,
+        session_meter: surroundings.session_meter.clone(),
         restores: AtomicBool::new(false),
         snapshots: recovered.snapshots,
         transport: Arc::downgrade(transport),
@@ -243,6 +244,17 @@ fn assemble(
         leadership: event_loop.leadership.subscribe(),
     };
     Ok((node, event_loop))
+}
+
+fn setup(recovered: &Recovered, config: &Config) -> Setup {
+    Setup {
+        id: recovered.identity.node,
+        incarnation: recovered.identity.incarnation,
+        group: recovered.identity.group,
+        config: config.clone(),
+        command_version: recovered.command_versions.latest(),
+        seed: entropy(),
+    }
 }
 
 fn start_transport(

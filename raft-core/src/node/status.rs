@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::latency::Latencies;
+use super::session_usage::SessionUsage;
 use serde::{Deserialize, Serialize};
 
 use crate::consensus::RaftStatus;
@@ -30,6 +31,8 @@ pub struct Status {
     pub snapshot_age: Option<Duration>,
     /// The number of open connections with other nodes, in both directions, if the transport has connections.
     pub peer_connections: Option<u64>,
+    /// The size of the session tables. `None` without a [meter](super::NodeBuilder::session_meter).
+    pub sessions: Option<SessionUsage>,
 }
 
 /// Counters since the node started.

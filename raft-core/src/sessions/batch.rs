@@ -3,15 +3,17 @@
 //! Replicas may cut the same commands into different batches, so the result must not depend on the cuts:
 //! the table after a batch equals the table after its commands one by one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ::bytes::Bytes;
 
-use super::reply::Reply;
-use super::request::{Once, Request};
+use super::reply::{Answer, Reply};
+use super::request::{Once, Request, USAGE};
 use super::table::{Table, Verdict};
 use super::{Sequence, SessionId};
+use crate::node::SessionUsage;
 use crate::state_machine::{Committed, StateMachineError};
+use crate::time::ClusterTime;
 
 /// The commands of a batch, and what is known of their replies.
 #[derive(Debug, Default)]
@@ -21,6 +23,10 @@ pub(super) struct Batch {
     /// The session commands that are being applied, with their positions in `commands`.
     pending: BTreeMap<(SessionId, Sequence), usize>,
     replies: Vec<Pending>,
+    /// The responses to the named requests since the last question for the usage, with their deadlines.
+    uncounted: Vec<(ClusterTime, Kept)>,
+    /// The responses to earlier named requests that had not expired at that question.
+    counted: BTreeSet<(ClusterTime, Kept)>,
 }
 
 /// The reply to a command, as far as it is known before the machine has applied the batch.
@@ -32,10 +38,23 @@ enum Pending {
     /// The response at this position, to a plain command.
     Plain(usize),
     /// The command is already in this batch. Its reply must not depend on where batches end.
-    Repeated {
-        of: usize,
-        response_bytes_max: u32,
-    },
+    Repeated(Kept),
+    /// The size of the tables without the responses of this batch.
+    Usage(SessionUsage, Unsettled),
+}
+
+/// The response at a position, as far as the table keeps it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Kept {
+    of: usize,
+    response_bytes_max: u32,
+}
+
+/// The responses of this batch that have entered and left the table since the last question for its usage.
+#[derive(Debug, Default)]
+struct Unsettled {
+    added: Vec<Kept>,
+    expired: Vec<Kept>,
 }
 
 impl Batch {
@@ -60,7 +79,9 @@ impl Batch {
             Ok(Request::Execute { call, command }) => match table.judge(call, now) {
                 Verdict::New => {
                     let key = (call.session, call.sequence);
-                    self.apply_once(table, key, committed, command)
+                    let limits = table.get(call.session).map(|session| session.limits);
+                    let bytes_max = limits.map_or(0, |limits| limits.response_bytes_max);
+                    self.apply_once(key, bytes_max, committed, command)
                 }
                 Verdict::Repeated(answer) => Pending::Ready(answer.into()),
                 Verdict::Settled => Pending::Ready(Reply::Settled),
@@ -68,6 +89,7 @@ impl Batch {
                 Verdict::Expired => Pending::Ready(Reply::Expired),
             },
             Ok(Request::Once { once, command }) => self.once(table, committed, &once, command),
+            Ok(Request::KeepAlive(USAGE)) => self.usage(table, now),
             Ok(Request::KeepAlive(session)) => done(table.renew(session, now)),
             Ok(Request::Close(session)) => done(table.close(session)),
             Ok(Request::Plain(command)) => Pending::Plain(self.push(committed, command)),
@@ -106,20 +128,23 @@ impl Batch {
     /// The replies, one for each command that was taken.
     pub(super) fn replies(self, responses: &[Bytes]) -> Vec<Bytes> {
         let response = |at: usize| responses.get(at).cloned().unwrap_or_default();
+        let answer = |kept: Kept| Answer::of(&response(kept.of), kept.response_bytes_max);
+        let bytes = |kept: Vec<Kept>| {
+            kept.into_iter()
+                .map(|kept| answer(kept).bytes())
+                .sum::<u64>()
+        };
+        let mut unsettled_bytes = 0;
         let reply = |pending| {
             let reply = match pending {
                 Pending::Plain(at) => return response(at),
                 Pending::Ready(reply) => reply,
                 Pending::Response(at) => Reply::Applied(response(at)),
-                Pending::Repeated {
-                    of,
-                    response_bytes_max,
-                } => {
-                    let response = response(of);
-                    match u32::try_from(response.len()) {
-                        Ok(length) if length <= response_bytes_max => Reply::Applied(response),
-                        Ok(_) | Err(_) => Reply::NotKept,
-                    }
+                Pending::Repeated(kept) => answer(kept).into(),
+                Pending::Usage(mut usage, Unsettled { added, expired }) => {
+                    unsettled_bytes = unsettled_bytes + bytes(added) - bytes(expired);
+                    usage.named_bytes += unsettled_bytes;
+                    Reply::Usage(usage)
                 }
             };
             reply.encode()
@@ -127,7 +152,7 @@ impl Batch {
         self.replies.into_iter().map(reply).collect()
     }
 
-    /// A command that opens its own session, or finds the session that its first copy has opened.
+    /// A named request, which creates its entry or finds the entry of its first copy.
     fn once(
         &mut self,
         table: &mut Table,
@@ -136,29 +161,54 @@ impl Batch {
         command: Bytes,
     ) -> Pending {
         let id = SessionId::new(committed.id.index);
-        let key = match table.open_once(id, once, committed.time) {
-            Ok(session) => (session, Sequence(1)),
+        let named = table.open_once(id, (once, &command), committed.time);
+        let named = match named.and_then(|id| table.named(id).ok_or(Reply::Expired)) {
+            Ok(named) => named,
             Err(reply) => return Pending::Ready(reply),
         };
-        match table.answer(key) {
-            Some(answer) => Pending::Ready(answer.into()),
-            None => self.apply_once(table, key, committed, command),
+        if let Some(answer) = &named.answer {
+            return Pending::Ready(answer.clone().into());
         }
+        let (key, response_bytes_max) = ((named.id, Sequence(1)), named.response_bytes_max);
+        let pending = self.apply_once(key, response_bytes_max, committed, command);
+        if let Pending::Response(of) = pending {
+            let kept = Kept {
+                of,
+                response_bytes_max,
+            };
+            self.uncounted.push((named.deadline, kept));
+        }
+        pending
+    }
+
+    /// The size of the tables. The responses of this batch are not in them yet, and are added later.
+    fn usage(&mut self, table: &Table, now: ClusterTime) -> Pending {
+        let mut unsettled = Unsettled::default();
+        for (deadline, kept) in self.uncounted.drain(..) {
+            unsettled.added.push(kept);
+            self.counted.insert((deadline, kept));
+        }
+        while let Some((deadline, kept)) = self.counted.first().copied()
+            && deadline <= now
+        {
+            self.counted.pop_first();
+            unsettled.expired.push(kept);
+        }
+        Pending::Usage(table.usage(), unsettled)
     }
 
     fn apply_once(
         &mut self,
-        table: &Table,
         key: (SessionId, Sequence),
+        response_bytes_max: u32,
         committed: &Committed,
         command: Bytes,
     ) -> Pending {
-        if let Some(of) = self.pending.get(&key) {
-            let limits = table.get(key.0).map(|session| session.limits);
-            return Pending::Repeated {
-                of: *of,
-                response_bytes_max: limits.map_or(0, |limits| limits.response_bytes_max),
-            };
+        if let Some(&of) = self.pending.get(&key) {
+            return Pending::Repeated(Kept {
+                of,
+                response_bytes_max,
+            });
         }
         let at = self.push(committed, command);
         self.pending.insert(key, at);

@@ -10,7 +10,8 @@ use super::SessionId;
 use super::limits::{InvalidLimits, SessionLimits};
 use super::proposer::Proposer;
 use super::reply::Reply;
-use super::request::{Call, Request};
+use super::request::{Call, Request, USAGE};
+use super::room::Room;
 use super::window::{Ticket, Window};
 use crate::node::{Applied, Outcome, ProposeError};
 
@@ -49,9 +50,17 @@ pub enum SessionError {
     /// The command was applied once, and its response was lost and too large to be kept.
     #[error("the command was applied, its response was too large to be kept and is lost")]
     ResponseNotKept,
-    /// The group has too many sessions. No session was opened.
-    #[error("the group has too many sessions: close some, or try again when some have expired")]
+    /// The table of sessions is full, or for a named request the table of named requests. No session was
+    /// opened, and no command was applied.
+    #[error(
+        "the group has too many sessions or named requests: close some sessions, or try again when some have expired"
+    )]
     TooManySessions,
+    /// The group remembers a different command under this name. This command was not applied.
+    #[error(
+        "the name of this request is in use for a different command: give each command its own name"
+    )]
+    NameReused,
     /// The limits are not valid. No session was opened.
     #[error(transparent)]
     InvalidLimits(#[from] InvalidLimits),
@@ -77,7 +86,14 @@ impl<P: Proposer> SessionClient<P> {
         within: Duration,
     ) -> Result<Self, SessionError> {
         limits.validate()?;
-        let (applied, reply) = ask(&proposer, || Request::Open(limits), within).await?;
+        let room = Some(Room::Session(limits.sessions_max));
+        let request = |sessions_max| {
+            Request::Open(SessionLimits {
+                sessions_max,
+                ..limits
+            })
+        };
+        let (applied, reply) = ask(&proposer, request, room, within).await?;
         match reply {
             Reply::Done => Ok(Self {
                 proposer,
@@ -119,7 +135,7 @@ impl<P: Proposer> SessionClient<P> {
                 cause: ProposeError::TimedOut { appended: None },
             });
         };
-        let request = || Request::Execute {
+        let request = |_| Request::Execute {
             call: Call {
                 session: self.id,
                 sequence: ticket.sequence(),
@@ -128,7 +144,7 @@ impl<P: Proposer> SessionClient<P> {
             command: command.clone(),
         };
         let within = deadline.saturating_duration_since(Instant::now());
-        match ask(&self.proposer, request, within).await?.1 {
+        match ask(&self.proposer, request, None, within).await?.1 {
             Reply::Applied(response) => Ok(response),
             Reply::NotKept => Err(SessionError::ResponseNotKept),
             _ => Err(SessionError::NoSessions),
@@ -153,33 +169,49 @@ impl<P: Proposer> SessionClient<P> {
     }
 
     async fn ask_done(&self, request: Request, within: Duration) -> Result<(), SessionError> {
-        match ask(&self.proposer, || request.clone(), within).await?.1 {
+        match ask(&self.proposer, |_| request.clone(), None, within)
+            .await?
+            .1
+        {
             Reply::Done => Ok(()),
             _ => Err(SessionError::NoSessions),
         }
     }
 }
 
-/// Proposes the request until an answer settles it.
+/// Proposes the request until an answer settles it. A request that needs `room` in a table is given its
+/// limit for each attempt.
 pub(super) async fn ask<P: Proposer>(
     proposer: &P,
-    request: impl Fn() -> Request,
+    request: impl Fn(u32) -> Request,
+    room: Option<Room>,
     within: Duration,
 ) -> Result<(Applied, Reply), SessionError> {
     let deadline = Instant::now() + within;
     let mut outcome = Outcome::NeverApplied;
     let mut pause = PAUSE_MIN;
+    let (mut limit, mut is_raised) = (room.map_or(0, Room::first_limit), false);
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
-        let cause = match proposer.propose(request().encode(), left).await {
+        let cause = match proposer.propose(request(limit).encode(), left).await {
             Ok(applied) => match Reply::decode(&applied.response) {
                 Some(Reply::Expired) => return Err(SessionError::Expired { outcome }),
                 // A later attempt may find room in the window.
                 Some(Reply::WindowFull) => ProposeError::Overloaded,
-                // An earlier attempt may still be applied and find room.
-                Some(Reply::TooManySessions) if outcome == Outcome::Unknown => {
-                    ProposeError::Overloaded
-                }
+                Some(Reply::TooManySessions) => match limit_now(proposer, room, deadline).await {
+                    Ok(Some(raised)) => {
+                        limit = raised;
+                        if !std::mem::replace(&mut is_raised, true) {
+                            continue;
+                        }
+                        ProposeError::Overloaded
+                    }
+                    Ok(None) if outcome == Outcome::NeverApplied => {
+                        return Ok((applied, Reply::TooManySessions));
+                    }
+                    // An earlier attempt may still be applied and find room, or a later one.
+                    Ok(None) | Err(_) => ProposeError::Overloaded,
+                },
                 Some(reply) => return Ok((applied, reply)),
                 None => return Err(SessionError::NoSessions),
             },
@@ -197,13 +229,32 @@ pub(super) async fn ask<P: Proposer>(
     }
 }
 
+/// The limit for a request that needs `room`, by the current size of the tables. `None` if its table is full,
+/// or if the replica that answers does not report the size.
+async fn limit_now<P: Proposer>(
+    proposer: &P,
+    room: Option<Room>,
+    deadline: Instant,
+) -> Result<Option<u32>, ProposeError> {
+    let left = deadline.saturating_duration_since(Instant::now());
+    let applied = proposer
+        .propose(Request::KeepAlive(USAGE).encode(), left)
+        .await?;
+    Ok(match (room, Reply::decode(&applied.response)) {
+        (Some(room), Some(Reply::Usage(usage))) => room.limit(usage),
+        _ => None,
+    })
+}
+
 impl SessionError {
     /// Whether the command may have been applied, or may still be.
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Expired { outcome } | Self::Unanswered { outcome, .. } => *outcome,
             Self::ResponseNotKept | Self::NoSessions => Outcome::Unknown,
-            Self::TooManySessions | Self::InvalidLimits(_) => Outcome::NeverApplied,
+            Self::TooManySessions | Self::NameReused | Self::InvalidLimits(_) => {
+                Outcome::NeverApplied
+            }
         }
     }
 }

@@ -6,12 +6,13 @@ use std::io::Read;
 use ::bytes::Bytes;
 
 use super::batch::Batch;
-use super::durable::{DurableSessions, RecordsOf, SessionRecord};
+use super::durable::{DurableSessions, RecordsOf};
 use super::request::{Request, machine_command};
 use super::saved;
 use super::table::Table;
 use crate::id::LogId;
 use crate::membership::Membership;
+use crate::node::SessionMeter;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{
     CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
@@ -28,6 +29,7 @@ use crate::state_machine::{
 pub struct Sessions<M> {
     machine: M,
     table: Table,
+    meter: SessionMeter,
     keeping: Keeping<M>,
 }
 
@@ -46,6 +48,7 @@ impl<M: StateMachine> Sessions<M> {
         Self {
             machine,
             table: Table::default(),
+            meter: SessionMeter::default(),
             keeping: Keeping {
                 apply: apply_in_memory,
                 restore: |machine, meta, from, _| machine.restore(meta, from),
@@ -58,9 +61,15 @@ impl<M: StateMachine> Sessions<M> {
         &self.machine
     }
 
-    /// The number of open sessions, including those of [single commands](super::execute_once).
+    /// The number of open sessions and remembered [named requests](super::execute_named).
     pub fn count(&self) -> usize {
-        self.table.iter().len()
+        self.table.len()
+    }
+
+    /// Reads the size of the tables after a node has taken this machine. Pass it to
+    /// [`NodeBuilder::session_meter`](crate::node::NodeBuilder::session_meter) to get it in the metrics.
+    pub fn meter(&self) -> SessionMeter {
+        self.meter.clone()
     }
 
     #[cfg(test)]
@@ -75,8 +84,12 @@ impl<M: DurableSessions> Sessions<M> {
     /// # Errors
     /// [`StateMachineError`] if the table cannot be read, or is damaged.
     pub fn durable(machine: M) -> Result<Self, StateMachineError> {
+        let table = saved::from_records(machine.sessions()?)?;
+        let meter = SessionMeter::default();
+        meter.set(table.usage());
         Ok(Self {
-            table: saved::from_records(machine.sessions()?)?,
+            table,
+            meter,
             machine,
             keeping: Keeping {
                 apply: apply_durably,
@@ -97,11 +110,12 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         }
         let apply = self.keeping.apply;
         let responses = apply(&mut self.machine, &taken, through, &mut self.table)?;
+        self.meter.set(self.table.usage());
         Ok(taken.replies(&responses))
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        let table = self.table.clone();
+        let table = self.table.frozen();
         let machine = self.machine.snapshot()?;
         Ok(SnapshotView::new(move |out| {
             saved::write_snapshot(&table, machine, out)
@@ -117,6 +131,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         table.end_after(meta.id().index);
         let mut from = own.bytes(from);
         (self.keeping.restore)(&mut self.machine, &own.meta(meta), &mut from, &table)?;
+        self.meter.set(table.usage());
         self.table = table;
         Ok(())
     }
@@ -131,6 +146,11 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
                 None => Ok(()),
             }
         }))
+    }
+
+    /// The kind of the wrapped machine.
+    fn backup_kind(&self) -> String {
+        self.machine.backup_kind()
     }
 
     /// The versions of the wrapped machine.
@@ -165,7 +185,7 @@ impl<M: fmt::Debug> fmt::Debug for Sessions<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Sessions")
             .field("machine", &self.machine)
-            .field("sessions", &self.table.iter().len())
+            .field("sessions", &self.table.len())
             .finish_non_exhaustive()
     }
 }
@@ -216,7 +236,5 @@ fn restore_durably<M: DurableSessions>(
     from: &mut dyn Read,
     table: &Table,
 ) -> Result<(), StateMachineError> {
-    let records = table.iter().map(|(id, _)| saved::record(table, id));
-    let records: Vec<SessionRecord> = records.collect::<Result<_, _>>()?;
-    machine.restore_with_sessions(meta, from, &records)
+    machine.restore_with_sessions(meta, from, &saved::records(table)?)
 }

@@ -30,6 +30,22 @@
 //!   that opened it, so a session of that group may have the name of one of this group. Only those with a
 //!   later index than the restoration are ended.
 //!
+//! # Named requests
+//!
+//! [`execute_named`] makes one command idempotent under a name that the caller chooses, such as a hash of an
+//! HTTP request's `Idempotency-Key`. Any node may repeat the request until its lifetime ends.
+//!
+//! - Named requests have a table of their own, which is bounded in bytes: see [`NamedLimits`].
+//!   [`Sessions::meter`] shows its size.
+//! - A full table rejects only new names. Repetitions, sessions and plain commands go on.
+//! - The same name with a different command is an error ([`SessionError::NameReused`]). Commands are
+//!   compared by length and CRC.
+//!
+//! During a rolling upgrade, all replicas apply the same commands. A replica of a release without
+//! [`NamedLimits`] only replies differently: it answers a reused name with the first response, and does not
+//! tell a client that its own table still has room. A client of such a release counts both tables against
+//! its [`SessionLimits::sessions_max`].
+//!
 //! # Commands without a session
 //!
 //! They are proposed with [`Node::propose`](crate::node::Node::propose) as before, applied as often as they
@@ -66,10 +82,12 @@ mod client;
 mod durable;
 mod limits;
 mod machine;
+mod named;
 mod once;
 mod proposer;
 pub(crate) mod reply;
 pub(crate) mod request;
+mod room;
 mod saved;
 mod table;
 #[cfg(test)]
@@ -78,9 +96,9 @@ mod window;
 
 pub use client::{SessionClient, SessionError};
 pub use durable::{DurableSessions, RecordsOf, SessionRecord};
-pub use limits::{InvalidLimits, SessionLimits};
+pub use limits::{InvalidLimits, NamedLimits, SessionLimits};
 pub use machine::Sessions;
-pub use once::{execute_named, execute_once};
+pub use once::{execute_named, execute_named_with, execute_once};
 pub use proposer::Proposer;
 pub(crate) use request::{Sequence, is_of_a_session};
 pub use request::{UnknownRequest, machine_command, plain};

@@ -5,16 +5,18 @@ use std::time::Duration;
 use ::bytes::Bytes;
 
 use super::client::{SessionError, ask};
-use super::limits::SessionLimits;
+use super::limits::{NamedLimits, SessionLimits};
 use super::proposer::Proposer;
 use super::reply::Reply;
 use super::request::{Once, Request};
+use super::room::Room;
 use crate::store::rng::entropy;
 use crate::time::ClusterTime;
 
 /// Has one command applied exactly once, and returns the response, however often it had to be proposed. It
 /// takes one entry. A [`SessionClient`](super::SessionClient) takes three: to open a session, to use it,
-/// and to close it. This is for programs that end after one change, such as a command-line tool.
+/// and to close it. This is for programs that end after one change, such as a command-line tool. The
+/// command is a [named request](execute_named) with a random name.
 ///
 /// `now` is the group's present time, from the leader's [`RaftStatus::time`]. The command is applied within
 /// [`SessionLimits::lifetime`] after `now` or never, and the group remembers it for that long. Choose a
@@ -36,12 +38,16 @@ pub async fn execute_once<P: Proposer>(
     execute_named(proposer, token, command, limits, now, within).await
 }
 
-/// As [`execute_once`], for a command that has a name. A command with the same name, also of another proposer,
-/// is not applied again while the group remembers the first one: it gets the same response. For servers whose
-/// clients name their requests, and repeat them at another server.
+/// As [`execute_once`], for a command that has a name: an idempotency key. A command with the same name, also of
+/// another proposer, is not applied again while the group remembers the first one: it gets the same response.
+/// For servers whose clients name their requests, and repeat them at another server.
+///
+/// Of `limits`, only the lifetime and the size of a response count. The table of named requests has its
+/// [default size](NamedLimits::table_bytes_max). With the default lifetime of an hour it sustains 1,000
+/// requests a second with responses of up to 90 bytes. [`execute_named_with`] sets the size too.
 ///
 /// # Errors
-/// As [`execute_once`].
+/// As [`execute_named_with`].
 pub async fn execute_named<P: Proposer>(
     proposer: &P,
     name: u128,
@@ -51,21 +57,49 @@ pub async fn execute_named<P: Proposer>(
     within: Duration,
 ) -> Result<Bytes, SessionError> {
     limits.validate()?;
-    let command = command.into();
-    let once = Once {
-        token: name,
-        until: now.plus(limits.lifetime),
-        sessions_max: limits.sessions_max,
+    let limits = NamedLimits {
+        lifetime: limits.lifetime,
         response_bytes_max: limits.response_bytes_max,
+        ..NamedLimits::default()
     };
-    let request = || Request::Once {
-        once,
+    execute_named_with(proposer, name, command, limits, now, within).await
+}
+
+/// As [`execute_named`], with all limits of named requests.
+///
+/// A request takes one entry while the table would have room even if every response had the largest size.
+/// Beyond that it takes three, so do not set [`NamedLimits::response_bytes_max`] higher than needed.
+///
+/// # Errors
+/// As [`execute_once`]. [`SessionError::TooManySessions`] if the table of named requests is full, and
+/// [`SessionError::NameReused`] if the group remembers a different command under this name.
+pub async fn execute_named_with<P: Proposer>(
+    proposer: &P,
+    name: u128,
+    command: impl Into<Bytes>,
+    limits: NamedLimits,
+    now: ClusterTime,
+    within: Duration,
+) -> Result<Bytes, SessionError> {
+    limits.validate()?;
+    let command = command.into();
+    let request = |sessions_max| Request::Once {
+        once: Once {
+            token: name,
+            until: now.plus(limits.lifetime),
+            sessions_max,
+            response_bytes_max: limits.response_bytes_max,
+        },
         command: command.clone(),
     };
-    match ask(proposer, request, within).await?.1 {
+    match ask(proposer, request, Some(Room::Named(limits)), within)
+        .await?
+        .1
+    {
         Reply::Applied(response) => Ok(response),
         Reply::NotKept => Err(SessionError::ResponseNotKept),
         Reply::TooManySessions => Err(SessionError::TooManySessions),
+        Reply::NameReused => Err(SessionError::NameReused),
         _ => Err(SessionError::NoSessions),
     }
 }

@@ -3,6 +3,9 @@
 
 use ::bytes::Bytes;
 
+use super::bytes::Fields;
+use crate::node::SessionUsage;
+
 /// The answer to one request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
@@ -20,6 +23,43 @@ pub enum Reply {
     WindowFull,
     /// Not opened: the group has too many sessions.
     TooManySessions,
+    /// Not applied: the name is in use for a different command.
+    NameReused,
+    /// The size of the tables.
+    Usage(SessionUsage),
+}
+
+/// The response that is known for an applied command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    Response(Bytes),
+    TooLarge,
+}
+
+impl Answer {
+    /// The part of `response` that is kept under this limit.
+    pub(super) fn of(response: &Bytes, bytes_max: u32) -> Self {
+        match u32::try_from(response.len()) {
+            Ok(length) if length <= bytes_max => Self::Response(response.clone()),
+            Ok(_) | Err(_) => Self::TooLarge,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        match self {
+            Self::Response(response) => response.len() as u64,
+            Self::TooLarge => 0,
+        }
+    }
+}
+
+impl From<Answer> for Reply {
+    fn from(answer: Answer) -> Self {
+        match answer {
+            Answer::Response(response) => Self::Applied(response),
+            Answer::TooLarge => Self::NotKept,
+        }
+    }
 }
 
 /// Without these bytes, the response of a machine without [`super::Sessions`] might be taken for a reply.
@@ -28,6 +68,7 @@ const MAGIC: &[u8; 4] = &[0xfb, 0xa2, 0x76, 0xed];
 impl Reply {
     /// The bytes that a proposer gets.
     pub fn encode(&self) -> Bytes {
+        let numbers;
         let (code, response) = match self {
             Self::Applied(response) => (0, response.as_ref()),
             Self::Done => (1, [].as_slice()),
@@ -36,6 +77,12 @@ impl Reply {
             Self::NotKept => (4, [].as_slice()),
             Self::WindowFull => (5, [].as_slice()),
             Self::TooManySessions => (6, [].as_slice()),
+            Self::NameReused => (7, [].as_slice()),
+            Self::Usage(usage) => {
+                numbers =
+                    [usage.sessions, usage.named_requests, usage.named_bytes].map(u64::to_le_bytes);
+                (8, numbers.as_flattened())
+            }
         };
         [&MAGIC[..], &[code], response].concat().into()
     }
@@ -50,6 +97,15 @@ impl Reply {
             [4] => Self::NotKept,
             [5] => Self::WindowFull,
             [6] => Self::TooManySessions,
+            [7] => Self::NameReused,
+            [8, numbers @ ..] if numbers.len() == 24 => {
+                let mut fields = Fields(numbers);
+                Self::Usage(SessionUsage {
+                    sessions: fields.u64()?,
+                    named_requests: fields.u64()?,
+                    named_bytes: fields.u64()?,
+                })
+            }
             _ => return None,
         })
     }

@@ -17,6 +17,9 @@
 //! Any other bytes are a command for the machine, including those in the log from before the machine was in
 //! [`super::Sessions`]. The magic is eight random bytes, and the first of them occurs in no text, so no
 //! program writes them by accident. A command that begins with them all the same gets a header of kind 5.
+//!
+//! Two values ask for a reply that not every release gives: the session [`USAGE`], and a limit that
+//! [compares](Once::compares_commands). A replica that does not know them changes its state in the same way.
 
 use std::time::Duration;
 
@@ -24,7 +27,7 @@ use ::bytes::Bytes;
 
 use super::SessionId;
 use super::bytes::Fields;
-use super::limits::SessionLimits;
+use super::limits::{LIMIT_STEP, SessionLimits};
 use crate::id::LogIndex;
 use crate::time::ClusterTime;
 
@@ -44,9 +47,9 @@ pub enum Request {
         /// The machine's command.
         command: Bytes,
     },
-    /// Executes a command once, in a session of its own.
+    /// Executes a named request once.
     Once {
-        /// Its name and its session.
+        /// Its name and its limits.
         once: Once,
         /// The machine's command.
         command: Bytes,
@@ -70,14 +73,14 @@ pub struct Call {
     pub acknowledged_below: Sequence,
 }
 
-/// A command that opens its own session and is the only one in it.
+/// A named request: one command that needs no session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Once {
     /// A random number that the client has chosen. Repetitions have the same one.
     pub token: u128,
     /// From this time on the command is not applied any more, and may be forgotten.
     pub until: ClusterTime,
-    /// How many sessions the group may have.
+    /// How many sessions and named requests the group may have together.
     pub sessions_max: u32,
     /// How many bytes of the response are kept.
     pub response_bytes_max: u32,
@@ -133,6 +136,12 @@ const CLOSE: u8 = 4;
 const PLAIN: u8 = 5;
 const ONCE: u8 = 6;
 const PREFIX_BYTES: usize = MAGIC.len() + 2;
+
+/// No log reaches this index, so no session has it. Keeping it alive changes nothing, and is answered with
+/// the size of the tables.
+pub(super) const USAGE: SessionId = SessionId::new(LogIndex::new(0xfe75_7361_6765_3f9d));
+/// The last byte of a limit that [compares](Once::compares_commands). No round number ends with it.
+const COMPARES: u32 = 0xa7;
 
 impl Request {
     /// The bytes that stand in the log.
@@ -256,8 +265,19 @@ impl Request {
 }
 
 impl Once {
-    /// The limits of the session that it opens. That session ends at `until` and not by its lifetime.
-    pub(super) fn limits(&self) -> SessionLimits {
+    /// Whether the client wants an error if the name is in use for a different command, and understands that
+    /// reply. Otherwise it gets the response to the other command.
+    pub(super) fn compares_commands(&self) -> bool {
+        self.sessions_max % LIMIT_STEP == COMPARES
+    }
+
+    /// The largest limit up to `limit` that compares commands. `None` if there is none.
+    pub(super) fn comparing_limit(limit: u32) -> Option<u32> {
+        Some(limit - limit.checked_sub(COMPARES)? % LIMIT_STEP)
+    }
+
+    /// The limits of the request, as those of a session. It ends at `until` and not by its lifetime.
+    fn limits(&self) -> SessionLimits {
         SessionLimits {
             lifetime: Duration::from_micros(1),
             sessions_max: self.sessions_max,

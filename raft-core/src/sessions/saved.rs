@@ -12,7 +12,9 @@
 //!  answer:   | sequence (8) | length (4), or 0xffffffff if too large | response ... |
 //! ```
 //!
-//! All numbers are little-endian, times are in microseconds.
+//! All numbers are little-endian, times are in microseconds. A named request is a record with one answer, and
+//! its name (16) at the end. It has no lifetime, so that field holds the fingerprint of its command. Every
+//! release reads the field and writes it back unchanged.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -22,7 +24,9 @@ use ::bytes::Bytes;
 
 use super::bytes::Fields;
 use super::limits::SessionLimits;
-use super::table::{Answer, Session, Table};
+use super::named::{Fingerprint, Named};
+use super::reply::Answer;
+use super::table::{FrozenTable, Saved, Session, Table};
 use super::{Sequence, SessionId, SessionRecord};
 use crate::id::LogIndex;
 use crate::snapshot::SnapshotMeta;
@@ -45,11 +49,11 @@ pub(super) struct MachinePart {
 
 /// Writes the table if there are sessions, and then calls `machine` to write its bytes.
 pub(super) fn write_snapshot(
-    table: &Table,
+    table: &FrozenTable,
     machine: SnapshotView,
     out: &mut dyn Write,
 ) -> Result<(), StateMachineError> {
-    if table.iter().len() > 0 {
+    if table.sessions.len() + table.named.len() > 0 {
         write_table(table, out)?;
         return machine.write(out);
     }
@@ -125,7 +129,7 @@ impl WithoutTable<'_> {
             return Ok(());
         };
         if is_table_head(&first) {
-            write_table(&Table::default(), self.out)?;
+            write_table(&FrozenTable::default(), self.out)?;
         }
         self.out.write_all(&first)
     }
@@ -150,23 +154,38 @@ impl Write for WithoutTable<'_> {
     }
 }
 
-pub(super) fn write_table(table: &Table, out: &mut dyn Write) -> io::Result<()> {
+pub(super) fn write_table(table: &FrozenTable, out: &mut dyn Write) -> io::Result<()> {
     let mut out = Summed {
         inner: out,
         sum: 0,
         bytes: 0,
     };
-    let sessions = table.iter();
+    let count = table.sessions.len() + table.named.len();
     out.write_all(MAGIC)?;
     out.write_all(&VERSION.to_le_bytes())?;
-    out.write_all(&length(sessions.len())?.to_le_bytes())?;
-    for (id, session) in sessions {
-        let record = encode(id, session)?;
+    out.write_all(&length(count)?.to_le_bytes())?;
+    for (_, record) in encode_all(table) {
+        let record = record?;
         out.write_all(&length(record.len())?.to_le_bytes())?;
         out.write_all(&record)?;
     }
     let sum = out.sum;
     out.inner.write_all(&sum.to_le_bytes())
+}
+
+/// The records of both tables, in the order of the log.
+fn encode_all(table: &FrozenTable) -> impl Iterator<Item = (SessionId, io::Result<Vec<u8>>)> {
+    let mut sessions = table.sessions.iter().peekable();
+    let mut named = table.named.iter().peekable();
+    std::iter::from_fn(move || {
+        let next_session = sessions.peek().map(|(id, _)| **id);
+        match named.next_if(|named| next_session.is_none_or(|id| named.id < id)) {
+            Some(named) => Some((named.id, encode_named(named))),
+            None => sessions
+                .next()
+                .map(|(id, session)| (*id, encode(*id, session))),
+        }
+    })
 }
 
 /// Reads the table, and returns it with the number of its bytes.
@@ -215,15 +234,24 @@ fn read_table(from: &mut dyn Read) -> Result<(Table, u64), StateMachineError> {
 
 /// The record of one session, for a durable machine.
 pub(super) fn record(table: &Table, id: SessionId) -> Result<SessionRecord, StateMachineError> {
-    let state = match table.get(id) {
-        Some(session) => {
-            let mut bytes = encode(id, session)?;
-            bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
-            Some(bytes)
-        }
-        None => None,
-    };
+    let session = table.get(id).map(|session| encode(id, session));
+    let bytes = session.or_else(|| table.named(id).map(encode_named));
+    let state = bytes.transpose()?.map(with_checksum);
     Ok(SessionRecord { session: id, state })
+}
+
+/// Every record, for a durable machine.
+pub(super) fn records(table: &Table) -> Result<Vec<SessionRecord>, StateMachineError> {
+    let record = |(session, bytes): (SessionId, io::Result<Vec<u8>>)| {
+        let state = Some(with_checksum(bytes?));
+        Ok(SessionRecord { session, state })
+    };
+    encode_all(&table.frozen()).map(record).collect()
+}
+
+fn with_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
+    bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
+    bytes
 }
 
 /// Restores the table of a durable machine from its records.
@@ -265,13 +293,28 @@ fn encode(id: SessionId, session: &Session) -> io::Result<Vec<u8>> {
             Answer::TooLarge => out.extend_from_slice(&TOO_LARGE.to_le_bytes()),
         }
     }
-    if let Some(token) = session.token {
-        out.extend_from_slice(&token.to_le_bytes());
-    }
     Ok(out)
 }
 
-fn decode(record: &Bytes) -> Option<(SessionId, Session)> {
+fn encode_named(named: &Named) -> io::Result<Vec<u8>> {
+    let answers = named.answer.clone().map(|answer| (Sequence(1), answer));
+    let session = Session {
+        limits: SessionLimits {
+            lifetime: Duration::from_micros(named.fingerprint.0),
+            sessions_max: named.sessions_max,
+            window_max: 1,
+            response_bytes_max: named.response_bytes_max,
+        },
+        deadline: named.deadline,
+        floor: Sequence(1),
+        answers: answers.into_iter().collect(),
+    };
+    let mut out = encode(named.id, &session)?;
+    out.extend_from_slice(&named.name.to_le_bytes());
+    Ok(out)
+}
+
+fn decode(record: &Bytes) -> Option<(SessionId, Saved)> {
     let mut fields = Fields(record);
     let id = SessionId::new(LogIndex::new(fields.u64()?));
     let limits = SessionLimits {
@@ -295,21 +338,26 @@ fn decode(record: &Bytes) -> Option<(SessionId, Session)> {
         };
         answers.insert(sequence, answer);
     }
-    let token = match fields.0 {
-        [] => None,
-        _ => Some(fields.u128()?),
-    };
-    let session = Session {
-        limits,
+    if fields.0.is_empty() {
+        let session = Session {
+            limits,
+            deadline,
+            floor,
+            answers,
+        };
+        return Some((id, Saved::Session(session)));
+    }
+    let named = Named {
+        id,
+        name: fields.u128()?,
+        fingerprint: Fingerprint(limits.lifetime_micros()),
         deadline,
-        floor,
-        answers,
-        token,
+        sessions_max: limits.sessions_max,
+        response_bytes_max: limits.response_bytes_max,
+        answer: answers.remove(&Sequence(1)),
     };
-    // A session with a token has one command. Below the floor its answer would not be kept, and it would be
-    // applied again.
-    let is_possible = token.is_none() || floor == Sequence(1);
-    (is_possible && fields.0.is_empty()).then_some((id, session))
+    // A named request has one command, and no client that could acknowledge it.
+    (floor == Sequence(1) && fields.0.is_empty()).then_some((id, Saved::Named(named)))
 }
 
 /// Computes the checksum of the bytes that pass through.
@@ -372,7 +420,7 @@ mod tests {
         ] {
             let mut snapshot = Vec::new();
             write_snapshot(
-                &Table::default(),
+                &FrozenTable::default(),
                 SnapshotView::of_bytes(own),
                 &mut snapshot,
             )

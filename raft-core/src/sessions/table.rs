@@ -12,21 +12,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use ::bytes::Bytes;
 
 use super::limits::SessionLimits;
-use super::reply::Reply;
+use super::named::{Fingerprint, Named, NamedRequests, NamedTable};
+use super::reply::{Answer, Reply};
 use super::request::{Call, Once};
 use super::{Sequence, SessionId};
 use crate::id::LogIndex;
+use crate::node::SessionUsage;
 use crate::time::ClusterTime;
 
-/// Every open session. Replicas that have applied the same entries have equal tables.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// Every open session and named request. Replicas that have applied the same entries have equal tables.
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Table {
     sessions: BTreeMap<SessionId, Session>,
     deadlines: BTreeSet<(ClusterTime, SessionId)>,
-    /// The sessions of commands that are executed once, by token.
-    tokens: BTreeMap<u128, SessionId>,
+    named: NamedTable,
     /// The sessions that differ from the records of a durable machine.
     changed: BTreeSet<SessionId>,
+}
+
+/// The entries of a [`Table`] at one moment.
+#[derive(Debug, Default)]
+pub(super) struct FrozenTable {
+    pub(super) sessions: BTreeMap<SessionId, Session>,
+    pub(super) named: NamedRequests,
+}
+
+/// One entry of a table that was saved.
+#[derive(Debug)]
+pub(super) enum Saved {
+    Session(Session),
+    Named(Named),
 }
 
 /// One session.
@@ -38,25 +53,6 @@ pub(super) struct Session {
     /// The client knows the outcome of every command below this number.
     pub(super) floor: Sequence,
     pub(super) answers: BTreeMap<Sequence, Answer>,
-    /// Set if the session was opened by its only command. No other command may use, renew or close such a
-    /// session: its command would be applied again.
-    pub(super) token: Option<u128>,
-}
-
-/// The response that is known for an applied command.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
-    Response(Bytes),
-    TooLarge,
-}
-
-impl From<Answer> for Reply {
-    fn from(answer: Answer) -> Self {
-        match answer {
-            Answer::Response(response) => Self::Applied(response),
-            Answer::TooLarge => Self::NotKept,
-        }
-    }
 }
 
 /// The decision about a command.
@@ -81,129 +77,122 @@ impl Session {
             deadline: now.plus(limits.lifetime),
             floor: Sequence(1),
             answers: BTreeMap::new(),
-            token: None,
-        }
-    }
-
-    /// The part of `response` that is kept.
-    pub(super) fn answer(&self, response: &Bytes) -> Answer {
-        match u32::try_from(response.len()) {
-            Ok(length) if length <= self.limits.response_bytes_max => {
-                Answer::Response(response.clone())
-            }
-            Ok(_) | Err(_) => Answer::TooLarge,
         }
     }
 }
 
 impl Table {
-    /// Opens the session `id`. Returns false if there are too many sessions.
+    /// Opens the session `id`. Returns false if the tables have too many entries.
     pub(super) fn open(&mut self, id: SessionId, limits: SessionLimits, now: ClusterTime) -> bool {
-        self.open_as(id, Session::new(limits, now))
+        let has_room = self.has_room(limits.sessions_max);
+        if has_room {
+            self.insert(id, Session::new(limits, now));
+            self.changed.insert(id);
+        }
+        has_room
     }
 
-    /// The session of a command that is executed once. The first copy of the command in the log opens it
-    /// under `id`; later ones find it.
+    /// The entry of a named request. The first copy of the request in the log creates it under `id`; later
+    /// ones find it.
     ///
     /// # Errors
-    /// The reply if it is too late for the command, or if there are too many sessions.
+    /// The reply if it is too late for the request, if its name is in use for a different command, or if the
+    /// tables have too many entries.
     pub(super) fn open_once(
         &mut self,
         id: SessionId,
-        once: &Once,
+        (once, command): (&Once, &[u8]),
         now: ClusterTime,
     ) -> Result<SessionId, Reply> {
         if once.until <= now {
             return Err(Reply::Expired);
         }
-        if let Some(first) = self.tokens.get(&once.token) {
-            return Ok(*first);
-        }
-        let session = Session {
-            deadline: once.until,
-            token: Some(once.token),
-            ..Session::new(once.limits(), now)
+        let fingerprint = match once.compares_commands() {
+            true => Fingerprint::of(command),
+            false => Fingerprint::UNKNOWN,
         };
-        match self.open_as(id, session) {
-            true => Ok(id),
-            false => Err(Reply::TooManySessions),
+        match self.named.find(once.token) {
+            Some(first) if first.fingerprint.contradicts(fingerprint) => {
+                return Err(Reply::NameReused);
+            }
+            Some(first) => return Ok(first.id),
+            None if !self.has_room(once.sessions_max) => return Err(Reply::TooManySessions),
+            None => {}
         }
+        self.named.insert(Named {
+            id,
+            name: once.token,
+            fingerprint,
+            deadline: once.until,
+            sessions_max: once.sessions_max,
+            response_bytes_max: once.response_bytes_max,
+            answer: None,
+        });
+        self.changed.insert(id);
+        Ok(id)
     }
 
-    fn open_as(&mut self, id: SessionId, session: Session) -> bool {
-        let sessions_max = usize::try_from(session.limits.sessions_max).unwrap_or(usize::MAX);
-        if self.sessions.len() >= sessions_max {
+    /// Counts both tables, as every release does. Clients choose the limit accordingly (`room.rs`).
+    fn has_room(&self, entries_max: u32) -> bool {
+        self.len() < usize::try_from(entries_max).unwrap_or(usize::MAX)
+    }
+
+    /// Inserts an entry that was saved. Returns false if its id or its name is taken: a deadline without an
+    /// entry would never expire.
+    #[must_use]
+    pub(super) fn insert_saved(&mut self, id: SessionId, saved: Saved) -> bool {
+        if self.sessions.contains_key(&id) || self.named.get(id).is_some() {
             return false;
         }
-        self.insert(id, session);
+        match saved {
+            Saved::Session(session) => self.insert(id, session),
+            Saved::Named(named) if self.named.find(named.name).is_some() => return false,
+            Saved::Named(named) => self.named.insert(named),
+        }
+        true
+    }
+
+    /// Inserts a session whose id is new.
+    fn insert(&mut self, id: SessionId, session: Session) {
+        self.deadlines.insert((session.deadline, id));
+        self.sessions.insert(id, session);
+    }
+
+    /// Ends a session. Returns false if it does not exist.
+    pub(super) fn close(&mut self, id: SessionId) -> bool {
+        let Some(session) = self.sessions.remove(&id) else {
+            return false;
+        };
+        self.deadlines.remove(&(session.deadline, id));
         self.changed.insert(id);
         true
     }
 
-    /// Inserts a session that was saved. Returns false if its id or its token is taken: a deadline without
-    /// a session would never expire.
-    #[must_use]
-    pub(super) fn insert_saved(&mut self, id: SessionId, session: Session) -> bool {
-        let has_token = |token| self.tokens.contains_key(&token);
-        let is_new = !self.sessions.contains_key(&id) && !session.token.is_some_and(has_token);
-        if is_new {
-            self.insert(id, session);
-        }
-        is_new
-    }
-
-    /// Inserts a session whose id and token are new.
-    pub(super) fn insert(&mut self, id: SessionId, session: Session) {
-        self.deadlines.insert((session.deadline, id));
-        self.tokens.extend(session.token.map(|token| (token, id)));
-        self.sessions.insert(id, session);
-    }
-
-    /// Ends a session at its client's request. Returns false if it does not exist.
-    pub(super) fn close(&mut self, id: SessionId) -> bool {
-        let is_open = self.sessions.get(&id).is_some_and(|s| s.token.is_none());
-        if is_open {
-            self.remove(id);
-        }
-        is_open
-    }
-
-    fn remove(&mut self, id: SessionId) {
-        if let Some(session) = self.sessions.remove(&id) {
-            self.forget(id, &session);
-            self.changed.insert(id);
-        }
-    }
-
-    fn forget(&mut self, id: SessionId, session: &Session) {
-        self.deadlines.remove(&(session.deadline, id));
-        if let Some(token) = &session.token {
-            self.tokens.remove(token);
-        }
-    }
-
-    /// Ends the sessions with an index after `last`, which were opened in another log. This log may still
-    /// give their names to others.
+    /// Ends the entries with an index after `last`, which were made in another log. This log may still give
+    /// their ids to others.
     pub(super) fn end_after(&mut self, last: LogIndex) {
-        let later = self.sessions.split_off(&SessionId::new(last.next()));
-        for (id, session) in later {
-            self.forget(id, &session);
+        let first = SessionId::new(last.next());
+        for (id, session) in self.sessions.split_off(&first) {
+            self.deadlines.remove(&(session.deadline, id));
         }
+        self.named.end_from(first);
     }
 
-    /// Ends the sessions that were not used for their lifetime. Called with the time of every command.
+    /// Ends the entries whose deadline has come. Called with the time of every command.
     pub(super) fn expire(&mut self, now: ClusterTime) {
         while let Some((deadline, id)) = self.deadlines.first().copied()
             && deadline <= now
         {
-            self.remove(id);
+            self.close(id);
+        }
+        while let Some(id) = self.named.expire_one(now) {
+            self.changed.insert(id);
         }
     }
 
     /// Extends the lifetime of a session that is used. Returns false if it does not exist.
     pub(super) fn renew(&mut self, id: SessionId, now: ClusterTime) -> bool {
-        let session = self.sessions.get_mut(&id);
-        let Some(session) = session.filter(|session| session.token.is_none()) else {
+        let Some(session) = self.sessions.get_mut(&id) else {
             return false;
         };
         let deadline = now.plus(session.limits.lifetime).max(session.deadline);
@@ -240,26 +229,45 @@ impl Table {
     /// Records the response to an applied command, unless the client has acknowledged it meanwhile.
     pub(super) fn applied(&mut self, id: SessionId, sequence: Sequence, response: &Bytes) {
         let Some(session) = self.sessions.get_mut(&id) else {
+            if self.named.applied(id, response) {
+                self.changed.insert(id);
+            }
             return;
         };
         if sequence >= session.floor {
-            let answer = session.answer(response);
+            let answer = Answer::of(response, session.limits.response_bytes_max);
             session.answers.insert(sequence, answer);
             self.changed.insert(id);
         }
-    }
-
-    /// The recorded response to a command.
-    pub(super) fn answer(&self, (id, sequence): (SessionId, Sequence)) -> Option<Answer> {
-        self.get(id)?.answers.get(&sequence).cloned()
     }
 
     pub(super) fn get(&self, id: SessionId) -> Option<&Session> {
         self.sessions.get(&id)
     }
 
-    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (SessionId, &Session)> {
-        self.sessions.iter().map(|(id, session)| (*id, session))
+    pub(super) fn named(&self, id: SessionId) -> Option<&Named> {
+        self.named.get(id)
+    }
+
+    /// The number of sessions and named requests.
+    pub(super) fn len(&self) -> usize {
+        self.sessions.len() + self.named.len()
+    }
+
+    pub(super) fn usage(&self) -> SessionUsage {
+        SessionUsage {
+            sessions: self.sessions.len() as u64,
+            named_requests: self.named.len() as u64,
+            named_bytes: self.named.bytes(),
+        }
+    }
+
+    /// The entries as they are now, for a snapshot.
+    pub(super) fn frozen(&self) -> FrozenTable {
+        FrozenTable {
+            sessions: self.sessions.clone(),
+            named: self.named.requests().clone(),
+        }
     }
 
     /// The sessions that have changed since the last call.
@@ -381,14 +389,17 @@ mod tests {
             response_bytes_max: 4,
         };
         let other = Once { token: 8, ..once };
-        assert_eq!(table.open_once(id(1), &once, at(0)), Ok(id(1)));
-        assert_eq!(table.open_once(id(2), &once, at(4)), Ok(id(1)));
+        assert_eq!(table.open_once(id(1), (&once, b""), at(0)), Ok(id(1)));
+        assert_eq!(table.open_once(id(2), (&once, b""), at(4)), Ok(id(1)));
         assert_eq!(table.judge(call(1, 1, 1), at(4)), Verdict::Expired);
         assert!(!table.close(id(1)) && !table.renew(id(1), at(4)));
         let full = Err(Reply::TooManySessions);
-        assert_eq!(table.open_once(id(3), &other, at(4)), full);
+        assert_eq!(table.open_once(id(3), (&other, b""), at(4)), full);
         table.expire(at(5));
-        assert_eq!(table.open_once(id(4), &once, at(5)), Err(Reply::Expired));
+        assert_eq!(
+            table.open_once(id(4), (&once, b""), at(5)),
+            Err(Reply::Expired)
+        );
         assert_eq!(table, {
             let mut empty = Table::default();
             empty.changed.insert(id(1));

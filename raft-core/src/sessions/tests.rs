@@ -125,7 +125,7 @@ fn snapshot_of(machine: &mut impl StateMachine) -> Vec<u8> {
     bytes
 }
 
-fn meta(bytes: &[u8]) -> SnapshotMeta {
+pub(super) fn meta(bytes: &[u8]) -> SnapshotMeta {
     meta_at(1_000, bytes)
 }
 
@@ -163,7 +163,7 @@ fn a_session_beyond_the_end_of_a_restored_state_is_ended() {
         assert!(table.open(id, SessionLimits::default(), now));
     }
     let mut bytes = Vec::new();
-    saved::write_table(&table, &mut bytes).unwrap();
+    saved::write_table(&table.frozen(), &mut bytes).unwrap();
     Counter::default()
         .snapshot()
         .unwrap()

@@ -19,6 +19,7 @@ use crate::node::pending_proposals::Responder;
 use crate::node::reply_queue::ReplySender;
 use crate::node::request::Request;
 use crate::node::results::ReadResult;
+use crate::node::session_usage::SessionMeter;
 use crate::node::snapshotting::SnapshotResult;
 use crate::node::stated_addresses::change_of;
 use crate::node::status::{Counters, ReadMode, ReadPoint, Status};
@@ -190,6 +191,7 @@ impl EventLoop {
                 ..self.counters
             },
             peer_connections: self.transport.connections(),
+            sessions: self.shared.session_meter.as_ref().map(SessionMeter::usage),
             latencies: self.latency.measured.clone(),
             proposals_waiting: self.pending.proposals(),
             disk_free: self.workers.disk.as_ref().and_then(DiskSpace::free_bytes),

@@ -1,0 +1,54 @@
+//! Gives each of the two tables a limit of its own.
+//!
+//! Replicas admit a session or a named request by one rule: both tables together hold fewer entries than
+//! the number in the request. Every release applies that rule, so replicas of different releases agree, and
+//! it must not change. The client chooses the number:
+//!
+//! 1. The first attempt uses a number that is safe without knowing the tables.
+//! 2. If that is rejected, the client asks for the [usage](super::request::USAGE) of the tables. If its own
+//!    table has room, it repeats the request with a number that leaves the other table out.
+
+use super::limits::{NAMED_BYTES, NamedLimits};
+use super::request::Once;
+use crate::node::SessionUsage;
+
+/// The table in which a request needs room, with its limit.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Room {
+    /// The table of sessions, with the largest number of sessions.
+    Session(u32),
+    Named(NamedLimits),
+}
+
+/// The number of named requests that may arrive between the two steps without taking a session's place.
+const HEADROOM: u64 = 4_096;
+
+impl Room {
+    /// The number for the first attempt.
+    pub(super) fn first_limit(self) -> u32 {
+        self.limit(SessionUsage::default()).unwrap_or(1)
+    }
+
+    /// The number for tables of this size. `None` if the request's own table is full.
+    pub(super) fn limit(self, usage: SessionUsage) -> Option<u32> {
+        let named = usage.named_requests;
+        match self {
+            Self::Session(sessions_max) => {
+                let others = saturated(named.saturating_add(named.min(HEADROOM)));
+                let has_room = usage.sessions < u64::from(sessions_max);
+                has_room.then(|| sessions_max.saturating_add(others))
+            }
+            Self::Named(limits) => {
+                let entries = usage.sessions.saturating_add(named);
+                let free = limits.table_bytes_max.saturating_sub(usage.named_bytes);
+                let fitting = free / (NAMED_BYTES + u64::from(limits.response_bytes_max));
+                let limit = Once::comparing_limit(saturated(entries.saturating_add(fitting)))?;
+                (u64::from(limit) > entries).then_some(limit)
+            }
+        }
+    }
+}
+
+fn saturated(number: u64) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
