@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use raft_core::address::AddressForm;
 use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::ser::{Serialize, Serializer};
 
@@ -28,25 +29,12 @@ impl Address {
 impl FromStr for Address {
     type Err = InvalidAddress;
 
-    /// Checks the form: a host that is not empty, a colon, a port from 1 to 65535.
+    /// Checks the form: a host that is not empty, a colon, a port from 1 to 65535, at most 255 bytes.
     fn from_str(text: &str) -> Result<Self, InvalidAddress> {
-        let fail = |why| {
-            let text = text.to_owned();
-            Err(InvalidAddress { text, why })
-        };
-        let Some((host, port)) = text.rsplit_once(':') else {
-            return fail("it has no port");
-        };
-        if host.is_empty() || host.contains(char::is_whitespace) {
-            return fail("its host is empty or contains a space");
-        }
-        let has_brackets = host.starts_with('[') && host.ends_with(']');
-        if host.contains(':') && !has_brackets {
-            return fail("an IPv6 host needs brackets");
-        }
-        match port.parse::<u16>() {
-            Ok(0) | Err(_) => fail("its port is not a number from 1 to 65535"),
-            Ok(_) => Ok(Self(text.to_owned())),
+        let text = text.to_owned();
+        match AddressForm::HostPort.check(&text) {
+            Ok(()) => Ok(Self(text)),
+            Err(why) => Err(InvalidAddress { text, why }),
         }
     }
 }

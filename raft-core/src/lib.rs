@@ -40,6 +40,7 @@
 //! without input and output ([`consensus`]), the contracts ([`store`], [`transport`], [`state_machine`]),
 //! and the node that connects them ([`node`]).
 
+pub mod address;
 pub mod change;
 pub mod codec;
 pub mod config;

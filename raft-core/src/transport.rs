@@ -14,8 +14,9 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use crate::address::AddressForm;
 use crate::hard_state::Identity;
-use crate::id::{LogId, LogIndex, NodeId, Term};
+use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::membership::Peer;
 use crate::message::Message;
 use crate::snapshot::SnapshotMeta;
@@ -56,6 +57,25 @@ pub trait Transport: Send + Sync + 'static {
     ///
     /// Does nothing by default, which is enough for a transport that finds nodes without addresses.
     fn connect(&self, _to: &Peer) {}
+
+    /// Tells the transport the addresses in the membership: after `start`, and after each change. A transport
+    /// that reports [stated addresses](Inbox::address_stated) needs them to tell a member that has moved from a
+    /// copy of it. Never waits. Does nothing by default.
+    fn set_members(&self, members: &[Peer]) {
+        let _ = members;
+    }
+
+    /// Tells the transport the addresses in the node's configuration, once, after `start`. It should dial them
+    /// when the addresses in the membership fail, because all members may have moved at once. Never waits. Does
+    /// nothing by default.
+    fn set_fallback_addresses(&self, configured: &[Peer]) {
+        let _ = configured;
+    }
+
+    /// The form of the addresses that the transport dials. The node rejects a new address of a different form.
+    fn address_form(&self) -> AddressForm {
+        AddressForm::Opaque
+    }
 
     /// Streams a snapshot to `to` on a lane of its own, on a thread that may block. A receiver that has
     /// part of it already is sent the rest.
@@ -134,6 +154,17 @@ pub enum Inbound {
         /// The address, in the form of [`Member::address`](crate::membership::Member::address).
         address: String,
     },
+    /// A second process claims to be a member that still answers. The transport has rejected it.
+    DuplicateNode {
+        /// The member.
+        node: NodeId,
+        /// The address at which the member answers.
+        address: String,
+        /// The address that the second process has stated.
+        duplicate: String,
+    },
+    /// A node of this group with a later recovery epoch has dialed this node. The transport has rejected it.
+    LaterEpoch(RecoveryEpoch),
     /// A snapshot arrived and is durable.
     SnapshotReceived {
         /// The sender.
@@ -241,12 +272,31 @@ impl Inbox {
 
     /// Tells the node where `node` is reached, according to that node. If the membership has another
     /// address, the leader changes it. Call this for every new connection, and only with an address from
-    /// that node's settings, never with one that was guessed from the connection.
+    /// that node's settings, never with one that was guessed from the connection. If the member still answers
+    /// at its former address, reject the connection and call [`Inbox::duplicate_node`] instead.
     pub fn address_stated(&self, node: NodeId, address: String) {
         // If the lane is full, this is lost. The next connection states the address again.
         let _ = self
             .control
             .try_send(Inbound::AddressStated { node, address });
+    }
+
+    /// Tells the node that a process at `duplicate` claims to be `node`, which still answers at `address`.
+    /// The node logs each call, so do not repeat it for every connection.
+    pub fn duplicate_node(&self, node: NodeId, address: String, duplicate: String) {
+        // If the lane is full, this is lost. The transport reports a lasting duplicate again.
+        let _ = self.control.try_send(Inbound::DuplicateNode {
+            node,
+            address,
+            duplicate,
+        });
+    }
+
+    /// Tells the node that a node of its cluster and group has dialed it, and was rejected because it has this
+    /// later recovery epoch. A node without data can then [join that epoch](crate::node::Node::later_epoch).
+    pub fn later_epoch(&self, epoch: RecoveryEpoch) {
+        // If the lane is full, this is lost. The other node dials again.
+        let _ = self.control.try_send(Inbound::LaterEpoch(epoch));
     }
 
     /// Tells the node that the receiver of a snapshot has confirmed `confirmed` bytes of it, more than

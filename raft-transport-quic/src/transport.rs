@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use raft_core::Identity;
+use raft_core::address::AddressForm;
 use raft_core::membership::Peer;
 use raft_core::message::Message;
 use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
@@ -81,6 +82,18 @@ impl Transport for QuicTransport {
 
     fn connect(&self, to: &Peer) {
         self.shared.connect(to);
+    }
+
+    fn set_members(&self, members: &[Peer]) {
+        self.shared.set_members(members);
+    }
+
+    fn set_fallback_addresses(&self, configured: &[Peer]) {
+        self.shared.set_fallback_addresses(configured);
+    }
+
+    fn address_form(&self) -> AddressForm {
+        AddressForm::HostPort
     }
 
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {

@@ -107,7 +107,8 @@ impl TransportConfig {
         self.check_that_nothing_is_zero()?;
         let is_address = |text: &str| {
             let port = text.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
-            text.len() <= Hello::ADDRESS_BYTES_MAX && matches!(port, Some(Ok(1..)))
+            let is_printable = !text.contains(char::is_control);
+            text.len() <= Hello::ADDRESS_BYTES_MAX && is_printable && matches!(port, Some(Ok(1..)))
         };
         if !self.advertise.is_empty() && !is_address(&self.advertise) {
             return Err(format!(

@@ -1,13 +1,16 @@
-//! Facts about each peer that outlast its connections: the address that it states, how often it has dialed,
+//! Facts about each peer that outlast its connections: its addresses, how often it has dialed,
 //! and the problems that were logged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raft_core::id::NodeId;
+use raft_core::membership::Peer;
 use raft_core::wire::FrameKind;
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+use crate::duplicates::Dispute;
 
 /// One [`Contact`] for each peer that was dialed, or has dialed. Bounded.
 #[derive(Debug, Default)]
@@ -22,6 +25,8 @@ pub(crate) struct Contact {
     /// The problems that were logged since the peer was last reached.
     told: Mutex<BTreeSet<String>>,
     heard: Mutex<Heard>,
+    /// Locked while a new address of the peer is checked.
+    pub(crate) dispute: tokio::sync::Mutex<Option<Dispute>>,
 }
 
 /// The last frames on the control lane from a peer to this node.
@@ -37,6 +42,12 @@ pub(crate) struct Heard {
 struct Known {
     /// The address that the peer has stated in its last hello. Empty if it has stated none.
     address: String,
+    /// Whether that address is from the peer's settings, and was accepted under the current `recorded` one.
+    is_accepted: bool,
+    /// The peer's address in the membership. Empty if it is not a member.
+    recorded: String,
+    /// The peer's address in this node's configuration. Empty if that has none.
+    configured: String,
     /// The number of times that the peer has dialed this node.
     calls: u64,
     /// Connections to the peer that are older than this are no longer answered, although a newer one is.
@@ -54,8 +65,35 @@ impl Contacts {
         Arc::clone(self.lock().entry(peer).or_default())
     }
 
-    /// Records a peer's hello, with the address that it states.
-    pub(crate) fn called(&self, caller: NodeId, address: &str) {
+    /// Records the addresses in the membership.
+    pub(crate) fn set_members(&self, members: &[Peer]) {
+        let members: BTreeMap<NodeId, &str> = members
+            .iter()
+            .map(|peer| (peer.id, peer.address.as_str()))
+            .collect();
+        let mut peers = self.lock();
+        for id in members.keys() {
+            peers.entry(*id).or_default();
+        }
+        for (id, contact) in peers.iter() {
+            let address = members.get(id).copied().unwrap_or_default();
+            contact.known.send_modify(|known| {
+                known.is_accepted &= known.recorded == address;
+                address.clone_into(&mut known.recorded);
+            });
+        }
+    }
+
+    /// Records the addresses in this node's configuration.
+    pub(crate) fn set_fallbacks(&self, configured: &[Peer]) {
+        for peer in configured {
+            let known = &self.of(peer.id).known;
+            known.send_modify(|known| known.configured.clone_from(&peer.address));
+        }
+    }
+
+    /// Records a peer's hello, with its address. `is_stated` tells whether that is from the peer's settings.
+    pub(crate) fn called(&self, caller: NodeId, address: &str, is_stated: bool) {
         let contact = {
             let mut peers = self.lock();
             if peers.len() >= CALLERS_MAX && !peers.contains_key(&caller) {
@@ -67,6 +105,7 @@ impl Contacts {
             known.calls += 1;
             if !address.is_empty() {
                 address.clone_into(&mut known.address);
+                known.is_accepted = is_stated;
             }
         });
     }
@@ -76,7 +115,7 @@ impl Contacts {
         self.lock().get(&peer).map(Arc::clone)
     }
 
-    /// The address that `peer` has stated, if any.
+    /// The address that `peer` has stated, or else its configured one, if any.
     pub(crate) fn address(&self, peer: NodeId) -> Option<String> {
         self.find(peer)?.other_than("")
     }
@@ -87,16 +126,28 @@ impl Contacts {
 }
 
 impl Contact {
-    /// The address that the peer has stated, if it differs from `address`.
+    /// The address to try if `address` fails, if there is one.
     pub(crate) fn other_than(&self, address: &str) -> Option<String> {
-        let said = &self.known.borrow().address;
-        (!said.is_empty() && said != address).then(|| said.clone())
+        self.known.borrow().other_than(address).map(str::to_owned)
     }
 
-    /// Waits until the peer states another address than `address`.
+    /// Waits until there is an address to try if `address` fails.
     pub(crate) async fn moved_from(&self, address: &str) -> String {
-        let is_elsewhere = |known: &Known| !known.address.is_empty() && known.address != address;
-        self.when(is_elsewhere).await.address
+        let known = self.when(|known| known.other_than(address).is_some()).await;
+        known.other_than(address).unwrap_or_default().to_owned()
+    }
+
+    /// The addresses at which the peer must not answer, if a process that states `claimed` is to be accepted.
+    pub(crate) fn rivals_of(&self, claimed: &str) -> Vec<String> {
+        let known = self.known.borrow();
+        let accepted = known.is_accepted.then_some(&known.address);
+        let addresses = [&known.recorded].into_iter().chain(accepted);
+        let mut rivals: Vec<String> = addresses.filter(|at| !at.is_empty()).cloned().collect();
+        rivals.dedup();
+        if rivals.iter().any(|address| address == claimed) {
+            rivals.clear();
+        }
+        rivals
     }
 
     /// The number of times that the peer has dialed so far.
@@ -153,6 +204,16 @@ impl Contact {
     }
 }
 
+impl Known {
+    /// The address in the peer's last hello, unless that is `address`. Before any hello, which is newer, the
+    /// address in the configuration.
+    fn other_than(&self, address: &str) -> Option<&str> {
+        let mut known = [&self.address, &self.configured].into_iter();
+        let newest = known.find(|other| !other.is_empty())?;
+        (newest != address).then_some(newest.as_str())
+    }
+}
+
 impl Heard {
     /// A frame of this kind has arrived now.
     pub(crate) fn note(&mut self, kind: FrameKind) {
@@ -174,7 +235,7 @@ mod tests {
         let caller = NodeId::new(1);
         assert_eq!(contacts.address(caller), None);
         for said in ["a:1", "b:1", ""] {
-            contacts.called(caller, said);
+            contacts.called(caller, said, true);
         }
         assert_eq!(contacts.address(caller).as_deref(), Some("b:1"));
         let contact = contacts.of(caller);
@@ -185,7 +246,7 @@ mod tests {
     fn callers_without_end_take_no_memory_without_end() {
         let contacts = Contacts::default();
         for caller in 0..2_000 {
-            contacts.called(NodeId::new(caller), "a:1");
+            contacts.called(NodeId::new(caller), "a:1", true);
         }
         assert_eq!(contacts.lock().len(), CALLERS_MAX);
     }

@@ -20,8 +20,8 @@ impl Context {
     /// Connects to `peer` and completes the handshake. The outcome is counted and logged.
     ///
     /// The peer is dialed at `address`, which comes from the membership. If that fails, it is dialed at the
-    /// address in its last hello, because it may have moved after this node last received a membership. The
-    /// handshake proves that it is the right node at either address.
+    /// address in its last hello, or else at its configured one, because it may have moved after this node
+    /// last received a membership. The handshake proves that it is the right node at either address.
     pub(crate) async fn dial(
         &self,
         (peer, address): (NodeId, &str),
@@ -61,8 +61,8 @@ impl Context {
         }
     }
 
-    /// Dials the address in the membership. As soon as that fails or hangs, also dials the address that the
-    /// peer has stated. The first stream counts.
+    /// Dials the address in the membership. As soon as that fails or hangs, also dials the peer's other
+    /// address. The first stream counts.
     async fn reach_anywhere(
         &self,
         (peer, address): (NodeId, &str),

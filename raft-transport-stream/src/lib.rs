@@ -18,8 +18,14 @@
 //!
 //! **Addresses.** A peer is dialed at its address in the membership. A node that belongs to no group yet
 //! knows no addresses, and one that was away may know old ones. So if the membership's address is missing
-//! or does not work, the peer is dialed at the address in its own last hello. If a node's
-//! [settings](TransportConfig::advertise) state its address, the leader records it in the membership.
+//! or does not work, the peer is dialed at the address in its own last hello, or before any hello at its address
+//! in this node's configuration. If a node's [settings](TransportConfig::advertise) state its address, the
+//! leader records it in the membership.
+//!
+//! **Duplicates.** Before a peer that states a new address is heard, its known address is probed, for up to
+//! [`connect_timeout`](TransportConfig::connect_timeout). If a different process answers there as the same
+//! node, the new one is a copy. It is rejected until that process has been silent for
+//! [`idle_timeout`](TransportConfig::idle_timeout), and the node is told both addresses.
 //!
 //! **Silence.** A connection that is not answered although there are messages to send is replaced by a new
 //! one ([`TransportConfig::answer_timeout`]). So after a failure of the network nothing waits until the
@@ -50,6 +56,7 @@ mod context;
 mod deprecated;
 mod dialer;
 mod dialing;
+mod duplicates;
 mod epoch_warnings;
 mod handshake;
 mod hedge;

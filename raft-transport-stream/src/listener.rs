@@ -118,16 +118,18 @@ impl IncomingStreams {
         };
         let mut link = Connection::new(context, stream);
         let progress = link.progress.clone();
-        let within = context.config.handshake_timeout.0;
-        let hello = match handshake::accept(&mut link, context.local, within).await {
-            Ok(hello) => hello,
+        let hello = match self.greet(&mut link).await {
+            Ok(Some(hello)) => hello,
+            Ok(None) => return link.finish().await,
             Err(error) => {
                 self.log(&from, None, &error);
                 return context.conclude(&mut link, &error).await;
             }
         };
         context.counters.accepted.add(1);
-        context.contacts.called(hello.from.node, &hello.address);
+        context
+            .contacts
+            .called(hello.from.node, &hello.address, hello.is_stated);
         if hello.is_stated {
             let (caller, address) = (hello.from.node, hello.address.clone());
             context.inbox.address_stated(caller, address);
@@ -155,6 +157,16 @@ impl IncomingStreams {
             self.log(&from, Some(&hello), &error);
             context.conclude(&mut link, &error).await;
         }
+    }
+
+    /// The hello of a dialer that may send messages. `None` if it was a probe.
+    async fn greet(&self, link: &mut Connection<'_>) -> Result<Option<Hello>, LinkError> {
+        let hello = handshake::accept(link, &self.context).await?;
+        // Checked after the answer, because a probe may take as long as the dialer waits for it.
+        if let Some(hello) = &hello {
+            self.context.check_claim(hello).await?;
+        }
+        Ok(hello)
     }
 
     async fn listen(&self, link: &mut Connection<'_>, hello: &Hello) -> Result<(), LinkError> {
@@ -261,8 +273,11 @@ impl IncomingStreams {
             matches!(error, LinkError::Io(error) if HandshakeFailed::within(error).is_some());
         let refused = error.refusal().is_some()
             || (matches!(error, LinkError::RefusedByPeer(_)) && !error.is_stop());
-        // The context logs a different recovery epoch, once.
-        if (refused && error.other_epoch().is_none()) || auth_failure {
+        // The context logs a different recovery epoch once, and the node logs a duplicate.
+        let is_duplicate = error
+            .refusal()
+            .is_some_and(|refusal| refusal.reason == RefusalReason::DuplicateNode);
+        if (refused && error.other_epoch().is_none() && !is_duplicate) || auth_failure {
             tracing::warn!(%node, peer, %from, ?lane, "a caller was turned away: {error}");
         } else {
             tracing::debug!(%node, peer, %from, ?lane, "a caller is gone: {error}");

@@ -141,6 +141,18 @@ impl Transport for StreamTransport {
         }
     }
 
+    fn set_members(&self, members: &[Peer]) {
+        if let State::Running(running) = &*self.state() {
+            running.context.contacts.set_members(members);
+        }
+    }
+
+    fn set_fallback_addresses(&self, configured: &[Peer]) {
+        if let State::Running(running) = &*self.state() {
+            running.context.contacts.set_fallbacks(configured);
+        }
+    }
+
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
         if let State::Running(running) = &*self.state() {
             let context = Arc::clone(&running.context);

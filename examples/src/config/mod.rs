@@ -52,7 +52,7 @@ pub struct ServerConfig {
     #[serde(default, skip_serializing_if = "is_default")]
     pub autopilot: Autopilot,
     /// The recovery epoch of the cluster that a new node joins; zero if it was never recovered. It is used
-    /// only if the directory is empty. `kv recover --follow PLAN` does the same.
+    /// only if the directory has no data. Without it, such a node learns the epoch when the cluster reaches it.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub recovery_epoch: u64,
     /// Whether a node that finds its data damaged repairs itself. It moves the damaged files to `damaged-1`
@@ -72,7 +72,8 @@ pub struct ServerConfig {
     pub raft: BackendConfig,
     /// The nodes that found the cluster by their numbers, including this one. They must be the same in the file of
     /// each, so that there is never a second cluster. Later the cluster itself knows its members and their
-    /// addresses. Then only this node's own table is used, which tells the cluster the node's address.
+    /// addresses. Then this node's own table tells the cluster the node's address, and the others are tried if the
+    /// addresses that the cluster knows fail.
     ///
     /// A node that joins a running cluster needs no table, or only its own. Without one, the node is reached where it
     /// listens.

@@ -52,15 +52,25 @@ pub async fn serve(path: &Path, options: ServeOptions) -> Result<(), Failure> {
     };
     let mut told_to_stop = pin!(told_to_stop);
     warn_of(&config);
-    // A directory is rebuilt only a few times, so this loop ends.
-    while let End::Damage(reason) =
-        live((path, &config), told_to_stop.as_mut(), &mut hangups).await?
-    {
-        rebuild(&config, &reason).await?;
+    let mut epoch = RecoveryEpoch::default();
+    // A directory is rebuilt only a few times, and each epoch is joined once, so this loop ends.
+    loop {
+        match live((path, &config), epoch, told_to_stop.as_mut(), &mut hangups).await? {
+            End::AsTold => return Ok(()),
+            End::Damage(reason) => rebuild(&config, &reason).await?,
+            End::LaterEpoch(later) => {
+                tracing::info!(
+                    "node {} starts again, to join recovery epoch {later}",
+                    config.id
+                );
+                epoch = later;
+                // The next start reports any error.
+                drop(when_closed(|| config.raft.open_stores()).await);
+            }
+        }
         // The file may have changed since the start. If it cannot be used now, the former settings stay.
         config = ServerConfig::read(path).unwrap_or(config);
     }
-    Ok(())
 }
 
 /// The reason why the node has ended.
@@ -68,18 +78,22 @@ enum End {
     AsTold,
     /// Data was damaged, and the node is to repair itself.
     Damage(String),
+    /// The node has no data, and its cluster has this recovery epoch.
+    LaterEpoch(RecoveryEpoch),
 }
 
-/// Starts the node, and serves until it is told to stop, or finds damage.
+/// Starts the node, and serves until it is told to stop, or has to start again. `epoch` is the recovery epoch
+/// that it has learnt from the cluster.
 async fn live(
     (path, config): (&Path, &ServerConfig),
+    epoch: RecoveryEpoch,
     told_to_stop: impl Future<Output = ()>,
     hangups: &mut Hangups,
 ) -> Result<End, Failure> {
     let listener = TcpListener::bind(config.http.as_str())
         .await
         .or_fail(|| format!("cannot listen for clients on {}", config.http))?;
-    let (node, state) = match start(config).await? {
+    let (node, state) = match start(config, epoch).await? {
         Ok(started) => started,
         Err(damage) => return Ok(End::Damage(damage)),
     };
@@ -108,26 +122,31 @@ async fn live(
     let mut ended = None;
     let stop = async {
         tokio::select! {
-            reason = node.stopped() => ended = Some(reason),
+            end = node.later_epoch() => ended = Some(end),
             () = told_to_stop => {}
             () = Box::pin(reload.at_each(hangups)) => {} // It never ends.
         }
     };
     api.serve(listener, stop).await;
-    if let Some(reason) = ended {
-        let stopped = Failure::new(format!("node {}: {}", config.id, Failure::of(&reason)));
+    if let Some(Err(reason)) = &ended {
+        let stopped = Failure::new(format!("node {}: {}", config.id, Failure::of(reason)));
         return damage_or(config, reason.is_damage(), stopped).map(End::Damage);
     }
     tracing::info!("node {} stops", config.id);
     node.shutdown()
         .await
         .or_fail(|| format!("node {} did not stop cleanly", config.id))?;
-    Ok(End::AsTold)
+    Ok(ended
+        .and_then(Result::ok)
+        .map_or(End::AsTold, End::LaterEpoch))
 }
 
 /// Starts the node. Returns the description of the damage if the data is damaged and the node is to repair
 /// itself.
-async fn start(config: &ServerConfig) -> Result<Result<(Node, SharedState), String>, Failure> {
+async fn start(
+    config: &ServerConfig,
+    epoch: RecoveryEpoch,
+) -> Result<Result<(Node, SharedState), String>, Failure> {
     let transport = config.backends().bind_transport();
     let transport = transport.map_err(|error| Failure::of(&error))?;
     let stores = match config.raft.open_stores() {
@@ -145,7 +164,7 @@ async fn start(config: &ServerConfig) -> Result<Result<(Node, SharedState), Stri
         .session_meter(meter)
         .cluster(ClusterId::from_name(&config.cluster))
         .config(config.raft.tuning.clone())
-        .recovery_epoch(RecoveryEpoch::new(config.recovery_epoch));
+        .recovery_epoch(epoch.max(RecoveryEpoch::new(config.recovery_epoch)));
     if let Some(founders) = config.membership()? {
         builder = builder.initial_membership(founders);
     }
@@ -173,21 +192,24 @@ async fn rebuild(config: &ServerConfig, reason: &str) -> Result<(), Failure> {
         config.id
     );
     let store = config.raft.store_config();
+    let rebuilt = when_closed(|| store.rebuild(reason)).await;
+    let cannot = || format!("node {} cannot be rebuilt", config.id);
+    rebuilt.map(drop).or_fail(cannot)
+}
+
+/// Repeats `open` while the stopped node still has its directory.
+async fn when_closed<T>(open: impl Fn() -> Result<T, OpenError>) -> Result<T, OpenError> {
     let deadline = Instant::now() + CLOSED_WITHIN;
     loop {
-        match store.rebuild(reason) {
+        match open() {
             // A client's last request may still hold the node.
             Err(OpenError::Store {
                 source: StoreError::InUse { .. },
                 ..
-            }) if Instant::now() < deadline => {
-                sleep(CLOSED_WITHIN / 100).await;
-            }
-            rebuilt => {
-                let cannot = || format!("node {} cannot be rebuilt", config.id);
-                return rebuilt.map(drop).or_fail(cannot);
-            }
+            }) if Instant::now() < deadline => {}
+            opened => return opened,
         }
+        sleep(CLOSED_WITHIN / 100).await;
     }
 }
 

@@ -4,8 +4,9 @@ use std::fs;
 use std::time::Duration;
 
 use raft_admin::server::NodeReport;
+use raft_examples::config::{NodeName, ServerConfig};
 
-use crate::common::{PATIENCE, running, unhurried};
+use crate::common::{PATIENCE, http, running, unhurried};
 
 /// Only the configuration of the node that moves is edited. A node that was away meanwhile finds it too.
 #[tokio::test]
@@ -88,5 +89,55 @@ async fn a_peer_that_is_away_costs_one_line_however_long() {
         }
     }
     assert_eq!(lines("WARN").len(), 1, "{:?}", lines(""));
+    cluster.stop_all().await.unwrap();
+}
+
+#[tokio::test]
+async fn nodes_that_all_move_at_once_find_each_other_at_the_addresses_in_their_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = running(directory.path(), 2, |_| {}).await;
+    let client = cluster.client();
+    client.put("city", b"Delft", PATIENCE).await.unwrap();
+    cluster.stop_all().await.unwrap();
+    let addresses = [1, 2].map(|id| cluster.relocate(id).unwrap());
+    for id in [1, 2] {
+        let mut config = ServerConfig::read(&cluster.config_path(id)).unwrap();
+        for (peer, address) in (1..).zip(&addresses) {
+            config.peers.get_mut(&NodeName(peer)).unwrap().raft = address.parse().unwrap();
+        }
+        fs::write(cluster.config_path(id), config.to_string()).unwrap();
+    }
+    cluster.start_all().unwrap();
+    let knows = |report: &NodeReport| {
+        report
+            .members
+            .iter()
+            .map(|member| &member.address)
+            .eq(&addresses)
+    };
+    cluster.wait_for(1, &client, PATIENCE, knows).await.unwrap();
+    client.put("city", b"Leiden", PATIENCE).await.unwrap();
+    cluster.stop_all().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_malformed_or_taken_address_is_rejected() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = running(directory.path(), 1, |_| {}).await;
+    cluster
+        .client()
+        .put("city", b"Delft", PATIENCE)
+        .await
+        .unwrap();
+    let own = ServerConfig::read(&cluster.config_path(1))
+        .unwrap()
+        .own()
+        .raft;
+    let url = format!("{}/raft/members", cluster.url(1));
+    for address in ["127.0.0.1", own.as_str(), "\\u001b[2J:1"] {
+        let change = format!(r#"{{"add_learners": [{{"id": 9, "address": "{address}"}}]}}"#);
+        let (status, _, body) = http(("POST", &url), &[], &change);
+        assert!(status == 409 && body.contains("node 9"), "{status} {body}");
+    }
     cluster.stop_all().await.unwrap();
 }

@@ -34,6 +34,7 @@ mod locks;
 mod logs;
 #[cfg(any(feature = "tcp", feature = "quic"))]
 mod matrix;
+mod newcomers;
 #[cfg(all(feature = "wal", feature = "tls"))]
 mod operating;
 mod own_backends;

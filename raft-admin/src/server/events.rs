@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use raft_core::config::SettingChange;
+use raft_core::consensus::Leadership;
 use raft_core::id::{LogIndex, NodeId};
 use raft_core::node::{Node, NodeEvent};
 use serde::{Deserialize, Serialize};
@@ -187,14 +188,7 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
         Stopped,
     };
     match event {
-        LeadershipChanged(now) => {
-            let leader = match now.leader {
-                Some(leader) => format!("node {leader} leads"),
-                None => "no leader is known".to_owned(),
-            };
-            let text = format!("{leader} in term {}: {}", now.term, now.reason);
-            ("leadership_changed", text)
-        }
+        LeadershipChanged(now) => ("leadership_changed", led(now)),
         Leaderless { lasts, reason } => {
             let text = format!("no leader for {} ms: {reason}", lasts.as_millis());
             ("leaderless", text)
@@ -241,6 +235,11 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
         DiskHasRoom { free } => ("disk_has_room", room(*free, "it stores commands again")),
         SettingsChanged(changes) => ("settings_changed", changed(changes)),
         PeerUnreachable(node) => ("peer_unreachable", format!("node {node} cannot be reached")),
+        NodeEvent::DuplicateNode {
+            node,
+            address,
+            duplicate,
+        } => ("duplicate_node", copied(*node, address, duplicate)),
         InvalidMessageDropped(message) => ("invalid_message_dropped", format!("{message:?}")),
         Stopped(reason) => (STOPPED, reason.to_string()),
         // An event of a later version of the library.
@@ -248,8 +247,22 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
     }
 }
 
+fn led(now: &Leadership) -> String {
+    let leader = match now.leader {
+        Some(leader) => format!("node {leader} leads"),
+        None => "no leader is known".to_owned(),
+    };
+    format!("{leader} in term {}: {}", now.term, now.reason)
+}
+
 fn lost(disk: &str, (last, acknowledged): (LogIndex, LogIndex)) -> String {
     format!("{disk} has lost the entries from {last} to {acknowledged}")
+}
+
+fn copied(node: NodeId, address: &str, duplicate: &str) -> String {
+    format!(
+        "node {node} runs at {address}, and a copy of it at {duplicate} is rejected: stop one of them"
+    )
 }
 
 fn changed(settings: &[SettingChange]) -> String {

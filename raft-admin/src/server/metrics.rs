@@ -260,6 +260,11 @@ impl Measured<'_> {
                 "Snapshots that could not be taken.",
                 counters.snapshots_failed,
             ),
+            counter(
+                "raft_duplicate_nodes_total",
+                "Reports of a second process that claims to be a running member.",
+                counters.duplicate_nodes,
+            ),
         ]
     }
 

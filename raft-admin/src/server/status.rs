@@ -117,6 +117,19 @@ pub(super) async fn status(State(api): State<Api>) -> Result<Json<NodeReport>, P
     Ok(Json(api.report().await?))
 }
 
+/// An address with its control characters escaped. A stored membership may have any text as an address, and
+/// reports are printed on terminals.
+fn printable(address: &str) -> String {
+    let mut text = String::new();
+    for char in address.chars() {
+        match char.is_control() {
+            true => text.extend(char.escape_debug()),
+            false => text.push(char),
+        }
+    }
+    text
+}
+
 impl NodeReport {
     /// Orders reports by how much their nodes know about the group: first the newest leader.
     pub(crate) fn authority(&self) -> impl Ord + use<> {
@@ -130,7 +143,7 @@ impl NodeReport {
         let members = raft.membership.members().iter();
         let members = members.map(|(id, member)| MemberReport {
             id: id.get(),
-            address: member.address.clone(),
+            address: printable(&member.address),
             voter: raft.membership.is_voter(*id),
             priority: member.priority.get(),
             progress: progress(raft, *id),

@@ -185,7 +185,11 @@ impl Transport for NetworkTransport {
             Ok((_, receiver)) if !state.loses(&message) && receiver.inbox.try_deliver(message) => {
                 &self.switch.delivered
             }
-            Ok(_) | Err(_) => &self.switch.dropped,
+            Ok(_) => &self.switch.dropped,
+            Err(_) => {
+                state.tell_later_epoch(self.id, self.port(), to.id);
+                &self.switch.dropped
+            }
         };
         counter.fetch_add(1, Ordering::Relaxed);
     }
@@ -296,6 +300,19 @@ impl State {
             return Err(io::Error::new(io::ErrorKind::NotConnected, text));
         }
         Ok((sender, receiver))
+    }
+
+    /// Tells the receiver what a handshake would tell it, if the sender has a later recovery epoch.
+    fn tell_later_epoch(&self, from: NodeId, port: u64, to: NodeId) {
+        let group = |of: Identity| (of.cluster, of.group);
+        if let (Some(sender), Some(receiver)) =
+            (self.attached_at(from, port), self.attached.get(&to))
+            && group(sender.local) == group(receiver.local)
+            && sender.local.epoch > receiver.local.epoch
+            && !self.cut.contains(&(from, to))
+        {
+            receiver.inbox.later_epoch(sender.local.epoch);
+        }
     }
 
     fn loses(&self, message: &Message) -> bool {

@@ -10,6 +10,7 @@ use super::backup::BackupMeta;
 use super::check_config::check_transport;
 use super::error::StartError;
 use super::handle::Node;
+use super::peers::peers_of;
 use super::restore::InitialState;
 use super::session_usage::SessionMeter;
 use super::start::{NodeParts, Surroundings, start};
@@ -80,6 +81,7 @@ impl<H> NodeBuilder<H> {
             initial_state: None,
             surroundings: Surroundings {
                 transport,
+                configured: Vec::new(),
                 session_meter: None,
             },
         };
@@ -110,13 +112,18 @@ impl<H> NodeBuilder<H> {
         self
     }
 
-    /// The first members of the group. Used only on empty stores and ignored later, so it may stay in the
-    /// program. Give every founding member the same membership, and none to a node that joins later.
+    /// The first members of the group. It becomes the membership only on empty stores, so it may stay in the
+    /// program. Give every founding member the same membership, and none to a node that joins later. Its
+    /// addresses must have the transport's [form](crate::address::AddressForm).
+    ///
+    /// At every start, its addresses are also dialed if those in the stored membership fail. So if all machines
+    /// move at once, list every member here with its new address.
     ///
     /// A node that has lost its data connects to these members, and so tells the group its address. A node
     /// that joined later, has lost its data and has a new address cannot do so: tell the leader its address
     /// ([`MembershipChange::set_address`](crate::change::MembershipChange::set_address)).
     pub fn initial_membership(mut self, membership: Membership) -> Self {
+        self.parts.surroundings.configured = peers_of(&membership);
         self.parts.who.initial_membership = Some(membership);
         self
     }
@@ -140,8 +147,9 @@ impl<H> NodeBuilder<H> {
     }
 
     /// The recovery epoch of the group that a new node joins. Default: zero, for a group that was never
-    /// recovered from the loss of its quorum. Used only on empty stores. If it is not zero, an initial
-    /// membership is ignored.
+    /// recovered from the loss of its quorum. Used only on stores that hold nothing, or only an initial
+    /// membership of an earlier epoch. If it is not zero, an initial membership is not stored. A node that is
+    /// started without it [learns it](Node::later_epoch) from the group.
     pub fn recovery_epoch(mut self, epoch: RecoveryEpoch) -> Self {
         self.parts.who.epoch = epoch;
         self

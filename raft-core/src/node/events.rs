@@ -133,6 +133,16 @@ pub enum NodeEvent {
     SettingsChanged(Vec<SettingChange>),
     /// The connection to a peer broke, or cannot be made.
     PeerUnreachable(NodeId),
+    /// Two processes claim to be the same member: one is a copy, for example of a machine's image. The group
+    /// keeps the one at the known address, and rejects the other. Repeated while both run.
+    DuplicateNode {
+        /// The member.
+        node: NodeId,
+        /// The address at which the member answers.
+        address: String,
+        /// The address of the process that is rejected.
+        duplicate: String,
+    },
     /// A peer sent an invalid message, which was ignored.
     InvalidMessageDropped(InvalidMessage),
     /// The node has stopped. This is the last event.

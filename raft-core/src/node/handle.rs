@@ -21,7 +21,7 @@ use crate::change::MembershipChange;
 use crate::config::Config;
 use crate::consensus::{Leadership, TransferTarget};
 use crate::hard_state::Identity;
-use crate::id::{LogId, LogIndex, NodeId};
+use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{CommandVersions, RestoreCheck};
 use crate::store::{SnapshotRead, SnapshotStore, StoreError};
@@ -65,6 +65,8 @@ pub(super) struct Shared {
     pub(super) gate: ProposalLimit,
     pub(super) replies: ReplyQueues,
     pub(super) events: broadcast::Sender<NodeEvent>,
+    /// The recovery epoch that this node could join. Only the event loop sets it.
+    pub(super) later_epoch: watch::Sender<Option<RecoveryEpoch>>,
     /// `None` until the node has stopped.
     pub(super) stopped: watch::Receiver<Option<StopReason>>,
 }
@@ -188,7 +190,8 @@ impl Node {
     /// the leader does this; a later leader completes the change.
     ///
     /// New voters are learners until they have caught up. So a new voter that cannot be reached delays the
-    /// change: abort it with [`MembershipChange::abort`].
+    /// change: abort it with [`MembershipChange::abort`]. New addresses must have the transport's
+    /// [form](crate::address::AddressForm).
     ///
     /// # Errors
     /// [`ChangeMembershipError`]. It says whether the change has begun.
@@ -277,6 +280,26 @@ impl Node {
         match stopped.wait_for(Option::is_some).await {
             Ok(reason) => reason.clone().unwrap_or(StopReason::RuntimeGone),
             Err(_) => StopReason::RuntimeGone,
+        }
+    }
+
+    /// Resolves when this node has no data, and a node of a later recovery epoch has dialed it: the group was
+    /// [recovered](crate::manual::lost_majority) at some time, and this disk is new. Shut the node down, and
+    /// start it on the same stores with [that epoch](super::NodeBuilder::recovery_epoch). It then gets its data
+    /// like any member with an empty disk. For a node that has data, this resolves only when the node stops.
+    ///
+    /// # Errors
+    /// The reason of the stop, if the node stops before.
+    pub async fn later_epoch(&self) -> Result<RecoveryEpoch, StopReason> {
+        let mut later = self.shared.later_epoch.subscribe();
+        loop {
+            if let Some(epoch) = *later.borrow_and_update() {
+                return Ok(epoch);
+            }
+            tokio::select! {
+                _ = later.changed() => {}
+                reason = self.stopped() => return Err(reason),
+            }
         }
     }
 

@@ -46,6 +46,7 @@ mod clock;
 mod completion;
 mod create_backup;
 mod disk_space;
+mod empty_stores;
 mod error;
 mod event_loop;
 mod events;

@@ -4,20 +4,30 @@ use std::collections::BTreeMap;
 
 use crate::id::NodeId;
 use crate::membership::{Membership, Peer};
+use crate::transport::Transport;
 
 /// Every node that is or was a member since this node started. Removed nodes are kept, because they may
 /// have to be told that they were removed.
 #[derive(Debug, Default)]
 pub struct Peers {
     known: BTreeMap<NodeId, Peer>,
+    /// The members of the last membership, until the transport is told.
+    untold: Option<Vec<Peer>>,
 }
 
 impl Peers {
     /// Takes the addresses from a membership.
     pub fn learn(&mut self, membership: &Membership) {
-        for (&id, member) in membership.members() {
-            let address = member.address.clone();
-            self.known.insert(id, Peer { id, address });
+        let members = peers_of(membership);
+        self.known
+            .extend(members.iter().map(|peer| (peer.id, peer.clone())));
+        self.untold = Some(members);
+    }
+
+    /// Tells the transport the addresses in the membership, if that has changed.
+    pub(super) fn tell(&mut self, transport: &dyn Transport) {
+        if let Some(members) = self.untold.take() {
+            transport.set_members(&members);
         }
     }
 
@@ -32,4 +42,10 @@ impl Peers {
             }),
         }
     }
+}
+
+/// Every member, with its address.
+pub(super) fn peers_of(membership: &Membership) -> Vec<Peer> {
+    let ids = membership.members().keys();
+    ids.filter_map(|id| membership.peer(*id)).collect()
 }

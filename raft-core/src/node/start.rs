@@ -19,12 +19,14 @@ use super::blocking_sync::{RuntimeLoan, SharedRuntime};
 use super::check_config::inbox_bytes_max;
 use super::clock::Clock;
 use super::completion::Completion;
+use super::empty_stores::{check_initial_addresses, join_later_epoch};
 use super::error::{StartError, StopReason};
 use super::event_loop::{EventLoop, Sources, Timer};
 use super::events::{EVENTS_MAX, NodeEvent};
 use super::handle::{Node, Shared};
 use super::log_writer::LogWriter;
 use super::panic::panic_message;
+use super::peers::peers_of;
 use super::pending_requests::PendingRequests;
 use super::reply_queue::ReplyQueues;
 use super::request::ProposalLimit;
@@ -38,6 +40,7 @@ use super::workers::Workers;
 use crate::config::Config;
 use crate::consensus::{Raft, Setup};
 use crate::hard_state::Identity;
+use crate::membership::Peer;
 use crate::state_machine::StateMachine;
 use crate::store::Stores;
 use crate::store::rng::entropy;
@@ -56,6 +59,8 @@ pub(super) struct NodeParts {
 /// The parts that a node needs only after its stores are prepared.
 pub(super) struct Surroundings {
     pub(super) transport: Arc<dyn Transport>,
+    /// The addresses in the initial membership, which may be newer than the stored ones.
+    pub(super) configured: Vec<Peer>,
     pub(super) session_meter: Option<SessionMeter>,
 }
 
@@ -83,12 +88,15 @@ fn run(parts: NodeParts, runtime: Option<Handle>, started: Started) {
     let NodeParts {
         who,
         config,
-        stores,
+        mut stores,
         machine,
         initial_state,
         surroundings,
     } = parts;
-    let recovered = match recover(&who, &config, stores, machine, initial_state) {
+    let recovered = check_initial_addresses(&who, &stores, surroundings.transport.address_form())
+        .and_then(|()| join_later_epoch(&who, &mut stores))
+        .and_then(|()| recover(&who, &config, stores, machine, initial_state));
+    let recovered = match recovered {
         Ok(recovered) => recovered,
         Err(error) => {
             drop(surroundings);
@@ -195,6 +203,8 @@ fn assemble(
     let clock = Clock::start();
     let setup = setup(&recovered, &config);
     let raft = Raft::new(setup, recovered.recovery, recovered.applied, clock.now());
+    transport.set_members(&peers_of(&raft.membership()));
+    transport.set_fallback_addresses(&surroundings.configured);
     let mut pending = PendingRequests::new(&config, recovered.applied);
     pending.time = recovered.applier.position.time;
     let snapshots = SnapshotWorker {
@@ -226,6 +236,7 @@ fn assemble(
         config: watch::Sender::new(config),
         replies: ReplyQueues::new(),
         events: stop_notifier.events.clone(),
+        later_epoch: watch::Sender::new(None),
         stopped: stop_notifier.stopped.subscribe(),
     });
     let (requests, requested) = mpsc::unbounded_channel();

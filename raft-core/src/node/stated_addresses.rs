@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::address::AddressForm;
 use crate::change::MembershipChange;
 use crate::id::{LogIndex, NodeId};
 use crate::membership::Membership;
@@ -24,11 +25,14 @@ pub struct StatedAddresses {
     next: Timestamp,
     /// The pause between two changes.
     pause: Duration,
+    form: AddressForm,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Stated {
     address: String,
+    /// Whether a different member has reported the address.
+    is_hearsay: bool,
     /// The address that this node, as a leader, has requested last.
     asked: Option<String>,
     /// The time at which the membership took that address.
@@ -51,9 +55,15 @@ impl StatedAddresses {
             is_owed: false,
             next: Timestamp::ZERO,
             pause,
+            form: AddressForm::default(),
         };
         new.learn(Timestamp::ZERO, LogIndex::ZERO, membership);
         new
+    }
+
+    /// Ignores addresses that do not have this form.
+    pub(super) fn of_form(self, form: AddressForm) -> Self {
+        Self { form, ..self }
     }
 
     /// Sets the pause between two changes.
@@ -67,16 +77,39 @@ impl StatedAddresses {
         let in_force = self.members.get(&node);
         let stated = self.stated.get(&node);
         if stated.is_none_or(|stated| Some(&stated.address) == in_force) {
-            self.state(node, address);
+            self.note(node, address, true);
         }
     }
 
     /// `node` has stated its address.
     pub fn state(&mut self, node: NodeId, address: String) {
-        if self.stated.len() < NODES_MAX || self.stated.contains_key(&node) {
-            self.stated.entry(node).or_default().address = address;
+        self.note(node, address, false);
+    }
+
+    fn note(&mut self, node: NodeId, address: String, is_hearsay: bool) {
+        if let Err(reason) = self.form.check(&address) {
+            tracing::debug!(%node, reason, "ignored the address that a member states");
+        } else if self.stated.len() < NODES_MAX || self.stated.contains_key(&node) {
+            let stated = self.stated.entry(node).or_default();
+            (stated.address, stated.is_hearsay) = (address, is_hearsay);
             self.compare();
         }
+    }
+
+    /// Forgets the reported address of each member that `answers` this node. Such a member has not stated that
+    /// address here, so the report is about a copy of it. A follower repeats a true report.
+    pub(super) fn doubt_hearsay(&mut self, answers: impl Fn(NodeId) -> bool) {
+        for (node, stated) in &mut self.stated {
+            if let Some(address) = self
+                .members
+                .get(node)
+                .filter(|_| stated.is_hearsay && answers(*node))
+            {
+                stated.address.clone_from(address);
+                stated.is_hearsay = false;
+            }
+        }
+        self.compare();
     }
 
     /// The membership of the entry at this index is in force. Its address of a member is newer than the one
@@ -236,6 +269,28 @@ mod tests {
         let expected = MembershipChange::new().set_address(2, "b:3");
         let due = group.stated.deadline().unwrap();
         assert_eq!(group.due(due).as_ref(), Some(&expected));
+    }
+
+    #[test]
+    fn a_reported_address_counts_only_for_a_member_that_is_silent() {
+        let mut group = Group::new();
+        group.says(1, "a:2");
+        group.stated.hear(NodeId::new(2), "b:2".into());
+        group.stated.hear(NodeId::new(3), "c:2".into());
+        group.stated.doubt_hearsay(|node| node.get() != 3);
+        let expected = MembershipChange::new()
+            .set_address(1, "a:2")
+            .set_address(3, "c:2");
+        assert_eq!(group.due(at(1)), Some(expected));
+    }
+
+    #[test]
+    fn a_malformed_address_is_ignored() {
+        let mut group = Group::new();
+        group.stated = group.stated.of_form(AddressForm::HostPort);
+        group.says(2, "no port");
+        group.stated.hear(NodeId::new(3), "c".repeat(300) + ":1");
+        assert_eq!(group.stated.deadline(), None);
     }
 
     #[test]

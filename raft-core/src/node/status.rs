@@ -64,6 +64,8 @@ pub struct Counters {
     pub leader_changes: u64,
     /// Snapshots that could not be taken.
     pub snapshots_failed: u64,
+    /// How often a [duplicate of a member](super::NodeEvent::DuplicateNode) was reported.
+    pub duplicate_nodes: u64,
 }
 
 /// The state that a node's state machine has when it may be read.

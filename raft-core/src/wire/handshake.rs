@@ -95,12 +95,15 @@ pub enum RefusalReason {
     Renewed,
     /// The node has stopped in order.
     Stopped,
+    /// A different process still answers as the dialer's node, at the address that the group knows.
+    DuplicateNode,
     /// A reason that a later build has added.
     Other(u16),
 }
 
 /// The part of a hello that is the same in every version. After it come the length of the address as one
-/// byte, the address, and one byte that is 1 if the address is stated. A later build may append fields.
+/// byte, the address, and one byte that is 1 if the address is stated, or 2 in a probe. A later build may append
+/// fields.
 #[derive(Serialize, Deserialize)]
 struct HelloControl {
     protocol_min: u16,
@@ -114,6 +117,7 @@ struct HelloControl {
 }
 
 const HELLO_BYTES: usize = 2 + 2 + 1 + 16 + 8 + 8 + 8 + 8;
+const PROBE: u8 = 2;
 const TEXT_BYTES_MAX: usize = 256;
 
 impl Hello {
@@ -274,7 +278,7 @@ impl Refusal {
 }
 
 impl RefusalReason {
-    const KNOWN: [(Self, u16, &'static str); 13] = [
+    const KNOWN: [(Self, u16, &'static str); 14] = [
         (Self::WrongMagic, 1, "wrong magic"),
         (Self::UnsupportedProtocol, 2, "unsupported protocol"),
         (Self::WrongCluster, 3, "wrong cluster"),
@@ -288,6 +292,7 @@ impl RefusalReason {
         (Self::WrongEpoch, 11, "wrong recovery epoch"),
         (Self::Renewed, 12, "renewed"),
         (Self::Stopped, 13, "stopped"),
+        (Self::DuplicateNode, 14, "duplicate node"),
     ];
 
     /// The number on the wire.
@@ -319,6 +324,17 @@ impl RefusalReason {
 impl OutBuffer {
     /// Appends a hello.
     pub fn put_hello(&mut self, hello: &Hello) {
+        self.put_hello_with(hello, u8::from(hello.is_stated));
+    }
+
+    /// Appends a probe: a hello that only asks for the acceptor's address. The acceptor answers with a hello that
+    /// has it, and closes the connection. A build without probes reads an ordinary hello whose address is not
+    /// stated, and answers without its address.
+    pub fn put_probe(&mut self, hello: &Hello) {
+        self.put_hello_with(hello, PROBE);
+    }
+
+    fn put_hello_with(&mut self, hello: &Hello, purpose: u8) {
         let control = HelloControl {
             protocol_min: hello.protocol_min,
             protocol_max: hello.protocol_max,
@@ -339,7 +355,7 @@ impl OutBuffer {
             if length > 0 {
                 open.extend_from_slice(hello.address.as_bytes());
             }
-            open.extend_from_slice(&[u8::from(hello.is_stated)]);
+            open.extend_from_slice(&[purpose]);
             Ok(())
         });
     }
@@ -399,6 +415,15 @@ impl Frame {
             address: address.unwrap_or_default(),
             is_stated: appended.first() == Some(&1),
         })
+    }
+
+    /// Whether this frame is a [probe](OutBuffer::put_probe).
+    pub fn is_probe(&self) -> bool {
+        let after_address = match self.control().get(HELLO_BYTES..) {
+            Some([length, rest @ ..]) => rest.get(usize::from(*length)),
+            Some([]) | None => None,
+        };
+        self.kind() == FrameKind::Hello && after_address == Some(&PROBE)
     }
 
     /// Decodes a refusal. Its text is safe to print.

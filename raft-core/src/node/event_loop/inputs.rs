@@ -31,6 +31,12 @@ impl EventLoop {
                 self.step(Event::Unreachable(peer));
             }
             Inbound::AddressStated { node, address } => self.stated_addresses.state(node, address),
+            Inbound::DuplicateNode {
+                node,
+                address,
+                duplicate,
+            } => self.on_duplicate(node, address, duplicate),
+            Inbound::LaterEpoch(epoch) => self.on_later_epoch(epoch),
             Inbound::SnapshotReceived { from, term, meta } => {
                 tracing::info!(%from, %meta, "snapshot received");
                 self.snapshotting.stored(&meta);

@@ -3,6 +3,7 @@
 //! One task owns the core and everything that does not block. All other work is given to threads, at most
 //! once in each turn, and comes back as a [`Completion`](super::completion::Completion).
 
+mod addresses;
 mod config_change;
 mod execute;
 mod inputs;
@@ -80,7 +81,8 @@ impl EventLoop {
         peers.learn(&status.membership);
         let config = shared.config.borrow().clone();
         let mut stated_addresses =
-            StatedAddresses::new(&status.membership, config.election_timeout);
+            StatedAddresses::new(&status.membership, config.election_timeout)
+                .of_form(transport.address_form());
         if let Some(address) = transport.stated_address() {
             stated_addresses.state(shared.identity.node, address);
         }
@@ -178,8 +180,9 @@ impl EventLoop {
         if self.raft.deadline().is_some_and(|due| due <= self.now) {
             self.step(Event::TimePassed);
         }
-        self.write_addresses_down();
+        self.record_address_changes();
         self.settle();
+        self.peers.tell(self.transport.as_ref());
         self.workers.hand_off();
         self.tell_inbox();
         self.latency
@@ -263,7 +266,6 @@ impl EventLoop {
         };
         if last != before {
             self.leadership.send_replace(last);
-            self.publish(NodeEvent::LeadershipChanged(last));
         }
     }
 

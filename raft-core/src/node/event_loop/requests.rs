@@ -8,12 +8,12 @@ use tokio::sync::oneshot;
 
 use super::EventLoop;
 use crate::change::MembershipChange;
-use crate::consensus::{Conditions, Event, RoleName, TransferError, TransferTarget};
+use crate::consensus::{ChangeRefusal, Conditions, Event, RoleName, TransferError, TransferTarget};
 use crate::entry::Proposal;
 use crate::id::{LogIndex, NodeId};
 use crate::message::ReadId;
 use crate::node::disk_space::DiskSpace;
-use crate::node::error::{ProposeError, StopReason};
+use crate::node::error::{ChangeMembershipError, ProposeError, StopReason};
 use crate::node::pending_changes::{ChangeResult, TransferResult};
 use crate::node::pending_proposals::Responder;
 use crate::node::reply_queue::ReplySender;
@@ -21,9 +21,7 @@ use crate::node::request::Request;
 use crate::node::results::ReadResult;
 use crate::node::session_usage::SessionMeter;
 use crate::node::snapshotting::SnapshotResult;
-use crate::node::stated_addresses::change_of;
 use crate::node::status::{Counters, ReadMode, ReadPoint, Status};
-use crate::time::Timestamp;
 
 /// Proposals for one step.
 #[derive(Default)]
@@ -209,35 +207,16 @@ impl EventLoop {
         change: MembershipChange,
         reply: oneshot::Sender<ChangeResult>,
     ) {
+        if let Err(error) = self.check_addresses(&change) {
+            // Fails if the caller has gone.
+            let _ = reply.send(Err(ChangeMembershipError::Refused(ChangeRefusal::Invalid(
+                error,
+            ))));
+            return;
+        }
         let is_abort = change.is_abort();
         self.pending.administration.change_asked(reply, is_abort);
         self.step(Event::ChangeRequested(change));
-    }
-
-    /// Acts on members that have moved: a leader records their new addresses, and a follower tells its
-    /// leader.
-    pub(super) fn write_addresses_down(&mut self) {
-        if self.addresses_deadline().is_none_or(|due| self.now < due) {
-            return;
-        }
-        let moved = self.stated_addresses.due(self.now);
-        if self.raft.leadership().role != RoleName::Leader {
-            for (node, address) in moved {
-                self.step(Event::MemberMoved { node, address });
-            }
-        } else if let Some(change) = change_of(&moved) {
-            tracing::info!(?change, "members have moved");
-            // No caller waits for the answer. A refused change is requested again later.
-            self.step(Event::ChangeRequested(change));
-        }
-    }
-
-    /// The time at which this node looks again for members that have moved, if there is a leader.
-    pub(super) fn addresses_deadline(&self) -> Option<Timestamp> {
-        let leader = self.raft.leadership().leader;
-        self.stated_addresses
-            .deadline()
-            .filter(|_| leader.is_some())
     }
 
     pub(super) fn transfer_asked(

@@ -2,6 +2,8 @@
 //! tasks wait, except in tests of threads that block.
 
 #[cfg(test)]
+mod addresses;
+#[cfg(test)]
 mod backups;
 #[cfg(test)]
 mod checked_backups;

@@ -13,6 +13,8 @@
 #[path = "../../../../raft-transport-tcp/tests/it/secure/authority.rs"]
 pub(crate) mod authority;
 mod connections;
+#[path = "../../../../raft-transport-tcp/tests/it/loopback/duplicates.rs"]
+mod duplicates;
 #[path = "../../../../raft-transport-tcp/tests/it/loopback/end.rs"]
 mod end;
 #[path = "../../../../raft-transport-tcp/tests/it/loopback/faults.rs"]

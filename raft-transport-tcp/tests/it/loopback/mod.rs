@@ -10,6 +10,7 @@
     reason = "helpers of tests fail by panicking"
 )]
 
+mod duplicates;
 mod end;
 mod faults;
 mod joining;

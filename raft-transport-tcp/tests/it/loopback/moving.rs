@@ -92,3 +92,12 @@ async fn a_peer_that_has_moved_and_has_nothing_to_send_is_found() {
     assert_eq!(two.round().await, 7);
     assert_eq!(one.transport.stats().dialed, 1);
 }
+
+/// If all nodes move at once, no node can state its address to any other.
+#[tokio::test]
+async fn a_peer_that_has_never_dialed_is_found_at_its_configured_address() {
+    let (one, mut two) = (End::start(1), End::start(2));
+    one.transport.set_fallback_addresses(&[two.peer()]);
+    one.beat(&formerly_at(&two, deserted()), 7);
+    assert_eq!(two.round().await, 7);
+}

@@ -1,0 +1,214 @@
+//! The rules for the addresses of members.
+//!
+//! An address is checked where it enters a group: in an initial membership, in a membership change, and when
+//! a member states its own. An address that a stored membership already has is never checked, so such a
+//! membership still opens, and its members can be moved or removed.
+
+use std::net::SocketAddr;
+
+use crate::id::NodeId;
+use crate::membership::Membership;
+
+/// The form of the addresses that a [transport](crate::transport::Transport::address_form) dials.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AddressForm {
+    /// Any text of 1 to 4,096 bytes without control characters. Members may share an address, because the
+    /// transport may find them by their ids.
+    #[default]
+    Opaque,
+    /// `HOST:PORT`, at most 255 bytes, with an IPv6 host in brackets. Each member has its own address. Names
+    /// are not resolved, so two names of one host count as different.
+    HostPort,
+}
+
+/// An address that a member cannot have.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("node {node} cannot have the address {excerpt:?}: {reason}")]
+pub struct AddressError {
+    node: NodeId,
+    /// The beginning of the address.
+    excerpt: String,
+    reason: String,
+}
+
+const OPAQUE_BYTES_MAX: usize = 4_096;
+const HOST_PORT_BYTES_MAX: usize = 255;
+/// The number of characters of an address that an error repeats.
+const EXCERPT_CHARS: usize = 64;
+
+impl AddressForm {
+    /// Checks the syntax and the length of one address.
+    ///
+    /// # Errors
+    /// The reason, as a clause such as "it has no port".
+    pub fn check(self, address: &str) -> Result<(), &'static str> {
+        match self {
+            _ if address.is_empty() => Err("it is empty"),
+            Self::Opaque if address.len() > OPAQUE_BYTES_MAX => Err("it is longer than 4096 bytes"),
+            Self::HostPort if address.len() > HOST_PORT_BYTES_MAX => {
+                Err("it is longer than 255 bytes")
+            }
+            _ if address.contains(char::is_control) => Err("it contains a control character"),
+            Self::Opaque => Ok(()),
+            Self::HostPort => check_host_port(address),
+        }
+    }
+
+    /// Checks the addresses that `next` has or leads to, except those that the same members have in `current`.
+    ///
+    /// # Errors
+    /// [`AddressError`] for the first address that is malformed, or is the address of a different member.
+    pub fn check_members(
+        self,
+        next: &Membership,
+        current: Option<&Membership>,
+    ) -> Result<(), AddressError> {
+        let members = next.goal().map_or(next.members(), |goal| &goal.members);
+        for (&node, member) in members {
+            let address = member.address.as_str();
+            let before = current.and_then(|current| current.members().get(&node));
+            if before.is_some_and(|before| before.address == address) {
+                continue;
+            }
+            let error = |reason| AddressError {
+                node,
+                excerpt: address.chars().take(EXCERPT_CHARS).collect(),
+                reason,
+            };
+            self.check(address)
+                .map_err(|why| error(format!("{why}. {}", self.advice())))?;
+            let mut others = members.iter().filter(|(other, _)| **other != node);
+            if let Some((other, _)) =
+                others.find(|(_, other)| self.collide(address, &other.address))
+            {
+                return Err(error(format!(
+                    "node {other} has it. Choose a different address, or remove or move node {other} in the same change"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn collide(self, one: &str, other: &str) -> bool {
+        match self {
+            Self::Opaque => false,
+            Self::HostPort => match (one.parse::<SocketAddr>(), other.parse::<SocketAddr>()) {
+                (Ok(one), Ok(other)) => one == other,
+                _ => one.eq_ignore_ascii_case(other),
+            },
+        }
+    }
+
+    fn advice(self) -> &'static str {
+        match self {
+            Self::Opaque => "Write it in the form that the transport dials",
+            Self::HostPort => "Write HOST:PORT, for example \"10.0.0.1:7001\"",
+        }
+    }
+}
+
+impl AddressError {
+    /// The member that was to have the address.
+    pub fn node(&self) -> NodeId {
+        self.node
+    }
+}
+
+fn check_host_port(address: &str) -> Result<(), &'static str> {
+    let Some((host, port)) = address.rsplit_once(':') else {
+        return Err("it has no port");
+    };
+    if host.is_empty() || host.contains(char::is_whitespace) {
+        return Err("its host is empty or contains a space");
+    }
+    if host.contains(['/', '@', ',']) {
+        return Err("its host is not a name or an IP address");
+    }
+    let has_brackets = host.starts_with('[') && host.ends_with(']');
+    if host.contains([':', '[', ']']) && !has_brackets {
+        return Err("an IPv6 host needs brackets");
+    }
+    match port.parse::<u16>() {
+        Ok(0) | Err(_) => Err("its port is not a number from 1 to 65535"),
+        Ok(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::AddressForm::{HostPort, Opaque};
+    use super::*;
+    use crate::change::MembershipChange;
+    use crate::id::LogId;
+
+    #[test]
+    fn each_form_has_its_own_syntax_and_length() {
+        let long = |bytes: usize| format!("{}:1", "a".repeat(bytes - 2));
+        for both in [
+            "a:1",
+            "[::1]:9000",
+            "[fe80::1%eth0]:1",
+            "db_1.example.:80",
+            &long(255),
+        ] {
+            assert_eq!(
+                (HostPort.check(both), Opaque.check(both)),
+                (Ok(()), Ok(())),
+                "{both}"
+            );
+        }
+        for opaque in [
+            "a",
+            "a:0",
+            "::1:80",
+            "[a:1",
+            "tcp://a:1",
+            "/run/my node",
+            &long(256),
+            &long(4_096),
+        ] {
+            assert!(HostPort.check(opaque).is_err(), "{opaque}");
+            assert_eq!(Opaque.check(opaque), Ok(()), "{opaque}");
+        }
+        for neither in ["", "\u{1b}[2J:1", "a\n:1", &long(4_097)] {
+            assert!(HostPort.check(neither).is_err() && Opaque.check(neither).is_err());
+        }
+    }
+
+    #[test]
+    fn only_the_addresses_that_a_change_brings_are_checked() {
+        let stored = [(1, "a:1"), (2, "a:1"), (3, "no port"), (4, "[::1]:1")];
+        let stored = Membership::of_voters(stored).unwrap();
+        let check = |form: AddressForm, change: MembershipChange| {
+            let next = change.first_step(&stored, LogId::ORIGIN).unwrap();
+            form.check_members(&next, Some(&stored))
+        };
+        let new = MembershipChange::new;
+        for allowed in [
+            new().remove(1),
+            new().set_address(3, "c:1"),
+            new().remove(4).add_voter(5, "[::1]:1"),
+        ] {
+            assert_eq!(check(HostPort, allowed), Ok(()));
+        }
+        for taken in ["A:1", "[0::1]:1"] {
+            let error = check(HostPort, new().add_learner(5, taken)).unwrap_err();
+            assert!(error.to_string().contains(" has it. "), "{error}");
+            assert_eq!(check(Opaque, new().add_learner(5, taken)), Ok(()));
+        }
+    }
+
+    #[test]
+    fn an_error_is_short_and_safe_to_print() {
+        let members = Membership::of_voters([(1, "\u{1b}".repeat(10_000))]).unwrap();
+        let text = Opaque
+            .check_members(&members, None)
+            .unwrap_err()
+            .to_string();
+        assert!(
+            text.len() < 600 && !text.contains(char::is_control),
+            "{text}"
+        );
+    }
+}

@@ -1,0 +1,96 @@
+//! Checks new addresses, and acts on what the transport learns about the nodes that dial it.
+
+use super::EventLoop;
+use crate::change::{ChangeError, MembershipChange};
+use crate::consensus::{Event, RoleName};
+use crate::id::{LogIndex, NodeId, RecoveryEpoch};
+use crate::node::events::NodeEvent;
+use crate::node::stated_addresses::change_of;
+use crate::time::Timestamp;
+
+impl EventLoop {
+    /// On a leader: checks the addresses that a change brings. The core finds every other fault of the change.
+    pub(super) fn check_addresses(&self, change: &MembershipChange) -> Result<(), ChangeError> {
+        let status = self.raft.status();
+        let next = change.first_step(&status.membership, status.membership_at);
+        let Some(next) = next
+            .ok()
+            .filter(|_| status.leadership.role == RoleName::Leader)
+        else {
+            return Ok(());
+        };
+        let checked = self
+            .transport
+            .address_form()
+            .check_members(&next, Some(&status.membership));
+        checked.map_err(|error| {
+            tracing::warn!(%error, "rejected a membership change");
+            ChangeError::NoAddress(error.node())
+        })
+    }
+
+    /// Acts on members that have moved: a leader records their new addresses, and a follower tells its
+    /// leader.
+    pub(super) fn record_address_changes(&mut self) {
+        if self.addresses_deadline().is_none_or(|due| self.now < due) {
+            return;
+        }
+        if self.raft.leadership().role != RoleName::Leader {
+            for (node, address) in self.stated_addresses.due(self.now) {
+                self.step(Event::MemberMoved { node, address });
+            }
+            return;
+        }
+        let (status, silence) = (
+            self.raft.status(),
+            self.shared.config.borrow().election_timeout,
+        );
+        self.stated_addresses.doubt_hearsay(|node| {
+            let mut peers = status.peers.iter();
+            node == status.id || peers.any(|peer| peer.id == node && peer.last_contact < silence)
+        });
+        if let Some(change) = change_of(&self.stated_addresses.due(self.now)) {
+            tracing::info!(?change, "members have moved");
+            // No caller waits for the answer. A refused change is requested again later.
+            self.step(Event::ChangeRequested(change));
+        }
+    }
+
+    /// The time at which this node looks again for members that have moved, if there is a leader.
+    pub(super) fn addresses_deadline(&self) -> Option<Timestamp> {
+        let leader = self.raft.leadership().leader;
+        self.stated_addresses
+            .deadline()
+            .filter(|_| leader.is_some())
+    }
+
+    pub(super) fn on_duplicate(&mut self, node: NodeId, address: String, duplicate: String) {
+        self.counters.duplicate_nodes += 1;
+        tracing::warn!(
+            peer = %node,
+            address,
+            duplicate,
+            "two processes claim to be the same node. The group keeps the one at `address`, and rejects the one at \
+             `duplicate`: stop that copy, or stop the other one if the node is to move"
+        );
+        self.publish(NodeEvent::DuplicateNode {
+            node,
+            address,
+            duplicate,
+        });
+    }
+
+    /// Tells the program that this node can join a recovered group, if it has nothing but an initial membership.
+    pub(super) fn on_later_epoch(&mut self, epoch: RecoveryEpoch) {
+        let status = self.raft.status();
+        let is_empty = status.last.index <= LogIndex::FIRST && status.snapshot.is_none();
+        if is_empty && *self.shared.later_epoch.borrow() < Some(epoch) {
+            tracing::warn!(
+                %epoch,
+                "this node has no data, and its group was recovered: it joins when it starts again with this \
+                 recovery epoch (NodeBuilder::recovery_epoch)"
+            );
+            self.shared.later_epoch.send_replace(Some(epoch));
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The addresses that a node accepts, and the group that a node without data may join.
+
+use std::io;
+
+use raft_core::Identity;
+use raft_core::address::AddressForm;
+use raft_core::change::MembershipChange;
+use raft_core::id::RecoveryEpoch;
+use raft_core::membership::{Membership, Peer};
+use raft_core::memory::{MemoryStores, Network, NetworkTransport};
+use raft_core::message::Message;
+use raft_core::node::{ChangeMembershipError, Node, StartError};
+use raft_core::recover::{force_membership, plan};
+use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
+
+use crate::node::support::{Book, Cluster, Member, members, soon};
+
+/// A transport with addresses of this form.
+struct Formed(NetworkTransport, AddressForm);
+
+impl Transport for Formed {
+    fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
+        self.0.start(local, inbox)
+    }
+
+    fn send(&self, to: &Peer, message: Message) {
+        self.0.send(to, message);
+    }
+
+    fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
+        self.0.send_snapshot(to, snapshot);
+    }
+
+    fn stop(&self) {
+        self.0.stop();
+    }
+
+    fn address_form(&self) -> AddressForm {
+        self.1
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_with_an_unusable_address_is_rejected_and_writes_go_on() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let add = |address: String| {
+        let change = MembershipChange::new().add_learner(9, address);
+        soon(cluster.node(leader).change_membership(change))
+    };
+    for address in ["a".repeat(1_100_000), "a".repeat(5_000), "\u{1b}[2J".into()] {
+        let error = add(address).await.unwrap_err();
+        assert!(
+            matches!(error, ChangeMembershipError::Refused(_)),
+            "{error}"
+        );
+    }
+    cluster.write(leader, 0..1).await;
+    add("any form/that the transport likes".into())
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn an_initial_membership_is_checked_only_before_it_is_stored() {
+    let disk = MemoryStores::new();
+    let start = |form| {
+        let transport = Formed(Network::new().transport(1), form);
+        let members = Membership::of_voters([(1, "a:1"), (2, "no port")]).unwrap();
+        Node::builder(1, disk.open(), transport, Book::new())
+            .initial_membership(members)
+            .start()
+    };
+    let error = start(AddressForm::HostPort).await.unwrap_err();
+    assert!(matches!(error, StartError::Config(_)), "{error}");
+    assert!(
+        error.to_string().contains("node 2 cannot have the address"),
+        "{error}"
+    );
+    for form in [AddressForm::Opaque, AddressForm::HostPort] {
+        start(form).await.unwrap().shutdown().await.unwrap();
+    }
+}
+
+/// A stopped group of three with five lines, of which node 1 goes on after a recovery. Returns its epoch.
+async fn recovered() -> (Cluster, RecoveryEpoch) {
+    let mut cluster = Cluster::start(3).await;
+    cluster.write(cluster.leader().await, 0..5).await;
+    for id in 1..=3 {
+        cluster.book(id).has(5).await;
+    }
+    cluster.network.lose_when(|_| true);
+    for id in 1..=3 {
+        cluster.stop_node(id).await;
+    }
+    cluster.network.heal();
+    let plan = plan(&cluster.disks[&1].open(), members(1)).unwrap();
+    force_membership(&mut cluster.disks[&1].open(), &plan).unwrap();
+    (cluster, plan.epoch)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_disk_learns_the_epoch_of_a_recovered_group_and_joins_it() {
+    let (mut cluster, epoch) = recovered().await;
+    cluster.disks.insert(3, MemoryStores::new());
+    for id in [1, 3] {
+        cluster.start_node(id).await;
+    }
+    cluster.write(cluster.leader().await, 5..6).await;
+    let change = MembershipChange::new().add_learner(3, "memory:3");
+    soon(cluster.node(1).change_membership(change))
+        .await
+        .unwrap();
+    assert_eq!(soon(cluster.node(3).later_epoch()).await.unwrap(), epoch);
+    cluster.stop_node(3).await;
+    let book = Book::new();
+    let builder = cluster.builder(3, book.clone()).recovery_epoch(epoch);
+    let node = builder.start().await.unwrap();
+    cluster.members.insert(3, Member { node, book });
+    cluster.book(3).has(6).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_with_data_keeps_its_epoch() {
+    let (cluster, epoch) = recovered().await;
+    let builder = cluster.builder(3, Book::new()).recovery_epoch(epoch);
+    let node = builder.start().await.unwrap();
+    assert_eq!(node.identity().epoch, RecoveryEpoch::default());
+    assert!(node.status().await.unwrap().raft.last.index.get() > 5);
+}

@@ -1,0 +1,89 @@
+//! Tells a member that has moved from a copy of a member that still runs.
+//!
+//! A copy has the member's identity and certificate, and an old state of its disk. If the group counted it, an
+//! acknowledged write could exist only on the copy, and be lost with it. So a process that states a new address
+//! is heard only if no different process answers at the member's known address.
+
+use raft_core::id::NodeId;
+use raft_core::wire::{Hello, Lane, RefusalReason};
+use tokio::time::{Instant, timeout};
+
+use crate::connection::{Connection, LinkError};
+use crate::context::Context;
+use crate::handshake;
+
+/// A member that has answered while a different process claimed its identity.
+#[derive(Debug)]
+pub(crate) struct Dispute {
+    /// The address at which the member has answered.
+    address: String,
+    /// The last time that it did.
+    answered: Instant,
+    /// The last time that the node was told.
+    reported: Instant,
+}
+
+impl Context {
+    /// Checks the address that a dialer states.
+    ///
+    /// # Errors
+    /// The refusal if the member answers at its known address. The dialer stays rejected until the member has
+    /// been silent for `idle_timeout`, so that a copy does not take the place of a member that restarts.
+    pub(crate) async fn check_claim(&self, hello: &Hello) -> Result<(), LinkError> {
+        let (node, claimed) = (hello.from.node, hello.address.as_str());
+        let contact = self.contacts.find(node).filter(|_| hello.is_stated);
+        // The member's own connections never wait for the lock.
+        let Some(contact) = contact.filter(|contact| !contact.rivals_of(claimed).is_empty()) else {
+            return Ok(());
+        };
+        let mut dispute = contact.dispute.lock().await;
+        let (rivals, lasts) = (contact.rivals_of(claimed), self.config.idle_timeout.0);
+        for address in &rivals {
+            match self.answer_at(node, address).await {
+                None => continue,
+                // One process can have both addresses, for example behind a NAT.
+                Some(answer) if answer.is_stated && answer.address == claimed => return Ok(()),
+                // A release without probes does not tell its address, and may be that process too.
+                Some(answer) if answer.address.is_empty() => return Ok(()),
+                Some(_) => {}
+            }
+            let reported = dispute.as_ref().map(|dispute| dispute.reported);
+            let reported = reported.filter(|reported| reported.elapsed() < lasts);
+            if reported.is_none() {
+                self.inbox
+                    .duplicate_node(node, address.clone(), claimed.to_owned());
+            }
+            *dispute = Some(Dispute {
+                address: address.clone(),
+                answered: Instant::now(),
+                reported: reported.unwrap_or_else(Instant::now),
+            });
+            break;
+        }
+        match &*dispute {
+            Some(Dispute {
+                address, answered, ..
+            }) if answered.elapsed() < lasts && rivals.contains(address) => {
+                let text = format!(
+                    "node {node} runs at {address}, so the process at {claimed} is a copy: stop one of them"
+                );
+                Err(LinkError::refused(RefusalReason::DuplicateNode, &text))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// The answer to a probe, if `node` answers at `address`.
+    async fn answer_at(&self, node: NodeId, address: &str) -> Option<Hello> {
+        let probe = async {
+            // A release without probes replaces its connection of this lane, which disturbs it least.
+            let hello = Hello::new(self.local, node, Lane::Snapshot);
+            let established = self.streams.dial(node, address, hello.lane).await?;
+            handshake::probe(&mut Connection::new(self, established), &hello).await
+        };
+        timeout(self.config.connect_timeout.0, probe)
+            .await
+            .ok()?
+            .ok()
+    }
+}
