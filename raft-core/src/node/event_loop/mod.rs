@@ -31,7 +31,9 @@ use super::snapshotting::Snapshotting;
 use super::stated_addresses::StatedAddresses;
 use super::status::Counters;
 use super::workers::Workers;
-use crate::consensus::{Effects, Event, Fault, Leadership, Raft, RoleName, Write};
+use crate::consensus::{
+    Effects, Event, Fault, Leadership, LeadershipReason, Raft, RoleName, Write,
+};
 use crate::id::LogIndex;
 use crate::time::Timestamp;
 use crate::transport::Transport;
@@ -262,6 +264,7 @@ impl EventLoop {
         let last = Leadership {
             role: RoleName::Follower,
             leader: None,
+            reason: LeadershipReason::Stopped,
             ..before
         };
         if last != before {

@@ -1,7 +1,7 @@
 //! A leader transfers its leadership before it stops, and never waits long for that.
 
 use raft_core::config::Config;
-use raft_core::consensus::RoleName;
+use raft_core::consensus::{LeadershipReason, RoleName};
 use raft_core::node::SnapshotError;
 use tokio::time::Instant;
 
@@ -113,6 +113,7 @@ async fn a_leader_that_has_stopped_no_longer_says_that_it_leads() {
         assert_eq!(soon(node.shutdown()).await.is_err(), disk_fails);
         let last = *leadership.borrow();
         assert_eq!((last.role, last.leader), (RoleName::Follower, None));
+        assert_eq!(last.reason, LeadershipReason::Stopped);
     }
 }
 
