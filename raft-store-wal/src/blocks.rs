@@ -2,9 +2,9 @@
 
 use std::ops::{Deref, DerefMut};
 
-/// Files are written in whole blocks of this size, at multiples of it. Nearly every disk accepts them. Otherwise the
-/// writes go through the cache.
-pub(crate) const BLOCK_BYTES: usize = 512;
+/// Files are written in whole blocks of this size, at multiples of it. It is the physical sector of most disks, and a
+/// power failure may destroy the whole sector that is being written. Many disks report a smaller one than they have.
+pub(crate) const BLOCK_BYTES: usize = 4096;
 /// A disk that accepts such blocks can fetch them from an address that is a multiple of this.
 const MEMORY_ALIGNMENT: usize = BLOCK_BYTES;
 
@@ -91,6 +91,6 @@ mod tests {
         blocks.end().extend([2; 10_000]);
         blocks.fill_block();
         assert!(blocks.is_aligned());
-        assert!(*blocks == [&[1; 700][..], &[0; 324], &[2; 10_000], &[0; 240]].concat());
+        assert!(*blocks == [&[1; 700][..], &[0; 3396], &[2; 10_000], &[0; 2288]].concat());
     }
 }

@@ -15,13 +15,13 @@ pub struct WalConfig {
     pub segment: ByteSize,
     /// The largest number of purged files that are kept to be used again. A used file needs half the writes of a new one.
     /// A file is created only if none is kept, so the log takes at most two segments more than it has needed before.
-    /// Default: 20, which holds the entries between two snapshots with the default settings of a node.
+    /// Default: 32, which holds the entries between two snapshots with the default settings of a node.
     ///
     /// On Linux a purge or an opening keeps only one file if the disk has room for fewer than 64 segments.
     pub spare_segments: NonZeroUsize,
 }
 
-const SPARE_SEGMENTS: NonZeroUsize = NonZeroUsize::new(20).expect("it is not zero");
+const SPARE_SEGMENTS: NonZeroUsize = NonZeroUsize::new(32).expect("it is not zero");
 
 impl Default for WalConfig {
     fn default() -> Self {

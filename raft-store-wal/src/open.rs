@@ -15,7 +15,9 @@ use crate::config::WalConfig;
 use crate::groups::open_groups;
 use crate::rebuild;
 use crate::replay::replay;
+use crate::segment;
 use crate::state::FIRST_GROUP;
+use crate::synced_file::sync_and_evict;
 use crate::wal::Wal;
 use crate::writer;
 
@@ -49,9 +51,22 @@ pub(crate) fn open_log(directory: &Path, config: &WalConfig) -> Result<Wal, Stor
         refuse_if_used(&paths)?;
         create(&paths, &StableRecords::new())?;
     }
+    settle_newest_segment(&paths.log)?;
     let found = replay(&paths.log)?;
     let watermark = open_watermark(&paths.watermark, found.commits, &lock)?;
     Wal::open(paths.log, found, config, watermark, lock)
+}
+
+/// Makes sure that the replay reads only durable commits.
+///
+/// The last commit may be only in the system's cache, because its process was killed before the sync, or the sync has
+/// failed. It cannot be written again to be sure: it may as well be acknowledged, and a torn write would destroy it.
+fn settle_newest_segment(log: &Path) -> Result<(), StoreError> {
+    let Some(newest) = segment::list(log)?.pop() else {
+        return Ok(()); // The replay reports it.
+    };
+    let path = segment::path_of(log, newest);
+    sync_and_evict(&path).map_err(StoreError::io(path.display().to_string(), "sync"))
 }
 
 /// The name of the log's directory.

@@ -19,8 +19,6 @@ pub(crate) struct Replayed {
     /// The newest segment, and the end of its last complete commit.
     pub(crate) head: Head,
     pub(crate) end: u64,
-    /// The position where that commit begins.
-    pub(crate) last_commit: u64,
     /// The [`frame::Header::check`] of the last frame of that commit.
     pub(crate) check: u32,
 }
@@ -156,7 +154,6 @@ fn begin(segment: &Segment, before: Option<Replayed>, place: &str) -> Result<Rep
         commits: header.commit,
         head: segment.head,
         end,
-        last_commit: HEAD_BYTES as u64,
         check: header.check,
     })
 }
@@ -183,7 +180,6 @@ fn go_on(
                 found.state.apply(place, body, at)?;
             }
             found.commits += 1;
-            found.last_commit = found.end;
             found.end = (offset as u64).next_multiple_of(segment.head.alignment);
             found.check = check;
             offset = usize::try_from(found.end).unwrap_or(usize::MAX);

@@ -4,7 +4,8 @@
 //! magic 8 | store 8 | number 8 | salt 8 | checksum 4 | 0 4 | frame with the state so far | commits ...
 //! ```
 //!
-//! Each commit begins at a multiple of [`BLOCK_BYTES`]. In segments of the first version it follows the frame before.
+//! Each commit begins at a multiple of [`BLOCK_BYTES`]. Earlier [`VERSIONS`] have a smaller alignment. They are read, and
+//! never written to.
 //!
 //! A segment begins with the whole state except the entries, so earlier segments are needed only for their
 //! entries. After the last frame there may be zeros, or frames from before the file was used again, which
@@ -20,8 +21,13 @@ use crate::blocks::BLOCK_BYTES;
 use crate::frame::{ALIGNMENT, Fields, Header};
 
 /// The first bytes of a segment's file. The last character is the version.
-const MAGIC: &[u8; 8] = b"raftwal2";
-const FIRST_MAGIC: &[u8; 8] = b"raftwal1";
+const MAGIC: &[u8; 8] = b"raftwal3";
+/// The first bytes of each version that this build reads, and the alignment of its commits.
+const VERSIONS: [(&[u8; 8], usize); 3] = [
+    (b"raftwal1", ALIGNMENT),
+    (b"raftwal2", 512),
+    (MAGIC, BLOCK_BYTES),
+];
 /// The size of a segment's own header.
 pub(crate) const HEAD_BYTES: usize = 40;
 
@@ -80,18 +86,18 @@ impl Head {
         let rest = rest.get(..HEAD_BYTES - MAGIC.len()).unwrap_or(rest);
         // A later head may have any layout. But one that is intact with a known version is corrupt, and so
         // is one whose write was cut off before the version.
-        let is_ours = |magic: &[u8]| Self::checked(&[magic, rest].concat()).is_some();
-        let is_later = !b"12\0".contains(version) && !is_ours(MAGIC) && !is_ours(FIRST_MAGIC);
+        let is_ours = |(magic, _): &(&[u8; 8], usize)| {
+            magic.ends_with(&[*version]) || Self::checked(&[&magic[..], rest].concat()).is_some()
+        };
+        let is_later = *version != 0 && !VERSIONS.iter().any(is_ours);
         is_later.then(|| version.escape_ascii().to_string())
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let checked = Self::checked(bytes)?;
-        let first = || Some((checked.strip_prefix(FIRST_MAGIC)?, ALIGNMENT));
-        let present = checked
-            .strip_prefix(MAGIC)
-            .map(|fields| (fields, BLOCK_BYTES));
-        let (fields, alignment) = present.or_else(first)?;
+        let (fields, alignment) = VERSIONS
+            .into_iter()
+            .find_map(|(magic, alignment)| Some((checked.strip_prefix(magic)?, alignment)))?;
         let mut fields = Fields(fields);
         Some(Self {
             store: fields.u64()?,
@@ -128,7 +134,7 @@ impl Segment {
             return Err(StoreError::Format {
                 place,
                 found,
-                known: "1, 2".to_owned(),
+                known: "1, 2, 3".to_owned(),
             });
         }
         let head = Head::decode(&bytes).filter(|head| head.number == number);
@@ -215,18 +221,18 @@ mod tests {
 
     #[test]
     fn a_later_version_is_no_damage() {
-        let mut bytes = b"raftwal3".to_vec();
+        let mut bytes = b"raftwal4".to_vec();
         bytes.resize(HEAD_BYTES - 8, 0);
         bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
         bytes.resize(HEAD_BYTES, 0);
-        assert_eq!(Head::unknown_version(&bytes).as_deref(), Some("3"));
+        assert_eq!(Head::unknown_version(&bytes).as_deref(), Some("4"));
         bytes[20] = 1;
         let later = Head::unknown_version(&bytes);
-        assert_eq!(later.as_deref(), Some("3"), "its checksum may be elsewhere");
+        assert_eq!(later.as_deref(), Some("4"), "its checksum may be elsewhere");
         bytes[7] = b'2';
         let check = crc32c::crc32c(&bytes[..HEAD_BYTES - 8]);
         bytes[HEAD_BYTES - 8..][..4].copy_from_slice(&check.to_le_bytes());
-        bytes[7] ^= 1;
+        bytes[7] ^= 4;
         assert_eq!(Head::unknown_version(&bytes), None, "a bit has flipped");
     }
 }

@@ -111,6 +111,6 @@ mod tests {
     fn a_disk_that_is_getting_full_keeps_one_file() {
         let free = [Some(0), Some((1 << 30) - 1), Some(1 << 30), None];
         let kept = free.map(|free| limit(&WalConfig::default(), free));
-        assert_eq!(kept, [1, 1, 20, 20]);
+        assert_eq!(kept, [1, 1, 32, 32]);
     }
 }

@@ -58,6 +58,14 @@ impl SyncedFile {
     }
 }
 
+/// Syncs the file at `path`, and drops it from the system's cache, so that the next read shows what is on the disk. After
+/// a failed sync, Linux keeps the unwritten data in its cache, and a later sync reports success without writing it.
+pub(crate) fn sync_and_evict(path: &Path) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    file.sync_all()?;
+    system::evict(&file)
+}
+
 #[cfg(target_os = "linux")]
 mod system {
     use std::fs::{File, OpenOptions};
@@ -66,7 +74,7 @@ mod system {
     use std::path::Path;
 
     use rustix::fs::{
-        FallocateFlags, FsWord, OFlags, fallocate, fcntl_getfl, fcntl_setfl, fstatfs,
+        Advice, FallocateFlags, FsWord, OFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl, fstatfs,
     };
     use rustix::io::Errno;
 
@@ -106,6 +114,10 @@ mod system {
         }
     }
 
+    pub(super) fn evict(file: &File) -> io::Result<()> {
+        Ok(fadvise(file, 0, None, Advice::DontNeed)?)
+    }
+
     pub(super) fn use_cache(file: &File) -> io::Result<()> {
         Ok(fcntl_setfl(file, fcntl_getfl(file)? - OFlags::DIRECT)?)
     }
@@ -134,6 +146,10 @@ mod system {
     }
 
     pub(super) fn allocate(_: &File, _: u64) -> io::Result<()> {
+        Ok(())
+    }
+
+    pub(super) fn evict(_: &File) -> io::Result<()> {
         Ok(())
     }
 

@@ -1,8 +1,7 @@
 //! Writes commits to the newest segment, begins new segments, and uses old files again.
 
-use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::ops::Range;
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use raft_core::id::GroupId;
@@ -49,16 +48,11 @@ pub(crate) struct Written {
 
 /// A file doubles its size within these bounds, until it has room for a full segment.
 const GROWTH_BYTES: (u64, u64) = (64 << 10, 1 << 20);
-/// Room for 500 votes, each in a block of its own. A smaller segment has less.
-const RESERVE_BYTES: u64 = 256 << 10;
+/// Room for 128 votes, each in a block of its own. A smaller segment has less.
+const RESERVE_BYTES: u64 = 512 << 10;
 
 impl Writer {
-    /// Continues at the end of the log that was `found`.
-    ///
-    /// The node relies on the log from now on, so all of it is durable when this returns. The last commit
-    /// may be only in the system's memory, because its process was killed before the sync, or the sync has
-    /// failed. After a failed sync the system may believe that it has written the data. So this function
-    /// writes the commit again.
+    /// Continues at the end of the log that was `found`. The names of its segments are durable when this returns.
     pub(crate) fn open(
         directory: &Path,
         found: &Replayed,
@@ -67,14 +61,6 @@ impl Writer {
         let (head, end) = (found.head, found.end);
         let path = segment::path_of(directory, head.number);
         let place = path.display().to_string();
-        let mut file = File::options()
-            .read(true)
-            .write(true)
-            .open(&path)
-            .map_err(StoreError::io(&place, "open"))?;
-        write_again(&mut file, found.last_commit..end)
-            .map_err(StoreError::io(&place, "write the last commit again"))?;
-        file.sync_all().map_err(StoreError::io(&place, "sync"))?;
         spares::trim(directory, config)?;
         sync_directory(directory)?;
         let file = SyncedFile::open(&path, false).map_err(StoreError::io(&place, "open"))?;
@@ -86,7 +72,8 @@ impl Writer {
             file,
             end,
             previous: found.check,
-            room,
+            // The file may be cut short in the padding of its last commit, which must not be written again.
+            room: room.max(end),
             limit: config.segment.0,
             has_begun: false,
         };
@@ -129,6 +116,7 @@ impl Writer {
         let uses_reserve = !has_entries && end <= self.room;
         let is_full = end > self.limit && !uses_reserve;
         let alignment = BLOCK_BYTES as u64;
+        // A segment of an earlier version may end within a sector that holds acknowledged commits.
         if is_full || self.head.alignment != alignment {
             let head = Head {
                 number: self.next_number()?,
@@ -335,15 +323,6 @@ impl Writer {
 fn is_lack_of_space(error: &io::Error) -> bool {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     matches!(error.kind(), FileTooLarge | QuotaExceeded | StorageFull)
-}
-
-/// Writes the bytes that are there already. A crash meanwhile leaves the same bytes.
-fn write_again(file: &mut File, place: Range<u64>) -> io::Result<()> {
-    let mut bytes = Vec::new();
-    file.seek(SeekFrom::Start(place.start))?;
-    file.take(place.end - place.start).read_to_end(&mut bytes)?;
-    file.seek(SeekFrom::Start(place.start))?;
-    file.write_all(&bytes)
 }
 
 /// The frames of all drafts, one after the other, in whole blocks.

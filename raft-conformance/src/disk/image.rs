@@ -25,7 +25,14 @@ pub(super) struct Disk {
     synced: BTreeSet<Node>,
     last: Node,
     timeline: Vec<(usize, Told)>,
+    /// The first and the last physical sector of each write that is not synced yet.
+    in_flight: BTreeMap<Node, BTreeSet<usize>>,
+    /// The sectors that each sync has written: the number of operations before it, the file, and the sector.
+    written: Vec<(usize, Node, usize)>,
 }
+
+/// The size of a physical sector, of which a torn write may leave nothing.
+const PHYSICAL_SECTOR_BYTES: usize = 4096;
 
 /// The number of a file or folder.
 type Node = u64;
@@ -106,6 +113,10 @@ impl Disk {
             (b'W', Some(node)) => {
                 let written = self.file(node).write_at(record.number, &record.bytes);
                 written.expect("the medium has power");
+                let first = usize::try_from(record.number).expect("the medium holds it");
+                let ends = [first, first + record.bytes.len().saturating_sub(1)];
+                let sectors = self.in_flight.entry(node).or_default();
+                sectors.extend(ends.map(|at| at / PHYSICAL_SECTOR_BYTES));
             }
             (b'L', Some(node)) if self.file(node).len() != record.number => {
                 let done = self.file(node).set_len(record.number);
@@ -113,6 +124,9 @@ impl Disk {
             }
             (b'S', Some(node)) => {
                 self.synced.insert(node);
+                let sectors = self.in_flight.remove(&node).unwrap_or_default();
+                let at = |sector| (self.medium.operations(), node, sector);
+                self.written.extend(sectors.into_iter().map(at));
                 self.file(node).sync().expect("the medium has power");
             }
             // The system gives up the unwritten bytes of a file whose sync failed. Names are in its
@@ -230,6 +244,25 @@ impl Disk {
     pub(super) fn crashes(&self, most: usize) -> impl Iterator<Item = Crash> {
         let all = self.medium.crashes(1).count();
         self.medium.crashes(1).step_by(all.div_ceil(most).max(1))
+    }
+
+    /// Losses of power that destroy one of the physical sectors that a sync is writing, about `most` of them. No other
+    /// unsynced bytes have reached the disk.
+    pub(super) fn torn_sectors(&self, most: usize) -> Vec<Crash> {
+        let step = self.written.len().div_ceil(most.max(1)).max(1);
+        let mut crashes = self.medium.crashes(1).peekable();
+        let tear = |(operations, node, sector): &(usize, Node, usize)| {
+            while crashes.next_if(|it| it.operations < *operations).is_some() {}
+            // The first crash of a moment has only the synced bytes.
+            let mut crash = crashes.peek().expect("each sync has its crashes").clone();
+            let bytes = crash.files.entry(node.to_string()).or_default();
+            if let Some(bytes) = bytes.chunks_mut(PHYSICAL_SECTOR_BYTES).nth(*sector) {
+                bytes.fill(0xa5);
+            }
+            crash.reached = format!("with the torn sector {sector} of file {node}");
+            crash
+        };
+        self.written.iter().step_by(step).map(tear).collect()
     }
 
     /// Writes the files that a loss of power has left into `directory`.

@@ -20,6 +20,8 @@
 //!   not synced are lost, kept, torn at the border of a sector, or kept in part, as [`super::medium`]
 //!   describes. Names are durable once their folder was synced. A failed sync has given up what it should
 //!   have made durable. A write to a file that was opened with `O_DSYNC` is followed by its sync.
+//! - With `torn_sectors`, a loss of power also destroys a whole physical sector of 4 KiB that is being written,
+//!   including the bytes of it that the write did not touch.
 //!
 //! The shim does not see writes through mapped memory or kernel rings, nor what the C library does
 //! internally (`fprintf`). The suite fails if a synced file has content that the shim has not seen. The
@@ -44,6 +46,7 @@ pub use failing::{
 pub use power::{
     a_loss_of_power_at_any_call_leaves_what_was_acknowledged,
     a_loss_of_power_while_opening_after_one_leaves_what_was_acknowledged,
+    a_torn_sector_of_4_kib_leaves_what_was_acknowledged,
 };
 
 use raft_core::store::{StoreError, Stores};
@@ -59,8 +62,17 @@ pub const EVERY_CALL: usize = usize::MAX;
 /// losses of power, in each test; they are spread over the whole script, or are at
 /// [every call](crate::disk::EVERY_CALL). Call the macro in a test binary
 /// with the usual harness.
+///
+/// Add `torn_sectors` as a fourth argument if the store never writes to a sector of 4 KiB that holds acknowledged data.
+/// A store that fails that test needs a disk that writes a sector completely or not at all.
 #[macro_export]
 macro_rules! disk_conformance {
+    ($directory:expr, $open:expr, $runs:expr, torn_sectors) => {
+        $crate::disk_conformance!($directory, $open, $runs);
+        $crate::kill_tests! { disk, $directory, $open, $runs, [
+            a_torn_sector_of_4_kib_leaves_what_was_acknowledged,
+        ] }
+    };
     ($directory:expr, $open:expr, $runs:expr) => {
         $crate::kill_tests! { disk, $directory, $open, $runs, [
             a_disk_that_fails_once_loses_nothing,

@@ -80,6 +80,41 @@ pub fn a_loss_of_power_while_opening_after_one_leaves_what_was_acknowledged<D: A
     assert_few(&damaged);
 }
 
+/// The power fails while a physical sector of 4 KiB is written, and leaves none of its bytes. This happens during the
+/// script, and again while the store is opened afterwards.
+pub fn a_torn_sector_of_4_kib_leaves_what_was_acknowledged<D: AsRef<Path>>(
+    test: &str,
+    directory: impl FnOnce() -> D,
+    open: Open<'_>,
+    runs: usize,
+) {
+    if let Some(order) = Order::given() {
+        return work(&order, open);
+    }
+    let directory = directory();
+    let bench = Bench::new(test, directory.as_ref());
+    let run = bench.run(&bench.directory("stores"), None);
+    assert_healthy(&bench, &run);
+    let crashes = run.disk.torn_sectors(runs);
+    assert!(!crashes.is_empty(), "the store syncs nothing");
+    bench.in_lanes(&crashes, &|bench, crash| {
+        let history = bench.script.history(run.disk.told_at(crash));
+        let judge = |disk: &Disk, left: &Crash, moment: &dyn fmt::Display| {
+            let image = bench.directory("image");
+            disk.lay_out(&left.files, &image);
+            bench.judge(&image, open, &history, moment);
+        };
+        judge(&run.disk, crash, crash);
+        let stores = bench.directory("stores");
+        run.disk.lay_out(&crash.files, &stores);
+        let opening = bench.run_opening(&stores);
+        assert!(opening.died.is_none(), "{crash}");
+        for second in opening.disk.torn_sectors(AGAIN) {
+            judge(&opening.disk, &second, &format!("{crash}; {second}"));
+        }
+    });
+}
+
 /// Whether the store reports damage in what this crash has left. It must not do so if bytes and names have
 /// reached the disk in order.
 #[track_caller]

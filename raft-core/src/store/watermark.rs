@@ -7,13 +7,13 @@
 //!
 //! ```text
 //!  0                    4096                 8192
-//!  | slot of even counts | slot of odd counts |
+//!  | slot                | slot               |
 //!
 //!  slot: | "floor" (8) | version (4) | count (8) | index (8) | term (8) | check (4) | crc32c (4) |
 //! ```
 //!
 //! All numbers are little-endian. Index, term and check are those of the log's last entry. The two slots
-//! are written in turn, so a torn write damages only the newest mark.
+//! are written in turn, and the one with the greater count is valid. So a torn write damages only the newest mark.
 //!
 //! The store does not sync this file for every commit. This has consequences:
 //!
@@ -36,6 +36,8 @@ pub struct Watermark {
     path: PathBuf,
     file: File,
     mark: WatermarkRecord,
+    /// The position of the slot that holds `mark`.
+    at: u64,
 }
 
 /// The content of the watermark: how far a store has got.
@@ -76,11 +78,12 @@ impl Watermark {
             .write(true)
             .open(path)
             .map_err(StoreError::io(&place, "open"))?;
-        let mark = newest_mark(&mut file, &place)?;
+        let (mark, at) = newest_mark(&mut file, &place)?;
         Ok(Self {
             path: path.to_path_buf(),
             file,
             mark,
+            at,
         })
     }
 
@@ -97,10 +100,11 @@ impl Watermark {
         if mark.commits <= self.mark.commits {
             return Ok(());
         }
-        let at = (mark.commits % 2) * SLOT_BYTES as u64;
+        // The slot of the current mark may be the only intact one.
+        let at = SLOT_BYTES as u64 - self.at;
         write_at(&mut self.file, at, &slot(mark))
             .map_err(|error| StoreError::io(self.path.display().to_string(), "write")(error))?;
-        self.mark = mark;
+        (self.mark, self.at) = (mark, at);
         Ok(())
     }
 
@@ -123,7 +127,7 @@ impl WatermarkRecord {
     pub fn read(path: &Path) -> Result<Self, StoreError> {
         let place = path.display().to_string();
         let mut file = File::open(path).map_err(StoreError::io(&place, "open"))?;
-        newest_mark(&mut file, &place)
+        newest_mark(&mut file, &place).map(|(mark, _)| mark)
     }
 
     /// Compares the record `found` in the database at `place` with this mark.
@@ -139,19 +143,6 @@ impl WatermarkRecord {
             self.commits, self.last, found.commits, found.last
         );
         Err(StoreError::damaged(place, "the latest commits", &detail))
-    }
-}
-
-trait Newest {
-    fn max_by_commits(self, mark: WatermarkRecord) -> Self;
-}
-
-impl Newest for Option<WatermarkRecord> {
-    fn max_by_commits(self, mark: WatermarkRecord) -> Self {
-        match self {
-            Some(other) if other.commits > mark.commits => Some(other),
-            Some(_) | None => Some(mark),
-        }
     }
 }
 
@@ -185,9 +176,9 @@ fn write_at(file: &mut File, at: u64, bytes: &[u8]) -> io::Result<()> {
     io::Write::write_all(file, bytes)
 }
 
-/// The greater of the intact marks.
-fn newest_mark(file: &mut File, place: &str) -> Result<WatermarkRecord, StoreError> {
-    let mut newest = None;
+/// The greater of the intact marks, and the position of its slot.
+fn newest_mark(file: &mut File, place: &str) -> Result<(WatermarkRecord, u64), StoreError> {
+    let mut newest: Option<(WatermarkRecord, u64)> = None;
     for at in [0, SLOT_BYTES as u64] {
         let found = read_slot(file, at).map_err(StoreError::io(place, "read"))?;
         let mark = match found {
@@ -201,7 +192,9 @@ fn newest_mark(file: &mut File, place: &str) -> Result<WatermarkRecord, StoreErr
             }
             None => continue,
         };
-        newest = newest.max_by_commits(mark);
+        if newest.is_none_or(|(other, _)| other.commits < mark.commits) {
+            newest = Some((mark, at));
+        }
     }
     let detail = "neither slot matches its checksum";
     newest.ok_or_else(|| StoreError::damaged(place, "the floor", &detail))
@@ -287,6 +280,7 @@ mod tests {
     #[test]
     fn a_torn_write_costs_only_the_newest_mark() {
         let (_directory, path, mut watermark) = new_floor();
+        watermark.raise(mark(3)).unwrap();
         watermark.raise(mark(4)).unwrap();
         let before = fs::read(&path).unwrap();
         watermark.raise(mark(5)).unwrap();
@@ -299,6 +293,18 @@ mod tests {
             let commits = Watermark::open(&path).unwrap().mark().commits;
             assert!(commits == 4 || torn == MARK_BYTES && commits == 5);
         }
+    }
+
+    #[test]
+    fn the_only_intact_slot_is_not_written_to() {
+        let (_directory, path, mut watermark) = new_floor();
+        watermark.raise(mark(1)).unwrap();
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[..SLOT_BYTES].fill(0xa5);
+        fs::write(&path, &bytes).unwrap();
+        Watermark::open(&path).unwrap().raise(mark(3)).unwrap();
+        assert_eq!(fs::read(&path).unwrap()[SLOT_BYTES..], bytes[SLOT_BYTES..]);
+        assert_eq!(WatermarkRecord::read(&path).unwrap(), mark(3));
     }
 
     #[test]

@@ -28,7 +28,8 @@ raft_conformance::snapshot_kill_conformance!(directory(), open, sampled(8, 30));
 raft_conformance::disk_conformance!(
     directory(),
     |path: &Path| raft_store_wal::open(path),
-    sampled(40, raft_conformance::disk::EVERY_CALL)
+    sampled(40, raft_conformance::disk::EVERY_CALL),
+    torn_sectors
 );
 
 #[cfg(target_os = "linux")]

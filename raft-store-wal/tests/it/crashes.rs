@@ -191,18 +191,55 @@ fn a_truncated_suffix_does_not_come_back() {
 
 /// A sync may have failed before the process ended. Then the system shows the last commit and believes that
 /// it has written it, although it is not on the disk.
+#[cfg(target_os = "linux")]
 #[test]
-fn the_last_commit_is_written_again_before_anybody_relies_on_it() {
-    let used = Used::new(12);
-    let newest = used.newest();
-    let whole = fs::read(&newest).expect("read");
-    let file = fs::File::options().write(true).open(&newest);
-    let long_ago = std::time::SystemTime::UNIX_EPOCH;
-    file.expect("open").set_modified(long_ago).expect("set");
-    used.verify().expect("it opens");
-    let modified = fs::metadata(&newest).expect("a file").modified();
-    assert!(modified.expect("a time") > long_ago);
-    assert!(fs::read(&newest).expect("read") == whole, "the same bytes");
+fn an_opening_reads_the_last_commit_from_the_disk_and_not_from_the_cache() {
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let disk = rustix::fs::statfs(directory.path()).expect("the file system");
+    let (ext4, xfs) = (0xef53, 0x5846_5342);
+    let fetched = || {
+        let text = fs::read_to_string("/proc/thread-self/io").expect("Linux tells");
+        let mut lines = text.lines();
+        let line = lines.find_map(|line| line.strip_prefix("read_bytes: "));
+        line.expect("it is there").parse::<usize>().expect("a number")
+    };
+    if ![ext4, xfs].contains(&disk.f_type) {
+        return println!("not tested: this file system may not count its reads");
+    }
+    let mut stores = raft_store_wal::open(directory.path()).expect("open");
+    let entry = raft_conformance::sized(raft_core::id::ChainLink::ORIGIN, 1, 1 << 20);
+    crate::used::append(&mut stores, &[entry]);
+    drop(stores);
+    let cached = fs::read(&crate::used::segments(directory.path())[0]).expect("read");
+    let before = fetched();
+    drop(raft_store_wal::open(directory.path()).expect("open"));
+    assert!(fetched() - before >= cached.len());
+}
+
+/// The last release began its commits at multiples of 512 bytes.
+#[test]
+fn a_segment_of_version_2_is_read_and_never_written_to() {
+    let mut used = Used::new(5);
+    let old = used.newest();
+    change(&old, |bytes| {
+        let mut packed = [b"raftwal2", &bytes[8..32]].concat();
+        packed.extend(crc32c::crc32c(&packed).to_le_bytes());
+        packed.extend([0; 4]);
+        for frame in frames(bytes) {
+            packed.extend(&bytes[frame]);
+            packed.resize(packed.len().next_multiple_of(512), 0);
+        }
+        assert!(!packed.len().is_multiple_of(4096), "it ends in a sector");
+        packed.resize(bytes.len(), 0);
+        *bytes = packed;
+    });
+    let before = fs::read(&old).expect("read");
+    let mut stores = used.open();
+    used.append(&mut stores, 1, 2, 10);
+    drop(stores);
+    used.verify().expect("both versions are read");
+    assert!(fs::read(used.newest()).expect("read").starts_with(b"raftwal3"));
+    assert!(fs::read(&old).expect("read") == before);
 }
 
 /// A crash while a segment is begun leaves arbitrary bytes in the spare file.

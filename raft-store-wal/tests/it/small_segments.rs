@@ -12,7 +12,7 @@ use crate::sampled::sampled;
 use crate::short_log::ShortLog;
 
 fn small(directory: &Path) -> Result<Stores, StoreError> {
-    let segment = ByteSize(2 << 10);
+    let segment = ByteSize(16 << 10);
     open_with(
         directory,
         &WalConfig {
@@ -38,5 +38,6 @@ raft_conformance::kill_conformance!(directory(), open, sampled(20, 200));
 raft_conformance::disk_conformance!(
     directory(),
     small,
-    sampled(40, raft_conformance::disk::EVERY_CALL)
+    sampled(40, raft_conformance::disk::EVERY_CALL),
+    torn_sectors
 );

@@ -12,7 +12,7 @@ use raft_store_wal::{WalConfig, open_with};
 use tempfile::TempDir;
 
 /// The size of segments that a few commits fill.
-pub(crate) const SMALL: u64 = 8 << 10;
+pub(crate) const SMALL: u64 = 64 << 10;
 
 pub(crate) fn small() -> WalConfig {
     let segment = ByteSize(SMALL);
@@ -138,7 +138,7 @@ pub(crate) fn segments(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// The positions of a segment's frames according to the format: at multiples of 8, and the first of each commit at a
-/// multiple of 512.
+/// multiple of 4096.
 pub(crate) fn frames(segment: &[u8]) -> Vec<std::ops::Range<usize>> {
     let salt = |at: usize| segment.get(at + 16..at + 24);
     let (mut at, mut frames) = (40, Vec::new());
@@ -149,7 +149,7 @@ pub(crate) fn frames(segment: &[u8]) -> Vec<std::ops::Range<usize>> {
         frames.push(at..end);
         let is_last = segment[at + 24] != 0;
         at = if is_last {
-            end.next_multiple_of(512)
+            end.next_multiple_of(4096)
         } else {
             end
         };

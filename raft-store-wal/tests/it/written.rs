@@ -25,7 +25,7 @@ fn a_log_is_written_little_more_than_once() {
 
 /// One client of a node: each commit has one entry, and each purge frees many segments.
 #[test]
-fn single_entries_of_4_kib_are_written_less_than_twice() {
+fn single_entries_of_4_kib_take_two_blocks() {
     let load = Load {
         entry_bytes: 4 << 10,
         commit_entries: 1,
@@ -33,7 +33,7 @@ fn single_entries_of_4_kib_are_written_less_than_twice() {
         bytes: 32 << 20,
     };
     let cost = load.cost("written::child", 256 << 10);
-    assert!((100..150).contains(&cost.written_per_hundred), "{cost}");
+    assert!((200..250).contains(&cost.written_per_hundred), "{cost}");
 }
 
 /// The opposite case: a commit of one small entry is a whole block of the disk, and a mark in the watermark. Disks
@@ -46,9 +46,9 @@ fn a_small_entry_by_itself_is_little_more_than_a_block() {
         kept_bytes: 64 << 10,
         bytes: 1 << 20,
     };
-    let cost = load.cost("written::child", 64 << 10);
+    let cost = load.cost("written::child", 512 << 10);
     // The cost is that of whole records.
-    let block = 512 * 100 / (HEADER_BYTES + 128);
+    let block = 4096 * 100 / (HEADER_BYTES + 128);
     assert!(
         (block..block * 3 / 2).contains(&cost.written_per_hundred),
         "{cost}"

@@ -85,9 +85,9 @@ fn a_flipped_bit_in_a_snapshots_version_is_corruption() {
 fn a_later_segment_of_any_layout_is_no_corruption() {
     let fixture = Fixture::new(SECOND, StoreKind::Wal);
     let file = only_file(&fixture.path("1/raft.wal"), "segment");
-    fs::write(file, [&b"raftwal3"[..], &[7; 100]].concat()).unwrap();
-    assert_format(fixture.stores(1).open(), "has format 3");
-    assert_format(fixture.stores(1).rebuild("a test"), "has format 3");
+    fs::write(file, [&b"raftwal4"[..], &[7; 100]].concat()).unwrap();
+    assert_format(fixture.stores(1).open(), "has format 4");
+    assert_format(fixture.stores(1).rebuild("a test"), "has format 4");
     assert!(!fixture.path("1/damaged-1").exists());
 }
 

@@ -58,7 +58,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
 
 pub(crate) fn config() -> WalConfig {
     WalConfig {
-        segment: ByteSize(2 << 10),
+        segment: ByteSize(16 << 10),
         ..WalConfig::default()
     }
 }
@@ -161,7 +161,11 @@ impl Chains {
     fn segment(&mut self, bytes: &mut [u8]) -> Vec<u8> {
         put_checksum(bytes, 32, 0..32);
         let (head, mut frames) = bytes.split_at_mut(HEADER_BYTES);
-        let commit_alignment = if head[7] == b'1' { 8 } else { 512 };
+        let commit_alignment = match head[7] {
+ b'1' => 8,
+ b'2' => 512,
+ _ => 4096,
+ };
         let mut file = head.to_vec();
         while let Some(left) = frames.len().checked_sub(HEADER_BYTES) {
             let end = HEADER_BYTES + fit_length(frames, 4, left);
