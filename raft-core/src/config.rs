@@ -118,14 +118,17 @@ pub struct Config {
     /// 100,000.
     pub snapshot_entries: u64,
     /// A snapshot is also taken when entries of this many bytes were applied since the last one. Default
-    /// 256 MiB. Together with [`Config::trailing_bytes`] this bounds the log on disk, and with it the time
-    /// that a start takes.
+    /// 256 MiB. Together with [`Config::trailing_bytes`] and [`Config::snapshots_retained`] this bounds the log on
+    /// disk, and with it the time that a start takes.
     #[serde(with = "size")]
     pub snapshot_bytes: u64,
     /// If the disk has less free space than this, the node stores no more commands, so that it can still vote,
     /// remove old data and restart. As a leader it refuses commands, and hands over to a node with more space. It
     /// goes on by itself when there is space again. Zero turns this off. Default 256 MiB: about what a fast disk
-    /// can write before the next measurement, which comes after a second.
+    /// can write in a second. The node measures once a second, and after every 2 MiB that it appends.
+    ///
+    /// Most quotas do not show in the free space. Under those, the node learns of the limit when it reaches it, and goes
+    /// on in the 20 MiB that it holds for this case: see "A full disk" in [`append_only_log`](crate::manual::append_only_log).
     #[serde(with = "size")]
     pub disk_reserve: u64,
     /// A snapshot is also taken this long after the first entry was applied that no snapshot contains, by
@@ -151,7 +154,9 @@ pub struct Config {
     #[serde(with = "size")]
     pub catch_up_bytes: u64,
     /// The number of snapshots kept. Default 2: the newest, and the one before it in case the newest cannot
-    /// be read.
+    /// be read. With 2 or more the log stays back to the snapshot before the newest, whatever
+    /// [`Config::trailing_entries`] and [`Config::trailing_bytes`] say, unless the disk is full. So the log can be twice as
+    /// long as with 1.
     pub snapshots_retained: usize,
 }
 

@@ -19,7 +19,9 @@ pub use crate::node::stores::{Recovered, Who};
 pub use crate::sessions::reply::Reply;
 pub use crate::sessions::request::{Call, Once, Request, Sequence};
 pub use crate::store::directory_format::record_format;
+pub use crate::store::error::unreadable_as_invalid;
 pub use crate::store::marks::{Found, MARK_BYTES, encode_mark, marks_head};
+pub use crate::store::reserve::{LackOfSpace, WriteSize, is_reserve_in_use, with_reserve};
 
 use crate::change::MembershipChange;
 use crate::config::Config;

@@ -1,6 +1,7 @@
 //! The open database, which the log store, the stable store and the readers share.
 
 use std::fmt;
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use raft_core::store::records::{self, StableRecords};
@@ -79,6 +80,12 @@ impl Database {
             with_log: Mutex::default(),
             _lock: lock,
         })
+    }
+
+    /// Lets commits fail once the database is no longer the file at `path`.
+    pub(crate) fn watch(&self, path: &Path) -> Result<(), StoreError> {
+        let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+        commits.watch(path)
     }
 
     /// The database's file, for errors.

@@ -76,7 +76,8 @@
 //! If the disk has lost them although it had synced them, the loss is not noticed.
 //!
 //! The store assumes that the medium keeps what it has synced, and that writing a sector of one slot does
-//! not damage the other slot.
+//! not damage the other slot. redb overwrites its header in place, so it needs a disk that writes a sector completely or
+//! not at all.
 //!
 //! # Disk and memory
 //!

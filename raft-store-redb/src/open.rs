@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use raft_core::internal::record_format;
+use raft_core::internal::{WriteSize, record_format, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     DirectoryLock, FileSnapshotStore, Rebuild, SnapshotStore, StoreError, Stores, Watermark,
@@ -35,7 +35,9 @@ pub fn open(directory: impl AsRef<Path>) -> Result<Stores, StoreError> {
 /// # Errors
 /// As [`open`].
 pub fn open_with(directory: impl AsRef<Path>, config: &RedbConfig) -> Result<Stores, StoreError> {
-    let (database, snapshots) = open_directory(directory.as_ref(), config)?;
+    let directory = directory.as_ref();
+    let open = || open_directory(directory, config);
+    let (database, snapshots) = with_reserve(directory, WriteSize::Small, open)?;
     let database = Arc::new(database);
     Ok(Stores {
         log: Box::new(RedbLog::new(Arc::clone(&database))?),
@@ -74,6 +76,7 @@ fn open_directory(
     let open_watermark =
         |commits, lock: &DirectoryLock| open_watermark(&paths.watermark, commits, lock);
     let database = Database::open(place, backend, config, lock, open_watermark)?;
+    database.watch(&paths.database)?;
     Ok((database, snapshots))
 }
 

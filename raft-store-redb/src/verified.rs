@@ -5,6 +5,7 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use raft_core::internal::unreadable_as_invalid;
 use redb::{BackendError, StorageBackend};
 
 /// Keeps a checksum of each block that was read or written, and compares it with later reads.
@@ -103,7 +104,8 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.ahead.read(&self.medium, offset, out)?;
+        let read = self.ahead.read(&self.medium, offset, out);
+        read.map_err(unreadable_as_invalid)?;
         let Some(first) = whole_blocks(offset, out.len()) else {
             return Ok(());
         };

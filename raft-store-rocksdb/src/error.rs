@@ -65,17 +65,25 @@ fn translate(error: &rocksdb::Error, place: &str, operation: &'static str) -> St
         Kind::IOError if says("No such file or directory") => {
             StoreError::damaged(place, "the files", &text)
         }
+        Kind::IOError if says("Input/output error") && READS.into_iter().any(says) => {
+            StoreError::damaged(place, "a part that the disk cannot read", &text)
+        }
         Kind::Corruption => StoreError::damaged(place, "the files", &text),
         Kind::NotSupported => other_format(place, text),
         Kind::InvalidArgument if says("Column families not opened") => other_format(place, text),
         Kind::InvalidArgument => StoreError::damaged(place, "the files", &text),
-        Kind::IOError if says("No space left") => {
+        Kind::IOError
+            if says("No space left") || says("quota exceeded") || says("Quota exceeded") =>
+        {
             let source = io::Error::new(ErrorKind::StorageFull, text);
             StoreError::io(place, operation)(source)
         }
         _ => StoreError::io(place, operation)(io::Error::other(text)),
     }
 }
+
+/// The words with which RocksDB reports a failed read.
+const READS: [&str; 2] = ["While pread", "While reading file"];
 
 /// The database was written by a newer build of this crate, or of RocksDB.
 fn other_format(place: &str, text: &str) -> StoreError {

@@ -89,7 +89,8 @@
 //! call (see `raft_conformance::disk`).
 //!
 //! The store assumes that the medium keeps what it has synced, and that writing a sector of one slot of the
-//! watermark does not damage the other slot.
+//! watermark does not damage the other slot. RocksDB appends within a sector that holds earlier commits, so it needs a disk
+//! that writes a sector completely or not at all.
 //!
 //! On macOS every sync is an `F_FULLFSYNC`, which also flushes the drive's cache. The crate
 //! `raft-rocksdb-fullfsync` arranges that.

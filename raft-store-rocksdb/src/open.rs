@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use raft_core::internal::record_format;
+use raft_core::internal::{WriteSize, record_format, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     DirectoryLock, FileSnapshotStore, Rebuild, SnapshotStore, StoreError, Stores, Watermark,
@@ -38,7 +38,9 @@ pub fn open_with(
     directory: impl AsRef<Path>,
     config: &RocksdbConfig,
 ) -> Result<Stores, StoreError> {
-    let (database, snapshots) = open_directory(directory.as_ref(), config)?;
+    let directory = directory.as_ref();
+    let open = || open_directory(directory, config);
+    let (database, snapshots) = with_reserve(directory, WriteSize::Small, open)?;
     let database = Arc::new(database);
     Ok(Stores {
         log: Box::new(RocksdbLog::new(Arc::clone(&database))?),

@@ -47,7 +47,11 @@ fn verify_files(
     let mut scan = Scan::default();
     for path in paths {
         let place = path.display().to_string();
-        scan.file(&path).map_err(StoreError::io(place, operation))?;
+        scan.file(&path)
+            .map_err(|error| match StoreError::reading(&place)(error) {
+                StoreError::Io { source, .. } => StoreError::io(&place, operation)(source),
+                corrupt => corrupt,
+            })?;
     }
     if let (true, Some(first)) = (scan.whole_behind, scan.broken.first()) {
         let place = first.path.display().to_string();

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::{fmt, fs};
 
 use raft_core::id::GroupId;
+use raft_core::internal::{WriteSize, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     DirectoryLock, FileSnapshotStore, SnapshotStore, StoreError, Stores, sync_directory,
@@ -55,8 +56,9 @@ pub fn open_groups(
     config: &WalConfig,
 ) -> Result<WalGroups, StoreError> {
     let directory = directory.as_ref();
+    let open = || open::open_log(directory, config);
     Ok(WalGroups {
-        wal: Arc::new(open::open_log(directory, config)?),
+        wal: Arc::new(with_reserve(directory, WriteSize::Small, open)?),
         directory: directory.to_path_buf(),
         open: Mutex::default(),
     })

@@ -126,6 +126,11 @@ impl Index {
         Some(self.spans_from(self.entries.start).next()?.segment)
     }
 
+    /// The last segment that holds an entry.
+    pub(crate) fn last_segment(&self) -> Option<u64> {
+        Some(self.newest.last()?.segment)
+    }
+
     fn chunks(&self) -> impl Iterator<Item = &[Span]> {
         let older = self.older.iter().map(AsRef::as_ref);
         older.chain([self.newest.as_slice()])

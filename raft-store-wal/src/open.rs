@@ -69,6 +69,11 @@ fn settle_newest_segment(log: &Path) -> Result<(), StoreError> {
     sync_and_evict(&path).map_err(StoreError::io(path.display().to_string(), "sync"))
 }
 
+/// The node's directory, which contains the directory `log`.
+pub(crate) fn data_directory(log: &Path) -> &Path {
+    log.parent().unwrap_or(log)
+}
+
 /// The name of the log's directory.
 pub(crate) const LOG: &str = "raft.wal";
 /// The name of the watermark's file.

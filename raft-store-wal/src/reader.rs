@@ -186,7 +186,7 @@ impl SpanReader {
                 let damaged = || StoreError::damaged(&place, "the header", &"it is not intact");
                 OpenSegment {
                     head: head.ok_or_else(damaged)?,
-                    file: File::open(&path).map_err(StoreError::io(&place, "open"))?,
+                    file: File::open(&path).map_err(StoreError::reading(&place))?,
                 }
             }
         };
@@ -200,7 +200,7 @@ impl SpanReader {
             let frame = format!("the frame at byte {offset}");
             return Err(StoreError::damaged(place, frame, &"the file is cut short"));
         }
-        read.map_err(StoreError::io(&place, "read"))?;
+        read.map_err(StoreError::reading(&place))?;
         let head = segment.head;
         self.file = Some(segment);
         Ok(head)

@@ -55,7 +55,7 @@ pub fn rebuild(
         return Err(StoreError::Misuse {
             place: paths.log.display().to_string(),
             detail: "other groups than group zero share this log, and would forget their votes. Remove the node \
-                     from all groups, and add it again with an empty directory"
+                     from all groups, and add it again with an empty directory. Keep this one until the node has caught up"
                 .to_owned(),
         });
     }

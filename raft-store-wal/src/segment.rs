@@ -63,7 +63,7 @@ impl Head {
         let mut bytes = Vec::new();
         File::open(&path)
             .and_then(|file| file.take(HEAD_BYTES as u64).read_to_end(&mut bytes))
-            .map_err(StoreError::io(place, "read"))?;
+            .map_err(StoreError::reading(place))?;
         Ok(Self::decode(&bytes).filter(|head| head.number == number))
     }
 
@@ -129,7 +129,7 @@ impl Segment {
         bytes.clear();
         File::open(&path)
             .and_then(|mut file| file.read_to_end(&mut bytes))
-            .map_err(StoreError::io(&place, "read"))?;
+            .map_err(StoreError::reading(&place))?;
         if let Some(found) = Head::unknown_version(&bytes) {
             return Err(StoreError::Format {
                 place,
@@ -186,11 +186,11 @@ pub(crate) fn list_by<T: Ord>(
         Err(error) if error.kind() == ErrorKind::NotADirectory => {
             return Err(StoreError::damaged(place, "the whole log", &error));
         }
-        listed => listed.map_err(StoreError::io(&place, "list"))?,
+        listed => listed.map_err(StoreError::reading(&place))?,
     };
     let mut picked = Vec::new();
     for file in files {
-        let name = file.map_err(StoreError::io(&place, "list"))?.file_name();
+        let name = file.map_err(StoreError::reading(&place))?.file_name();
         picked.extend(name.to_str().and_then(&pick));
     }
     picked.sort_unstable();

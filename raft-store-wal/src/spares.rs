@@ -7,9 +7,11 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use raft_core::internal::is_reserve_in_use;
 use raft_core::store::{StoreError, file_bytes, free_bytes};
 
 use crate::config::WalConfig;
+use crate::open::data_directory;
 use crate::segment;
 use crate::synced_file::SyncedFile;
 
@@ -34,8 +36,13 @@ pub(crate) fn allocate(path: &Path, bytes: u64) -> Result<(), StoreError> {
     if missing == 0 {
         return Ok(());
     }
+    let is_full = path
+        .parent()
+        .map(data_directory)
+        .is_some_and(is_reserve_in_use);
     // An allocation that fails would keep all the space that it has found.
     let allocated = match free_bytes(path)? {
+        _ if is_full => Err(io::ErrorKind::StorageFull.into()),
         Some(free) if free / 2 < missing => Err(io::ErrorKind::StorageFull.into()),
         Some(_) | None => file.allocate(bytes),
     };
@@ -57,7 +64,10 @@ pub(crate) fn keep(
 /// Removes the spare files beyond the limit. A crash may bring them back, which does no harm.
 pub(crate) fn trim(directory: &Path, config: &WalConfig) -> Result<(), StoreError> {
     // The free space is only advice, so a failure to measure it does not stop the node.
-    let free = free_bytes(directory).ok().flatten();
+    let free = match is_reserve_in_use(data_directory(directory)) {
+        true => Some(0),
+        false => free_bytes(directory).ok().flatten(),
+    };
     for path in list(directory)?.iter().skip(limit(config, free)) {
         fs::remove_file(path).map_err(StoreError::io(path.display().to_string(), "remove"))?;
     }

@@ -74,7 +74,8 @@ mod system {
     use std::path::Path;
 
     use rustix::fs::{
-        Advice, FallocateFlags, FsWord, OFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl, fstatfs,
+        Advice, FallocateFlags, FsWord, OFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl,
+        fstatfs,
     };
     use rustix::io::Errno;
 

@@ -63,8 +63,8 @@ const IDLE_SEGMENTS: u64 = 4;
 /// Entries that do not fit into one segment are written again only if the segments take this many times the space that all
 /// entries need. So the copies add at most a third to the writes.
 const WASTE_FACTOR: u64 = 4;
-/// All groups wait for a copy, so no group is copied whose entries fill more segments than this. With the default settings,
-/// the entries that a node keeps after a snapshot fill fewer.
+/// All groups wait for a copy, so no group is copied whose entries fill more segments than this. The entries that a node
+/// keeps behind its only snapshot fill fewer by default.
 const COPIED_SEGMENTS_MAX: u64 = 5;
 
 impl Wal {
@@ -93,10 +93,9 @@ impl Wal {
             index_bytes,
             "the log is verified"
         );
-        let committer = Committer {
-            commits: SyncCounter::open(&place, watermark, mark)?,
-            writer,
-        };
+        let mut commits = SyncCounter::open(&place, watermark, mark)?;
+        commits.watch(&writer.newest_path())?;
+        let committer = Committer { commits, writer };
         Ok(Self {
             directory,
             place,
@@ -194,6 +193,7 @@ impl Wal {
             last: of_first.filter_map(Draft::last).next(),
             sync_floor: false,
         };
+        let segment = writer.newest_segment();
         commits.commit(operation, mark, |number| {
             let written = writer.write(number, &mut drafts, &self.state())?;
             let mut state = self.state_mut();
@@ -211,7 +211,11 @@ impl Wal {
                 }
             }
             Ok(())
-        })
+        })?;
+        match writer.newest_segment() == segment {
+            true => Ok(()),
+            false => commits.watch(&writer.newest_path()),
+        }
     }
 
     /// Gives back the segments before the first entry.
@@ -230,9 +234,14 @@ impl Wal {
     /// grows for the group with the oldest entries.
     fn write_idle_groups_again(&self, committer: &mut Committer) -> Result<(), StoreError> {
         let newest = committer.writer.newest_segment();
+        // A group that has the log to itself keeps no segments but its own, so a copy would only delay its writes.
+        let is_alone = self.state().groups().count() == 1;
         let is_idle = |group: &GroupState| {
-            let first = group.log.index.first_segment();
-            first.is_some_and(|first| newest.saturating_sub(first) >= IDLE_SEGMENTS)
+            let segment = match is_alone {
+                true => group.log.index.last_segment(),
+                false => group.log.index.first_segment(),
+            };
+            segment.is_some_and(|segment| newest.saturating_sub(segment) >= IDLE_SEGMENTS)
         };
         let mut idle: Vec<_> = {
             let state = self.state();
@@ -284,8 +293,8 @@ impl Wal {
                 place = self.place,
                 %group,
                 segments,
-                "a quiet group with a long log keeps the segments of all groups: take a snapshot of it, or set its \
-                 snapshot_interval"
+                "a quiet group with a long log keeps the segments of all groups: set its snapshots_retained to 1, \
+                 and take a snapshot of it or set its snapshot_interval"
             );
         }
     }

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use raft_core::id::GroupId;
+use raft_core::internal::{WriteSize, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{StoreError, free_bytes, sync_directory};
 
@@ -12,6 +13,7 @@ use crate::blocks::{BLOCK_BYTES, Blocks};
 use crate::config::WalConfig;
 use crate::draft::{Draft, Part};
 use crate::frame::{self, Mark};
+use crate::open::data_directory;
 use crate::replay::Replayed;
 use crate::segment::{self, Head};
 use crate::spares;
@@ -50,6 +52,8 @@ pub(crate) struct Written {
 const GROWTH_BYTES: (u64, u64) = (64 << 10, 1 << 20);
 /// Room for 128 votes, each in a block of its own. A smaller segment has less.
 const RESERVE_BYTES: u64 = 512 << 10;
+/// A larger commit leaves the last part of the node's reserve to votes and restarts.
+const SMALL_COMMIT_BYTES: usize = 64 << 10;
 
 impl Writer {
     /// Continues at the end of the log that was `found`. The names of its segments are durable when this returns.
@@ -85,7 +89,7 @@ impl Writer {
     /// error: the log goes on in the space that it has, and tries again after the next purge.
     fn allocate_ahead(&self) {
         let allocate = |path: PathBuf| spares::allocate(&path, self.full_bytes());
-        let newest = allocate(segment::path_of(&self.directory, self.head.number));
+        let newest = allocate(self.newest_path());
         if let Err(error) = newest.and_then(|()| allocate(spares::next(&self.directory)?)) {
             tracing::warn!(%error, "the log cannot take space for its next segment in advance");
         }
@@ -201,6 +205,11 @@ impl Writer {
         self.head.number
     }
 
+    /// The file of the newest segment.
+    pub(crate) fn newest_path(&self) -> PathBuf {
+        segment::path_of(&self.directory, self.head.number)
+    }
+
     /// The usual size of a segment, in bytes.
     pub(crate) fn segment_bytes(&self) -> u64 {
         self.config.segment.0
@@ -220,12 +229,14 @@ impl Writer {
             zeros.fill_to(usize::try_from(step).unwrap_or_default());
             match self.file.write(&zeros, self.room) {
                 Err(error) if is_lack_of_space(&error) => break,
-                written => written.map_err(self.failed("write"))?,
+                written => written.map_err(failed(&self.directory, self.head.number, "write"))?,
             }
             self.room += zeros.len() as u64;
         }
         if has_to_grow {
-            self.file.sync().map_err(self.failed("sync"))?;
+            self.file
+                .sync()
+                .map_err(failed(&self.directory, self.head.number, "sync"))?;
         }
         // If the disk is full after all, later entries use the space that was taken.
         self.limit = self.limit.max(end.min(self.room));
@@ -247,6 +258,10 @@ impl Writer {
     /// Writes frames at the end, durably. The file grows if less than `reserve` bytes would be left after them.
     fn append(&mut self, frames: &mut Blocks, reserve: u64) -> Result<(), StoreError> {
         let end = self.end + frames.len() as u64;
+        let size = match frames.len() <= SMALL_COMMIT_BYTES {
+            true => WriteSize::Small,
+            false => WriteSize::Large,
+        };
         if end + reserve > self.room {
             let (least, most) = GROWTH_BYTES;
             let grown = end + self.room.clamp(least, most);
@@ -255,37 +270,38 @@ impl Writer {
             let length = usize::try_from(self.room - self.end).unwrap_or(frames.len());
             frames.fill_to(length);
         }
-        self.file
-            .write(frames, self.end)
-            .map_err(self.failed("write"))?;
-        if frames.len() as u64 > end - self.end {
+        let has_grown = frames.len() as u64 > end - self.end;
+        let data = data_directory(&self.directory);
+        // The commit is not acknowledged, and no earlier one shares its blocks, so it may be written again.
+        with_reserve(data, size, || {
+            let written = self.file.write(frames, self.end);
+            let failed = |operation| failed(&self.directory, self.head.number, operation);
+            written.map_err(failed("write"))?;
             // Some versions of Linux (5.5 to 6.6) do not store the new size of an ext4 file with a synced write past the
             // cache.
-            self.file.sync().map_err(self.failed("sync"))?;
-        }
+            match has_grown {
+                true => self.file.sync().map_err(failed("sync")),
+                false => Ok(()),
+            }
+        })?;
         self.end = end;
         Ok(())
-    }
-
-    /// Names the newest segment in an error. A commit that succeeds does not pay for the text.
-    fn failed(&self, operation: &'static str) -> impl FnOnce(io::Error) -> StoreError {
-        move |error| {
-            let path = segment::path_of(&self.directory, self.head.number);
-            StoreError::io(path.display().to_string(), operation)(error)
-        }
     }
 
     /// Begins the next segment. Its file gets the segment's name when it contains the state.
     fn begin_segment(&mut self, content: &mut Blocks) -> Result<(), StoreError> {
         let spare = spares::next(&self.directory)?;
         let place = spare.display().to_string();
-        self.file = SyncedFile::open(&spare, true).map_err(StoreError::io(&place, "open"))?;
+        let open = || SyncedFile::open(&spare, true);
+        let opened = with_reserve(data_directory(&self.directory), WriteSize::Small, open);
+        self.file = opened.map_err(StoreError::io(&place, "open"))?;
         let room = self.file.len();
         self.room = room.map_err(StoreError::io(&place, "look at"))?;
         (self.limit, self.has_begun) = (self.config.segment.0, true);
         self.append(content, self.reserve())?;
-        let path = segment::path_of(&self.directory, self.head.number);
-        fs::rename(&spare, path).map_err(StoreError::io(&place, "rename"))?;
+        let rename = || fs::rename(&spare, self.newest_path());
+        with_reserve(data_directory(&self.directory), WriteSize::Small, rename)
+            .map_err(StoreError::io(&place, "rename"))?;
         sync_directory(&self.directory)
     }
 
@@ -317,6 +333,18 @@ impl Writer {
         }
         self.allocate_ahead();
         Ok(())
+    }
+}
+
+/// Names a segment in an error. A commit that succeeds does not pay for the text.
+fn failed(
+    directory: &Path,
+    segment: u64,
+    operation: &'static str,
+) -> impl FnOnce(io::Error) -> StoreError {
+    move |error| {
+        let path = segment::path_of(directory, segment);
+        StoreError::io(path.display().to_string(), operation)(error)
     }
 }
 

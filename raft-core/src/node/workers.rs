@@ -51,11 +51,15 @@ impl Workers {
         })?;
         let (log, reader) = if log.may_block() {
             let (writes, queue) = mpsc::unbounded_channel();
+            let mut written = disk.as_ref().map(DiskSpace::written_bytes);
             let write = move |writes: Vec<Write>| {
                 let began = clock.now();
                 match log.perform(&writes) {
                     Ok(persisted) => {
                         let took = clock.now().since(began);
+                        if let Some(written) = &mut written {
+                            written.add(&writes);
+                        }
                         Ok(Completion::Persisted(persisted, took))
                     }
                     Err(error) => Err(StopReason::Store(Arc::new(error))),

@@ -24,7 +24,7 @@ pub fn sync_directory(directory: &Path) -> Result<(), StoreError> {
 }
 
 /// The number of bytes that this process can still write on the disk of `directory`. `None` if the system is not
-/// Linux.
+/// Linux, or if the file system reports no size. Most quotas do not show in this number.
 ///
 /// # Errors
 /// [`StoreError::Io`].
@@ -34,7 +34,7 @@ pub fn free_bytes(directory: &Path) -> Result<Option<u64>, StoreError> {
         let disk = rustix::fs::statvfs(directory).map_err(io::Error::from);
         let place = directory.display().to_string();
         let disk = disk.map_err(StoreError::io(place, "measure the free space"))?;
-        Ok(Some(disk.f_bavail.saturating_mul(disk.f_frsize)))
+        Ok((disk.f_blocks > 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize)))
     }
     #[cfg(not(target_os = "linux"))]
     {
@@ -44,13 +44,15 @@ pub fn free_bytes(directory: &Path) -> Result<Option<u64>, StoreError> {
 }
 
 /// The size of the files in `directory` and the directories within. Files that are removed meanwhile may be missing.
+/// A directory that this process may not read, such as `lost+found`, is not the node's and counts as empty.
 ///
 /// # Errors
 /// [`StoreError::Io`].
 pub(crate) fn stored_bytes(directory: &Path) -> Result<u64, StoreError> {
+    use io::ErrorKind::{NotFound, PermissionDenied};
     let place = directory.display().to_string();
     let listed = match fs::read_dir(directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
+        Err(error) if matches!(error.kind(), NotFound | PermissionDenied) => return Ok(0),
         listed => listed.map_err(StoreError::io(&place, "list"))?,
     };
     let mut bytes = 0;
@@ -59,7 +61,7 @@ pub(crate) fn stored_bytes(directory: &Path) -> Result<u64, StoreError> {
         bytes += match item.metadata() {
             Ok(found) if found.is_dir() => stored_bytes(&item.path())?,
             Ok(found) => file_bytes(&found),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            Err(error) if matches!(error.kind(), NotFound | PermissionDenied) => 0,
             Err(error) => return Err(StoreError::io(&place, "measure the files")(error)),
         };
     }
@@ -194,5 +196,29 @@ impl Drop for DirectoryLock {
         if let Some(Err(error)) = self.file.as_ref().map(File::unlock) {
             tracing::debug!(%error, "the lock ends with its file");
         }
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_system_without_a_size_is_not_full() {
+        assert_eq!(free_bytes(Path::new("/proc")).unwrap(), None);
+    }
+
+    /// For root the directory is readable, and empty.
+    #[test]
+    fn a_directory_of_a_different_user_does_not_hide_the_size_of_the_files() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let data = tempfile::tempdir().unwrap();
+        fs::write(data.path().join("file"), [1; 8192]).unwrap();
+        let foreign = data.path().join("lost+found");
+        fs::create_dir(&foreign).unwrap();
+        fs::set_permissions(&foreign, fs::Permissions::from_mode(0o000)).unwrap();
+        assert!(stored_bytes(data.path()).unwrap() >= 8192);
+        fs::remove_dir(foreign).unwrap();
     }
 }

@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::StoreError;
+use super::error::{StoreError, is_lack_of_space};
 
 const PREFIX: &str = "raft-format-";
 const VERSION: &str = "2";
@@ -41,10 +41,9 @@ pub(super) fn check(directory: &Path) -> Result<(), StoreError> {
 /// # Errors
 /// [`StoreError::Io`], but not for a full disk: a node must be able to start there.
 pub fn record_format(directory: &Path) -> Result<(), StoreError> {
-    use ErrorKind::{AlreadyExists, QuotaExceeded, StorageFull};
     let path = directory.join(format!("{PREFIX}{VERSION}"));
     match File::create_new(&path) {
-        Err(error) if !matches!(error.kind(), AlreadyExists | StorageFull | QuotaExceeded) => {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists && !is_lack_of_space(&error) => {
             Err(StoreError::io(path.display().to_string(), "create")(error))
         }
         Ok(_) | Err(_) => Ok(()),

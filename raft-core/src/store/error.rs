@@ -19,9 +19,9 @@ pub enum StoreError {
         /// The error of the system.
         source: io::Error,
     },
-    /// Stored data has changed. Never used for data that was not stored.
+    /// Stored data has changed, or the disk cannot read it. Never used for data that was not stored.
     #[error(
-        "{place}: damaged at {what}: {detail}; keep the directory for inspection, and do not start the node on it: bring the node back with an intact copy, by the store's `rebuild`, or as a new member with an empty directory"
+        "{place}: damaged at {what}: {detail}; keep the directory for inspection, and do not start the node on it: bring the node back with an intact copy, by the store's `rebuild`, or as a new member with an empty directory. If no member has an intact copy, `raftctl recover --from` joins the intact parts"
     )]
     Damaged {
         /// The file or directory.
@@ -65,8 +65,8 @@ pub enum StoreError {
     #[error(
         "the node had stopped to protect its data, and does not start by itself: {reason}. Compare it with the \
          other members. If these data are the ones to keep, recover the group from them (raft_core::recover, or \
-         the `recover` command of the program). If the other members are right, start this node on an empty \
-         directory. If nothing is wrong any more, let it start again as it is (ProtectiveStop::settle, or \
+         the `recover` command of the program). If the other members are right, move this directory aside and \
+         start the node on an empty one. If nothing is wrong any more, let it start again as it is (ProtectiveStop::settle, or \
          `recover --resume`)"
     )]
     Protected {
@@ -85,7 +85,7 @@ pub enum StoreError {
     #[error(
         "{place}: damage was found {times} times already, so the disk keeps failing: replace it, and \
          bring the node back with an empty directory; the directories damaged-1 to damaged-{times} hold \
-         what was there"
+         what was there, so keep the old disk until the node has caught up"
     )]
     KeepsFailing {
         /// The directory.
@@ -118,6 +118,16 @@ impl StoreError {
         }
     }
 
+    /// For `map_err`: a read of a place has failed. A bad sector, or a checksum that the file system rejects, is
+    /// [corruption](Self::Damaged). Any other error is [`Self::Io`].
+    pub fn reading(place: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
+        let place = place.into();
+        move |source| match is_unreadable(&source) {
+            true => Self::damaged(place, "a part that the disk cannot read", &source),
+            false => Self::io(place, "read")(source),
+        }
+    }
+
     /// Stored data has changed.
     pub fn damaged(
         place: impl Into<String>,
@@ -134,5 +144,55 @@ impl StoreError {
     /// Whether the error says that stored data is damaged.
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. })
+    }
+
+    /// Whether the disk is full or a quota is used up (`ENOSPC`, `EDQUOT`). The stored data is intact.
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if is_lack_of_space(source))
+    }
+}
+
+pub(super) fn is_lack_of_space(error: &io::Error) -> bool {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+    matches!(error.kind(), QuotaExceeded | StorageFull)
+}
+
+/// Whether this error of a read says that the stored bytes are lost.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    #[cfg(target_os = "linux")]
+    let lost = {
+        use rustix::io::Errno;
+        // ext4 and XFS report their own checksums and structures by the last two.
+        [Errno::IO, Errno::BADMSG, Errno::UCLEAN].map(Errno::raw_os_error)
+    };
+    #[cfg(all(unix, not(target_os = "linux")))]
+    let lost = [5]; // EIO
+    #[cfg(not(unix))]
+    let lost = [23]; // ERROR_CRC
+    error
+        .raw_os_error()
+        .is_some_and(|code| lost.contains(&code))
+}
+
+/// Gives the error of a read the kind `InvalidData` if it says that the stored bytes are lost.
+pub fn unreadable_as_invalid(error: io::Error) -> io::Error {
+    match is_unreadable(&error) {
+        true => io::Error::new(io::ErrorKind::InvalidData, error),
+        false => error,
+    }
+}
+
+#[cfg(unix)]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn eio_is_corruption_only_when_a_read_returns_it() {
+        let eio = || io::Error::from_raw_os_error(5);
+        assert!(StoreError::reading("file")(eio()).is_damage());
+        assert!(!StoreError::io("file", "write")(eio()).is_damage());
+        let denied = io::ErrorKind::PermissionDenied.into();
+        assert!(!StoreError::reading("file")(denied).is_damage());
     }
 }

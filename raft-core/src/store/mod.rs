@@ -3,15 +3,17 @@
 pub(crate) mod contents;
 mod directory;
 pub(crate) mod directory_format;
-mod error;
+pub(crate) mod error;
 mod file_snapshot;
 mod log;
 mod migration_marker;
 mod new_incarnation;
+mod open_file;
 mod protective_stop;
 mod read_only;
 mod rebuild;
 pub mod records;
+pub(crate) mod reserve;
 pub(crate) mod rng;
 mod snapshot;
 mod stable;

@@ -30,6 +30,7 @@ use serde::{Deserialize, Serialize};
 use super::directory::{DirectoryLock, create_directory, publish, sync_directory};
 use super::file_snapshot::{FileSnapshotStore, ReadOnlySnapshots};
 use super::records::StableRecords;
+use super::reserve::{WriteSize, with_reserve};
 use super::{MigrationMarker, SnapshotStore, StableKey, StableRecord, StoreError};
 use crate::codec::{self, CodecError};
 use crate::former_incarnations::FormerIncarnations;
@@ -210,7 +211,7 @@ impl<'a> Rebuild<'a> {
         let place = path.display().to_string();
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            read => read.map_err(StoreError::io(&place, "read"))?,
+            read => read.map_err(StoreError::reading(&place))?,
         };
         let damaged =
             |detail: &dyn ToString| StoreError::damaged(&place, "the marker", &detail.to_string());
@@ -237,8 +238,10 @@ impl<'a> Rebuild<'a> {
         })?;
         let mut bytes = [MAGIC, &encoded].concat();
         bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
-        fs::write(&aside, bytes).map_err(StoreError::io(place, "write"))?;
-        publish(&aside, &path)
+        with_reserve(self.directory, WriteSize::Small, || {
+            fs::write(&aside, &bytes).map_err(StoreError::io(&place, "write"))?;
+            publish(&aside, &path)
+        })
     }
 
     fn path(&self, name: &str) -> PathBuf {

@@ -1,10 +1,13 @@
 //! Counts the commits of a database, checks the count against the watermark, and refuses commits after a
 //! failed one.
 
+use std::path::Path;
 use std::{io, mem};
 
 use tracing::warn;
 
+use super::open_file::OpenFile;
+use super::reserve::{WriteSize, release};
 use super::{StoreError, Watermark, WatermarkRecord};
 use crate::id::ChainLink;
 
@@ -13,12 +16,16 @@ use crate::id::ChainLink;
 /// It numbers the commits and raises the [`Watermark`] after each. After a failed commit it refuses all
 /// others: the state that the failed one has left is unknown until the store is opened again. Dropping this
 /// value makes the watermark durable.
+///
+/// A commit fails if the directory was deleted, moved or replaced, because a restart would not find it.
 #[derive(Debug)]
 pub struct SyncCounter {
     place: String,
     commits: u64,
     last: ChainLink,
     floor: Watermark,
+    /// The file that shows whether the store is still in its place.
+    watched: OpenFile,
     failed: bool,
 }
 
@@ -49,16 +56,27 @@ impl SyncCounter {
             place: place.to_owned(),
             commits: found.commits,
             last: found.last,
+            watched: OpenFile::at(floor.path())?,
             floor,
             failed: false,
         })
     }
 
+    /// Names the open file that commits are written to. Each commit then checks that this file is still at `path`. By
+    /// default it checks the watermark's file.
+    ///
+    /// # Errors
+    /// [`StoreError::Io`]. As after a failed commit, every further commit fails.
+    pub fn watch(&mut self, path: &Path) -> Result<(), StoreError> {
+        self.watched = self.tidy("look at a file", || OpenFile::at(path))?;
+        Ok(())
+    }
+
     /// Makes one commit. `write` gets the commit's number and makes it durable.
     ///
     /// # Errors
-    /// Those of `write` and of the watermark, or [`StoreError::Damaged`] if the count cannot rise. After any
-    /// of them every further commit fails with [`StoreError::Io`] and writes nothing.
+    /// Those of `write` and of the watermark, or [`StoreError::Damaged`] if the count cannot rise or the
+    /// [watched](Self::watch) file is gone. After any of them every further commit fails with [`StoreError::Io`] and writes nothing.
     pub fn commit(
         &mut self,
         operation: &'static str,
@@ -70,7 +88,13 @@ impl SyncCounter {
             let detail = "no store has made so many";
             StoreError::damaged(&self.place, "the number of commits", &detail)
         })?;
-        write(commits)?;
+        let written = write(commits);
+        if written.as_ref().is_err_and(StoreError::is_disk_full) {
+            // The next start then has room, and knows that the disk is full.
+            release(self.floor.directory(), WriteSize::Small);
+        }
+        // A missing file explains a failed write, too.
+        self.watched.check().and(written)?;
         self.commits = commits;
         self.last = mark.last.unwrap_or(self.last);
         let last = self.last;
@@ -189,6 +213,41 @@ mod commits_tests {
         assert!(text.contains("an earlier commit failed"), "{text}");
         drop(commits);
         assert_eq!(Watermark::open(&path).unwrap().mark(), mark(4));
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_commit_to_a_file_that_was_deleted_moved_or_replaced_fails() {
+        use std::fs;
+        let changes: [fn(&Path); 3] = [
+            |path| fs::remove_dir_all(path.parent().unwrap()).unwrap(),
+            |path| fs::rename(path, path.with_extension("moved")).unwrap(),
+            |path| {
+                fs::copy(path, path.with_extension("copy")).unwrap();
+                fs::rename(path.with_extension("copy"), path).unwrap();
+            },
+        ];
+        for change in changes {
+            let (_directory, path) = floor();
+            let opened = Watermark::open(&path).unwrap();
+            let mut commits = SyncCounter::open("database", opened, mark(4)).unwrap();
+            change(&path);
+            let failed = commits.commit("write", SyncMark::default(), |_| Ok(()));
+            assert!(failed.unwrap_err().is_damage());
+        }
+    }
+
+    #[test]
+    fn a_commit_that_fails_for_lack_of_space_makes_room_for_the_restart() {
+        let (directory, path) = floor();
+        let reserved = directory.path().join("reserve/0");
+        std::fs::create_dir(reserved.parent().unwrap()).unwrap();
+        std::fs::write(&reserved, "").unwrap();
+        let opened = Watermark::open(&path).unwrap();
+        let mut commits = SyncCounter::open("database", opened, mark(4)).unwrap();
+        let full = StoreError::io("database", "write")(io::ErrorKind::QuotaExceeded.into());
+        let failed = commits.commit("write", SyncMark::default(), |_| Err(full));
+        assert!(failed.unwrap_err().is_disk_full() && !reserved.exists());
     }
 
     #[test]

@@ -27,6 +27,7 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use super::directory::publish;
+use super::reserve::{WriteSize, with_reserve};
 use super::{DirectoryLock, StoreError};
 use crate::id::{ChainLink, LogId, LogIndex, Term};
 
@@ -102,7 +103,8 @@ impl Watermark {
         }
         // The slot of the current mark may be the only intact one.
         let at = SLOT_BYTES as u64 - self.at;
-        write_at(&mut self.file, at, &slot(mark))
+        let write = || write_at(&self.file, at, &slot(mark));
+        with_reserve(self.directory(), WriteSize::Small, write)
             .map_err(|error| StoreError::io(self.path.display().to_string(), "write")(error))?;
         (self.mark, self.at) = (mark, at);
         Ok(())
@@ -113,9 +115,24 @@ impl Watermark {
     /// # Errors
     /// [`StoreError::Io`].
     pub fn sync(&self) -> Result<(), StoreError> {
-        self.file
-            .sync_data()
-            .map_err(StoreError::io(self.path.display().to_string(), "sync"))
+        let mut is_retry = false;
+        let synced = with_reserve(self.directory(), WriteSize::Small, || {
+            // A failed sync may have dropped the mark.
+            if std::mem::replace(&mut is_retry, true) {
+                write_at(&self.file, self.at, &slot(self.mark))?;
+            }
+            self.file.sync_data()
+        });
+        synced.map_err(StoreError::io(self.path.display().to_string(), "sync"))
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The node's directory.
+    pub(super) fn directory(&self) -> &Path {
+        self.path.parent().unwrap_or(Path::new("."))
     }
 }
 
@@ -165,22 +182,22 @@ fn slot(mark: WatermarkRecord) -> Vec<u8> {
 }
 
 #[cfg(unix)]
-fn write_at(file: &mut File, at: u64, bytes: &[u8]) -> io::Result<()> {
+fn write_at(file: &File, at: u64, bytes: &[u8]) -> io::Result<()> {
     // Every commit makes this call, so one call to the system counts.
     std::os::unix::fs::FileExt::write_all_at(file, bytes, at)
 }
 
 #[cfg(not(unix))]
-fn write_at(file: &mut File, at: u64, bytes: &[u8]) -> io::Result<()> {
+fn write_at(mut file: &File, at: u64, bytes: &[u8]) -> io::Result<()> {
     file.seek(SeekFrom::Start(at))?;
-    io::Write::write_all(file, bytes)
+    io::Write::write_all(&mut file, bytes)
 }
 
 /// The greater of the intact marks, and the position of its slot.
 fn newest_mark(file: &mut File, place: &str) -> Result<(WatermarkRecord, u64), StoreError> {
     let mut newest: Option<(WatermarkRecord, u64)> = None;
     for at in [0, SLOT_BYTES as u64] {
-        let found = read_slot(file, at).map_err(StoreError::io(place, "read"))?;
+        let found = read_slot(file, at).map_err(StoreError::reading(place))?;
         let mark = match found {
             Some(Ok(mark)) => mark,
             Some(Err(version)) => {

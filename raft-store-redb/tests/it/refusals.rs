@@ -222,3 +222,14 @@ fn a_removed_record_is_damage_wherever_it_stood() {
         assert_damaged(directory.path(), "the table has 11 entries");
     }
 }
+
+/// The store writes to an open file, which would succeed.
+#[cfg(unix)]
+#[test]
+fn nothing_is_acknowledged_once_the_database_is_deleted() {
+    let directory = raft_conformance::directory();
+    let mut stores = open(directory.path()).expect("open");
+    fs::remove_file(directory.path().join("raft.redb")).expect("delete");
+    let vote = stores.stable.set(StableKey::HardState, b"vote");
+    assert!(vote.expect_err("it would be lost").is_damage());
+}

@@ -201,7 +201,9 @@ fn an_opening_reads_the_last_commit_from_the_disk_and_not_from_the_cache() {
         let text = fs::read_to_string("/proc/thread-self/io").expect("Linux tells");
         let mut lines = text.lines();
         let line = lines.find_map(|line| line.strip_prefix("read_bytes: "));
-        line.expect("it is there").parse::<usize>().expect("a number")
+        line.expect("it is there")
+            .parse::<usize>()
+            .expect("a number")
     };
     if ![ext4, xfs].contains(&disk.f_type) {
         return println!("not tested: this file system may not count its reads");
@@ -238,7 +240,11 @@ fn a_segment_of_version_2_is_read_and_never_written_to() {
     used.append(&mut stores, 1, 2, 10);
     drop(stores);
     used.verify().expect("both versions are read");
-    assert!(fs::read(used.newest()).expect("read").starts_with(b"raftwal3"));
+    assert!(
+        fs::read(used.newest())
+            .expect("read")
+            .starts_with(b"raftwal3")
+    );
     assert!(fs::read(&old).expect("read") == before);
 }
 

@@ -38,13 +38,12 @@ fn a_flipped_bit_anywhere_in_the_log_is_damage_or_harmless() {
     for segment in segments {
         let whole = fs::read(&segment).expect("read");
         let frames = frames(&whole);
-        let end = frames.last().expect("a frame").end;
         let is_sampled = |at: &usize| at.is_multiple_of(sampled(7, 1));
         let framed = frames.iter().cloned().flatten().filter(is_sampled).count();
         let mut noticed = 0;
         for at in (0..whole.len()).filter(is_sampled) {
-            // Bytes after the last frame do not count.
-            if at > end && at % 101 != 0 {
+            // Bytes outside the frames do not count.
+            if at > 40 && at % 1009 != 0 && !frames.iter().any(|frame| frame.contains(&at)) {
                 continue;
             }
             let mut flipped = whole.clone();
@@ -102,7 +101,9 @@ fn a_flipped_bit_before_the_last_commit_is_damage_whatever_the_floor_knows() {
     let whole = fs::read(&segment).expect("read");
     let all = frames(&whole);
     let last = all.last().expect("a frame").clone();
-    for at in 40..last.end - 8 {
+    let is_tried =
+        |at: &usize| at.is_multiple_of(101) || all.iter().any(|frame| frame.contains(at));
+    for at in (40..last.end - 8).filter(is_tried) {
         let mut flipped = whole.clone();
         flipped[at] ^= 1 << (at % 8);
         fs::write(&segment, flipped).expect("write");

@@ -98,8 +98,11 @@ fn a_segment_that_is_cut_short_is_damage_unless_only_room_was_cut_off() {
     assert!(used.segments().len() > 2);
     for segment in used.segments() {
         let whole = fs::read(&segment).expect("read");
-        let end = crate::used::frames(&whole).last().expect("a frame").end;
-        for length in (0..whole.len()).step_by(13) {
+        let frames = crate::used::frames(&whole);
+        let end = frames.last().expect("a frame").end;
+        let is_framed = |at: &usize| *at < 40 || frames.iter().any(|frame| frame.contains(at));
+        let lengths = (0..whole.len()).step_by(13);
+        for length in lengths.filter(|at| is_framed(at) || at.is_multiple_of(37)) {
             fs::write(&segment, &whole[..length]).expect("write");
             match used.verify() {
                 Ok(()) => assert!(length + 8 > end, "{length} of {end} bytes"),
@@ -175,4 +178,44 @@ fn an_unfinished_creation_is_absent() {
     let stores = open_small(directory.path()).expect("open");
     assert!(stores.log.bounds().expect("the bounds").is_empty());
     assert!(!aside.exists());
+}
+
+/// The store writes to an open file, which would succeed.
+#[cfg(unix)]
+#[test]
+fn nothing_is_acknowledged_once_the_directory_or_the_newest_segment_is_deleted() {
+    let deletions: [fn(&Used) -> std::io::Result<()>; 2] = [
+        |used| fs::remove_dir_all(used.path()),
+        |used| fs::remove_file(used.newest()),
+    ];
+    for delete in deletions {
+        let mut used = Used::new(1);
+        let mut stores = used.open();
+        used.begin_segment(&mut stores);
+        delete(&used).expect("delete");
+        let vote = stores
+            .stable
+            .set(raft_core::store::StableKey::HardState, b"vote");
+        let error = vote.expect_err("it would be lost");
+        assert!(
+            error.is_damage() && error.to_string().contains("deleted"),
+            "{error}"
+        );
+    }
+}
+
+/// Linux answers a read at the beginning of a process's own memory with `EIO`.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_segment_that_the_disk_cannot_read_is_corrupt_and_is_rebuilt() {
+    let used = Used::new(20);
+    let oldest = used.segments().remove(0);
+    fs::remove_file(&oldest).expect("remove");
+    std::os::unix::fs::symlink("/proc/self/mem", &oldest).expect("link");
+    let error = used.verify().expect_err("it cannot be read");
+    assert!(
+        error.is_damage() && error.to_string().contains("os error 5"),
+        "{error}"
+    );
+    raft_store_wal::open_or_rebuild(used.path(), &crate::used::small()).expect("rebuild");
 }

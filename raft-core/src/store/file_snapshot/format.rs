@@ -60,12 +60,12 @@ pub(super) fn trailer(head_check: u32, size: u64, checksum: u32) -> Vec<u8> {
 /// the data.
 pub(super) fn open(path: &Path) -> Result<(SnapshotMeta, BufReader<File>), StoreError> {
     let place = path.display().to_string();
-    let file = File::open(path).map_err(StoreError::io(&place, "open"))?;
+    let file = File::open(path).map_err(StoreError::reading(&place))?;
     read_description(BufReader::with_capacity(BUFFER_BYTES, file)).map_err(|error| match error {
         Unreadable::Io(error) if error.kind() == ErrorKind::UnexpectedEof => {
             StoreError::damaged(&place, DESCRIPTION, &"the file is cut short")
         }
-        Unreadable::Io(error) => StoreError::io(&place, "read")(error),
+        Unreadable::Io(error) => StoreError::reading(&place)(error),
         Unreadable::Damaged(detail) => StoreError::damaged(&place, DESCRIPTION, &detail),
         Unreadable::Version(version) => StoreError::Format {
             place: place.clone(),

@@ -45,6 +45,7 @@ use self::reader::FileReader;
 use self::receive::ReceivingSink;
 use self::sink::FileSink;
 use super::directory::{DirectoryLock, create_directory, free_bytes, stored_bytes, sync_directory};
+use super::reserve::refill_and_measure;
 use super::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 use crate::id::{LogId, LogIndex};
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
@@ -83,6 +84,7 @@ impl FileSnapshotStore {
     }
 
     /// Names the directory that also has the log, so that [`SnapshotStore::stored_bytes`] counts all data of the node.
+    /// [`SnapshotStore::free_bytes`] then keeps 20 MiB of disk space in its subdirectory `reserve`, for a full disk.
     #[must_use]
     pub fn within(mut self, data: impl Into<PathBuf>) -> Self {
         self.data = data.into();
@@ -160,7 +162,13 @@ impl SnapshotStore for FileSnapshotStore {
     }
 
     fn free_bytes(&self) -> Result<Option<u64>, StoreError> {
-        free_bytes(&self.directory.files.path)
+        let snapshots = &self.directory.files.path;
+        if self.data == *snapshots {
+            return free_bytes(snapshots);
+        }
+        // The snapshots may be on a disk of their own.
+        let free = [refill_and_measure(&self.data)?, free_bytes(snapshots)?];
+        Ok(free.into_iter().flatten().min())
     }
 
     fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom};
 
 use crate::snapshot::{ContentDigest, SnapshotMeta};
+use crate::store::error::is_unreadable;
 use crate::store::{SnapshotRead, StoreError};
 
 /// Returns the data. The last bytes are returned only if the checksum over all of them is right, so a
@@ -65,7 +66,10 @@ impl Read for FileReader {
         if self.left > 0 && out.is_empty() {
             return Ok(0);
         }
-        let count = self.file.read(out)?;
+        let count = match self.file.read(out) {
+            Err(error) if is_unreadable(&error) => return Err(self.damaged(&error.to_string())),
+            read => read?,
+        };
         if count == 0 && self.left > 0 {
             return Err(self.damaged("the file is cut short"));
         }

@@ -162,10 +162,10 @@ impl Chains {
         put_checksum(bytes, 32, 0..32);
         let (head, mut frames) = bytes.split_at_mut(HEADER_BYTES);
         let commit_alignment = match head[7] {
- b'1' => 8,
- b'2' => 512,
- _ => 4096,
- };
+            b'1' => 8,
+            b'2' => 512,
+            _ => 4096,
+        };
         let mut file = head.to_vec();
         while let Some(left) = frames.len().checked_sub(HEADER_BYTES) {
             let end = HEADER_BYTES + fit_length(frames, 4, left);
