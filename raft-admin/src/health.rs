@@ -156,7 +156,7 @@ fn removed(report: &NodeReport, leader: &NodeReport) -> Option<String> {
         && report.membership_at <= leader.membership_at;
     (!is_member && !waits_to_be_added && leader_knows).then(|| {
         format!(
-            "node {} was removed from the group: stop it, and delete its data",
+            "node {} was removed from the group: stop it, and keep its data until the group is healthy",
             report.id
         )
     })
@@ -168,8 +168,8 @@ fn given_up(report: &NodeReport, leader: &NodeReport) -> Option<String> {
     (epoch < leader.recovery_epoch).then(|| {
         format!(
             "node {id} was given up by a recovery of the group (it is of epoch {epoch}), and what it acknowledges is \
-             not in the group: stop it, empty its directory, and let it follow (raftctl recover DIRECTORY --follow \
-             PLAN)"
+             not in the group: stop it, move its directory aside, and let it follow (raftctl recover DIRECTORY \
+             --follow PLAN)"
         )
     })
 }
@@ -308,7 +308,7 @@ fn troubles_within(report: &NodeReport) -> Vec<String> {
     }
     if report.superseded_by.is_some() {
         troubles.push(format!(
-            "node {id} runs on an old disk, whose data no longer counts: stop it, empty its directory, and start it"
+            "node {id} runs on an old disk, whose data no longer counts: stop it, move its directory aside, and start it"
         ));
     }
     if let Some(damage) = &report.rebuilding {
@@ -428,7 +428,7 @@ mod tests {
         let health = health(&[leads, old]);
         assert_eq!(health.troubles.len(), 1, "{health}");
         assert!(
-            health.troubles[0].contains("empty its directory"),
+            health.troubles[0].contains("move its directory aside"),
             "{health}"
         );
         assert_eq!(health.tolerance, 0);
@@ -492,6 +492,15 @@ mod tests {
         for row in &rows {
             let occurs = troubles.iter().any(|trouble| trouble.starts_with(row));
             assert!(occurs, "{row}");
+        }
+    }
+
+    #[test]
+    fn no_remedy_destroys_data() {
+        for trouble in all_troubles() {
+            let destroys = ["delete", "empty its", "remove the directory", "wipe"];
+            let is_safe = !destroys.iter().any(|words| trouble.contains(words));
+            assert!(is_safe, "{trouble}");
         }
     }
 

@@ -62,6 +62,7 @@ mod private_file;
 pub mod recover;
 #[cfg(feature = "server")]
 pub mod reload;
+mod salvage;
 #[cfg(feature = "server")]
 pub mod server;
 #[cfg(feature = "server")]

@@ -2,20 +2,24 @@
 
 use std::fs;
 use std::io::Write as _;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use raft_backends::{StoreConfig, StoreKind};
-use raft_core::Identity;
-use raft_core::id::NodeId;
+use raft_core::id::{LogIndex, NodeId};
+use raft_core::membership::Membership;
 use raft_core::recover::{
-    MembershipFile, RecoverError, RecoveryPlan, follow, force_membership, join, plan,
-    plan_read_only,
+    JoinedLog, MembershipFile, RecoverError, RecoveryPlan, Remains, follow, force_membership, join,
+    plan, plan_read_only,
 };
 use raft_core::store::{ProtectiveStop, StableRecord as _, Stores};
+use raft_core::{FormerIncarnations, Identity};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::failure::{Failure, OrFail};
+use crate::salvage;
 use crate::terminal::{program, say};
 
 /// The node to recover, and the new members.
@@ -30,6 +34,13 @@ pub struct RecoverOptions {
     /// Members whose disks are gone or were replaced, though they belong to the new members too: 2,3.
     #[arg(long, value_delimiter = ',', value_name = "NODES")]
     new_disks: Vec<u64>,
+    /// The directory of a different member, or a copy of it. Its intact entries and snapshots are joined with this node's,
+    /// also if its log is corrupt or was set aside. It is only read. May be given several times.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["follow", "resume"])]
+    from: Vec<PathBuf>,
+    /// Recover although the joined log lacks entries. Everything from the first missing entry on is lost.
+    #[arg(long, conflicts_with_all = ["follow", "resume"])]
+    accept_loss: bool,
     /// Another member, with its data or with an empty directory: take part in the recovery that wrote this
     /// plan.
     #[arg(long, value_name = "PLAN", conflicts_with_all = ["membership", "new_disks"])]
@@ -57,6 +68,12 @@ pub struct RecoverOptions {
 /// # Errors
 /// [`Failure`] if the stores or the files cannot be used, or do not belong together.
 pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
+    if Remains::is_set_aside(&options.directory) {
+        return Err(Failure::new(format!(
+            "{} was set aside by a rebuild: name the node's directory around it, and it is read too",
+            options.directory.display()
+        )));
+    }
     if let Some(path) = &options.follow {
         return follow_plan(options, &read(path)?);
     }
@@ -75,34 +92,96 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
     };
     let membership = membership.transpose();
     let membership = membership.or_fail(|| "the new membership cannot be".into())?;
-    let new_disks = options.new_disks.iter().copied().map(NodeId::new);
-    if !options.yes {
-        let stores = store.open_read_only();
-        let mut stores = stores.map_err(|error| Failure::of(&error))?;
-        let plan = plan_read_only(&mut stores, membership).or_fail(cannot_recover)?;
-        print(&plan.with_new_disks(new_disks), options.json)?;
-        return told(
-            options.json,
-            "nothing was changed: repeat with --yes to do it. That chooses another epoch",
-        );
+    let joined = joined_log(options, &store)?;
+    let mut new_disks: Vec<NodeId> = options.new_disks.iter().copied().map(NodeId::new).collect();
+    new_disks.extend(joined.iter().flat_map(JoinedLog::new_disks));
+    if let Some(joined) = &joined {
+        told(options.json, joined.to_string().trim_end())?;
     }
-    let mut stores = open(&store)?;
+    let mut stores = match &joined {
+        Some(joined) => joined.preview().or_fail(cannot_recover)?,
+        None => store.open_read_only().map_err(|it| Failure::of(&it))?,
+    };
+    let preview = plan_read_only(&mut stores, membership.clone()).or_fail(cannot_recover)?;
+    let preview = preview.with_new_disks(new_disks);
+    drop(stores);
+    if options.yes {
+        return carry_out(options, &store, joined, &preview, membership);
+    }
+    print(&preview, joined.as_ref(), options.json)?;
+    told(
+        options.json,
+        "nothing was changed: repeat with --yes to do it. That chooses another epoch",
+    )
+}
+
+/// The joined log, if there are directories to join, or the node's own store cannot be used as it is.
+fn joined_log(options: &RecoverOptions, store: &StoreConfig) -> Result<Option<JoinedLog>, Failure> {
+    if options.from.is_empty() && !salvage::has_lost_data(store)? {
+        return Ok(None);
+    }
+    let own = salvage::read_with_set_aside(&store.directory)?;
+    salvage::join(own, &options.from).map(Some)
+}
+
+/// Opens the node's stores, with the joined log in them. A corrupt store is set aside first.
+fn open_joined(
+    options: &RecoverOptions,
+    store: &StoreConfig,
+    joined: &mut JoinedLog,
+) -> Result<Stores, Failure> {
+    let check = |joined: &JoinedLog| match joined.missing().first() {
+        Some(gap) if !options.accept_loss => Err(Failure::new(format!(
+            "the group is not recovered: entry {} is intact in none of these directories. Add those of the other \
+             members with --from, or give up the log from there on with --accept-loss",
+            gap.start
+        ))),
+        Some(_) | None => Ok(()),
+    };
+    check(joined)?;
+    if joined.needs_rebuild() {
+        let rebuilt = store.rebuild("a recovery has found the store corrupt");
+        drop(rebuilt.map_err(|error| Failure::of(&error))?);
+        let own = salvage::read_with_set_aside(&store.directory)?;
+        *joined = salvage::join(own, &options.from)?;
+        check(joined)?;
+    }
+    let mut stores = open(store)?;
+    joined.write_to(&mut stores).or_fail(not_recovered)?;
+    Ok(stores)
+}
+
+fn carry_out(
+    options: &RecoverOptions,
+    store: &StoreConfig,
+    mut joined: Option<JoinedLog>,
+    preview: &RecoveryPlan,
+    membership: Option<Membership>,
+) -> Result<(), Failure> {
+    let unchanged = "nothing was changed (--new-disks names disks that are gone or were replaced)";
+    preview.check_lost().or_fail(|| unchanged.into())?;
+    let mut stores = match &mut joined {
+        Some(joined) => open_joined(options, store, joined)?,
+        None => open(store)?,
+    };
     let plan = plan(&stores, membership).or_fail(cannot_recover)?;
-    let plan = plan.with_new_disks(new_disks);
-    // The other members need the plan, so it is written before anything has changed.
+    let plan = plan.with_new_disks(preview.new_disks.iter().copied());
+    // The other members need the plan, so it is written before the epoch begins.
     let file = plan_file(&options.directory, &plan)?;
-    if !plan.kept_can_decide {
-        let written = fs::write(&file, json(&plan)?);
-        written.or_fail(|| format!("nothing was changed: cannot write {}", file.display()))?;
-    }
-    force_membership(&mut stores, &plan).or_fail(|| match plan.kept_can_decide {
-        true => {
-            "nothing was changed (--new-disks names disks that are gone or were replaced)".into()
-        }
-        false => "the group is not recovered: repeat the command".into(),
+    let written = fs::write(&file, json(&plan, None)?);
+    written.or_fail(|| {
+        format!(
+            "the group is not recovered: cannot write {}",
+            file.display()
+        )
     })?;
-    print(&plan, options.json)?;
+    force_membership(&mut stores, &plan).or_fail(not_recovered)?;
+    print(&plan, joined.as_ref(), options.json)?;
     told(options.json, &next_steps(&plan, &file, store.kind))
+}
+
+fn not_recovered() -> String {
+    "the group is not recovered: repeat the command".into()
 }
 
 /// The file for the plan. It is beside the node's directory, which belongs to the store.
@@ -120,7 +199,7 @@ fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreKind) -> String {
     let is_member = |node: &NodeId| plan.membership.contains(*node);
     for (lost, address) in plan.lost.iter().filter(|(node, _)| !is_member(node)) {
         step(format!(
-            "keep node {lost} ({address}) off, or empty its directory: it may not run with its old data"
+            "keep node {lost} ({address}) off, or move its directory aside: it may not run with its old data"
         ));
     }
     let others = plan.membership.members().iter();
@@ -155,15 +234,24 @@ fn cannot_recover() -> String {
     "cannot recover".into()
 }
 
-fn print(plan: &RecoveryPlan, as_json: bool) -> Result<(), Failure> {
+fn print(plan: &RecoveryPlan, joined: Option<&JoinedLog>, as_json: bool) -> Result<(), Failure> {
     match as_json {
-        true => put_out(&json(plan)?),
+        true => put_out(&json(plan, joined)?),
         false => put_out(plan.to_string().as_bytes()),
     }
 }
 
-fn json(plan: &RecoveryPlan) -> Result<Vec<u8>, Failure> {
-    let json = serde_json::to_vec_pretty(plan).or_fail(|| "cannot write the plan".into());
+fn json(plan: &RecoveryPlan, joined: Option<&JoinedLog>) -> Result<Vec<u8>, Failure> {
+    #[derive(Serialize)]
+    struct Printed<'a> {
+        #[serde(flatten)]
+        plan: &'a RecoveryPlan,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        missing: Option<&'a [Range<LogIndex>]>,
+    }
+    let missing = joined.map(JoinedLog::missing);
+    let json = serde_json::to_vec_pretty(&Printed { plan, missing });
+    let json = json.or_fail(|| "cannot write the plan".into());
     json.map(|json| [json.as_slice(), b"\n"].concat())
 }
 
@@ -186,9 +274,14 @@ fn follow_plan(options: &RecoverOptions, plan: &RecoveryPlan) -> Result<(), Fail
         );
         return told(false, &words);
     }
-    let mut stores = open(&store)?;
-    let followed = match (follow(&mut stores, plan), options.node) {
-        (Err(RecoverError::Empty), Some(node)) => join(&mut stores, plan, NodeId::new(node)),
+    let stores = match store.open() {
+        Err(error) if error.is_damage() => store.rebuild(&error.to_string()),
+        opened => opened,
+    };
+    let mut stores = stores.map_err(|error| Failure::of(&error))?;
+    let node = options.node.map(NodeId::new).or_else(|| owner(&stores));
+    let followed = match (follow(&mut stores, plan), node) {
+        (Err(RecoverError::Empty), Some(node)) => join(&mut stores, plan, node),
         (Err(RecoverError::Empty), None) => {
             let text = "the store is empty: say with --node which node begins there";
             return Err(Failure::new(text));
@@ -202,12 +295,16 @@ fn follow_plan(options: &RecoverOptions, plan: &RecoveryPlan) -> Result<(), Fail
     told(false, &words)
 }
 
-/// The owner of these stores.
+/// The owner of these stores, or of the corrupt ones that they replace.
+fn owner(stores: &Stores) -> Option<NodeId> {
+    let stable = stores.stable.as_ref();
+    let former = || FormerIncarnations::load(stable).ok()??.identity;
+    let identity = Identity::load(stable).ok()?.or_else(former)?;
+    Some(identity.node)
+}
+
 fn name(stores: &Stores) -> String {
-    let identity = Identity::load(stores.stable.as_ref()).ok().flatten();
-    identity.map_or("this node".into(), |identity| {
-        format!("node {}", identity.node)
-    })
+    owner(stores).map_or("this node".into(), |node| format!("node {node}"))
 }
 
 /// Lets a node start again that had stopped to protect its data.

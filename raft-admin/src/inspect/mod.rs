@@ -9,6 +9,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use raft_core::id::{GroupId, NodeId};
+use raft_core::recover::Remains;
 use raft_core::store::{MigrationMarker, ReadOnlyStores, WatermarkRecord};
 use raft_core::{HardState, Identity};
 
@@ -19,12 +20,12 @@ use self::snapshots::look_at_snapshots;
 use crate::failure::{Failure, OrFail};
 use crate::offline::DescribeCommand;
 use crate::terminal::say;
-use raft_backends::{StoreConfig, StoreKind};
+use raft_backends::{OpenError, StoreConfig, StoreKind};
 
 /// The directory, and what to show.
 #[derive(Clone, Debug, Args)]
 pub struct InspectOptions {
-    /// The node's directory. The node must be stopped; it cannot start while this runs.
+    /// The node's directory, or a store that was set aside in it (damaged-1). The node must be stopped; it cannot start while this runs.
     pub directory: PathBuf,
     /// The kind of store in the directory. Default: the kind that its files belong to.
     #[arg(long)]
@@ -46,8 +47,8 @@ pub struct InspectOptions {
 /// Reads the directory and prints its contents. `describe` describes single commands.
 ///
 /// # Errors
-/// [`Failure`] if a node has the directory open, there is no store, or data is damaged. If the store can be
-/// opened, the report about the intact data is printed all the same.
+/// [`Failure`] if a node has the directory open, there is no store, or data is damaged. The report about the
+/// intact data is printed all the same.
 pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Failure> {
     let directory = &options.directory;
     let named = options.store.map(|kind| StoreConfig::new(kind, directory));
@@ -57,12 +58,19 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
             directory.display()
         )));
     };
-    let stores = store.open_group_read_only(GroupId::new(options.group));
-    let mut stores = stores.map_err(|error| Failure::of(&error))?;
+    let mut damage = Vec::new();
+    let mut stores = match store.open_group_read_only(GroupId::new(options.group)) {
+        Err(OpenError::Store { source, .. }) if source.is_damage() && options.group == 0 => {
+            damage.push(Damage::of(&source));
+            let remains = Remains::read(directory, None).and_then(Remains::into_stores);
+            remains.or_fail(|| source.to_string())?
+        }
+        opened => opened.map_err(|error| Failure::of(&error))?,
+    };
     if let Some(range) = &options.entries {
         return say_entries(&mut stores, range, describe, options.json);
     }
-    let report = look(options, store.kind, &mut stores)?;
+    let report = look(options, store.kind, &mut stores, damage)?;
     match options.json {
         true => {
             let json = serde_json::to_string_pretty(&report);
@@ -76,7 +84,8 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
     match report.damage.len() {
         0 => Ok(()),
         count => Err(Failure::new(format!(
-            "damaged places: {count}; keep the directory for inspection, and do not start the node on it"
+            "damaged places: {count}; keep the directory, and do not start the node on it. If no member has an \
+             intact log, `recover --from` joins the intact parts of several directories"
         ))),
     }
 }
@@ -85,9 +94,9 @@ fn look(
     options: &InspectOptions,
     kind: StoreKind,
     stores: &mut ReadOnlyStores,
+    mut damage: Vec<Damage>,
 ) -> Result<Report, Failure> {
     let cannot = || format!("cannot look into {}", options.directory.display());
-    let mut damage = Vec::new();
     // A damaged record does not hide the others.
     let identity = kept(stores.record::<Identity>(), &mut damage).or_fail(cannot)?;
     let vote = kept(stores.record::<HardState>(), &mut damage).or_fail(cannot)?;

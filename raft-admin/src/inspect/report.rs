@@ -106,7 +106,7 @@ pub(super) struct SnapshotReport {
 }
 
 /// A damaged record or snapshot.
-#[derive(Debug, Serialize)]
+#[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Damage {
     place: String,
     what: String,

@@ -50,11 +50,15 @@ pub(super) fn scan(
             }
             failed => {
                 let what = format!("entry {}", range.start);
-                damage.push(match failed {
+                let found = match failed {
                     Err(error @ StoreError::Damaged { .. }) => Damage::of(&error),
                     Err(error) => Damage::new(LOG, what, error.to_string()),
                     Ok(_) => Damage::new(LOG, what, "it is not there".into()),
-                });
+                };
+                // The error of each entry in a gap names the whole gap.
+                if damage.last() != Some(&found) {
+                    damage.push(found);
+                }
                 // The chain is broken here, so the next entry is verified by itself.
                 last = None;
                 range.start = range.start.next();

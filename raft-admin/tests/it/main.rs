@@ -9,4 +9,5 @@ mod metrics_facade;
 mod monitoring;
 mod online;
 mod raftctl;
+mod salvage;
 mod settings;

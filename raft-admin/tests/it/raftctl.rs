@@ -27,13 +27,13 @@ async fn leave_a_node(directory: &Path) {
     node.shutdown().await.unwrap();
 }
 
-fn raftctl(arguments: &[&str]) -> Output {
+pub(crate) fn raftctl(arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftctl"));
     command.args(arguments).output().unwrap()
 }
 
 #[track_caller]
-fn says(output: &Output, code: i32, words: &str) {
+pub(crate) fn says(output: &Output, code: i32, words: &str) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let said = text(&output.stdout) + &text(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{said}");

@@ -80,7 +80,7 @@ pub enum RecoverError {
     NotEmpty(NodeId),
     /// The node is to follow another one, but has more entries than that one.
     #[error(
-        "node {node} holds entries through {last}, the plan only through {planned}: recover node {node} instead, or start it on empty stores"
+        "node {node} holds entries through {last}, the plan only through {planned}: recover node {node} instead, or move its directory aside and start it on an empty one"
     )]
     Ahead {
         /// The owner of the stores.
@@ -90,6 +90,20 @@ pub enum RecoverError {
         /// The last entry that the plan found.
         planned: LogId,
     },
+    /// A directory does not have the same history as the others whose logs are to be joined.
+    #[error("{directory} does not fit the other directories: {reason}; leave it out")]
+    NotJoinable {
+        /// The directory.
+        directory: String,
+        /// The difference.
+        reason: String,
+    },
+    /// The directories have neither an intact snapshot nor the first entry, so no state can be computed from them.
+    #[error(
+        "no intact snapshot was found, and neither was the first entry: add the directories of other members, or \
+         restore a backup"
+    )]
+    NoBeginning,
     /// A store failed, is in use, or is damaged. The error names the place.
     #[error(transparent)]
     Store(#[from] StoreError),

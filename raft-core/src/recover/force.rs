@@ -10,6 +10,21 @@ use crate::id::{ChainLink, Incarnation, NodeId, RecoveryEpoch};
 use crate::store::rng::entropy;
 use crate::store::{ProtectiveStop, StableRecord, Stores};
 
+impl RecoveryPlan {
+    /// Checks that the group needs this recovery, as [`force_membership`] does first.
+    ///
+    /// # Errors
+    /// [`RecoverError::NotLost`] if the members that keep their data form a quorum.
+    pub fn check_lost(&self) -> Result<(), RecoverError> {
+        match self.kept_can_decide {
+            true => Err(RecoverError::NotLost {
+                kept: nodes(&self.kept()),
+            }),
+            false => Ok(()),
+        }
+    }
+}
+
 /// Gives the group of these stores the membership of `plan`, durably. The node may then be started.
 ///
 /// | step | after a crash right after it |
@@ -28,11 +43,7 @@ use crate::store::{ProtectiveStop, StableRecord, Stores};
 /// [`RecoverError::Overtaken`] or [`RecoverError::OlderEpoch`] if the plan was not made on what is there;
 /// [`RecoverError::Store`], after which the stores must be opened again.
 pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), RecoverError> {
-    if plan.kept_can_decide {
-        return Err(RecoverError::NotLost {
-            kept: nodes(&plan.kept()),
-        });
-    }
+    plan.check_lost()?;
     let entry = plan.entry()?;
     let now = survey(stores)?;
     let identity = Identity {
@@ -154,7 +165,8 @@ pub fn join(stores: &mut Stores, plan: &RecoveryPlan, node: NodeId) -> Result<()
     let stable = stores.stable.as_mut();
     let former = FormerIncarnations::load(stable)?.and_then(|former| former.identity);
     let claimed = Identity::load(stable)?;
-    if let Some(known) = claimed.or(former) {
+    let known = claimed.or(former);
+    if let Some(known) = known {
         check_group(known, plan)?;
         check_epoch(known.epoch, plan)?;
         if known.node != node {
@@ -163,10 +175,16 @@ pub fn join(stores: &mut Stores, plan: &RecoveryPlan, node: NodeId) -> Result<()
                 found: Box::new(known),
             });
         }
-        if known.epoch == plan.epoch {
-            return Ok(());
-        }
     }
+    let former = FormerIncarnations::load(stable)?;
+    if former.is_some_and(|former| !former.stores_were_empty) && plan.membership.contains(node) {
+        // A rebuilt node would abstain from the first election, which needs its vote.
+        settle_repair(stores)?;
+    }
+    if known.is_some_and(|known| known.epoch == plan.epoch) {
+        return Ok(());
+    }
+    let stable = stores.stable.as_mut();
     let identity = Identity {
         epoch: plan.epoch,
         ..claimed.unwrap_or(wanted)

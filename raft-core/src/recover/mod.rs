@@ -18,6 +18,12 @@
 //! refused ([`RecoverError::NotLost`]): start them together. If they cannot decide because one of their
 //! disks was replaced, name that member ([`RecoveryPlan::with_new_disks`]).
 //!
+//! # Corrupt logs
+//!
+//! If the logs of a majority are corrupt, each entry may still be intact somewhere. [`Remains`] reads the intact parts of a
+//! directory. [`JoinedLog`] joins those of several directories by their checksum chain, lists what is missing, and writes
+//! the result to one node's stores. That node is then the survivor of step 2.
+//!
 //! # The fence against the old majority
 //!
 //! A node whose data was given up may come back. Its entries, votes and membership contradict the recovered
@@ -51,15 +57,21 @@
 //! plan or by a new one. The order is: the epoch, which isolates the node, then term and vote, then the
 //! entry.
 
+mod chain;
 mod error;
 mod file;
 mod force;
+mod joined;
 mod plan;
 mod print;
+mod remains;
+mod scan;
 mod survey;
 
 pub use error::RecoverError;
 pub use file::{FileMember, MembershipFile};
 pub use force::{follow, force_membership, join};
+pub use joined::JoinedLog;
 pub use plan::{RecoveryPlan, plan, plan_read_only};
+pub use remains::Remains;
 pub use survey::{Found, Uncertain};

@@ -154,7 +154,7 @@ fn look(sources: Sources<'_>) -> Result<Found, RecoverError> {
     })
 }
 
-/// The newest snapshot that can be opened, as when a node starts. Here it is also read to its end.
+/// The newest intact snapshot that the log continues, as when a node starts.
 fn base(
     snapshots: &dyn SnapshotStore,
     list: Vec<SnapshotMeta>,
@@ -163,13 +163,8 @@ fn base(
     let mut damage = None;
     let reaches = |meta: &SnapshotMeta| meta.id().index >= purged.index;
     for meta in list.into_iter().filter(reaches) {
-        match snapshots.open(meta.id()) {
-            Ok((_, mut data)) => {
-                let what = meta.to_string();
-                let read = io::copy(&mut data, &mut io::sink());
-                read.map_err(|error| StoreError::damaged("snapshots", what, &error))?;
-                return Ok(Some(meta));
-            }
+        match verify(snapshots, &meta) {
+            Ok(()) => return Ok(Some(meta)),
             Err(error) if error.is_damage() => drop(damage.get_or_insert(error)),
             Err(error) => return Err(error.into()),
         }
@@ -178,6 +173,14 @@ fn base(
         Some(error) if purged != LogId::ORIGIN => Err(error.into()),
         _ => Ok(None),
     }
+}
+
+/// Reads a snapshot to its end, which verifies it.
+pub(super) fn verify(snapshots: &dyn SnapshotStore, meta: &SnapshotMeta) -> Result<(), StoreError> {
+    let (_, mut data) = snapshots.open(meta.id())?;
+    let read = io::copy(&mut data, &mut io::sink());
+    read.map(drop)
+        .map_err(|error| StoreError::damaged("snapshots", meta.to_string(), &error))
 }
 
 /// The bounds of the log that continues `base`. The log is kept if it holds that entry, and otherwise empty
