@@ -38,8 +38,9 @@ pub struct NamedLimits {
     /// request with a larger response learns that it was applied, without the response. Default 1 KiB.
     pub response_bytes_max: u32,
     /// The size of the table of named requests, in bytes. Each request counts 200 bytes and its response. The
-    /// table is full when it has no room for 256 more of the largest responses, or a little later. A full table rejects new names until old ones expire, and still answers repetitions. The bound holds if all
-    /// clients use the same limits. Default 1 GiB; at least room for 256 of the largest responses.
+    /// table is full when it has no room for 256 more of the largest responses, or a little later. A full table
+    /// rejects new names until old ones expire, and still answers repetitions. The bound holds if all clients
+    /// use the same limits. Default 1 GiB; at least room for 256 of the largest responses.
     pub table_bytes_max: u64,
 }
 
