@@ -2,7 +2,7 @@
 //!
 //! Programs that share something, such as a printer or a file, agree here on who may use it. A lock is held
 //! for the time of a lease, so that an owner that dies does not hold it for ever. Each lease has a token, and
-//! a later lease has a greater one. The shared thing must refuse tokens that are smaller than one it has
+//! a later lease has a greater one, also after a restore. The shared thing must refuse tokens that are smaller than one it has
 //! seen: that stops an owner that was asleep and does not know that its lease has ended.
 //!
 //! The manual's chapter `your_first_service` explains this file from top to bottom.
@@ -32,7 +32,7 @@ use raft_admin::signals::stop_signal;
 use raft_backends::{Address, BackendConfig, read_toml};
 use raft_core::id::ClusterId;
 use raft_core::membership::Membership;
-use raft_core::node::{ProposeOptions, ReadMode};
+use raft_core::node::{ProposeError, ProposeOptions, ReadMode};
 use raft_core::state_machine::{SnapshotView, StateMachineError};
 use raft_core::time::ClusterTime;
 use raft_core::typed::{EntryMeta, TypedAdapter, TypedError, TypedNode, TypedStateMachine};
@@ -71,17 +71,32 @@ struct Settings {
     raft: BackendConfig,
 }
 
-/// The commands, which are replicated. Both may be applied twice without harm, so they may be repeated.
+/// The commands, which are replicated. All may be applied twice without harm, so they may be repeated.
 #[derive(Serialize, Deserialize)]
 enum Command {
-    /// Takes a free lock, or extends the lease of the owner that has it.
-    Acquire {
-        lock: String,
-        owner: String,
-        lease: Duration,
-    },
+    /// As `Acquire`, with tokens from a counter, which a restore sets back. For groups with a member of version 0.
+    AcquireCounted(Claim),
     /// Ends the lease with this token, if it has not ended already.
     Release { lock: String, token: u64 },
+    /// Takes a free lock, or extends the lease of the owner that has it. The token is the index of the entry.
+    Acquire(Claim),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Claim {
+    lock: String,
+    owner: String,
+    lease: Duration,
+}
+
+impl Command {
+    /// The same command in version 0, which every member knows.
+    fn older(self) -> Self {
+        match self {
+            Self::Acquire(claim) => Self::AcquireCounted(claim),
+            other => other,
+        }
+    }
 }
 
 /// The outcome of a command.
@@ -120,17 +135,27 @@ impl Shared {
 impl TypedStateMachine for Shared {
     type Command = Command;
     type Response = Answer;
+    const COMMAND_VERSION: u16 = 1;
+
+    fn version_of(command: &Command) -> u16 {
+        u16::from(matches!(command, Command::Acquire(_)))
+    }
 
     /// `at.time` is the time of the group, not of a clock: all nodes agree on which leases have ended.
     fn apply(&mut self, at: EntryMeta, command: Command) -> Answer {
         let mut locks = self.locks();
         let Locks { last_token, leases } = &mut *locks;
         leases.retain(|_, held| held.until > at.time);
+        let token = match command {
+            Command::AcquireCounted(_) => *last_token + 1,
+            _ => at.id.index.get(),
+        };
         match command {
-            Command::Acquire { lock, owner, lease } => {
+            Command::Acquire(claim) | Command::AcquireCounted(claim) => {
+                let Claim { lock, owner, lease } = claim;
                 let new = Lease {
                     owner: owner.clone(),
-                    token: *last_token + 1,
+                    token,
                     until: at.time,
                 };
                 let held = leases.entry(lock).or_insert(new);
@@ -216,6 +241,7 @@ async fn serve() -> Result<(), Box<dyn Error>> {
     let scheme = if settings.https { "https" } else { "http" };
     let url = |http: &Address| format!("{scheme}://{http}/raft");
     let admin = AdminOptions::new(access)
+        .cluster_name(&settings.cluster)
         .autopilot(settings.autopilot)
         .url(url(&settings.http))
         .others(settings.others.iter().map(url))
@@ -271,7 +297,7 @@ async fn acquire(
     Json(Request { owner, lease }): Json<Request>,
 ) -> Result<(StatusCode, Json<Answer>), Refusal> {
     let lease = lease.0;
-    let answer = execute(&node, Command::Acquire { lock, owner, lease }).await?;
+    let answer = execute(&node, Command::Acquire(Claim { lock, owner, lease })).await?;
     let status = match answer {
         Answer::HeldBy { .. } => StatusCode::CONFLICT,
         Answer::Granted { .. } | Answer::Released => StatusCode::OK,
@@ -288,13 +314,14 @@ async fn release(
 }
 
 /// Repeats a command until it is applied, whichever node leads. This node sends it on if it does not lead.
-async fn execute(node: &Node, command: Command) -> Result<Answer, Refusal> {
+async fn execute(node: &Node, mut command: Command) -> Result<Answer, Refusal> {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         let options = ProposeOptions::new().forward().deadline(left);
         match node.propose_with(&command, options).await {
             Ok((_, answer)) => return Ok(answer),
+            Err(TypedError::Propose(ProposeError::TooNew { .. })) => command = command.older(),
             Err(TypedError::Propose(error)) if error.is_retryable() && !left.is_zero() => {
                 sleep(PAUSE).await; // An election takes a few of these.
             }
