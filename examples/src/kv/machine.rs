@@ -5,11 +5,11 @@ use std::io::Read;
 use bytes::Bytes;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{
-    CommandVersions, Committed, SnapshotView, StateMachine, StateMachineError,
+    CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
 };
 
 use super::command::{Command, Done, Effect};
-use super::state::{KvState, SharedState};
+use super::state::{KvState, SNAPSHOT_MAGIC, SharedState};
 
 /// Applies commands to a [`SharedState`]. Wrap it in [`Sessions`](raft_core::sessions::Sessions), as the
 /// server does, so that clients may repeat unanswered commands.
@@ -52,6 +52,17 @@ impl StateMachine for KvMachine {
     /// The leader refuses commands of a later program. Give each new command a new version.
     fn command_versions(&self) -> CommandVersions {
         CommandVersions::new(0, |command| Command::is_known(command).then_some(0))
+    }
+
+    /// Older backups have no kind. Only the magic and the format are checked, as the beginning of a state
+    /// without keys, because a second copy of all keys may not fit into memory.
+    fn restore_check(&self) -> Option<RestoreCheck> {
+        Some(RestoreCheck::new(|meta, from| {
+            let no_keys = 0_u64.to_le_bytes();
+            let magic = from.take(SNAPSHOT_MAGIC.len() as u64);
+            KvState::read(meta.id(), &mut magic.chain(no_keys.as_slice()))?;
+            Ok(())
+        }))
     }
 
     fn restore(

@@ -64,6 +64,7 @@ pub(super) fn api(config: &ServerConfig, node: &Node, state: SharedState) -> Res
     let live = LiveSettings::of(config);
     let access = Access::Current(live.access.clone());
     let options = AdminOptions::new(access.clone())
+        .cluster_name(&config.cluster)
         .others(config.other_urls().map(admin))
         .url(admin(config.own_url()))
         .credentials(credentials.clone())

@@ -91,6 +91,8 @@ async fn two_commands_bring_the_same_state_back_on_new_machines() {
     let file = directory.path().join("orders.backup");
     let file = file.to_str().unwrap();
     raftctl(&cluster, &["backup", file]);
+    let backup = fs::read(file).unwrap();
+    assert!(String::from_utf8_lossy(&backup).contains(r#""cluster_name":""#));
 
     for id in 1..=3 {
         cluster.kill(id);

@@ -110,10 +110,10 @@ pub enum NodeEvent {
         /// The reason.
         detail: String,
     },
-    /// The newest snapshot, which a follower needs, is damaged or missing. This node takes another, and
-    /// transfers the leadership to a voter that may have an intact one.
+    /// The newest snapshot is corrupt or missing, and this node takes a new one. If a follower needs the
+    /// snapshot, this node also transfers the leadership to a voter that may have an intact one.
     SnapshotUnreadable {
-        /// The follower.
+        /// The follower, or this node if the snapshot was requested here, for instance for a backup.
         to: NodeId,
         /// The file, and what is wrong with it.
         detail: String,

@@ -5,12 +5,13 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio::sync::mpsc;
+use tokio::sync::{broadcast, mpsc};
 
 use super::applier::Applier;
 use super::completion::Completion;
+use super::events::NodeEvent;
 use super::jobs::{Frozen, Job};
-use crate::id::{LogId, LogIndex, Term};
+use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::membership::Peer;
 use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::store::{SnapshotRead, SnapshotStore, StoreError};
@@ -39,6 +40,8 @@ pub(super) struct SnapshotWorker {
     pub(super) transport: Arc<dyn Transport>,
     /// Set when the node stops. A long write is then given up.
     pub(super) stopping: Arc<AtomicBool>,
+    pub(super) node: NodeId,
+    pub(super) events: broadcast::Sender<NodeEvent>,
 }
 
 /// The snapshot thread: one job after the other.
@@ -71,10 +74,17 @@ impl SnapshotWorker {
         match self.verify(frozen.0.last.id) {
             Ok(Some(intact)) => return Ok(intact),
             Ok(None) => {}
-            Err(detail) => tracing::error!(
-                detail,
-                "the newest snapshot is corrupt, and is replaced by a new one; check this node's disk"
-            ),
+            Err(detail) => {
+                tracing::error!(
+                    detail,
+                    "the newest snapshot is corrupt, and is replaced by a new one; check this node's disk"
+                );
+                let to = self.node;
+                // Fails if there is no listener.
+                let _ = self
+                    .events
+                    .send(NodeEvent::SnapshotUnreadable { to, detail });
+            }
         }
         self.write(frozen)
     }

@@ -17,8 +17,9 @@ use raft_core::internal::{Call, Reply, Request, Sequence};
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::migrate::{MigrationPaths, migrate};
-use raft_core::node::{BackupMeta, Node, ReadMode};
+use raft_core::node::{BackupMeta, Node, ReadMode, RestoreError};
 use raft_core::sessions::{Proposer as _, SessionId, Sessions};
+use raft_core::snapshot::ContentDigest;
 use raft_core::state_machine::StateMachine as _;
 use raft_core::store::{FileSnapshotStore, SnapshotStore as _, Stores};
 use raft_examples::kv::{Change, Command, KvMachine, SharedState};
@@ -196,6 +197,13 @@ impl Fixture {
         let node = builder.start().await.unwrap();
         node.found().await.unwrap();
         catch_up(std::slice::from_ref(&node)).await;
+        // These backups have no kind, so only the machine's check rejects that of a different service.
+        let (mut foreign, locks) = (meta.clone(), br#"{"last_token":0,"leases":{}}"#);
+        let mut digest = ContentDigest::NOTHING;
+        digest.add(locks);
+        (foreign.snapshot.size, foreign.snapshot.checksum) = (digest.size, digest.checksum);
+        let rejected = node.restore(foreign, locks.as_slice()).await;
+        assert!(matches!(rejected, Err(RestoreError::Unreadable(_))));
         node.restore(meta, backup).await.unwrap();
         assert_keys(&state, 25, &[("once", "first")]);
     }
