@@ -165,11 +165,6 @@ impl MembershipChange {
         !self.steps.is_empty() && self.steps.iter().all(removes)
     }
 
-    /// Whether this aborts another change.
-    pub(crate) fn is_abort(&self) -> bool {
-        self.abort
-    }
-
     /// The first membership to append, if `current`, of the entry `at`, is in force.
     ///
     /// # Errors

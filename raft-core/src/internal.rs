@@ -23,7 +23,6 @@ pub use crate::store::error::unreadable_as_invalid;
 pub use crate::store::marks::{Found, MARK_BYTES, encode_mark, marks_head};
 pub use crate::store::reserve::{LackOfSpace, WriteSize, is_reserve_in_use, with_reserve};
 
-use crate::change::MembershipChange;
 use crate::config::Config;
 use crate::node::StartError;
 use crate::node::stores;
@@ -51,9 +50,4 @@ pub fn recover(
 /// The error of the store, or that data are missing.
 pub fn complete(snapshot: IncomingSnapshot) -> io::Result<SnapshotMeta> {
     snapshot.complete()
-}
-
-/// Whether `change` aborts another change.
-pub fn is_abort(change: &MembershipChange) -> bool {
-    change.is_abort()
 }

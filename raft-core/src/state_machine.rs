@@ -139,8 +139,11 @@ type WriteOnce = Box<dyn FnOnce(&mut dyn Write) -> Result<(), StateMachineError>
 #[derive(Clone)]
 pub struct RestoreCheck {
     check: Arc<Check>,
+    /// Reads the first bytes of a backup from a different log, and returns those that take their place.
+    rewrite_head: RewriteHead,
 }
 
+type RewriteHead = fn(&mut dyn Read) -> Result<Vec<u8>, StateMachineError>;
 type Check = dyn Fn(&SnapshotMeta, &mut dyn Read) -> Result<(), StateMachineError> + Send + Sync;
 
 /// The versions of commands that a program's state machine knows. Versions are counted up as the program
@@ -209,7 +212,21 @@ impl RestoreCheck {
     {
         Self {
             check: Arc::new(check),
+            rewrite_head: |_| Ok(Vec::new()),
         }
+    }
+
+    /// The same check, with a function that changes the first bytes of a backup from a different log.
+    pub(crate) fn rewriting_head(self, rewrite_head: RewriteHead) -> Self {
+        Self {
+            rewrite_head,
+            ..self
+        }
+    }
+
+    /// Reads the first bytes of a backup from a different log, and returns those that take their place.
+    pub(crate) fn rewrite_head(&self, from: &mut dyn Read) -> Result<Vec<u8>, StateMachineError> {
+        (self.rewrite_head)(from)
     }
 
     /// Checks the bytes of `from`. The check need not read all of them.

@@ -7,7 +7,7 @@ use raft_core::consensus::{Conditions, Effect, Event, TransferTarget};
 use raft_core::entry::Proposal;
 use raft_core::id::{LogIndex, NodeId};
 use raft_core::internal::{
-    self, ChangeResult, PendingRequests, ProposeResult, ReadResult, Responder, TransferResult,
+    ChangeResult, PendingRequests, ProposeResult, ReadResult, Responder, TransferResult,
 };
 use raft_core::message::ReadId;
 use raft_core::node::{Applied, Outcome, ProposeError, ReadError, StopReason};
@@ -182,7 +182,7 @@ impl Cluster {
         let process = node.process;
         let reply = node.calls.changes.open(call);
         let administration = &mut node.calls.own.administration;
-        administration.change_asked(reply, internal::is_abort(&change));
+        administration.change_asked(reply);
         self.step(leader, Event::ChangeRequested(change))?;
         let is_unanswered = |node: &SimNode| node.calls.own.administration.awaits_answer();
         let is_silent = self.nodes.get(&leader).is_some_and(is_unanswered);

@@ -19,10 +19,7 @@ async fn leave_a_node(directory: &Path) {
     let founders = Membership::of_voters([(1, "here")]).unwrap();
     let builder = Node::builder(1, stores, transport, Nothing).initial_membership(founders);
     let node = builder.start().await.unwrap();
-    node.campaign();
-    let mut leadership = node.watch();
-    let leads = leadership.wait_for(|now| now.leader.is_some());
-    leads.await.unwrap();
+    node.found().await.unwrap();
     node.propose("a command").await.unwrap();
     node.shutdown().await.unwrap();
 }

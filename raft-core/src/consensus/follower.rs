@@ -94,6 +94,9 @@ impl Follower {
         if !is_contiguous(previous, &entries, state.term()) {
             return state.drop_invalid(InvalidMessage::MalformedEntries { from }, out);
         }
+        if let Some(fault) = state.conflict(previous) {
+            return state.halt(fault, out);
+        }
         state.give_up_other_beginning(previous, &entries, out);
         // The last entry that the message covers.
         let covered = entries.last().map_or(previous, Entry::id);
@@ -122,8 +125,7 @@ impl Follower {
             checksum: first.previous_checksum(),
         });
         let mut links = before.into_iter().chain(entries.iter().map(Entry::link));
-        let fault = links.find_map(|link| state.contradiction(from, link));
-        if let Some(fault) = fault.or_else(|| state.conflict(previous)) {
+        if let Some(fault) = links.find_map(|link| state.contradiction(from, link)) {
             return state.halt(fault, out);
         }
         let is_new = |entry: &&Entry| {
@@ -263,11 +265,10 @@ impl NodeState {
     /// The fault if this node has committed a different entry than the leader's entry `theirs`. A purged entry
     /// had at most the term of the last purged one.
     pub(super) fn conflict(&self, theirs: LogId) -> Option<Fault> {
-        if theirs.index > self.committed {
-            return None;
-        }
         let (term, base) = (self.term(), self.log.base().id);
         let ours = match self.log.term_at(theirs.index) {
+            _ if self.began_differently(theirs) => base,
+            _ if theirs.index > self.committed => return None,
             Some(ours) if ours != theirs.term => LogId::new(ours, theirs.index),
             None if theirs.term > base.term => base,
             Some(_) | None => return None,

@@ -20,12 +20,15 @@ use super::role::{Leader, VoteTally};
 use super::state::{Freshness, NodeState};
 use super::{Raft, quorum};
 use crate::entry::{Entry, Payload};
-use crate::id::{ChainLink, FoundingId, LogId, LogIndex, NodeId};
+use crate::id::{ChainLink, FoundingId, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 
 /// A node founds no group if it has heard a member of an existing one within this number of election
 /// timeouts.
 const GROUP_HEARD_FOR: u32 = 4;
+
+/// The term of the initial membership, which is the first entry or a backup. No leader has this term.
+const INITIAL_TERM: Term = Term::new(1);
 
 impl NodeState {
     /// Whether this node is the only initial member, and no operator has told it to found the group. It does
@@ -34,7 +37,7 @@ impl NodeState {
     pub(super) fn waits_to_found_alone(&self) -> bool {
         let membership = self.membership();
         // The membership of a recovery is later in the log, and was requested explicitly.
-        let is_initial = self.memberships.current_at().index == LogIndex::FIRST;
+        let is_initial = self.memberships.current_at().term == INITIAL_TERM;
         let is_alone = membership.voters().len() == 1 && membership.voters().contains(&self.id);
         is_alone && is_initial && self.is_founding() && !self.may_found_alone
     }
@@ -94,7 +97,15 @@ impl NodeState {
     /// Whether this node refuses its vote to a candidate whose log ends with `last`: the candidate would
     /// found a group, and this node has heard that the group exists.
     pub(super) fn refuses_founder(&self, last: LogId) -> bool {
-        last.index <= LogIndex::FIRST && self.founded_group().is_some()
+        last.term <= INITIAL_TERM && self.founded_group().is_some()
+    }
+
+    /// Whether this node has only an initial state, and the leader's entry `theirs` is a different one.
+    pub(super) fn began_differently(&self, theirs: LogId) -> bool {
+        let ours = self.log.last().id;
+        let is_initial =
+            ours.term == INITIAL_TERM && self.is_founding() && self.committed == ours.index;
+        is_initial && theirs.term == INITIAL_TERM && theirs != ours
     }
 
     /// Reports a message from a member of another founding as invalid. Returns whether it is one, and must be

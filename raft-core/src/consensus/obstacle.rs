@@ -62,15 +62,16 @@ impl fmt::Display for Obstacle {
             Self::DamagedFounder => write!(
                 f,
                 "the stores of this node were damaged before it heard a leader, and may have held data of the \
-                 group: it waits for a member that has them, and votes in no founding. If the group is new, \
-                 remove the directory of this node and start it again"
+                 group: it waits for a member that has them, and votes in no founding. If no member has an \
+                 intact log, stop the nodes and join their logs (`raftctl recover DIRECTORY --from OTHER`). Only \
+                 if the group never held data, move the directory of this node aside and start it again"
             ),
             Self::MajorityReplaced(replaced) => write!(
                 f,
                 "the stores of {} are new, and the other voters are no majority: the group decides \
                  nothing. Bring the old disks back if they exist. If they are lost for ever, recover the group \
                  from the node with the longest log (raft_core::recover, or the `recover` command of the \
-                 program)",
+                 program). If their logs were corrupt, add their directories with --from",
                 list(replaced)
             ),
         }

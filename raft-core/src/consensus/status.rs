@@ -110,6 +110,11 @@ impl Raft {
         self.state.successor().is_some()
     }
 
+    /// Whether this node is the only initial member, and was not told to found the group.
+    pub(crate) fn waits_to_be_founded(&self) -> bool {
+        self.state.waits_to_found_alone()
+    }
+
     /// On a leader: the size of proposals that are not applied yet, in bytes.
     pub fn unapplied_bytes(&self) -> usize {
         match &self.role {

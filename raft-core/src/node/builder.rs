@@ -134,7 +134,8 @@ impl<H> NodeBuilder<H> {
     /// backup of another [cluster](NodeBuilder::cluster) is refused, unless it is [for
     /// any](BackupMeta::for_any_cluster).
     ///
-    /// Index, term and membership of the former group are forgotten; its time continues. `data` is verified
+    /// Term and membership of the former group are forgotten; its log index and its time continue.
+    /// `data` is verified
     /// against the size and the checksum in `meta`, and by the machine's
     /// [check](StateMachine::restore_check) if it has one. If the state is refused, no group is founded,
     /// and the next start may get another state. Without a check, every start fails when the machine cannot

@@ -105,14 +105,13 @@ pub enum ProposeError {
     /// Too many proposals are waiting. Propose the command again later.
     #[error("the node is overloaded: too many proposals wait; propose again a little later")]
     Overloaded,
-    /// The disk of the leader is nearly full, and no other voter could take over yet. Propose the command again
-    /// later.
+    /// The running voters that have space on their disks do not form a quorum. Propose the command again later.
     #[error(
-        "the disk of node {node}, which leads, is nearly full: free some space there, or let a node with more \
-         space take over"
+        "no quorum has disk space: free some on node {node} or on the other voters whose disks are nearly full, \
+         or start the voters that are down"
     )]
     DiskFull {
-        /// The leader.
+        /// A voter whose disk is nearly full, or the leader if the command was forwarded to it.
         node: NodeId,
     },
     /// The command is larger than [`crate::config::Config::entry_bytes_max`].
@@ -298,8 +297,8 @@ pub enum ChangeMembershipError {
     /// Nothing was changed. The refusal has the reason.
     #[error(transparent)]
     Refused(ChangeRefusal),
-    /// The change has begun with this entry, and then the leadership was lost. If the entry is committed,
-    /// the next leader continues the change: look at the membership there.
+    /// The change has begun with this entry, and then the leadership was lost. This node did not see its end
+    /// within ten election timeouts. If the entry is committed, the next leader continues the change: look at the membership there.
     #[error(
         "leadership was lost after the change had begun with entry {begun}; the next leader goes on with it if that commits"
     )]
@@ -307,7 +306,7 @@ pub enum ChangeMembershipError {
         /// The first entry of the change.
         begun: LogId,
     },
-    /// The change was aborted by another call. Nodes that had joined already are learners.
+    /// The change was aborted: by a different call, by the removal of a dead node, or at its deadline. Nodes that had joined already are learners.
     #[error("the change was given up; the membership is that of entry {at}")]
     Aborted {
         /// The entry of the membership in force.

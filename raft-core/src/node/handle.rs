@@ -21,7 +21,7 @@ use crate::change::MembershipChange;
 use crate::config::Config;
 use crate::consensus::{Leadership, TransferTarget};
 use crate::hard_state::Identity;
-use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch};
+use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{CommandVersions, RestoreCheck};
 use crate::store::{SnapshotRead, SnapshotStore, StoreError};
@@ -147,7 +147,7 @@ impl Node {
     }
 
     /// Takes a snapshot of everything that is applied now, and returns when it is durable. If a snapshot
-    /// contains all of it already, that one is returned.
+    /// contains all of it already, that one is verified and returned; a corrupt one is replaced.
     ///
     /// # Errors
     /// [`SnapshotError`]. The node continues, unless the error says that it has stopped.
@@ -164,7 +164,8 @@ impl Node {
     /// the state of a running one ([`Node::restore`]). Call [`Node::read_barrier`] before, if the backup
     /// must contain every write that was acknowledged so far.
     ///
-    /// Opening the snapshot may block for a moment.
+    /// Prefer [`Node::create_backup`], whose description also has the kind of the state machine. Opening the
+    /// snapshot may block for a moment.
     ///
     /// # Errors
     /// As [`Node::snapshot`]. [`SnapshotError::Failed`] also if it cannot be opened.
@@ -221,7 +222,8 @@ impl Node {
             .unwrap_or_else(|reason| Err(TransferLeadershipError::Stopped(reason)))
     }
 
-    /// Founds a group whose only initial voter is this node, and returns when the node leads.
+    /// Founds a group whose only initial voter is this node, and returns when the node leads and accepts
+    /// changes of membership.
     ///
     /// A group of several members begins by itself, when all of them are up and report that they have no
     /// data of it. A single member cannot ask others whether the group exists, so an operator has to decide
@@ -232,7 +234,7 @@ impl Node {
     /// [`FoundError`]; nothing has changed then.
     pub async fn found(&self) -> Result<(), FoundError> {
         let status = self.status().await?.raft;
-        if status.membership.founding().is_some() || status.last.index > LogIndex::FIRST {
+        if status.membership.founding().is_some() || status.last.term > Term::ZERO.next() {
             return Err(FoundError::Exists);
         }
         let voters = status.membership.voters();
@@ -240,18 +242,20 @@ impl Node {
             let membership = status.membership.to_string();
             return Err(FoundError::NotAlone { membership });
         }
-        self.campaign();
-        let mut leadership = self.watch();
-        let own = Some(self.id());
-        let is_founded = leadership.wait_for(|now| now.leader == own).await.is_ok();
-        match is_founded {
-            true => Ok(()),
-            false => Err(self.stopped().await.into()),
+        // If the node has stopped, the wait below ends.
+        let _ = self.requests.send(Request::Found);
+        let (mut leadership, own) = (self.watch(), Some(self.id()));
+        while leadership.wait_for(|now| now.leader == own).await.is_ok() {
+            // A read is served when the leader's first entry is committed, which a change waits for too.
+            if self.read_point(ReadMode::Linearizable).await.is_ok() {
+                return Ok(());
+            }
         }
+        Err(self.stopped().await.into())
     }
 
     /// Starts an election now, as if no leader had been heard. For operators and tests. Ignored by a
-    /// leader, and by a node without a vote.
+    /// leader, by a node without a vote, and by a node that waits for [`Node::found`].
     pub fn campaign(&self) {
         // A node that has stopped does not campaign.
         let _ = self.requests.send(Request::Campaign);

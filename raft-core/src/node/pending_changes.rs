@@ -65,7 +65,7 @@ impl Changing {
 
 impl Administration {
     /// Called before a change is stepped. The step answers it.
-    pub fn change_asked(&mut self, reply: oneshot::Sender<ChangeResult>, _: bool) {
+    pub fn change_asked(&mut self, reply: oneshot::Sender<ChangeResult>) {
         self.changing = Some(reply);
     }
 

@@ -37,6 +37,7 @@ pub(super) enum Request {
         oneshot::Sender<Result<Vec<SettingChange>, SetConfigError>>,
     ),
     Campaign,
+    Found,
     Shutdown,
 }
 
@@ -83,7 +84,7 @@ impl Request {
                 let _ = reply.send(Err(SetConfigError::Stopped(reason.clone())));
             }
             // These callers wait for the stop itself.
-            Self::Status(_) | Self::Campaign | Self::Shutdown => {}
+            Self::Status(_) | Self::Campaign | Self::Found | Self::Shutdown => {}
         }
     }
 }

@@ -211,6 +211,8 @@ fn assemble(
         snapshots: Arc::clone(&recovered.snapshots),
         transport: Arc::clone(transport),
         stopping: threads.stopping(),
+        node: identity.node,
+        events: stop_notifier.events.clone(),
     };
     let workers = Workers::start(
         LogWriter::new(recovered.log, recovered.stable),

@@ -136,16 +136,18 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         Ok(())
     }
 
-    /// Always checks that a table of sessions before the machine's own bytes is intact.
+    /// Always checks that a table of sessions before the machine's own bytes is intact. The check also ends the
+    /// sessions in a backup of a different group, so a machine that wraps this one must return it.
     fn restore_check(&self) -> Option<RestoreCheck> {
         let machine = self.machine.restore_check();
-        Some(RestoreCheck::new(move |meta, from| {
+        let check = RestoreCheck::new(move |meta, from| {
             let (_, own) = saved::read_snapshot(from)?;
             match &machine {
                 Some(check) => check.check(&own.meta(meta), &mut own.bytes(from)),
                 None => Ok(()),
             }
-        }))
+        });
+        Some(check.rewriting_head(saved::without_client_sessions))
     }
 
     /// The kind of the wrapped machine.

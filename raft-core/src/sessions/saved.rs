@@ -78,6 +78,18 @@ pub(super) fn read_snapshot(
     Ok((table, MachinePart { table_bytes, first }))
 }
 
+/// Reads the table at the start of a backup, and returns the bytes that replace what was read: a table with only
+/// the named requests. Their names do not depend on the log.
+pub(super) fn without_client_sessions(from: &mut dyn Read) -> Result<Vec<u8>, StateMachineError> {
+    let (table, mut own) = read_snapshot(from)?;
+    if own.table_bytes > 0 {
+        let mut table = table.frozen();
+        table.sessions.clear();
+        write_table(&table, &mut own.first)?;
+    }
+    Ok(own.first)
+}
+
 impl MachinePart {
     /// The description of the machine's own bytes.
     pub(super) fn meta(&self, whole: &SnapshotMeta) -> SnapshotMeta {

@@ -280,7 +280,7 @@ impl EventLoop {
             own = %self.shared.identity.incarnation,
             voting = %by,
             "another incarnation of this node has its vote, so this one abstains and counts for nothing. If an \
-             old disk was put back, start the node on an empty directory; otherwise remove it from the group \
+             old disk was put back, move its directory aside and start the node on an empty one; otherwise remove it from the group \
              and add it again (MembershipChange::remove, then add_voter)"
         );
         self.publish(NodeEvent::IncarnationSuperseded { by });
@@ -291,7 +291,7 @@ impl EventLoop {
             node = %self.shared.identity.node,
             %at,
             "this node does not belong to the group any more, and is quiet from now on. If it was removed, stop it \
-             and delete its data; to take it back, add it to the group (MembershipChange::add_voter)"
+             and keep its data until the group is healthy; to take it back, add it to the group (MembershipChange::add_voter)"
         );
         self.publish(NodeEvent::Removed { at });
     }

@@ -76,7 +76,9 @@ impl EventLoop {
                 Request::SetConfig(config, reply) => {
                     let _ = reply.send(self.set_config(*config));
                 }
-                Request::Campaign => self.step(Event::CampaignRequested),
+                // The core takes a request for an election as the permission to found a group of one.
+                Request::Campaign if self.raft.waits_to_be_founded() => {}
+                Request::Campaign | Request::Found => self.step(Event::CampaignRequested),
                 Request::Shutdown => self.shut_down(),
             }
         }
@@ -214,8 +216,7 @@ impl EventLoop {
             ))));
             return;
         }
-        let is_abort = change.is_abort();
-        self.pending.administration.change_asked(reply, is_abort);
+        self.pending.administration.change_asked(reply);
         self.step(Event::ChangeRequested(change));
     }
 

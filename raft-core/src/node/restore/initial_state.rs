@@ -1,7 +1,7 @@
 //! Founds a group with an initial state: a backup of another group, or of an earlier group of the same
 //! members.
 //!
-//! The state becomes a snapshot at entry one, before anything else is in the stores. So no log can
+//! The state becomes a snapshot at the backup's last index, before anything else is in the stores. So no log can
 //! contradict it, and members that join later get it like any other snapshot. If the node crashes before
 //! the snapshot is finished, the stores count as empty, and the next start repeats this. If it crashes
 //! later, every start lets the log continue the snapshot. The state must be valid before the snapshot is
@@ -12,7 +12,8 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use super::checking::{next_piece, take_all};
-use crate::id::{ChainLink, LogId, Term};
+use super::identifiers::check_index;
+use crate::id::{ChainLink, LogId, LogIndex, Term};
 use crate::membership::Membership;
 use crate::node::backup::BackupMeta;
 use crate::node::error::StartError;
@@ -42,8 +43,11 @@ impl InitialState {
         snapshots: &dyn SnapshotStore,
         log: &mut dyn LogStore,
     ) -> Result<SnapshotMeta, StartError> {
+        // The log continues above the backup, so that no index in the state is handed out again.
+        let index = self.meta.snapshot.id().index.max(LogIndex::FIRST);
+        check_index(index).map_err(StartError::InitialState)?;
         let first = ChainLink {
-            id: LogId::new(Term::ZERO.next(), ChainLink::ORIGIN.id.index.next()),
+            id: LogId::new(Term::ZERO.next(), index),
             checksum: self.meta.snapshot.checksum,
         };
         let header = SnapshotHeader {

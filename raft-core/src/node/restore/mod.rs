@@ -2,7 +2,8 @@
 //!
 //! In a running group the backup is written to the log:
 //!
-//! 1. A thread reads the backup in pieces, and asks the event loop to propose each (`restorer.rs`).
+//! 1. A thread pads the log beyond the backup's index (`identifiers.rs`). It reads the backup in pieces, and asks
+//!    the event loop to propose each (`restorer.rs`).
 //! 2. There the pieces wait until ordinary proposals leave enough room (`waiting.rs`).
 //! 3. When a member applies the end of the restoration, it turns the pieces in its own log into a snapshot,
 //!    and restores the state machine from it (`replacing.rs`).
@@ -18,6 +19,7 @@
 
 mod abort;
 mod checking;
+mod identifiers;
 mod initial_state;
 mod replacing;
 mod restorer;
@@ -40,6 +42,7 @@ use self::restorer::Restorer;
 use super::backup::{BackupDescription, BackupMeta};
 use super::error::{Outcome, RestoreError};
 use super::handle::{Node, Shared};
+use crate::consensus::RaftStatus;
 use crate::time::Timestamp;
 
 impl Node {
@@ -59,9 +62,14 @@ impl Node {
     ///
     /// The backup is written to the log like a command. So it is ordered with all commands, and takes
     /// effect at one entry, on every member or on none. Commands before that entry change the old state,
-    /// and are lost with it. Everything in the state is replaced: with [sessions](crate::sessions) also the
-    /// table of sessions, so clients open new ones. The group keeps its members, term and index. Its time
-    /// never goes back, and continues from the backup's if that is later.
+    /// and are lost with it. Everything in the state is replaced, also the table of
+    /// [sessions](crate::sessions); a backup of a different group ends all of them. The group keeps its members
+    /// and term. Its time never goes back, and continues from the backup's if that is later.
+    ///
+    /// No log index repeats: if the backup ends at a later index than the log, the leader first appends empty
+    /// entries up to there. That takes time in proportion to the difference, and a call that has failed
+    /// continues where the last one stopped. [`NodeBuilder::initial_state`](super::NodeBuilder::initial_state)
+    /// starts a new group at that index at once.
     ///
     /// `data` is read on a thread, in pieces, and verified against the size and the checksum in `backup`
     /// before the restoration is completed. Until the restoration ends or is cancelled, no member takes a
@@ -129,12 +137,12 @@ impl Node {
         data: Box<dyn Read + Send>,
         deadline: Option<Timestamp>,
     ) -> Result<Restored, RestoreError> {
-        self.check_backup(&backup).await?;
+        let status = self.check_backup(&backup).await?;
         let turn = Turn::take(&self.shared)?;
         let (reply, answer) = oneshot::channel();
         let mut restorer = Restorer::new(self.clone(), backup, data, deadline);
         let run = move || {
-            let outcome = restorer.run(&reply);
+            let outcome = restorer.run(&status, &reply);
             // The abort is queued before any later restore. The caller does not wait for it, because the
             // group may be unable to commit.
             let abort = restorer.into_abort();
@@ -154,8 +162,8 @@ impl Node {
     }
 
     /// Checks cluster, kind and command version, before anything is written to the log. The core checks the
-    /// version again with the last entry, also for members that have not told theirs yet.
-    async fn check_backup(&self, backup: &BackupDescription) -> Result<(), RestoreError> {
+    /// version again with the last entry, also for members that have not told theirs yet. Returns the node's status.
+    async fn check_backup(&self, backup: &BackupDescription) -> Result<RaftStatus, RestoreError> {
         backup.meta().check(self.identity().cluster)?;
         let machine = &self.shared.command_versions;
         backup.check_machine(machine.kind(), machine.latest())?;
@@ -163,12 +171,12 @@ impl Node {
             let outcome = Outcome::NeverApplied;
             RestoreError::Stopped { reason, outcome }
         })?;
-        for peer in status.raft.peers {
+        for peer in &status.raft.peers {
             if let Some(known) = peer.command_version {
                 backup.check_version(Some(peer.id), known)?;
             }
         }
-        Ok(())
+        Ok(status.raft)
     }
 }
 

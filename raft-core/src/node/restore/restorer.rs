@@ -8,14 +8,16 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::Read;
+use std::thread;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::abort::Abort;
 use super::checking::{next_piece, take_all};
+use super::identifiers::{PROGRESS_INTERVAL, check_index, pad, without_sessions};
 use crate::config::Config;
-use crate::consensus::RoleName;
+use crate::consensus::{RaftStatus, RoleName};
 use crate::entry::{Payload, Proposal};
 use crate::id::{LogId, Term};
 use crate::node::backup::{BackupDescription, check_space};
@@ -64,12 +66,28 @@ impl Restorer {
         }
     }
 
-    /// Restores the backup, unless the caller of `reply` has gone. Blocks.
-    pub(super) fn run(&mut self, reply: &oneshot::Sender<RestoreResult>) -> RestoreResult {
+    /// Restores the backup, unless the caller of `reply` has gone. `status` is that of the node when it was
+    /// called. Blocks.
+    pub(super) fn run(
+        &mut self,
+        status: &RaftStatus,
+        reply: &oneshot::Sender<RestoreResult>,
+    ) -> RestoreResult {
+        if status.leadership.role != RoleName::Leader {
+            let leader = status.leadership.leader;
+            return Err(RestoreError::NotLeader { leader });
+        }
         if let Some(free) = self.free_bytes() {
             let reserve = self.node.config().disk_reserve;
             self.backup.check_space(self.node.id(), free, reserve)?;
         }
+        let is_given_up = || reply.is_closed();
+        let check = self.node.shared.restore_check.clone();
+        if let Some(check) = check.as_ref().filter(|_| !self.is_of_this_log(status)) {
+            let rewritten = without_sessions(check, &mut self.backup.snapshot, &mut self.data);
+            rewritten.map_err(|error| RestoreError::Unreadable(error.to_string()))?;
+        }
+        self.pad_log(status, &is_given_up)?;
         let begin = Restoration::Begin {
             size: self.backup.snapshot.size,
             checksum: self.backup.snapshot.checksum,
@@ -84,8 +102,6 @@ impl Restorer {
                 return Err(RestoreError::before_end(error));
             }
         };
-        let is_given_up = || reply.is_closed();
-        let check = self.node.shared.restore_check.clone();
         let sent = Pieces::new(self, begun, &is_given_up).send(check.as_ref());
         let ended = sent.and_then(|()| self.end(begun));
         if let Err(error) = &ended
@@ -96,17 +112,61 @@ impl Restorer {
         ended
     }
 
+    /// Whether the backup is an earlier state of this group. A recovery may have cut off the log that it was made from.
+    fn is_of_this_log(&self, status: &RaftStatus) -> bool {
+        let header = &self.backup.snapshot.header;
+        let terms = self.node.identity().epoch.first_term()..=status.last.term;
+        header.membership.founding() == status.membership.founding()
+            && terms.contains(&header.last.id.term)
+            && header.last.id.index <= status.last.index
+    }
+
+    /// Appends entries until the log has reached the backup's last index.
+    fn pad_log(
+        &self,
+        status: &RaftStatus,
+        is_given_up: &dyn Fn() -> bool,
+    ) -> Result<(), RestoreError> {
+        let (mut reached, target) = (status.last.index, self.backup.snapshot.id().index);
+        check_index(target).map_err(RestoreError::Data)?;
+        let (node, clock) = (&self.node, &self.node.shared.clock);
+        let mut logged_at = clock.now();
+        while reached < target {
+            if is_given_up() {
+                return Err(RestoreError::Cancelled);
+            }
+            let before = reached;
+            for answer in pad(
+                node,
+                target.distance_from(reached),
+                status.leadership.term,
+                self.deadline,
+            ) {
+                match self.wait(answer) {
+                    Ok(Applied { id, .. }) => reached = id.index,
+                    Err(ProposeError::Overloaded) => {}
+                    Err(error) => return Err(RestoreError::before_end(error)),
+                }
+            }
+            if reached == before {
+                thread::park_timeout(node.config().heartbeat_interval);
+            }
+            if clock.now().since(logged_at) >= PROGRESS_INTERVAL {
+                logged_at = clock.now();
+                tracing::warn!(%reached, %target, "the restore waits until the log has reached the backup's index");
+            }
+        }
+        Ok(())
+    }
+
     /// Proposes the abort of the restore, if it has failed after its begin was appended.
     pub(super) fn into_abort(self) -> Option<Abort> {
         Some(Abort::propose(&self.node, self.failed?))
     }
 
-    /// The free space on this node's disk, if it is known and this node leads. Any other node must answer
-    /// that it does not lead.
+    /// The free space on this node's disk, if it is known.
     fn free_bytes(&self) -> Option<u64> {
-        let leads = self.node.leadership.borrow().role == RoleName::Leader;
-        let measure = || self.node.shared.snapshots.free_bytes().ok().flatten();
-        leads.then(measure).flatten()
+        self.node.shared.snapshots.free_bytes().ok().flatten()
     }
 
     /// Proposes the end, which is the point of no return.

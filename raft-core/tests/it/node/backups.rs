@@ -10,7 +10,7 @@ use raft_core::node::{BackupMeta, NodeBuilder, Outcome, RestoreError, StartError
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, Stores};
 
-use crate::node::support::{Book, Cluster, Member, at_once, members, soon};
+use crate::node::support::{Book, Cluster, Member, at_once, found_if_new, members, soon};
 
 /// A backup of a group of three after `lines` lines.
 async fn backup_of(lines: usize) -> (BackupMeta, Vec<u8>) {
@@ -54,6 +54,11 @@ async fn a_group_begins_with_a_backup_and_goes_on_from_it() {
         let (meta, bytes) = backup_of(count).await;
         let mut cluster = begun_with(&meta, &bytes).await;
         let leader = cluster.leader().await;
+        let status = cluster.node(leader).status().await.unwrap();
+        assert!(
+            status.raft.last.index > meta.snapshot.id().index,
+            "an index repeats"
+        );
         cluster.write(leader, count..count + 3).await;
         for id in 1..=3 {
             cluster.book(id).has(count + 3).await;
@@ -224,7 +229,7 @@ async fn another_cluster_begins_with_a_backup_only_if_that_is_meant() {
     // The stores are still empty.
     let book = Book::new();
     let node = start(&meta.for_any_cluster(), &book).await.unwrap();
-    node.campaign();
+    found_if_new(&node).await;
     let mut leadership = node.watch();
     soon(leadership.wait_for(|now| now.leader.is_some()))
         .await

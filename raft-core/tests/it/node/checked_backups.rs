@@ -12,7 +12,9 @@ use raft_core::state_machine::{
     Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
 };
 
-use crate::node::support::{Book, Cluster, Member, at_once, members, snapshot_of, soon};
+use crate::node::support::{
+    Book, Cluster, Member, at_once, found_if_new, members, snapshot_of, soon,
+};
 
 /// A book that accepts only lines that begin with `line`, and can check a backup.
 struct Strict {
@@ -221,7 +223,7 @@ async fn begin(
     let builder = cluster.builder(1, machine);
     let builder = builder.initial_membership(members(1));
     let node = builder.initial_state(meta.clone(), data).start().await?;
-    node.campaign();
+    found_if_new(&node).await;
     Ok(node)
 }
 

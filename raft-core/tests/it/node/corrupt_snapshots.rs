@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use raft_core::memory::{MemoryStores, Network};
-use raft_core::node::Node;
+use raft_core::node::{Node, NodeEvent};
 use raft_core::store::{FileSnapshotStore, Stores};
 use tempfile::TempDir;
 
-use crate::node::support::{Book, members, soon};
+use crate::node::support::{Book, event, members, soon};
 
 const LINE: &str = "the only line of the state";
 
@@ -45,6 +45,7 @@ async fn a_backup_replaces_a_corrupt_or_missing_snapshot() {
     let (header, data, trailer) = (30, intact.len() - 20, intact.len() - 1);
     let cut = Some(intact[..data].to_vec());
     for content in [flipped(header), flipped(data), flipped(trailer), cut, None] {
+        let (mut events, is_corrupt) = (node.events(), content.is_some());
         match content {
             Some(corrupt) => fs::write(&file, corrupt).unwrap(),
             None => fs::remove_file(&file).unwrap(),
@@ -54,6 +55,13 @@ async fn a_backup_replaces_a_corrupt_or_missing_snapshot() {
         data.read_to_string(&mut state).unwrap();
         assert_eq!(state, LINE);
         assert_eq!(fs::read(&file).unwrap(), intact);
+        if is_corrupt {
+            let reported = event(&mut events, |event| match event {
+                NodeEvent::SnapshotUnreadable { detail, .. } => Some(detail.clone()),
+                _ => None,
+            });
+            assert!(reported.await.contains(file.to_str().unwrap()));
+        }
     }
 }
 

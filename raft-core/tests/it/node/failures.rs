@@ -182,7 +182,7 @@ async fn dropping_the_last_handle_stops_the_node() {
     let mut events = cluster.node(1).events();
     let other = cluster.node(1).clone();
     cluster.members.clear();
-    other.propose("still here").await.unwrap_err();
+    other.propose("still here").await.unwrap();
     drop(other);
     let reason = event(&mut events, stop_reason).await;
     assert!(matches!(reason, StopReason::Shutdown));

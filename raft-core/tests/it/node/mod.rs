@@ -26,6 +26,7 @@ mod forwarding;
 #[cfg(test)]
 mod full_disk;
 #[cfg(test)]
+mod identifiers;
 mod limits;
 #[cfg(test)]
 mod membership;

@@ -10,7 +10,7 @@ use raft_core::node::{Node, NodeEvent};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 
-use crate::node::support::{Book, Cluster, event, soon};
+use crate::node::support::{Book, Cluster, event, found_if_new, soon};
 
 /// The stored state.
 #[derive(Clone, Debug, Default)]
@@ -113,7 +113,7 @@ async fn purged() -> (Cluster, Node, Ledger) {
 
 async fn start(cluster: &Cluster, ledger: &Ledger) -> Node {
     let node = cluster.builder(1, ledger.clone()).start().await.unwrap();
-    node.campaign();
+    found_if_new(&node).await;
     let mut leadership = node.watch();
     soon(leadership.wait_for(|now| now.leader.is_some()))
         .await

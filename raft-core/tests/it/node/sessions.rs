@@ -14,7 +14,7 @@ use raft_core::sessions::{SessionClient, SessionError, SessionLimits, Sessions, 
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 
-use crate::node::support::{Book, Cluster, Member, soon};
+use crate::node::support::{Book, Cluster, Member, found_if_new, soon};
 
 /// Counts the applied commands.
 struct Tap {
@@ -54,7 +54,7 @@ async fn start(cluster: &mut Cluster, id: u64) -> Arc<AtomicU64> {
     };
     let node = cluster.builder(id, machine).start().await.unwrap();
     if cluster.disks.len() == 1 {
-        node.campaign();
+        found_if_new(&node).await;
     }
     cluster.members.insert(id, Member { node, book });
     committed

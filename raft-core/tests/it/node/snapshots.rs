@@ -85,18 +85,23 @@ async fn a_restart_begins_with_the_snapshot_and_goes_on_with_the_log() {
 
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_on_request_holds_all_that_was_applied() {
-    let cluster = Cluster::start(1).await;
-    let early = cluster.node(1).snapshot().await;
+    let mut cluster = Cluster::start(0).await;
+    cluster.disks.insert(1, Default::default());
+    let builder = cluster
+        .builder(1, Book::new())
+        .initial_membership(members(1));
+    let node = builder.start().await.unwrap();
+    let early = node.snapshot().await;
     // Entry one, the membership, is not applied before there is a leader.
     assert!(
         matches!(early, Err(SnapshotError::NothingApplied)),
         "{early:?}"
     );
-    cluster.leader().await;
-    let applied = cluster.node(1).propose("a").await.unwrap();
-    let meta = soon(cluster.node(1).snapshot()).await.unwrap();
+    soon(node.found()).await.unwrap();
+    let applied = node.propose("a").await.unwrap();
+    let meta = soon(node.snapshot()).await.unwrap();
     assert_eq!(meta.id(), applied.id);
-    let again = soon(cluster.node(1).snapshot()).await.unwrap();
+    let again = soon(node.snapshot()).await.unwrap();
     assert_eq!(again, meta);
 }
 

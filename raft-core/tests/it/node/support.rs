@@ -14,7 +14,8 @@ use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::message::Body;
 use raft_core::node::{
-    EventStream, Node, NodeBuilder, NodeEvent, ReadMode, SnapshotError, TransferLeadershipError,
+    EventStream, FoundError, Node, NodeBuilder, NodeEvent, ReadMode, SnapshotError,
+    TransferLeadershipError,
 };
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
@@ -182,7 +183,7 @@ impl Cluster {
         let book = (self.book)();
         let node = self.builder(id, book.clone()).start().await.unwrap();
         if self.disks.len() == 1 {
-            node.campaign(); // A group of one needs an explicit request to be founded.
+            found_if_new(&node).await;
         }
         self.members.insert(id, Member { node, book });
     }
@@ -413,4 +414,13 @@ pub(crate) async fn snapshot_of(node: &Node) -> SnapshotMeta {
 pub(crate) async fn time_of(node: &Node) -> ClusterTime {
     soon(node.propose("what time is it")).await.unwrap();
     snapshot_of(node).await.header.time
+}
+
+/// Founds a group of one, unless it exists.
+pub(crate) async fn found_if_new(node: &Node) {
+    let result = soon(node.found()).await;
+    assert!(
+        matches!(result, Ok(()) | Err(FoundError::Exists)),
+        "{result:?}"
+    );
 }

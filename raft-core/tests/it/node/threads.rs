@@ -16,7 +16,7 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_core::store::{LogBounds, LogReader, LogStore, StoreError, Stores};
 
-use crate::node::support::{Book, members, soon};
+use crate::node::support::{Book, found_if_new, members, soon};
 
 /// A log that may block, and fails after a certain number of syncs.
 struct Slow {
@@ -166,7 +166,7 @@ async fn a_panicking_store_is_a_reason_to_stop_and_not_a_hang() {
         .start()
         .await
         .unwrap();
-    node.campaign();
+    found_if_new(&node).await;
     let mut leadership = node.watch();
     soon(leadership.wait_for(|now| now.role == RoleName::Leader))
         .await
@@ -219,8 +219,8 @@ async fn the_log_thread_runs_the_event_loop_only_if_syncs_may_block_it() {
         let stores = Stores { log, ..stores };
         let builder = Node::builder(1, stores, Network::new().transport(1), ThreadName);
         let builder = builder.config(config).initial_membership(members(1));
-        let nodes = [builder.start().await.unwrap()];
-        let node = leader(&nodes).await;
+        let node = builder.start().await.unwrap();
+        found_if_new(&node).await;
         let mut on_log_thread = false;
         for _ in 0..200 {
             on_log_thread |= soon(node.propose("x")).await.unwrap().response == "raft-1-log";

@@ -7,11 +7,11 @@ use std::time::Duration;
 use raft_core::codec;
 use raft_core::node::{Outcome, ProposeError, StopReason};
 use raft_core::sessions::{SessionLimits, Sessions};
-use raft_core::state_machine::{SnapshotView, StateMachineError};
+use raft_core::state_machine::{SnapshotView, StateMachine as _, StateMachineError};
 use raft_core::typed::{EntryMeta, TypedAdapter, TypedCommands, TypedNode, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 
-use crate::node::support::{Book, Cluster, members, soon};
+use crate::node::support::{Book, Cluster, found_if_new, members, soon};
 
 #[derive(Default)]
 struct Accounts {
@@ -76,7 +76,7 @@ async fn start<S: TypedCommands>(cluster: &Cluster, machine: S) -> TypedNode<S> 
         .start()
         .await
         .unwrap();
-    node.campaign();
+    found_if_new(&node).await;
     let mut leadership = node.watch();
     soon(leadership.wait_for(|now| now.leader.is_some()))
         .await
@@ -181,6 +181,10 @@ impl TypedStateMachine for Verbose {
     type Command = usize;
     type Response = String;
 
+    fn backup_kind(&self) -> String {
+        "a name of its own".into()
+    }
+
     fn apply(&mut self, _: EntryMeta, bytes: usize) -> String {
         "x".repeat(bytes)
     }
@@ -206,4 +210,10 @@ async fn a_response_above_the_limit_of_the_codec_reaches_its_proposer() {
     let bytes = 2 * codec::CONTROL_BYTES_MAX;
     let (_, response) = node.propose(&bytes).await.unwrap();
     assert_eq!(response.len(), bytes);
+}
+
+#[test]
+fn wrappers_have_the_backup_kind_of_their_machine() {
+    let machine = Sessions::new(TypedAdapter(Verbose));
+    assert_eq!(machine.backup_kind(), "a name of its own");
 }

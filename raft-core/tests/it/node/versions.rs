@@ -10,7 +10,7 @@ use raft_core::state_machine::{
     CommandVersions, Committed, SnapshotView, StateMachine, StateMachineError,
 };
 
-use crate::node::support::{Book, Cluster, soon};
+use crate::node::support::{Book, Cluster, found_if_new, soon};
 
 /// A book in which lines that begin with `new` are commands of version 1.
 struct Program {
@@ -102,7 +102,7 @@ async fn a_program_that_is_too_old_stops_and_names_entry_and_remedy() {
         let mut cluster = Cluster::start(1).await;
         cluster.stop_node(1).await;
         let lead = async |node: &Node| {
-            node.campaign();
+            found_if_new(node).await;
             let mut leadership = node.watch();
             soon(leadership.wait_for(|now| now.leader.is_some()))
                 .await

@@ -337,8 +337,8 @@ impl Author {
         let leader = self.leader(world);
         let what = self.one_of(&["voter", "voter", "learner", "promote", "demote", "remove"]);
         match self.below(11) {
-            8 => format!("change {leader} remove={other} voter={other}"),
-            9 => format!("change {leader} demote={other} promote={other}"),
+            8 => format!("change {leader} remove={0} voter={0}", self.any(world)),
+            9 => format!("change {leader} demote={0} promote={0}", self.any(world)),
             10 => format!("change {leader} readdress={other}"),
             0 => format!("change {leader} abort"),
             1 => format!(

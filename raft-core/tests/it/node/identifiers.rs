@@ -1,0 +1,93 @@
+//! No log index and no session of a backup is handed out again after a restore.
+
+use std::io::{Cursor, Read};
+use std::time::Duration;
+
+use raft_core::change::MembershipChange;
+use raft_core::id::LogIndex;
+use raft_core::node::{BackupMeta, Node, RestoreError};
+use raft_core::sessions::{SessionClient, SessionError, SessionLimits, Sessions};
+
+use crate::node::support::{Book, Cluster, found_if_new, members, soon};
+
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// A node that is not founded yet, with sessions.
+async fn unfounded() -> (Node, Book) {
+    let mut cluster = Cluster::start(0).await;
+    cluster.disks.insert(1, Default::default());
+    let book = Book::new();
+    let builder = cluster.builder(1, Sessions::new(book.clone()));
+    let node = builder.initial_membership(members(1)).start().await;
+    (node.expect("the stores are empty"), book)
+}
+
+async fn group_with_session() -> (Node, Book, SessionClient<Node>) {
+    let (node, book) = unfounded().await;
+    found_if_new(&node).await;
+    let session = SessionClient::open(node.clone(), SessionLimits::default(), WITHIN).await;
+    (node, book, session.expect("the node leads"))
+}
+
+async fn backup_of(node: &Node) -> (BackupMeta, Cursor<Vec<u8>>) {
+    let (meta, mut data) = node.backup().await.expect("the node runs");
+    let mut bytes = Vec::new();
+    data.read_to_end(&mut bytes).expect("it is in memory");
+    (meta, Cursor::new(bytes))
+}
+
+#[tokio::test]
+async fn no_client_inherits_a_session_of_a_different_group() {
+    let (former, _, theirs) = group_with_session().await;
+    for line in ["a", "b", "c"] {
+        theirs.execute(line, WITHIN).await.unwrap();
+    }
+    let (meta, data) = backup_of(&former).await;
+    let (node, book, ours) = group_with_session().await;
+    assert_eq!(ours.id(), theirs.id());
+    ours.execute("early", WITHIN).await.unwrap();
+    node.restore(meta, data).await.unwrap();
+    let error = ours.execute("d", WITHIN).await.unwrap_err();
+    assert!(matches!(error, SessionError::Expired { .. }), "{error}");
+    let next = SessionClient::open(node, SessionLimits::default(), WITHIN);
+    next.await.unwrap().execute("d", WITHIN).await.unwrap();
+    assert_eq!(book.lines(), ["a", "b", "c", "d"]);
+}
+
+#[tokio::test]
+async fn the_log_continues_above_the_backup() {
+    let (former, _, _session) = group_with_session().await;
+    let (mut meta, data) = backup_of(&former).await;
+    let (node, _, _) = group_with_session().await;
+    // More than one batch of entries.
+    let last = LogIndex::new(20_000);
+    meta.snapshot.header.last.id.index = last;
+    let restored = node.restore(meta.clone(), data.clone()).await.unwrap();
+    assert!(restored.id.index > last, "{restored:?}");
+    meta.snapshot.header.last.id.index = LogIndex::new(u64::MAX);
+    let error = node.restore(meta, data).await.unwrap_err();
+    assert!(matches!(error, RestoreError::Data(_)), "{error}");
+}
+
+#[tokio::test]
+async fn a_flipped_bit_after_a_rewritten_table_is_found() {
+    let (former, _, session) = group_with_session().await;
+    session.execute("line", WITHIN).await.unwrap();
+    let (meta, mut data) = backup_of(&former).await;
+    *data.get_mut().last_mut().unwrap() ^= 1;
+    let (node, _, _) = group_with_session().await;
+    let error = node.restore(meta, data).await.unwrap_err();
+    assert!(matches!(error, RestoreError::Data(_)), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_found_bootstraps_a_group_of_one_and_it_then_accepts_changes() {
+    let (node, _) = unfounded().await;
+    node.campaign();
+    let status = node.status().await.unwrap();
+    assert_eq!(status.raft.last.index, LogIndex::FIRST);
+    assert_eq!(status.raft.hard_state.vote, None);
+    soon(node.found()).await.unwrap();
+    let change = MembershipChange::new().add_learner(2, "node-2");
+    soon(node.change_membership(change)).await.unwrap();
+}
