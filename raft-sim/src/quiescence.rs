@@ -3,6 +3,7 @@
 
 use raft_core::consensus::{Event, Raft, RoleName};
 use raft_core::id::{LogIndex, NodeId, Term};
+use raft_core::internal::Applier;
 
 use super::check::{Broken, Held, broken};
 use super::cluster::Cluster;
@@ -55,7 +56,13 @@ impl Cluster {
                 .snapshot
                 .map_or(healed, |last| last.index.max(healed));
             let since = committed.min(status.applied).distance_from(newest);
-            if since >= node.config.snapshot_entries {
+            // A slow state machine may still be taking it, which has a deadline of its own.
+            let is_held_up = node
+                .applier
+                .as_ref()
+                .is_some_and(Applier::holds_snapshots_up);
+            let is_taking = node.snapshotting.is_in_progress() && !is_held_up;
+            if since >= node.config.snapshot_entries && !is_taking {
                 let detail = format!("node {id} has applied {since} entries without a snapshot");
                 return broken("bounded log", detail);
             }
