@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::address::AddressError;
 use crate::id::{LogId, NodeId};
 use crate::membership::{Goal, Member, Membership, Priority};
 
@@ -51,6 +52,9 @@ pub enum ChangeError {
     /// An address is empty.
     #[error("node {0} needs an address: say where it is reached")]
     NoAddress(NodeId),
+    /// An address is malformed, too long, or the address of a different member.
+    #[error(transparent)]
+    InvalidAddress(AddressError),
     /// The voters that are running would not form a quorum of the new membership. A voter that is removed and
     /// added in one change counts only after the change is committed.
     #[error(

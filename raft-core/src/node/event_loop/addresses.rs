@@ -23,10 +23,7 @@ impl EventLoop {
             .transport
             .address_form()
             .check_members(&next, Some(&status.membership));
-        checked.map_err(|error| {
-            tracing::warn!(%error, "rejected a membership change");
-            ChangeError::NoAddress(error.node())
-        })
+        checked.map_err(ChangeError::InvalidAddress)
     }
 
     /// Acts on members that have moved: a leader records their new addresses, and a follower tells its
