@@ -41,7 +41,7 @@ groups:
         expr: raft_disk_is_full == 1
         labels: { severity: critical }
         annotations:
-          summary: Node {{ $labels.node }} stores no more commands, because its disk is nearly full.
+          summary: Node {{ $labels.node }} has a nearly full disk. Writes fail when no quorum has space.
       - alert: RaftDiskFillsUp
         expr: predict_linear(raft_disk_free_bytes[6h], 86400) < 0
         for: 1h

@@ -122,9 +122,10 @@ pub struct Config {
     /// disk, and with it the time that a start takes.
     #[serde(with = "size")]
     pub snapshot_bytes: u64,
-    /// If the disk has less free space than this, the node stores no more commands, so that it can still vote,
-    /// remove old data and restart. As a leader it refuses commands, and hands over to a node with more space. It
-    /// goes on by itself when there is space again. Zero turns this off. Default 256 MiB: about what a fast disk
+    /// A disk with less free space than this counts as full. Its node purges as much of the log as it can, and as a
+    /// leader hands over to a node with more space. The leader rejects commands while the running voters with space do
+    /// not form a quorum, so that they can still vote, change the membership and restart. A full follower goes on
+    /// storing entries, and stops when a write fails. Zero turns this off. Default 256 MiB: about what a fast disk
     /// can write in a second. The node measures once a second, and after every 2 MiB that it appends.
     ///
     /// Most quotas do not show in the free space. Under those, the node learns of the limit when it reaches it, and goes

@@ -271,7 +271,9 @@ impl OnlineCommand {
             }
             Self::Remove { id, .. } => {
                 change.remove.push(*id);
-                format!("node {id} is removed: stop it, and delete its data")
+                format!(
+                    "node {id} is removed: stop it, and keep its data until the group is healthy"
+                )
             }
             Self::Replace {
                 old, new, address, ..

@@ -231,7 +231,10 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
         SnapshotUnreadable { to, detail } => {
             ("snapshot_unreadable", format!("for node {to}: {detail}"))
         }
-        DiskFull { free } => ("disk_full", room(*free, "it stores no more commands")),
+        DiskFull { free } => (
+            "disk_full",
+            room(*free, "writes fail when no quorum has space"),
+        ),
         DiskHasRoom { free } => ("disk_has_room", room(*free, "it stores commands again")),
         SettingsChanged(changes) => ("settings_changed", changed(changes)),
         PeerUnreachable(node) => ("peer_unreachable", format!("node {node} cannot be reached")),

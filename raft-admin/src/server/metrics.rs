@@ -155,7 +155,7 @@ impl Measured<'_> {
             ),
             gauge(
                 "raft_disk_is_full",
-                "Whether the node stores no more commands because its disk is nearly full.",
+                "Whether the free space on the disk of the node is below its reserve.",
                 flag(report.disk_is_full),
             ),
             gauge(

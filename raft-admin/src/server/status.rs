@@ -54,7 +54,7 @@ pub struct NodeReport {
     pub purged: u64,
     /// How long the oldest write has been waiting for the disk.
     pub disk_waits: u64,
-    /// Whether the disk is nearly full, so that the node stores no more commands.
+    /// Whether the free space on the disk is below `disk_reserve`.
     pub disk_is_full: bool,
     /// The free space on the disk, in bytes. `None` if it is not known.
     pub disk_free: Option<u64>,

@@ -307,10 +307,16 @@ async fn a_token_for_looking_changes_nothing() {
         ..Tokens::default()
     });
     let group = Group::of_three(&access).await;
+    let place = tempfile::tempdir().unwrap();
+    let file = place.path().join("backup");
+    let file = file.to_str().unwrap();
+    group
+        .done(&["backup", file, "--token", "change"], "wrote")
+        .await;
     for command in [
         &["status"][..],
         &["drain", "1"],
-        &["restore", "/dev/null", "--yes"],
+        &["restore", file, "--yes"],
     ] {
         let said = says(&group.raftctl(command).await, 1, "send a token");
         let blames_group = said.contains("UNAVAILABLE") || said.contains("leads");

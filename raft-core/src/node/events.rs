@@ -33,7 +33,7 @@ pub enum NodeEvent {
         membership: Arc<Membership>,
     },
     /// Another incarnation of this node has its vote, so this one abstains from elections and does not
-    /// count. If an old disk was put back, start the node on an empty directory instead. If
+    /// count. If an old disk was put back, move its directory aside and start the node on an empty one. If
     /// [`Config::rejoin_with_empty_stores`](crate::config::Config::rejoin_with_empty_stores) is off, remove
     /// the node from the group and add it again.
     IncarnationSuperseded {
@@ -41,7 +41,7 @@ pub enum NodeEvent {
         by: Incarnation,
     },
     /// This node does not belong to the group: it was removed while it was away, or its log says so. From
-    /// now on it campaigns only rarely. Stop it and delete its data, or add it to the group again. This is
+    /// now on it campaigns only rarely. Stop it, or add it to the group again. This is
     /// no error while a new node is being added: the leader will reach it.
     Removed {
         /// The committed entry whose membership does not contain the node.
@@ -118,7 +118,7 @@ pub enum NodeEvent {
         /// The file, and what is wrong with it.
         detail: String,
     },
-    /// The disk of this node is nearly full. The node goes on without storing commands, and hands its leadership
+    /// The disk of this node is nearly full. The node purges its log, and hands its leadership
     /// over. Free some space, or give it a larger disk.
     DiskFull {
         /// The free space, in bytes.

@@ -69,7 +69,7 @@ pub trait SnapshotStore: Send + Sync + 'static {
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError>;
 
     /// The number of bytes that can still be written where the node keeps its data. `None` if this is not known, or
-    /// has no limit. A node with too little room stores no more commands
+    /// has no limit. A group in which no quorum has room rejects commands
     /// ([`disk_reserve`](crate::config::Config::disk_reserve)).
     ///
     /// # Errors

@@ -238,14 +238,14 @@ fn two_epochs(one: Identity, other: Identity) -> String {
     );
     if old.epoch == RecoveryEpoch::default() {
         return format!(
-            "{epochs}: the group was recovered without node {0}. Stop node {0}, empty its disk, and start \
+            "{epochs}: the group was recovered without node {0}. Stop node {0}, move its directory aside, and start \
              it as a new member with epoch {1}",
             old.node, new.epoch
         );
     }
     format!(
-        "{epochs}: the group was recovered twice, and one recovery has to end. Stop its nodes, empty \
-         their disks, and start them as new members with the other epoch"
+        "{epochs}: the group was recovered twice, and one recovery has to end. Stop its nodes, move \
+         their directories aside, and start them as new members with the other epoch"
     )
 }
 

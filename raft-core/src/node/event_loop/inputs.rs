@@ -127,7 +127,7 @@ impl EventLoop {
         if is_full {
             tracing::warn!(
                 free_mib = free >> 20,
-                "the disk is nearly full: this node stores no more commands until there is space (disk_reserve)"
+                "the disk is nearly full: free some space. Writes fail when no quorum has more than disk_reserve"
             );
             self.publish(NodeEvent::DiskFull { free });
         } else {
