@@ -87,3 +87,24 @@ fn a_log_that_changes_under_a_reader_is_not_damaged() {
     let whole = reading.join().expect("the reader found no damage");
     assert!(whole > 10, "{whole} readings");
 }
+
+/// `tests/fixtures/version-3` is the log of a `kv` node with one key, without the zeros after it. Never change it.
+#[test]
+fn a_stored_log_of_version_3_opens_whole() {
+    use raft_conformance::files::{read_files, write_files};
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/version-3");
+    let files = read_files(fixture.as_ref()).expect("the fixture");
+    let copy = raft_conformance::directory();
+    write_files(copy.path(), &files).expect("a copy");
+    let log = raft_store_wal::open(copy.path()).expect("open").log;
+    let all = log.bounds().expect("the bounds").range();
+    let entries = log.reader().expect("a reader").read(all, usize::MAX);
+    let entries = entries.expect("read");
+    assert_eq!(entries.len(), 4);
+    assert!(
+        entries[3]
+            .payload()
+            .bytes()
+            .ends_with(b"written in version 3")
+    );
+}
