@@ -73,7 +73,7 @@ pub(super) enum Took {
     /// The snapshot that a follower needs cannot be read.
     Unreadable,
     Persisted(Sequence),
-    /// A snapshot of the node's own state machine is on its disk.
+    /// A new snapshot of the node's own state machine is on its disk.
     OwnSnapshot,
     Other,
 }
@@ -132,7 +132,11 @@ pub(super) struct Watched {
 
 impl Moment {
     pub(super) fn new(raft: &Raft, local: Timestamp, event: &Event) -> Self {
-        let took = Took::of(event);
+        let took = match event {
+            // A snapshot that the node had already bounds nothing anew.
+            Event::SnapshotTaken(meta) if raft.status().snapshot >= Some(meta.id()) => Took::Other,
+            _ => Took::of(event),
+        };
         let from = match took {
             Took::Message { from, .. } => Some(from),
             _ => None,
