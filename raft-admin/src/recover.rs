@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use raft_backends::{StoreConfig, StoreKind};
+use raft_core::address::AddressForm;
 use raft_core::id::{LogIndex, NodeId};
 use raft_core::membership::Membership;
 use raft_core::recover::{
@@ -92,6 +93,11 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
     };
     let membership = membership.transpose();
     let membership = membership.or_fail(|| "the new membership cannot be".into())?;
+    if let Some(membership) = &membership {
+        // The transport is not known here, so only the rules for every address apply.
+        let checked = AddressForm::Opaque.check_members(membership, None);
+        checked.or_fail(|| "the new membership cannot be".into())?;
+    }
     let joined = joined_log(options, &store)?;
     let mut new_disks: Vec<NodeId> = options.new_disks.iter().copied().map(NodeId::new).collect();
     new_disks.extend(joined.iter().flat_map(JoinedLog::new_disks));
