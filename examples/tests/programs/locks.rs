@@ -191,8 +191,8 @@ fn one_block_of_the_readme_ends_at_the_page_of_three_nodes_with_certificates() {
 fn survives_its_leader(place: &Path, store: StoreKind, transport: TransportKind) -> Vec<Server> {
     set_up(place, store, transport);
     let mut servers: Vec<Server> = (1..=3).map(|id| Server::start(place, id)).collect();
-    let granted = (200, json!({"granted": {"token": 1}}));
-    assert_eq!(servers[0].acquire("ann"), granted);
+    let granted = servers[0].acquire("ann");
+    let first = token_of(&granted);
     let leader = servers[0].leader();
     servers.retain(|server| server.id != leader); // Dropping the server kills it.
     for server in &servers {
@@ -201,17 +201,26 @@ fn survives_its_leader(place: &Path, store: StoreKind, transport: TransportKind)
         assert_eq!(server.acquire("ann"), granted, "the lease is extended");
         assert_eq!(server.owner(), "ann");
     }
-    let released = servers[0].ask("DELETE", "/locks/printer/1", &Value::Null);
+    let released = servers[0].ask("DELETE", &format!("/locks/printer/{first}"), &Value::Null);
     assert_eq!(released, (200, json!("released")));
     assert_eq!(servers[0].owner(), Value::Null);
-    let next = |token: u64| (200, json!({"granted": {"token": token}}));
-    assert_eq!(servers[0].acquire_for("cid", "1ms"), next(2));
+    let second = token_of(&servers[0].acquire_for("cid", "1ms"));
     let deadline = Instant::now() + PATIENCE;
     while servers[1].owner() != Value::Null {
         assert!(Instant::now() < deadline, "a lease ends by itself");
     }
-    assert_eq!(servers[1].acquire("bob"), next(3));
+    let third = token_of(&servers[1].acquire("bob"));
+    assert!(
+        first < second && second < third,
+        "{first}, {second}, {third}"
+    );
     servers
+}
+
+/// The token of a lease that was granted.
+fn token_of((status, answer): &(u16, Value)) -> u64 {
+    assert_eq!(*status, 200, "{answer}");
+    answer["granted"]["token"].as_u64().expect("it is granted")
 }
 
 #[test]
@@ -223,6 +232,24 @@ fn the_lock_service_survives_its_leader_on_every_store_and_transport() {
         let place = tempfile::tempdir().unwrap();
         survives_its_leader(place.path(), store, transport);
     }
+}
+
+#[test]
+fn a_token_after_a_restore_is_greater_than_every_earlier_one() {
+    let place = tempfile::tempdir().unwrap();
+    set_up(place.path(), StoreKind::default(), TransportKind::Tls);
+    let servers = [1, 2, 3].map(|id| Server::start(place.path(), id));
+    let raftctl = |words: &str| {
+        let command = format!("raftctl {words} --nodes http://{}/raft", servers[0].http);
+        let output = bash(place.path(), &command).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+    assert_eq!(servers[0].owner(), Value::Null);
+    raftctl("backup empty");
+    let earlier = token_of(&servers[0].acquire("ann"));
+    raftctl("restore empty --yes");
+    let later = token_of(&servers[0].acquire("bob"));
+    assert!(later > earlier, "{later} follows {earlier}");
 }
 
 #[test]
