@@ -64,7 +64,8 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_acknowledged() {
     let script = Step::script();
     let whole = created();
     let (begun, ended) = {
-        let mut store = open(&whole, &directory()).unwrap();
+        let watermark = directory();
+        let mut store = open(&whole, &watermark).unwrap();
         let begun = whole.operations();
         run(&mut store, &script);
         (begun, whole.operations())
@@ -79,7 +80,8 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_acknowledged() {
         drop(store);
         for seed in 0..3 {
             let cut = medium.power_cut(at as u64 * 100 + seed);
-            let mut store = open_copy(&cut, &watermark);
+            let copy = copied(&watermark);
+            let mut store = open(&cut, &copy).unwrap();
             let found = store.state().unwrap();
             if Some(&found) == unfinished.as_ref() {
                 unfinished_found += 1;
