@@ -124,7 +124,9 @@ impl Follower {
             id: previous,
             checksum: first.previous_checksum(),
         });
-        let mut links = before.into_iter().chain(entries.iter().map(Entry::link));
+        let last = state.log.last().id.index;
+        let links = before.into_iter().chain(entries.iter().map(Entry::link));
+        let mut links = links.take_while(|link| link.id.index <= last);
         if let Some(fault) = links.find_map(|link| state.contradiction(from, link)) {
             return state.halt(fault, out);
         }
@@ -265,10 +267,13 @@ impl NodeState {
     /// The fault if this node has committed a different entry than the leader's entry `theirs`. A purged entry
     /// had at most the term of the last purged one.
     pub(super) fn conflict(&self, theirs: LogId) -> Option<Fault> {
+        let is_rival = self.began_differently(theirs);
+        if theirs.index > self.committed && !is_rival {
+            return None;
+        }
         let (term, base) = (self.term(), self.log.base().id);
         let ours = match self.log.term_at(theirs.index) {
-            _ if self.began_differently(theirs) => base,
-            _ if theirs.index > self.committed => return None,
+            _ if is_rival => base,
             Some(ours) if ours != theirs.term => LogId::new(ours, theirs.index),
             None if theirs.term > base.term => base,
             Some(_) | None => return None,

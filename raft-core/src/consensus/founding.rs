@@ -103,9 +103,8 @@ impl NodeState {
     /// Whether this node has only an initial state, and the leader's entry `theirs` is a different one.
     pub(super) fn began_differently(&self, theirs: LogId) -> bool {
         let ours = self.log.last().id;
-        let is_initial =
-            ours.term == INITIAL_TERM && self.is_founding() && self.committed == ours.index;
-        is_initial && theirs.term == INITIAL_TERM && theirs != ours
+        let are_initial = theirs.term == INITIAL_TERM && ours.term == INITIAL_TERM;
+        are_initial && theirs != ours && self.committed == ours.index && self.is_founding()
     }
 
     /// Reports a message from a member of another founding as invalid. Returns whether it is one, and must be

@@ -25,6 +25,9 @@ impl Leader {
 
     /// A voter with a full disk, if the running voters that have room for `proposal` do not form a quorum.
     pub(super) fn full_voter(&self, state: &NodeState, proposal: &Proposal) -> Option<NodeId> {
+        if !state.disk_is_full && self.full_disks.is_empty() {
+            return None; // Every proposal comes here.
+        }
         let own = state.disk_is_full.then_some(state.id);
         let full = || own.into_iter().chain(self.full_disks.iter().copied());
         let voter = full().find(|node| state.membership().is_voter(*node))?;
