@@ -133,7 +133,7 @@ pub(super) struct Watched {
 impl Moment {
     pub(super) fn new(raft: &Raft, local: Timestamp, event: &Event) -> Self {
         let took = match event {
-            // A snapshot that the node had already bounds nothing anew.
+            // A snapshot that the node had already purges nothing.
             Event::SnapshotTaken(meta) if raft.status().snapshot >= Some(meta.id()) => Took::Other,
             _ => Took::of(event),
         };

@@ -94,7 +94,9 @@ impl Follower {
         if !is_contiguous(previous, &entries, state.term()) {
             return state.drop_invalid(InvalidMessage::MalformedEntries { from }, out);
         }
-        if let Some(fault) = state.conflict(previous) {
+        // Entries are compared below, together with their checksums.
+        let is_probe = entries.is_empty() || state.began_differently(previous);
+        if is_probe && let Some(fault) = state.conflict(previous) {
             return state.halt(fault, out);
         }
         state.give_up_other_beginning(previous, &entries, out);
@@ -107,8 +109,8 @@ impl Follower {
         let is_doubtful = entries.is_empty()
             && previous.index == LogIndex::FIRST
             && self.verified.max(self.acknowledged) == LogIndex::ZERO;
-        let has_previous = state.log.term_at(previous.index) == Some(previous.term);
-        if previous.index > known && (is_doubtful || !has_previous) {
+        let has_previous = || state.log.term_at(previous.index) == Some(previous.term);
+        if previous.index > known && (is_doubtful || !has_previous()) {
             self.has_rejected_acknowledged |= previous.index <= self.acknowledged;
             let hint = match is_doubtful {
                 true => LogId::ORIGIN,
@@ -260,7 +262,8 @@ impl NodeState {
                 ours: ours.checksum,
                 theirs: theirs.checksum,
             }),
-            Some(_) | None => self.conflict(theirs.id),
+            _ if theirs.id.index > self.committed => None,
+            _ => self.conflict(theirs.id),
         }
     }
 

@@ -178,7 +178,7 @@ impl NodeState {
 }
 
 impl Raft {
-    /// `from` has answered the greeting, and this node's term is at least that of the answer.
+    /// `from` has answered the greeting, in this node's term.
     pub(super) fn on_greeted(&mut self, from: NodeId, out: &mut Effects) {
         if self.state.must_greet(from) && self.state.membership().contains(from) {
             self.state.greeting.1.push(from);

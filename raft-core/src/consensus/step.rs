@@ -257,10 +257,6 @@ impl Raft {
                 self.observe_term(message.term, out);
             }
         }
-        if matches!(message.body, Body::ReadIndexReply { read, .. } if read == self.state.greeting.0)
-        {
-            return self.on_greeted(from, out);
-        }
         // Forwarded commands and their answers are valid in every later term.
         let Some(body) = self.on_forwarding((from, message.term), message.body, out) else {
             return;
@@ -383,7 +379,7 @@ impl Raft {
                 leader.on_ready_to_lead(state, from, out);
             }),
             question @ Body::ReadIndex { .. } => self.on_read_index(from, &question, out),
-            Body::ReadIndexReply { read, index } => self.on_read_index_reply(read, index, out),
+            Body::ReadIndexReply { read, index } => self.on_read_reply(from, read, index, out),
             Body::MemberMoved { node, address } => self.on_member_moved(from, node, address, out),
         }
     }
@@ -492,7 +488,16 @@ impl Raft {
 
     /// A read index is that of an entry of the leader's term. If this node has committed a different entry
     /// there, its state machine has a different history, and must not serve the read.
-    fn on_read_index_reply(&mut self, read: ReadId, index: Option<LogIndex>, out: &mut Effects) {
+    fn on_read_reply(
+        &mut self,
+        from: NodeId,
+        read: ReadId,
+        index: Option<LogIndex>,
+        out: &mut Effects,
+    ) {
+        if read == self.state.greeting.0 {
+            return self.on_greeted(from, out);
+        }
         let state = &mut self.state;
         match index.and_then(|index| state.conflict(LogId::new(state.term(), index))) {
             Some(fault) => state.halt(fault, out),
