@@ -127,9 +127,10 @@ impl Follower {
             checksum: first.previous_checksum(),
         });
         let last = state.log.last().id.index;
-        let links = before.into_iter().chain(entries.iter().map(Entry::link));
-        let mut links = links.take_while(|link| link.id.index <= last);
-        if let Some(fault) = links.find_map(|link| state.contradiction(from, link)) {
+        let mut overlap = entries.iter().take_while(|entry| entry.index() <= last);
+        let fault = before.and_then(|link| state.contradiction(from, link));
+        let in_overlap = || overlap.find_map(|entry| state.contradiction(from, entry.link()));
+        if let Some(fault) = fault.or_else(in_overlap) {
             return state.halt(fault, out);
         }
         let is_new = |entry: &&Entry| {
@@ -254,6 +255,7 @@ impl NodeState {
 
     /// Compares an entry of the leader with this log, for a fault that Raft excludes as long as no disk loses
     /// data: the same term and index with a different checksum, or a [`conflict`](Self::conflict) (rule 32).
+    #[inline]
     fn contradiction(&self, leader: NodeId, theirs: ChainLink) -> Option<Fault> {
         match self.log.link_at(theirs.id.index) {
             Some(ours) if ours.id == theirs.id => (ours != theirs).then_some(Fault::Divergence {
