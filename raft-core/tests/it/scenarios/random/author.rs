@@ -30,7 +30,7 @@ type Draw = fn(&mut Author, &Cluster) -> String;
 
 /// The possible commands with their relative frequencies. If a command makes no sense at the moment,
 /// another one is chosen.
-const COMMANDS: [(u64, Draw); 28] = [
+const COMMANDS: [(u64, Draw); 29] = [
     (70, Author::time),
     (18, Author::proposal),
     (12, Author::network),
@@ -85,6 +85,7 @@ const COMMANDS: [(u64, Draw); 28] = [
     (10, Author::client),
     (4, |author, world| format!("full {}", author.running(world))),
     (3, |author, world| format!("room {}", author.running(world))),
+    (3, Author::renewal),
     (3, Author::setting),
     (5, Author::restore),
 ];
@@ -336,10 +337,8 @@ impl Author {
         }
         let leader = self.leader(world);
         let what = self.one_of(&["voter", "voter", "learner", "promote", "demote", "remove"]);
-        match self.below(11) {
-            8 => format!("change {leader} remove={0} voter={0}", self.any(world)),
-            9 => format!("change {leader} demote={0} promote={0}", self.any(world)),
-            10 => format!("change {leader} readdress={other}"),
+        match self.below(9) {
+            8 => format!("change {leader} readdress={other}"),
             0 => format!("change {leader} abort"),
             1 => format!(
                 "change {leader} priority={other}:{}",
@@ -348,6 +347,13 @@ impl Author {
             2 => format!("change {leader} {what}={other} remove={}", self.any(world)),
             _ => format!("change {leader} {what}={other}"),
         }
+    }
+
+    /// Takes a vote away and gives it back, in one change.
+    fn renewal(&mut self, world: &Cluster) -> String {
+        let (take, give) = self.one_of(&[("remove", "voter"), ("demote", "promote")]);
+        let (leader, node) = (self.leader(world), self.any(world));
+        format!("change {leader} {take}={node} {give}={node}")
     }
 
     fn read(&mut self, world: &Cluster) -> String {
