@@ -108,6 +108,8 @@ fn contents(stores: &Stores) -> Contents {
             assert_eq!(entries[entries.len() - 1].link(), bounds.last);
         }
         Ok(_) => assert!(bounds.is_empty()),
+        // An intact record that this build does not know may be a later build's.
+        Err(StoreError::Format { .. }) => {}
         Err(error) => assert!(error.is_damage(), "{error}"),
     }
     let stable = StableKey::ALL.map(|key| stores.stable.get(key).unwrap());
