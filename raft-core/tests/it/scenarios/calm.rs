@@ -122,6 +122,7 @@ fn has_majority_of(world: &Cluster, membership: &Membership) -> bool {
     let is_founding = membership.unrecorded().next().is_some();
     let is_whole = |voter: &&NodeId| {
         let member = world.members.get(voter);
+        let member = member.filter(|member| !has_lost_its_snapshot(member));
         member.is_some_and(|member| match membership.incarnation(**voter) {
             Some(recorded) => recorded == member.incarnation() && knows_its_vote(member),
             None => member.wipes == 0,
@@ -137,6 +138,12 @@ fn has_majority_of(world: &Cluster, membership: &Membership) -> bool {
             false => voters.is_empty() || whole * 2 > voters.len(),
         }
     })
+}
+
+/// A corrupt snapshot cannot be replaced while a restore is open, and ending the restore needs a quorum.
+fn has_lost_its_snapshot(member: &Member) -> bool {
+    let newest = member.disk.newest_snapshot();
+    newest.is_some_and(|it| it.is_spoilt) && member.machine.is_gathering()
 }
 
 /// Whether a node that has lost a disk knows that its new incarnation has a vote. Before that it does not
