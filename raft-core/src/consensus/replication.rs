@@ -249,8 +249,14 @@ impl Leader {
         }
     }
 
+    /// The snapshot for `to` cannot be read. No stream may have begun, so no report of its end is awaited.
+    pub(super) fn give_up_snapshot(&mut self, state: &NodeState, to: NodeId) {
+        self.snapshots.forget(to);
+        self.fail_snapshot(state, to);
+    }
+
     /// Sends no snapshot to the follower for a while, because the last one has failed.
-    pub(super) fn fail_snapshot(&mut self, state: &NodeState, to: NodeId) {
+    fn fail_snapshot(&mut self, state: &NodeState, to: NodeId) {
         if let Some(progress) = self.peers.get_mut(&to)
             && matches!(progress.state, Replication::Snapshot { .. })
         {

@@ -4,7 +4,7 @@
 //! stream has failed must not be taken for a failure of the newer one. Otherwise the leader would begin a
 //! third stream, which ends the second, and so on.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::id::{LogIndex, NodeId};
 
@@ -13,31 +13,32 @@ use crate::id::{LogIndex, NodeId};
 pub(super) struct SnapshotAttempts {
     /// The newest stream to each receiver.
     latest: BTreeMap<NodeId, LogIndex>,
-    /// Older streams whose end has not been reported yet.
-    superseded: BTreeSet<(NodeId, LogIndex)>,
+    /// Older streams whose end has not been reported yet. They may carry the same snapshot as the newest,
+    /// if the receiver was removed and added again.
+    superseded: Vec<(NodeId, LogIndex)>,
 }
 
 impl SnapshotAttempts {
     /// The leader begins to send a snapshot that ends with `through`.
     pub(super) fn begin(&mut self, to: NodeId, through: LogIndex) {
-        self.superseded.remove(&(to, through));
-        let former = self.latest.insert(to, through);
-        if let Some(former) = former.filter(|former| *former != through) {
-            self.superseded.insert((to, former));
+        if let Some(former) = self.latest.insert(to, through) {
+            self.superseded.push((to, former));
         }
     }
 
     /// A stream with this last entry has failed. Returns whether it was the latest, so that the leader must
     /// begin another. A stream that is not known counts as the latest.
     pub(super) fn end(&mut self, to: NodeId, through: LogIndex) -> bool {
-        let is_latest = !self.superseded.remove(&(to, through));
-        if is_latest && self.latest.get(&to) == Some(&through) {
+        let older = self.superseded.iter().position(|s| *s == (to, through));
+        if let Some(older) = older {
+            self.superseded.remove(older);
+        } else if self.latest.get(&to) == Some(&through) {
             self.latest.remove(&to);
         }
-        is_latest
+        older.is_none()
     }
 
-    /// A receiver has installed a snapshot, so all other streams to it are obsolete.
+    /// The leader waits for no stream to `to` any longer: one has arrived, or the snapshot is unreadable.
     pub(super) fn forget(&mut self, to: NodeId) {
         self.latest.remove(&to);
         self.superseded.retain(|(receiver, _)| *receiver != to);
@@ -58,6 +59,17 @@ mod tests {
         assert!(attempts.end(to, index(9)));
         attempts.begin(to, index(9));
         assert!(attempts.end(to, index(9)), "it may be tried again");
+    }
+
+    #[test]
+    fn of_several_streams_of_one_snapshot_only_the_last_failure_counts() {
+        let (to, index) = (NodeId::new(2), LogIndex::new(5));
+        let mut attempts = SnapshotAttempts::default();
+        for _ in 0..3 {
+            attempts.begin(to, index);
+        }
+        let counts = [(); 3].map(|()| attempts.end(to, index));
+        assert_eq!(counts, [false, false, true]);
     }
 
     #[test]

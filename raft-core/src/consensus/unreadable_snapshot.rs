@@ -43,7 +43,7 @@ impl Leader {
     /// is transferred to the best one that keeps up. If there is none, no node could do better, and this
     /// one continues with the snapshot that is being taken.
     fn on_snapshot_unreadable(&mut self, state: &mut NodeState, to: NodeId, out: &mut Effects) {
-        self.fail_snapshot(state, to);
+        self.give_up_snapshot(state, to);
         let keeps_up = |peer: &NodeId| {
             self.counted_progress(state, *peer).is_some_and(|progress| {
                 matches!(progress.state, Replication::Replicate(_))
