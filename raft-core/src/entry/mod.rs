@@ -210,7 +210,7 @@ impl Entry {
             version: RECORD_VERSION,
             payload,
         };
-        entry.check = crc32c::crc32c(entry.unchecked_header().as_slice());
+        entry.check = crc32c::crc32c(entry.header().split_at(CHECK_AT).0);
         entry
     }
 
@@ -293,11 +293,31 @@ impl Entry {
     }
 
     /// The header as it travels and is stored.
+    #[inline] // A call would copy the header, and match on the payload once more.
     pub fn header(&self) -> [u8; HEADER_BYTES] {
         let mut header = [0; HEADER_BYTES];
-        let (head, check) = header.split_at_mut(CHECK_AT);
-        head.copy_from_slice(&self.unchecked_header());
-        check.copy_from_slice(&self.check.to_le_bytes());
+        // The length fits: configuration bounds an entry far below 4 GiB, and `Proposal` payloads
+        // over that bound are refused before they get here.
+        let length = u32::try_from(self.payload.bytes().len()).unwrap_or(u32::MAX);
+        let fields: [(usize, &[u8]); 10] = [
+            (0, &[self.version, self.payload.kind()]),
+            (COMMAND_VERSION_AT, &self.command_version.to_le_bytes()),
+            (LENGTH_AT, &length.to_le_bytes()),
+            (INDEX_AT, &self.id.index.get().to_le_bytes()),
+            (TERM_AT, &self.id.term.get().to_le_bytes()),
+            (TIME_AT, &self.time.as_micros().to_le_bytes()),
+            (COMMITTED_AT, &self.committed.get().to_le_bytes()),
+            (PREVIOUS_AT, &self.previous.to_le_bytes()),
+            (PAYLOAD_CHECK_AT, &self.payload_check.to_le_bytes()),
+            (CHECK_AT, &self.check.to_le_bytes()),
+        ];
+        for (at, bytes) in fields {
+            #[expect(
+                clippy::indexing_slicing,
+                reason = "the offsets are constants in range"
+            )]
+            header[at..at + bytes.len()].copy_from_slice(bytes);
+        }
         header
     }
 
@@ -396,33 +416,6 @@ impl Entry {
     /// [`RecordError::Header`] if the header is damaged.
     pub fn payload_length(header: &[u8; HEADER_BYTES]) -> Result<usize, RecordError> {
         Fields::verified(header).map(|fields| fields.length)
-    }
-
-    fn unchecked_header(&self) -> [u8; CHECK_AT] {
-        let mut header = [0; CHECK_AT];
-        // The length fits: configuration bounds an entry far below 4 GiB, and `Proposal` payloads
-        // over that bound are refused before they get here.
-        let length = u32::try_from(self.payload.bytes().len()).unwrap_or(u32::MAX);
-        let fields: [(usize, &[u8]); 10] = [
-            (0, &[self.version, self.payload.kind()]),
-            (COMMAND_VERSION_AT, &self.command_version.to_le_bytes()),
-            (LENGTH_AT, &length.to_le_bytes()),
-            (INDEX_AT, &self.id.index.get().to_le_bytes()),
-            (TERM_AT, &self.id.term.get().to_le_bytes()),
-            (TIME_AT, &self.time.as_micros().to_le_bytes()),
-            (COMMITTED_AT, &self.committed.get().to_le_bytes()),
-            (PREVIOUS_AT, &self.previous.to_le_bytes()),
-            (PAYLOAD_CHECK_AT, &self.payload_check.to_le_bytes()),
-            (CHECK_AT, &[]),
-        ];
-        for (at, bytes) in fields {
-            #[expect(
-                clippy::indexing_slicing,
-                reason = "the offsets are constants in range"
-            )]
-            header[at..at + bytes.len()].copy_from_slice(bytes);
-        }
-        header
     }
 }
 
