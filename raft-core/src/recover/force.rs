@@ -163,9 +163,9 @@ pub fn join(stores: &mut Stores, plan: &RecoveryPlan, node: NodeId) -> Result<()
         ..plan.found.identity
     };
     let stable = stores.stable.as_mut();
-    let former = FormerIncarnations::load(stable)?.and_then(|former| former.identity);
+    let former = FormerIncarnations::load(stable)?;
     let claimed = Identity::load(stable)?;
-    let known = claimed.or(former);
+    let known = claimed.or(former.as_ref().and_then(|former| former.identity));
     if let Some(known) = known {
         check_group(known, plan)?;
         check_epoch(known.epoch, plan)?;
@@ -176,7 +176,6 @@ pub fn join(stores: &mut Stores, plan: &RecoveryPlan, node: NodeId) -> Result<()
             });
         }
     }
-    let former = FormerIncarnations::load(stable)?;
     if former.is_some_and(|former| !former.stores_were_empty) && plan.membership.contains(node) {
         // A rebuilt node would abstain from the first election, which needs its vote.
         settle_repair(stores)?;
