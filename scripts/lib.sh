@@ -126,7 +126,7 @@ need_browser() {
 choose_test_threads() {
   local cores
   cores="$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)"
-  export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$((cores + 6))}"
+  export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$((cores + 4))}"
   export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$RUST_TEST_THREADS}"
 }
 
