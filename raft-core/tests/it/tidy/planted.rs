@@ -82,8 +82,8 @@ fn a_test_may_import_everything() {
 
 #[test]
 fn a_long_file_is_found() {
-    assert_found(CORE_FILE, &"\n".repeat(600), &[]);
-    assert_found(CORE_FILE, &"\n".repeat(601), &["601 lines"]);
+    assert_found(CORE_FILE, &"\n".repeat(800), &[]);
+    assert_found(CORE_FILE, &"\n".repeat(801), &["801 lines"]);
 }
 
 /// The circles among files below `raft-core/src`.
@@ -174,11 +174,11 @@ fn a_long_function_is_found() {
             "\n".repeat(body)
         )
     };
-    assert_found(CORE_FILE, &function(68), &[]);
-    assert_found(CORE_FILE, &function(69), &["a.rs:1: function of 71 lines"]);
-    let in_a_macro = format!("    fn a() {{\n    }})*\n{}", "\n".repeat(80));
+    assert_found(CORE_FILE, &function(98), &[]);
+    assert_found(CORE_FILE, &function(99), &["a.rs:1: function of 101 lines"]);
+    let in_a_macro = format!("    fn a() {{\n    }})*\n{}", "\n".repeat(110));
     assert_found(CORE_FILE, &in_a_macro, &[]);
-    let declared = format!("    fn a();\n{}", "\n".repeat(80));
+    let declared = format!("    fn a();\n{}", "\n".repeat(110));
     assert_found(CORE_FILE, &declared, &[]);
 }
 

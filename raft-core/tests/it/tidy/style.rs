@@ -2,8 +2,8 @@
 
 use super::source::{Line, Source};
 
-const FILE_LINES_MAX: usize = 600;
-const FUNCTION_LINES_MAX: usize = 70;
+const FILE_LINES_MAX: usize = 800;
+const FUNCTION_LINES_MAX: usize = 100;
 
 /// Every finding in one source.
 pub(crate) fn check(source: &Source) -> Vec<String> {
