@@ -16,6 +16,8 @@ mod file_ext;
 pub mod kv;
 pub mod local;
 pub mod own;
+#[cfg(doctest)]
+mod pages;
 pub mod server;
 pub mod session;
 

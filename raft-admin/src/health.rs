@@ -481,7 +481,7 @@ mod tests {
     #[test]
     fn the_manual_for_operators_has_every_trouble_and_no_other() {
         let shape = |text: &str| text.replace(|char: char| char.is_ascii_digit(), "");
-        let lines = include_str!("operating.md").lines();
+        let lines = include_str!("../../docs/operations.md").lines();
         let rows = lines.filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
         let rows: Vec<String> = rows.map(|(trouble, _)| shape(trouble)).collect();
         let troubles: Vec<String> = all_troubles().iter().map(|text| shape(text)).collect();

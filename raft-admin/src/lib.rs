@@ -50,12 +50,12 @@ pub mod http;
 pub mod inspect;
 pub mod migrate;
 #[cfg(feature = "server")]
-#[doc = include_str!("monitoring.md")]
+/// Metrics, alerts and the dashboard: see `docs/metrics.md` in the repository.
 pub mod monitoring {}
 mod offline;
 #[cfg(feature = "client")]
 pub mod online;
-#[doc = include_str!("operating.md")]
+/// How to operate a group: see `docs/operations.md` in the repository.
 pub mod operating {}
 #[cfg(any(feature = "certs", feature = "client"))]
 mod private_file;

@@ -71,7 +71,7 @@ mod watch;
 mod wiped;
 mod workload;
 
-#[doc = include_str!("simulate_your_own_machine.md")]
+/// How to test a state machine in the simulator: see `docs/simulation.md` in the repository.
 pub mod simulate_your_own_machine {}
 
 pub use adversary::Adversary;

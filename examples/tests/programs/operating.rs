@@ -8,7 +8,7 @@ use raft_examples::local::LocalCluster;
 
 use super::common::{KV, PATIENCE, free_decades, running};
 
-const MANUAL: &str = include_str!("../../../raft-admin/src/operating.md");
+const MANUAL: &str = include_str!("../../../docs/operations.md");
 
 /// The commands, with free ports. Whatever they have started ends with them.
 fn script() -> String {

@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 
 const ALERTS: &str = include_str!("../../alerts.yml");
 const DASHBOARD: &str = include_str!("../../grafana/raft.json");
-const ADVICE: &str = include_str!("../../src/monitoring.md");
+const ADVICE: &str = include_str!("../../../docs/metrics.md");
 
 /// The metrics of a leader of three nodes, which has done everything once.
 async fn metrics() -> String {

@@ -4,7 +4,7 @@
 /// The chapter that walks through a program, and the program. Rustdoc cannot compile the quotes: raft-core
 /// does not depend on what the program uses.
 const WALK_THROUGH: (&str, &str) = (
-    "raft-core/src/manual/your_first_service.md",
+    "docs/getting-started.md",
     "examples/src/bin/locks.rs",
 );
 

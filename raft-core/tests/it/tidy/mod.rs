@@ -26,26 +26,8 @@ mod workspace {
     use super::source::Source;
     use super::{loops, manual, rings, rules, style, words};
 
-    /// The folders that hold our sources, from the workspace's root.
-    const CRATES: [&str; 14] = [
-        "raft-rocksdb-fullfsync",
-        "raft-admin",
-        "raft-core",
-        "raft-conformance",
-        "raft-sim",
-        "raft-backends",
-        "raft-store-redb",
-        "raft-store-rocksdb",
-        "raft-store-wal",
-        "raft-transport-stream",
-        "raft-transport-tcp",
-        "raft-transport-quic",
-        "examples",
-        "benches",
-    ];
-
     /// The table that maps every rule to its tests.
-    const RULES: &str = "raft-core/src/manual/rules.md";
+    const RULES: &str = "docs/internals/rules.md";
 
     /// Whose documentation follows a command through the code.
     const JOURNEY: &str = "raft-core/src/lib.rs";
@@ -55,7 +37,7 @@ mod workspace {
         let root = root();
         let mut findings = Vec::new();
         let (mut sources, mut seen_rules) = (Vec::new(), false);
-        for path in CRATES.iter().flat_map(|name| files(&root.join(name))) {
+        for path in folders(&root).iter().flat_map(|folder| files(folder)) {
             let name = relative(&root, &path);
             let Ok(text) = fs::read_to_string(&path) else {
                 continue; // Not text: a golden file, a store of a test.
@@ -91,7 +73,7 @@ mod workspace {
         }
         findings.extend(loops::check(&sources));
         let seen = sources.len();
-        for name in ["CHANGELOG.md", "CONTRIBUTING.md", "README.md"] {
+        for name in ["CHANGELOG.md", "CONTRIBUTING.md", "README.md", "SECURITY.md"] {
             let text = fs::read_to_string(root.join(name)).unwrap_or_default();
             findings.extend(words::check_markdown(name, &text));
         }
@@ -103,6 +85,18 @@ mod workspace {
             findings.len(),
             findings.join("\n")
         );
+    }
+
+    /// The folders of the root that hold our sources and pages.
+    fn folders(root: &Path) -> Vec<PathBuf> {
+        let entries = fs::read_dir(root).unwrap().map(|entry| entry.unwrap().path());
+        let is_ours = |path: &PathBuf| {
+            let name = relative(root, path);
+            name.starts_with("raft-") || ["benches", "docs", "examples"].contains(&name.as_str())
+        };
+        let mut folders: Vec<PathBuf> = entries.filter(is_ours).collect();
+        folders.sort();
+        folders
     }
 
     fn root() -> PathBuf {

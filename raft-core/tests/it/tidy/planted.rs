@@ -297,7 +297,7 @@ fn a_table_of_rules_with_a_gap_or_an_empty_promise_is_found() {
 
 #[test]
 fn a_quote_that_is_not_the_program_s_code_is_found() {
-    let path = "raft-core/src/manual/your_first_service.md";
+    let path = "docs/getting-started.md";
     let read = |_: &str| Some("fn a() {\n    b();\n    c();\n}\n".to_owned());
     let check = |text: &str| manual::check_quotes(path, text, &read);
     assert!(check("```ignore\nb();\nc();\n```\nText.\n```ignore\nfn a() {\n```\n").is_empty());
