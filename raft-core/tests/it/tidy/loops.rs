@@ -7,23 +7,42 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::source::Source;
 
-/// The folder whose modules are checked.
-const ROOT: &str = "raft-core/src/";
-
 /// Names from the crate's root to a module or an item.
 type Path = Vec<String>;
 /// The imports of each module from the others in its folder. A `mod.rs` is the module "mod".
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
-/// One circle for each folder that has any.
+/// One cycle for each folder that has any, in every crate.
 pub(crate) fn check(sources: &[Source]) -> Vec<String> {
-    let sources = sources.iter();
-    let sources = sources.filter(|source| source.path.starts_with(ROOT));
-    let files: BTreeMap<Path, File> = sources.map(File::new).collect();
+    let mut crates: BTreeMap<&str, BTreeMap<Path, File>> = BTreeMap::new();
+    for source in sources {
+        if let Some((root, name)) = split_root(&source.path) {
+            crates
+                .entry(root)
+                .or_default()
+                .extend([File::new(name, source)]);
+        }
+    }
+    let crates = crates.iter();
+    crates
+        .flat_map(|(root, files)| check_crate(root, files))
+        .collect()
+}
+
+/// The root folder of the crate that `path` belongs to, and the rest. A folder of `src/bin` is a crate of its own.
+fn split_root(path: &str) -> Option<(&str, &str)> {
+    let mut root = path.find("/src/")? + "/src/".len();
+    if let Some(program) = path[root..].strip_prefix("bin/") {
+        root += "bin/".len() + program.find('/')? + 1;
+    }
+    Some(path.split_at(root))
+}
+
+fn check_crate(root: &str, files: &BTreeMap<Path, File>) -> Vec<String> {
     let mut folders: BTreeMap<Path, Imports> = BTreeMap::new();
-    for (importer, file) in &files {
+    for (importer, file) in files {
         for name in &file.imports {
-            let target = definer(&files, absolute(&files, importer, name));
+            let target = definer(files, absolute(files, importer, name));
             let shared = importer.iter().zip(&target).take_while(|(a, b)| a == b);
             let depth = shared.count();
             let member = |path: &Path| path.get(depth).map_or("mod", String::as_str).to_owned();
@@ -38,7 +57,7 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
         let circle = imports.keys().find_map(|start| circle(imports, start))?;
         let (folder, circle) = (folder.join("/"), circle.join(" -> "));
         Some(format!(
-            "{ROOT}{folder}: {circle} import each other: move what both need to a module that both can see"
+            "{root}{folder}: {circle} import each other: move what both need to a module that both can see"
         ))
     });
     circles.collect()
@@ -53,10 +72,10 @@ struct File {
 }
 
 impl File {
-    fn new(source: &Source) -> (Path, Self) {
-        let name = source.path[ROOT.len()..].trim_end_matches(".rs");
+    fn new(name: &str, source: &Source) -> (Path, Self) {
+        let name = name.trim_end_matches(".rs");
         let mut module: Path = name.split('/').map(str::to_owned).collect();
-        if matches!(name.rsplit('/').next(), Some("mod" | "lib")) {
+        if matches!(name.rsplit('/').next(), Some("mod" | "lib" | "main")) {
             module.pop();
         }
         let mut file = Self {

@@ -3,10 +3,7 @@
 
 /// The chapter that walks through a program, and the program. Rustdoc cannot compile the quotes: raft-core
 /// does not depend on what the program uses.
-const WALK_THROUGH: (&str, &str) = (
-    "docs/getting-started.md",
-    "examples/src/bin/locks.rs",
-);
+const WALK_THROUGH: (&str, &str) = ("docs/getting-started.md", "examples/src/bin/locks.rs");
 
 /// Every row of a table in `text` that names a file, or a test in a file, that is not there.
 ///

@@ -73,7 +73,12 @@ mod workspace {
         }
         findings.extend(loops::check(&sources));
         let seen = sources.len();
-        for name in ["CHANGELOG.md", "CONTRIBUTING.md", "README.md", "SECURITY.md"] {
+        for name in [
+            "CHANGELOG.md",
+            "CONTRIBUTING.md",
+            "README.md",
+            "SECURITY.md",
+        ] {
             let text = fs::read_to_string(root.join(name)).unwrap_or_default();
             findings.extend(words::check_markdown(name, &text));
         }
@@ -89,7 +94,9 @@ mod workspace {
 
     /// The folders of the root that hold our sources and pages.
     fn folders(root: &Path) -> Vec<PathBuf> {
-        let entries = fs::read_dir(root).unwrap().map(|entry| entry.unwrap().path());
+        let entries = fs::read_dir(root)
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
         let is_ours = |path: &PathBuf| {
             let name = relative(root, path);
             name.starts_with("raft-") || ["benches", "docs", "examples"].contains(&name.as_str())

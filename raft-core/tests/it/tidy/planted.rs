@@ -112,6 +112,24 @@ fn modules_that_import_each_other_are_found() {
 }
 
 #[test]
+fn every_crate_is_checked_for_cycles_by_itself() {
+    let found = |first: &str, second: &str| {
+        loops::check(&[
+            Source::new(&format!("{first}/a.rs"), "use crate::b::B;\n"),
+            Source::new(&format!("{second}/b.rs"), "use crate::a::A;\n"),
+        ])
+    };
+    for root in ["raft-sim/src", "raft-sim/src/bin/simulate"] {
+        let cycles = found(root, root);
+        assert!(
+            cycles[0].starts_with(&format!("{root}/: a -> b -> a")),
+            "{cycles:?}"
+        );
+    }
+    assert!(found("raft-sim/src", "raft-admin/src").is_empty());
+}
+
+#[test]
 fn a_folder_that_imports_what_needs_it_is_found() {
     let whole = "pub(crate) mod a;\nmod b;\n\npub use b::B;\nuse self::a::A;\n\npub struct Node;\n";
     let found = circles(&[
