@@ -1,7 +1,8 @@
 //! Shortens a story that fails as much as possible, so that a person can read it.
 
 use super::super::command::Command;
-use super::stage::{Failure, Performance, perform};
+use super::super::failure::Failure;
+use super::stage::{Performance, perform};
 
 /// A story that fails, and is being shortened.
 struct Draft {

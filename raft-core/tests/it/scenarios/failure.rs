@@ -1,0 +1,53 @@
+//! Catches the panic of a failed check, so that a test can report it and continue.
+
+use std::cell::{Cell, RefCell};
+use std::panic::{self, AssertUnwindSafe};
+use std::sync::Once;
+
+/// A failed check of the tests or of the core.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Failure {
+    /// The place of the check in the sources. Failures at the same place are of the same kind.
+    pub(crate) at: String,
+    /// The message.
+    pub(crate) text: String,
+}
+
+thread_local! {
+    static IS_WATCHED: Cell<bool> = const { Cell::new(false) };
+    static CAUGHT: RefCell<Option<Failure>> = const { RefCell::new(None) };
+}
+
+/// Runs `act`. Returns a panic in it without printing it. Every test here that expects panics must use
+/// this. Two panic hooks at the same time could replace each other, and failures would be missed.
+pub(crate) fn caught(act: impl FnOnce()) -> Option<Failure> {
+    watch_panics();
+    IS_WATCHED.set(true);
+    let ended = panic::catch_unwind(AssertUnwindSafe(act));
+    IS_WATCHED.set(false);
+    let failure = |_| CAUGHT.take().expect("the hook has seen the panic");
+    ended.err().map(failure)
+}
+
+/// From now on, a panic of a thread that runs a story is kept for it. Panics of other threads are printed.
+fn watch_panics() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        let usual = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            if !IS_WATCHED.get() {
+                return usual(info);
+            }
+            let at = info.location().map(ToString::to_string);
+            let payload = info.payload();
+            let text = payload.downcast_ref::<String>().map(String::as_str);
+            let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
+            let text = text.unwrap_or("it does not say why");
+            let failure = Failure {
+                at: at.unwrap_or_default(),
+                text: text.to_owned(),
+            };
+            CAUGHT.set(Some(failure));
+        }));
+    });
+}
