@@ -15,7 +15,7 @@ use super::commands::status;
 use super::late;
 use super::member::Member;
 
-/// The time in which a group must recover, unless a story sets another. A snapshot that has failed
+/// The time in which a group must recover, unless a scenario sets another. A snapshot that has failed
 /// repeatedly is tried again after 12.8 s.
 const PATIENCE_MS: u64 = 30_000;
 /// The time in which every request is answered. A node that was removed waits for an entry for ten times
@@ -24,7 +24,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// The line that a recovered group shows.
 pub(crate) const SERVES: &str = "the group serves";
 const SLICE: Duration = Duration::from_millis(100);
-/// The first number for the reads of this command, so that they differ from those of the story.
+/// The first number for the reads of this command, so that they differ from those of the scenario.
 const FIRST_READ: u64 = 1 << 32;
 
 /// Ends all faults. The network is restored, held messages arrive, disks and state machines work, and
@@ -58,7 +58,7 @@ fn calm(world: &mut Cluster) {
 }
 
 /// `serves [within=30000]`: ends all faults. Then each member must apply a new command and answer a read
-/// within this many ms, or the story fails. A group that has lost a majority of its disks need not do this.
+/// within this many ms, or the scenario fails. A group that has lost a majority of its disks need not do this.
 pub(crate) fn serves(world: &mut Cluster, command: &Command<'_>) {
     calm(world);
     let seen = std::mem::take(&mut world.seen);

@@ -1,5 +1,5 @@
 //! Clients with sessions. They use the library's own client, which sends its requests to a node of the
-//! story.
+//! scenario.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -23,7 +23,7 @@ use super::cluster::Cluster;
 use super::command::Command;
 use super::machine::request_of;
 
-/// All clients of a story, and their clock.
+/// All clients of a scenario, and their clock.
 #[derive(Default)]
 pub(crate) struct Clients {
     clients: BTreeMap<String, Client>,
@@ -77,7 +77,7 @@ struct Waiting {
 
 type Reply = oneshot::Sender<Result<Applied, ProposeError>>;
 
-/// The time for which clients wait for an answer, unless a story sets another.
+/// The time for which clients wait for an answer, unless a scenario sets another.
 const PATIENCE_MS: u64 = 60_000;
 
 impl Proposer for Door {
@@ -328,7 +328,7 @@ fn unsent(refused: Option<Result<LogId, Refusal>>) -> ProposeError {
         Some(Err(Refusal::Transferring(to))) => ProposeError::Transferring { to },
         Some(Err(Refusal::NotLeader(leader))) => ProposeError::NotLeader { leader },
         None => ProposeError::NotLeader { leader: None },
-        other => panic!("no client of a story is answered {other:?}"),
+        other => panic!("no client of a scenario is answered {other:?}"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Several nodes, the network between them, one clock, and the output of the story.
+//! Several nodes, the network between them, one clock, and the output of the scenario.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -22,10 +22,10 @@ use super::member::Member;
 use super::print::{self, Parcel};
 use super::watch::LostDisk;
 
-/// A story that needs more steps than this will never end.
+/// A scenario that needs more steps than this will never end.
 const STEPS_MAX: usize = 10_000;
 
-/// The state of one story.
+/// The state of one scenario.
 #[derive(Debug, Default)]
 pub(crate) struct Cluster {
     /// The nodes, running or not.
@@ -74,7 +74,7 @@ pub(crate) struct Cluster {
     pub(crate) in_sessions: bool,
     /// Whether heartbeats, their replies, and messages lost in a cut network are hidden.
     pub(crate) hide_routine: bool,
-    /// The output of the story.
+    /// The output of the scenario.
     pub(crate) seen: Vec<String>,
     /// The result of the last proposals: the first entry, or the reason of the refusal.
     pub(crate) answer: Option<Result<LogId, Refusal>>,
@@ -134,7 +134,7 @@ impl Cluster {
             Effect::Send(message) => self.send(node, message),
             Effect::Connect(to) if self.shows_calls => self.see(format!("{node}: calls {to}")),
             told @ Effect::MemberMoved { .. } => self.see(print::moved(node, &told)),
-            Effect::Connect(_) => {} // In a story every node is reachable at any address.
+            Effect::Connect(_) => {} // In a scenario every node is reachable at any address.
             Effect::SendSnapshot { to, term, reaches } => {
                 self.send_snapshot(node, to, term, reaches);
             }
@@ -482,7 +482,7 @@ impl Cluster {
         let from = self.members.get(&parcel.from())?.identity();
         let to = self.members.get(&parcel.to())?.identity();
         if from.node == to.node {
-            return None; // A node does not connect to itself, so the story has invented this message.
+            return None; // A node does not connect to itself, so the scenario has invented this message.
         }
         let hello = Hello::new(from, to.node, Lane::Control);
         hello.answer(to).err().map(|refusal| refusal.text)
@@ -530,7 +530,7 @@ impl Cluster {
         self.seen.push(line.into());
     }
 
-    /// Checks a log that the story itself has written, like any other log.
+    /// Checks a log that the scenario itself has written, like any other log.
     pub(crate) fn check_loaded(&mut self, node: NodeId) {
         let member = &self.members[&node];
         let checks = self.checks.entry(member.epoch).or_default();

@@ -1,4 +1,4 @@
-//! The commands of the stories.
+//! The commands of the scenarios.
 //!
 //! Nodes are numbers, and a list of them is `1,3` or `1..3`. `quiet` at the end of a command hides its
 //! output, except for the output of clients.
@@ -48,7 +48,7 @@
 //! | `configure 1,2 FIELD=NUMBER` | changes settings of nodes 1 and 2 while they run, and those of every later start |
 //! | `stream 1 2 [parts=3] [open]` | the snapshot from 1 to 2 is sent in parts; after this many parts the connection breaks, or with `open` waits for the next `stream` |
 //! | `inject vote from=3 to=1 term=1 last=4.1` | delivers an invented message; a `snapshot` is the newest one of its sender |
-//! | `serves [within=30000]` | ends all faults and starts every node. Then each member must apply a new command within this many ms, or the story fails, unless the group has lost too many disks |
+//! | `serves [within=30000]` | ends all faults and starts every node. Then each member must apply a new command within this many ms, or the scenario fails, unless the group has lost too many disks |
 //! | `status [1,2]`, `log 1`, `state 1`, `members 1`, `incarnations 1`, `sessions 1`, `messages` | shows the status, the log, the state, and so on |
 
 use std::time::Duration;
@@ -75,9 +75,9 @@ use super::restoring::Backups;
 use super::streams::Streams;
 use super::survivors::Survivors;
 
-/// Carries out the commands of one story.
+/// Carries out the commands of one scenario.
 #[derive(Debug, Default)]
-pub(crate) struct Teller {
+pub(crate) struct Harness {
     pub(crate) cluster: Cluster,
     reads: u64,
     pub(crate) clients: Clients,
@@ -86,7 +86,7 @@ pub(crate) struct Teller {
     streams: Streams,
 }
 
-impl Teller {
+impl Harness {
     /// Carries out some commands, and returns their output.
     pub(crate) fn play(&mut self, commands: &[String]) -> Vec<String> {
         let mut seen = Vec::new();

@@ -29,7 +29,7 @@ pub(crate) fn caught(act: impl FnOnce()) -> Option<Failure> {
     ended.err().map(failure)
 }
 
-/// From now on, a panic of a thread that runs a story is kept for it. Panics of other threads are printed.
+/// From now on, a panic of a thread that runs a scenario is kept for it. Panics of other threads are printed.
 fn watch_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {

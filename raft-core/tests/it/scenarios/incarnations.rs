@@ -37,7 +37,7 @@ pub(crate) fn copy(world: &mut Cluster, command: &Command<'_>) {
 pub(crate) fn put_back(world: &mut Cluster, command: &Command<'_>) {
     let node = command.node();
     let copy = world.copies.get(&node).cloned();
-    let (image, wipes) = copy.expect("the story has kept a copy of this disk");
+    let (image, wipes) = copy.expect("the scenario has kept a copy of this disk");
     let (config, now) = (world.config.clone(), world.now);
     let keep = world.durable_machine;
     let member = world.member(node);

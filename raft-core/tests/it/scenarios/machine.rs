@@ -1,4 +1,4 @@
-//! The state machine of the stories. It is a list of the applied commands, with or without sessions.
+//! The state machine of the scenarios. It is a list of the applied commands, with or without sessions.
 
 use std::io::Read;
 use std::sync::Arc;

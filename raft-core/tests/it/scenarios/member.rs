@@ -1,4 +1,4 @@
-//! One node of a story: a core, its disk, its state machine.
+//! One node of a scenario: a core, its disk, its state machine.
 
 use std::collections::VecDeque;
 
@@ -18,12 +18,12 @@ use super::disk::{Disk, Image};
 use super::machine::{Applied, Machine, Snapshot};
 use super::watch::Questions;
 
-/// The group of all stories.
+/// The group of all scenarios.
 pub(crate) const GROUP: GroupId = GroupId::new(0);
 
-/// The cluster of all stories.
+/// The cluster of all scenarios.
 pub(crate) const CLUSTER: ClusterId = ClusterId::new(0);
-/// No story sends entries through an inbox.
+/// No scenario sends entries through an inbox.
 const INBOX_BYTES: u32 = 1 << 10;
 
 /// One node. While it is down, `raft` is empty.
@@ -148,7 +148,7 @@ impl Member {
         for entry in log {
             recovery
                 .replay(entry)
-                .expect("the disk of a story is intact");
+                .expect("the disk of a scenario is intact");
         }
         let setup = Setup {
             id: self.id,
@@ -280,7 +280,7 @@ impl Member {
 }
 
 /// The entry of `term` after `previous`. The same arguments always give the same entry, so the logs of
-/// different nodes match if a story gives them the same terms.
+/// different nodes match if a scenario gives them the same terms.
 pub(crate) fn entry_after(previous: ChainLink, term: Term, membership: &Membership) -> Entry {
     let payload = match previous.id.index {
         LogIndex::ZERO => Payload::membership(membership.clone()).expect("it is small"),

@@ -1,4 +1,4 @@
-//! The output format of the stories.
+//! The output format of the scenarios.
 
 use raft_core::consensus::{
     ChangeRefusal, Effect, IndexRange, InvalidMessage, Leadership, LeadershipReason, PeerStatus,

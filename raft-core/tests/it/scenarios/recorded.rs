@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use super::commands::Teller;
+use super::commands::Harness;
 use super::failure::{Failure, caught};
-use super::story;
+use super::format;
 
 /// `SCENARIO=election/votes_may_split` selects the files whose path contains this text. `REGENERATE=1`
 /// records their output.
@@ -42,17 +42,17 @@ fn run_folder(root: &Path, wanted: &str, regenerates: bool) -> (usize, Vec<Strin
 
 fn run_file(path: &Path, regenerates: bool) -> Result<(), String> {
     let recorded = fs::read_to_string(path).map_err(|error| error.to_string())?;
-    let mut scenes = story::parse(&recorded);
-    let mut teller = Teller::default();
+    let mut scenes = format::parse(&recorded);
+    let mut harness = Harness::default();
     for scene in &mut scenes {
-        let failure = caught(|| scene.output = teller.play(&scene.commands));
+        let failure = caught(|| scene.output = harness.play(&scene.commands));
         if let Some(Failure { at, text }) = failure {
             let commands = scene.commands.join("; ");
             return Err(format!("{text}\n  at {at}\n  in the scene `{commands}`"));
         }
     }
-    let found = story::render(&scenes);
-    match story::difference(&recorded, &found) {
+    let found = format::render(&scenes);
+    match format::difference(&recorded, &found) {
         None => Ok(()),
         Some(_) if regenerates => fs::write(path, found).map_err(|error| error.to_string()),
         Some(difference) => Err(difference),

@@ -18,7 +18,7 @@ pub(crate) struct Backups {
     sent: usize,
 }
 
-/// The number of bytes of a piece, unless a story sets another.
+/// The number of bytes of a piece, unless a scenario sets another.
 const PIECE: u64 = 4;
 
 impl Backups {

@@ -34,7 +34,7 @@ impl Survivors {
         match recover::plan(&stores, membership) {
             Ok(plan) => {
                 let mut plan = plan.with_new_disks(new_disks);
-                // The smallest possible number, because a story always has the same output.
+                // The smallest possible number, because a scenario always has the same output.
                 let found = &plan.found;
                 let last = found.hard_state.term.max(found.last.id.term).get();
                 plan.epoch = RecoveryEpoch::new(last.max(found.identity.epoch.get()) + 1);

@@ -1,4 +1,4 @@
-//! Writes random stories: a group, and then commands in any order and at any moment.
+//! Writes random scenarios: a group, and then commands in any order and at any moment.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -9,11 +9,11 @@ use raft_core::consensus::RoleName;
 use raft_core::id::NodeId;
 
 use super::super::cluster::Cluster;
-use super::super::commands::Teller;
+use super::super::commands::Harness;
 use super::super::member::Member;
 use super::sense::makes_sense;
 
-/// Writes one story. The same seed gives the same story.
+/// Writes one scenario. The same seed gives the same scenario.
 #[derive(Debug)]
 pub(super) struct Author {
     chance: Pcg64Mcg,
@@ -98,7 +98,7 @@ const NODES_MAX: u64 = 6;
 
 impl Author {
     pub(super) fn new(seed: u64) -> Self {
-        // Neighbouring seeds must not give similar stories.
+        // Neighbouring seeds must not give similar scenarios.
         let mut chance = Pcg64Mcg::seed_from_u64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let left = 10 + chance.next_u64() % 50;
         Self {
@@ -111,7 +111,7 @@ impl Author {
     }
 
     /// The next command. The last one checks that the group serves clients.
-    pub(super) fn next(&mut self, teller: &Teller) -> Option<String> {
+    pub(super) fn next(&mut self, harness: &Harness) -> Option<String> {
         if !self.has_begun {
             self.has_begun = true;
             let group = self.group();
@@ -129,8 +129,8 @@ impl Author {
         match left {
             0 => None,
             1 => Some("serves".to_owned()),
-            _ => std::iter::repeat_with(|| self.draw(&teller.cluster))
-                .find(|command| makes_sense(teller, command)),
+            _ => std::iter::repeat_with(|| self.draw(&harness.cluster))
+                .find(|command| makes_sense(harness, command)),
         }
     }
 

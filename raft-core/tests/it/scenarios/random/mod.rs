@@ -1,10 +1,10 @@
-//! Random stories: random commands at any moment. The usual checks run after every step.
+//! Random scenarios: random commands at any moment. The usual checks run after every step.
 //!
-//! They find faults in situations that no author of a test has imagined. A story that fails is shortened
+//! They find faults in situations that no author of a test has imagined. A scenario that fails is shortened
 //! and printed, with the command that repeats it. Put it below `tests/testdata`, with the right output. To
 //! run more of them:
 //!
-//! `STORY_SEEDS=0..100000 cargo test -p raft-core --all-features --test it random_stories`
+//! `SCENARIO_SEEDS=0..100000 cargo test -p raft-core --all-features --test it random_scenarios`
 
 mod author;
 mod sense;
@@ -22,68 +22,68 @@ use stage::{Performance, perform};
 
 use crate::sampled::sampled;
 
-/// The planted faults that random stories must find are found by this many.
+/// The mutations that random scenarios must find are found by this many.
 const FIXED: u64 = 1_000;
 
 /// `scripts/long.sh` sets new seeds every day.
 fn seeds() -> Vec<u64> {
-    let Ok(text) = env::var("STORY_SEEDS") else {
+    let Ok(text) = env::var("SCENARIO_SEEDS") else {
         return (FIXED..FIXED + sampled(1_000, 5_000)).collect();
     };
-    let (from, to) = text.split_once("..").expect("STORY_SEEDS is FROM..TO");
+    let (from, to) = text.split_once("..").expect("SCENARIO_SEEDS is FROM..TO");
     let number = |text: &str| -> u64 { text.parse().expect("FROM and TO are numbers") };
     (number(from)..number(to)).collect()
 }
 
 fn tell(seed: u64) -> Performance {
     let mut author = Author::new(seed);
-    perform(|teller| author.next(teller))
+    perform(|harness| author.next(harness))
 }
 
-/// The story for people, with the failed check.
-fn report(seed: u64, story: &Performance) -> String {
-    let Some(failure) = &story.failure else {
+/// The scenario for people, with the failed check.
+fn report(seed: u64, scenario: &Performance) -> String {
+    let Some(failure) = &scenario.failure else {
         return format!("seed {seed} fails no more");
     };
     let next = seed + 1;
     format!(
-        "{}\n  at {}\n\nThe shortest story that fails there:\n\n{}\n\nThe last that was seen of it:\n\n{}\n\n\
-         Tell it again: STORY_SEEDS={seed}..{next} cargo test -p raft-core --all-features --test it \
-         random_stories\n",
+        "{}\n  at {}\n\nThe shortest scenario that fails there:\n\n{}\n\nThe last that was seen of it:\n\n{}\n\n\
+         Run it again: SCENARIO_SEEDS={seed}..{next} cargo test -p raft-core --all-features --test it \
+         random_scenarios\n",
         failure.text,
         failure.at,
-        story.commands.join("\n"),
-        story.seen.join("\n"),
+        scenario.commands.join("\n"),
+        scenario.seen.join("\n"),
     )
 }
 
-/// Runs the same stories every time, and stops at the first failure.
+/// Runs the same scenarios every time, and stops at the first failure.
 #[test]
-fn the_first_thousand_stories_break_nothing() {
+fn the_first_thousand_scenarios_break_nothing() {
     for seed in 0..FIXED {
-        let story = tell(seed);
-        let (failure, next) = (story.failure, seed + 1);
+        let scenario = tell(seed);
+        let (failure, next) = (scenario.failure, seed + 1);
         assert_eq!(
             failure, None,
-            "in story {seed}: STORY_SEEDS={seed}..{next} makes it shorter"
+            "in scenario {seed}: SCENARIO_SEEDS={seed}..{next} makes it shorter"
         );
     }
 }
 
 #[test]
-fn random_stories_break_nothing() {
+fn random_scenarios_break_nothing() {
     let seeds = seeds();
     let all = seeds.len();
-    // The shortest story for each kind of failure.
+    // The shortest scenario for each kind of failure.
     let mut failed: BTreeMap<String, (u64, Performance)> = BTreeMap::new();
     let mut served = 0;
     for (told, seed) in (1..).zip(seeds) {
-        let story = tell(seed);
-        served += usize::from(story.seen.last().is_some_and(|line| line == SERVES));
-        if let Some(failure) = &story.failure {
+        let scenario = tell(seed);
+        served += usize::from(scenario.seen.last().is_some_and(|line| line == SERVES));
+        if let Some(failure) = &scenario.failure {
             let known = failed.get(&failure.at);
-            if known.is_none_or(|(_, known)| known.commands.len() > story.commands.len()) {
-                failed.insert(failure.at.clone(), (seed, story));
+            if known.is_none_or(|(_, known)| known.commands.len() > scenario.commands.len()) {
+                failed.insert(failure.at.clone(), (seed, scenario));
             }
         }
         if told % 2_000 == 0 {
@@ -92,13 +92,13 @@ fn random_stories_break_nothing() {
             let kinds = failed.len();
             let _ = writeln!(
                 io::stderr(),
-                "{told} of {all} random stories told, {kinds} kinds of failure"
+                "{told} of {all} random scenarios run, {kinds} kinds of failure"
             );
         }
     }
     let reports = failed.into_values();
     let reports: Vec<String> = reports
-        .map(|(seed, story)| report(seed, &shorten(story)))
+        .map(|(seed, scenario)| report(seed, &shorten(scenario)))
         .collect();
     assert!(reports.is_empty(), "{}", reports.join("\n"));
     // A group that has lost too many disks proves little.

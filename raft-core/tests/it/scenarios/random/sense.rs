@@ -1,20 +1,20 @@
-//! Decides which commands make sense at a moment of a story. For example, a running node cannot be started.
+//! Decides which commands make sense at a moment of a scenario. For example, a running node cannot be started.
 //!
-//! The author uses this before it adds a command. Shortening a story uses it again, because a command may
+//! The author uses this before it adds a command. Shortening a scenario uses it again, because a command may
 //! make no sense without the commands before it.
 
 use raft_core::id::{LogIndex, NodeId};
 
 use super::super::cluster::Cluster;
 use super::super::command::Command;
-use super::super::commands::Teller;
+use super::super::commands::Harness;
 use super::super::member::Member;
 
 /// Whether `line` is possible now, and has an effect.
-pub(super) fn makes_sense(teller: &Teller, line: &str) -> bool {
+pub(super) fn makes_sense(harness: &Harness, line: &str) -> bool {
     let command = Command::new(line);
-    let world = &teller.cluster;
-    let clients = &teller.clients;
+    let world = &harness.cluster;
+    let clients = &harness.clients;
     match command.name {
         "nodes" => world.members.is_empty(),
         "load" => !world.members.contains_key(&command.node()),
@@ -29,7 +29,7 @@ pub(super) fn makes_sense(teller: &Teller, line: &str) -> bool {
             })
         }
         // The checks of clients do not expect that their answered commands are replaced.
-        "restore" if world.in_sessions || !teller.backups.has_one() => false,
+        "restore" if world.in_sessions || !harness.backups.has_one() => false,
         "restore" => all(world, &command, |member| {
             member.raft.is_some() && !world.suspended.contains(&member.id)
         }),

@@ -1,10 +1,10 @@
-//! Shortens a story that fails as much as possible, so that a person can read it.
+//! Shortens a scenario that fails as much as possible, so that a person can read it.
 
 use super::super::command::Command;
 use super::super::failure::Failure;
 use super::stage::{Performance, perform};
 
-/// A story that fails, and is being shortened.
+/// A scenario that fails, and is being shortened.
 struct Draft {
     commands: Vec<String>,
     failure: Failure,
@@ -18,7 +18,7 @@ const PLAYS_MAX: usize = 2_000;
 /// Typical times: less than a heartbeat, about a heartbeat, about an election timeout, and longer.
 const TIMES_MS: [u64; 8] = [10, 50, 100, 200, 300, 600, 1_000, 2_000];
 
-/// The shortest story that fails in the same place.
+/// The shortest scenario that fails in the same place.
 pub(super) fn shorten(failed: Performance) -> Performance {
     let Some(failure) = failed.failure.clone() else {
         return failed;
@@ -87,7 +87,7 @@ impl Draft {
         })
     }
 
-    /// Accepts these commands if they fail in the same way as the story.
+    /// Accepts these commands if they fail in the same way as the scenario.
     fn accept(&mut self, commands: Vec<String>) -> bool {
         if self.plays == 0 {
             return false;
@@ -145,9 +145,9 @@ fn without_nodes(command: &str, last: usize) -> String {
     format!("partition {}", groups.join("|"))
 }
 
-/// The commands of random stories are all different, so a command that is applied twice is a failure.
+/// The commands of random scenarios are all different, so a command that is applied twice is a failure.
 #[test]
-fn a_story_that_fails_is_shortened_to_what_it_takes() {
+fn a_scenario_that_fails_is_shortened_to_what_it_takes() {
     let quiet = (1..20).map(|count| format!("propose 1 word-{count}"));
     let twice = [
         "propose 1 again",
@@ -155,9 +155,9 @@ fn a_story_that_fails_is_shortened_to_what_it_takes() {
         "propose 1 again",
         "run 300ms",
     ];
-    let mut story = vec!["nodes 1..5".to_owned(), "elect 1".to_owned()];
-    story.extend(quiet.chain(twice.map(str::to_owned)));
-    let mut commands = story.into_iter();
+    let mut scenario = vec!["nodes 1..5".to_owned(), "elect 1".to_owned()];
+    scenario.extend(quiet.chain(twice.map(str::to_owned)));
+    let mut commands = scenario.into_iter();
     let found = perform(|_| commands.next());
     let at = found.failure.as_ref().map(|failure| failure.at.clone());
     assert!(at.is_some(), "{:?}", found.seen);

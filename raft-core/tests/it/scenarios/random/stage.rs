@@ -1,10 +1,10 @@
-//! Runs a random story, and catches its failure.
+//! Runs a random scenario, and catches its failure.
 
-use super::super::commands::Teller;
+use super::super::commands::Harness;
 use super::super::failure::{Failure, caught};
 use super::sense::makes_sense;
 
-/// A story up to its end or its failure.
+/// A scenario up to its end or its failure.
 #[derive(Debug)]
 pub(super) struct Performance {
     /// The commands that were carried out.
@@ -19,22 +19,22 @@ pub(super) struct Performance {
 const SEEN_MAX: usize = 40;
 
 /// Carries out the commands that `next` returns, except those that make no sense at their turn.
-pub(super) fn perform(mut next: impl FnMut(&Teller) -> Option<String>) -> Performance {
-    let mut teller = Teller::default();
+pub(super) fn perform(mut next: impl FnMut(&Harness) -> Option<String>) -> Performance {
+    let mut harness = Harness::default();
     let (mut commands, mut seen) = (Vec::new(), Vec::new());
     let failure = caught(|| {
-        while let Some(command) = next(&teller) {
-            if !makes_sense(&teller, &command) {
+        while let Some(command) = next(&harness) {
+            if !makes_sense(&harness, &command) {
                 continue;
             }
             commands.push(command.clone());
             seen.push(format!("> {command}"));
-            seen.extend(teller.play(&[command]));
+            seen.extend(harness.play(&[command]));
             seen.drain(..seen.len().saturating_sub(SEEN_MAX));
-            judge(&teller);
+            judge(&harness);
         }
     });
-    seen.append(&mut teller.cluster.seen);
+    seen.append(&mut harness.cluster.seen);
     seen.drain(..seen.len().saturating_sub(SEEN_MAX));
     Performance {
         commands,
@@ -43,16 +43,16 @@ pub(super) fn perform(mut next: impl FnMut(&Teller) -> Option<String>) -> Perfor
     }
 }
 
-/// Conditions for random stories only: their commands are all different, and they have no false messages
+/// Conditions for random scenarios only: their commands are all different, and they have no false messages
 /// and no lying disks.
-fn judge(teller: &Teller) {
-    let world = &teller.cluster;
+fn judge(harness: &Harness) {
+    let world = &harness.cluster;
     let halted = world.halted.first();
     assert_eq!(halted, None, "a node stops to protect its data");
     assert_eq!(
         world.invalid_message.first(),
         None,
-        "a node takes what another said for nonsense"
+        "a node dropped a message of a correct node as invalid"
     );
     for (node, member) in &world.members {
         let mut applied = member.machine.commands().to_vec();
@@ -71,7 +71,7 @@ fn judge(teller: &Teller) {
                 .any(|bytes| bytes.as_ref() == command.as_bytes())
         });
         assert_eq!(refused, None, "node {node} has applied what was refused");
-        for (command, place) in teller.clients.answered() {
+        for (command, place) in harness.clients.answered() {
             let found = member.machine.commands().get(place - 1);
             let is_there = found.is_none_or(|found| found == command);
             assert!(

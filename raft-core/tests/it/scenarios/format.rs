@@ -1,4 +1,4 @@
-//! The format of a story: comments, commands, a line of dashes, the output, and a blank line.
+//! The format of a scenario: comments, commands, a line of dashes, the output, and a blank line.
 
 /// A comment, some commands, and their output.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub(crate) struct Scene {
 
 const RULE: &str = "----";
 
-/// Parses a story.
+/// Parses a scenario.
 pub(crate) fn parse(text: &str) -> Vec<Scene> {
     let mut scenes = Vec::new();
     let mut scene = Scene::default();
@@ -35,7 +35,7 @@ pub(crate) fn parse(text: &str) -> Vec<Scene> {
     scenes
 }
 
-/// Writes a story as text.
+/// Writes a scenario as text.
 pub(crate) fn render(scenes: &[Scene]) -> String {
     let mut text = Vec::new();
     for scene in scenes {
@@ -79,15 +79,15 @@ pub(crate) fn difference(expected: &str, found: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    const STORY: &str =
+    const SCENARIO: &str =
         "# Why.\n\n# A node.\nnodes 1\ncampaign 1\n----\n1: leader term=2\n\nlog 1\n----\n";
 
     #[test]
-    fn a_story_survives_being_read_and_written() {
-        let scenes = parse(STORY);
+    fn a_scenario_survives_being_read_and_written() {
+        let scenes = parse(SCENARIO);
         assert_eq!(scenes.len(), 3);
         assert_eq!(scenes[1].commands, ["nodes 1", "campaign 1"]);
-        assert_eq!(render(&scenes), STORY);
+        assert_eq!(render(&scenes), SCENARIO);
     }
 
     #[test]
