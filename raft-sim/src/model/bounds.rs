@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use raft_core::config::Config;
 
-use super::start::Start;
-
 /// The size of the searched space. Messages have no bound: each may be late, lost, and repeated any number
 /// of times.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +46,19 @@ pub struct Bounds {
     pub pre_votes: bool,
     /// The search ends when it has found this many states. The default is 20 million.
     pub states_max: usize,
+}
+
+/// The first state of a search.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Start {
+    /// A group that has done nothing yet. Every log contains only the membership.
+    #[default]
+    New,
+    /// Two leaders have each stored an entry at index 2, only in their own logs. The first node led term 2,
+    /// and the last node led term 3 with the votes of all others (thesis figure 3.7, b). All nodes have
+    /// just been restarted. With fewer than three nodes this equals [`Start::New`].
+    TwoRivals,
 }
 
 /// The largest group that can be searched.

@@ -18,9 +18,8 @@ mod table;
 mod turns;
 mod world;
 
-pub use bounds::{Bounds, NODES_MAX};
+pub use bounds::{Bounds, NODES_MAX, Start};
 pub use report::{End, Progress, Report, Violation};
-pub use start::Start;
 
 use search::Search;
 

@@ -7,23 +7,10 @@ use raft_core::membership::Membership;
 use raft_core::time::ClusterTime;
 
 use super::action::{address, node_at};
-use super::bounds::Bounds;
+use super::bounds::{Bounds, Start};
 use super::node::Node;
 use crate::check::{Broken, Checks};
 use crate::disk::Image;
-
-/// The first state of a search.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Start {
-    /// A group that has done nothing yet. Every log contains only the membership.
-    #[default]
-    New,
-    /// Two leaders have each stored an entry at index 2, only in their own logs. The first node led term 2,
-    /// and the last node led term 3 with the votes of all others (thesis figure 3.7, b). All nodes have
-    /// just been restarted. With fewer than three nodes this equals [`Start::New`].
-    TwoRivals,
-}
 
 /// The first state of a node.
 struct Begun {
