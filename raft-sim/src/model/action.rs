@@ -8,7 +8,7 @@ use raft_core::message::Body;
 
 use super::bounds::Bounds;
 use super::network::{Parcel, Parcels};
-use super::node::{ContentDigest, Stimulus};
+use super::node::{Kept, Stimulus};
 use super::table::Id;
 
 /// An action of one node.
@@ -27,7 +27,7 @@ pub(super) enum What {
     Arrives(Id),
     SyncsAll,
     SyncsFirst,
-    Crashes(ContentDigest),
+    Crashes(Kept),
     MachineWorks,
     Proposes(u8),
     /// Transfers the leadership to the node at this position.
@@ -128,33 +128,41 @@ impl fmt::Display for Told<'_> {
         let Self(Action { actor, what }, parcels) = self;
         let node = node_at(*actor);
         match what {
-            What::Timeout => write!(f, "node {node} has waited for an election timeout"),
+            What::Timeout => write!(f, "node {node}: the election timeout expires"),
             What::Heartbeat => write!(f, "node {node} sends heartbeats"),
             What::Arrives(parcel) => match parcels.get(*parcel) {
                 Some(parcel) => write!(f, "node {node} receives {}", Brief(parcel)),
                 None => write!(f, "node {node} receives something unknown"),
             },
-            What::SyncsAll => write!(f, "node {node} has written everything to its disk"),
-            What::SyncsFirst => write!(f, "node {node} has written its oldest write to its disk"),
-            What::Crashes(ContentDigest::Nothing) => write!(f, "node {node} crashes and restarts"),
-            What::Crashes(ContentDigest::HardState) => write!(
+            What::SyncsAll => write!(f, "node {node} fsyncs all pending writes"),
+            What::SyncsFirst => write!(f, "node {node} fsyncs its oldest pending write"),
+            What::Crashes(Kept::Nothing) => write!(f, "node {node} crashes and restarts"),
+            What::Crashes(Kept::HardState) => write!(
                 f,
                 "node {node} crashes and restarts, with the newest term and vote but no entry \
                  written since"
             ),
-            What::Crashes(ContentDigest::Torn) => write!(
+            What::Crashes(Kept::Torn) => write!(
                 f,
                 "node {node} crashes and restarts, with all but the last entry of its oldest write"
             ),
-            What::MachineWorks => write!(f, "node {node}: its state machine works"),
-            What::Proposes(number) => write!(f, "node {node} is given command {number}"),
+            What::MachineWorks => write!(f, "node {node}: the state machine runs its next task"),
+            What::Proposes(number) => write!(f, "node {node} receives proposal {number}"),
             What::Transfers(to) => {
-                write!(f, "node {node} is to hand over to node {}", node_at(*to))
+                write!(
+                    f,
+                    "node {node} is asked to transfer leadership to node {}",
+                    node_at(*to)
+                )
             }
             What::Removes(place) => {
-                write!(f, "node {node} is to remove voter {}", node_at(*place))
+                write!(
+                    f,
+                    "node {node} is asked to remove voter {}",
+                    node_at(*place)
+                )
             }
-            What::Adds(place) => write!(f, "node {node} is to add voter {}", node_at(*place)),
+            What::Adds(place) => write!(f, "node {node} is asked to add voter {}", node_at(*place)),
         }
     }
 }
@@ -175,7 +183,7 @@ impl fmt::Display for Brief<'_> {
                 return write!(f, "{} of term {term} from node {from}", snapshot.0);
             }
             Parcel::SnapshotArrived { from, last, .. } => {
-                return write!(f, "word that snapshot {last} has arrived at node {from}");
+                return write!(f, "the acknowledgement of snapshot {last} from node {from}");
             }
         };
         let (name, term, from) = (message.body.name(), message.term, message.from);
@@ -185,7 +193,7 @@ impl fmt::Display for Brief<'_> {
                 write!(f, ": its log ends at {last}")
             }
             Body::PreVoteReply { granted, .. } | Body::VoteReply { granted } => {
-                f.write_str(if *granted { ": granted" } else { ": refused" })
+                f.write_str(if *granted { ": granted" } else { ": rejected" })
             }
             Body::Append {
                 previous,

@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use raft_core::config::Config;
 
-/// The size of the searched space. Messages have no bound: each may be late, lost, and repeated any number
-/// of times.
+/// The size of the searched space. Messages have no bound: each may be delayed, lost, reordered, and
+/// duplicated any number of times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Bounds {
-    /// The first state. The default is [`Start::New`].
+    /// The initial state. The default is [`Start::New`].
     pub start: Start,
     /// The number of voters, from 1 to [`NODES_MAX`]. The default is 3.
     pub nodes: u8,
-    /// The number of actions in a trace. The default is 12.
+    /// The maximum number of actions in a trace. The default is 12.
     pub depth: u32,
     /// The number of election timeouts of all nodes together. This also limits the number of terms. The
     /// default is 2.
@@ -28,27 +28,27 @@ pub struct Bounds {
     /// The number of crashes. Each node restarts at once, because a stopped node looks like a slow one to
     /// the others. The default is 1.
     pub crashes: u8,
-    /// The number of requested transfers of leadership. The default is 0.
+    /// The number of requested leadership transfers. The default is 0.
     pub transfers: u8,
-    /// The number of requested changes of the membership. Each removes a voter or adds it again. The
+    /// The number of requested membership changes. Each removes a voter or adds it again. The
     /// default is 0.
     pub changes: u8,
-    /// Whether nodes take a snapshot of every two entries, and purge their logs. The default is no.
+    /// Whether nodes take a snapshot of every two entries, and purge their logs. The default is `false`.
     pub snapshots: bool,
-    /// Whether writes become durable one by one, each by an action of its own. Otherwise they are durable
-    /// at once, and no crash loses a write. The default is yes.
+    /// Whether writes become durable one by one, each by a separate fsync. Otherwise they are durable
+    /// at once, and no crash loses a write. The default is `true`.
     pub slow_disks: bool,
-    /// Whether the state machine works in actions of its own. Otherwise it works at once. The default is
-    /// no.
+    /// Whether applying entries is a separate action. Otherwise they are applied at once. The default is
+    /// `false`.
     pub slow_machines: bool,
-    /// Whether pre-votes and their answers are sent like other messages. Otherwise all nodes answer at
-    /// once. The default is no.
+    /// Whether pre-votes and their replies are sent like other messages. Otherwise all nodes reply at
+    /// once. The default is `false`.
     pub pre_votes: bool,
     /// The search ends when it has found this many states. The default is 20 million.
     pub states_max: usize,
 }
 
-/// The first state of a search.
+/// The initial state of a search.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Start {

@@ -1,9 +1,9 @@
-//! A bounded model check of the core. It tries every order of events within its bounds.
+//! A bounded model checker for the consensus core. It tries every interleaving of events within its bounds.
 //!
 //! The simulator follows a few long runs. The model check searches all short ones. It visits the states of
 //! a group of [`Raft`](raft_core::consensus::Raft)s breadth first, tries every possible action in each
 //! state, visits each state once, and checks every property at every step. So it reports a violation with a
-//! shortest trace. [`raft_core::manual::model`] describes what is searched.
+//! shortest counterexample. `docs/internals/model-check.md` describes what is searched.
 
 mod action;
 mod bounds;
@@ -25,7 +25,7 @@ use search::Search;
 
 use super::check::Broken;
 
-/// Searches all traces within the bounds, and reports its progress regularly.
+/// Searches all traces within `bounds`, and calls `tell` regularly with the progress.
 ///
 /// # Errors
 /// The [`Violation`] with the shortest trace.

@@ -60,7 +60,7 @@ pub(super) enum Stimulus {
     Arrives(Parcel),
     /// This many of the waiting writes become durable, the oldest first.
     Synced(usize),
-    Crash(ContentDigest),
+    Crash(Kept),
     /// The state machine does its next job.
     MachineWorks,
     Propose(u8),
@@ -71,7 +71,7 @@ pub(super) enum Stimulus {
 /// The writes that a crash keeps, although the node did not know that they were durable. Longer prefixes
 /// need no variant, because they equal a crash after those writes became durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum ContentDigest {
+pub(super) enum Kept {
     Nothing,
     /// Term and vote are stored before the entries of the same or earlier writes.
     HardState,
@@ -163,11 +163,11 @@ impl Node {
     }
 
     /// Whether such a crash differs from one that keeps only whole writes.
-    pub(super) fn may_keep(&self, kept: ContentDigest) -> bool {
+    pub(super) fn may_keep(&self, kept: Kept) -> bool {
         let mut writes = self.unsynced.iter();
         match kept {
-            ContentDigest::Nothing => true,
-            ContentDigest::HardState => {
+            Kept::Nothing => true,
+            Kept::HardState => {
                 let first = self.unsynced.front();
                 let is_alone = |write: &Write| {
                     write.hard_state.is_some()
@@ -177,7 +177,7 @@ impl Node {
                 };
                 writes.any(|write| write.hard_state.is_some()) && !first.is_some_and(is_alone)
             }
-            ContentDigest::Torn => self.unsynced.front().is_some_and(|write| {
+            Kept::Torn => self.unsynced.front().is_some_and(|write| {
                 let cuts = write.truncate_from.is_some() || write.purge_through.is_some();
                 write.append.len() > usize::from(!cuts)
             }),
@@ -451,19 +451,19 @@ impl Turn {
         }
     }
 
-    fn crash(&mut self, kept: ContentDigest) -> Held {
+    fn crash(&mut self, kept: Kept) -> Held {
         let node = &mut self.node;
         let lost: Vec<Write> = node.unsynced.drain(..).collect();
         let survivor = match kept {
-            ContentDigest::Nothing => None,
-            ContentDigest::HardState => {
+            Kept::Nothing => None,
+            Kept::HardState => {
                 let hard_state = lost.iter().rev().find_map(|write| write.hard_state);
                 hard_state.map(|hard_state| Write {
                     hard_state: Some(hard_state),
                     ..Write::default()
                 })
             }
-            ContentDigest::Torn => lost.into_iter().next().map(|mut write| {
+            Kept::Torn => lost.into_iter().next().map(|mut write| {
                 let last = write.append.len().saturating_sub(1);
                 write.append.truncate(last);
                 write
@@ -496,7 +496,7 @@ impl Turn {
             Some(Task::Restore(meta)) => {
                 let last = meta.id();
                 let Ok(Some(machine)) = node.disk.snapshot(last) else {
-                    let detail = format!("node {} is to restore {meta}, which is gone", node.id);
+                    let detail = format!("node {} must restore {meta}, which was deleted", node.id);
                     return broken("a snapshot is kept until it is restored", detail);
                 };
                 let fact = Fact::State(machine.applied(), machine.hash);

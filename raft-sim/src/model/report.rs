@@ -4,12 +4,12 @@ use std::fmt;
 
 use super::bounds::Bounds;
 
-/// The figures of a search without a violation.
+/// The statistics of a search that found no violation.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The bounds of the search.
     pub bounds: Bounds,
-    /// The number of different states of the whole group.
+    /// The number of distinct states of the whole group.
     pub states: usize,
     /// The number of tried actions that changed something. They are the edges between states.
     pub transitions: u64,
@@ -17,11 +17,11 @@ pub struct Report {
     pub depth: u32,
     /// The reason why the search ended.
     pub end: End,
-    /// The number of different states of single nodes.
+    /// The number of distinct states of single nodes.
     pub node_states: usize,
     /// The number of computed steps of a core. A step that was computed before is not repeated.
     pub turns: usize,
-    /// The number of different messages.
+    /// The number of distinct messages.
     pub messages: usize,
     /// The greatest number of won elections in a trace.
     pub elections_most: u64,
@@ -58,9 +58,9 @@ pub struct Progress {
 pub struct Violation {
     /// The property, by its name in the thesis.
     pub property: &'static str,
-    /// The observation.
+    /// What the checker observed, with the nodes and values.
     pub detail: String,
-    /// The actions, one on each line.
+    /// The counterexample: the actions that lead to the violation, one on each line.
     pub trace: Vec<String>,
 }
 
@@ -69,7 +69,7 @@ impl End {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Complete => "complete: nothing else can happen within the bounds",
-            Self::Depth => "reached the depth that was asked for",
+            Self::Depth => "reached the requested depth",
             Self::CutOff => "cut off: too many states",
         }
     }

@@ -348,7 +348,7 @@ fn state_of(node: &Node) -> String {
         0 => String::new(),
         count => format!(", {count} unsynced"),
     };
-    format!("Now {id} is {role} of term {term}: log {log}, committed {committed}{unsynced}")
+    format!("Node {id} is now {role} in term {term}: log {log}, committed {committed}{unsynced}")
 }
 
 const fn role_of(role: RoleName) -> &'static str {

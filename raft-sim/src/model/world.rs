@@ -5,7 +5,7 @@ use raft_core::id::NodeId;
 use super::action::{Action, What, node_at, place_of};
 use super::bounds::{Bounds, NODES_MAX, Spent};
 use super::network::Parcels;
-use super::node::{ContentDigest, Node};
+use super::node::{Kept, Node};
 use super::table::Id;
 
 /// A state of the group. Each part has a number, so equal states have equal numbers.
@@ -104,11 +104,7 @@ impl World {
             may(What::MachineWorks);
         }
         if spent.crashes < bounds.crashes {
-            for kept in [
-                ContentDigest::Nothing,
-                ContentDigest::HardState,
-                ContentDigest::Torn,
-            ] {
+            for kept in [Kept::Nothing, Kept::HardState, Kept::Torn] {
                 if node.may_keep(kept) {
                     may(What::Crashes(kept));
                 }
