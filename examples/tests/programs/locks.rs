@@ -1,4 +1,4 @@
-//! The lock service runs as three processes, started by the commands of the README, and loses its leader.
+//! The lock service runs as three processes, started by the commands of `docs/getting-started.md`, and loses its leader.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -10,9 +10,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::common::{KV, PATIENCE, free_decades, http, kv};
+use super::common::{KV, PATIENCE, free_decades, texts};
 
-const README: &str = include_str!("../../../README.md");
+const GUIDE: &str = include_str!("../../../docs/getting-started.md");
 
 /// One process, which ends with the test.
 struct Server {
@@ -117,17 +117,11 @@ impl Drop for Server {
     }
 }
 
-/// The commands of the README that start the service, with free ports.
-fn commands(store: StoreKind, transport: TransportKind) -> String {
-    let mut blocks = README.split("\n```");
-    let block = blocks.find(|block| block.contains("locks 1.toml")).unwrap();
-    let (_, commands) = block.split_once('\n').unwrap();
-    let (nodes, clients) = free_decades();
-    commands
-        .replace("127.0.0.1:700", &format!("127.0.0.1:{nodes}"))
-        .replace("127.0.0.1:800", &format!("127.0.0.1:{clients}"))
-        .replace("\"wal\"", &format!("\"{store}\""))
-        .replace("\"tls\"", &format!("\"{transport}\""))
+/// The text of the guide's first fenced block that contains `words`.
+fn block(words: &str) -> &'static str {
+    let mut blocks = GUIDE.split("\n```").skip(1).step_by(2);
+    let block = blocks.find(|block| block.contains(words)).expect(words);
+    block.split_once('\n').unwrap().1
 }
 
 /// Runs a script with the programs of this build.
@@ -138,53 +132,76 @@ fn bash(place: &Path, script: &str) -> Command {
     let path = std::env::join_paths::<_, PathBuf>(path).unwrap();
     let mut command = Command::new("bash");
     command.args(["-euc", script]).current_dir(place);
-    command.env("PATH", path);
+    command.env("PATH", path).env("no_proxy", "127.0.0.1");
     command
 }
 
-/// Runs the commands of the README that create the certificates and the files.
+/// Runs commands of the guide with free ports, and returns their output. They must succeed.
+fn run(place: &Path, commands: &[&str]) -> String {
+    let (nodes, clients) = free_decades();
+    let commands = commands
+        .join("\n")
+        .replace("127.0.0.1:700", &format!("127.0.0.1:{nodes}"))
+        .replace("127.0.0.1:800", &format!("127.0.0.1:{clients}"));
+    let script = format!("trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT\n{commands}");
+    let output = bash(place, &script)
+        .env("RAFT", concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+        .env(
+            "CARGO_TARGET_DIR",
+            concat!(env!("CARGO_TARGET_TMPDIR"), "/guide"),
+        )
+        .output()
+        .unwrap();
+    let (said, errors) = texts(&output);
+    assert!(output.status.success(), "{said}\n{errors}");
+    said
+}
+
+/// Creates the guide's certificates and configuration files, with these backends.
 fn set_up(place: &Path, store: StoreKind, transport: TransportKind) {
-    let commands = commands(store, transport);
-    let (files, _) = commands.split_once("\nlocks 1.toml").unwrap();
-    let files = files.lines().filter(|line| {
-        let first = line.split(' ').next().unwrap();
-        !["cargo", "export"].contains(&first)
-    });
-    let script = files.collect::<Vec<_>>().join("\n");
-    let output = bash(place, &script).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    let commands = block("raftctl certs")
+        .replace("\"wal\"", &format!("\"{store}\""))
+        .replace("\"tls\"", &format!("\"{transport}\""));
+    run(place, &[&commands]);
 }
 
 #[test]
-fn one_block_of_the_readme_ends_at_the_page_of_three_nodes_with_certificates() {
+fn the_guide_runs_three_nodes_with_a_dashboard_and_kills_one() {
     let place = tempfile::tempdir().unwrap();
-    // The programs are built already. The browser waits for this test.
-    let script = format!(
-        "trap 'kill -9 $(jobs -p)' EXIT
-        cargo() {{ :; }}
-        export() {{ case $1 in PATH=*) ;; *) builtin export \"$@\" ;; esac }}
-        xdg-open() {{ echo \"open $1\"; cat > /dev/null; }}
-        {}",
-        commands(StoreKind::default(), TransportKind::Tls)
-    );
-    let mut command = bash(place.path(), &script);
-    let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut script = piped.spawn().unwrap();
-    let lines = BufReader::new(script.stdout.take().unwrap()).lines();
-    let (mut said, mut opened) = (String::new(), None);
-    for line in lines.map_while(Result::ok) {
-        said += &format!("{line}\n");
-        opened = line.strip_prefix("open ").map(str::to_owned);
-        if opened.is_some() {
-            break;
-        }
+    let commands = [
+        block("raftctl certs"),
+        block("locks 1.toml"),
+        "curl -fsS http://127.0.0.1:8001/raft/page | grep '<title>'",
+        block("kill -9"),
+        block("rm -r data"),
+    ];
+    let said = run(place.path(), &commands);
+    for expected in [
+        "healthy, can lose 1 more node",
+        "<title>Raft cluster</title>",
+        r#"{"granted":{"token":"#,
+        r#"{"owner":"ann","token":"#,
+    ] {
+        assert!(said.contains(expected), "{expected}: {said}");
     }
-    let url = opened.expect(&said);
-    assert!(said.contains("healthy, can lose 1 more node"), "{said}");
-    let (_, _, page) = http(("GET", &format!("{url}/page")), &[], "");
-    assert!(page.contains("<title>Raft cluster</title>"), "{page}");
-    drop(script.stdin.take());
-    assert!(script.wait().unwrap().success());
+}
+
+#[test]
+#[ignore = "starts cargo: scripts/long.sh packages"]
+fn the_guide_builds_and_runs_a_service_outside_the_checkout() {
+    let place = tempfile::tempdir().unwrap();
+    let save = format!(
+        "cat > counter/src/main.rs <<'END'\n{}\nEND",
+        block("fn main")
+    );
+    let commands = [
+        block("raftctl certs"),
+        block("cargo new"),
+        &save,
+        block("bin/counter"),
+    ];
+    let said = run(place.path(), &commands);
+    assert!(said.ends_with("\n40\n42\n42\n"), "{said}");
 }
 
 /// Three processes keep a lock when their leader is killed. Returns the remaining two.
@@ -268,17 +285,10 @@ fn a_dead_machine_of_the_lock_service_is_replaced_by_another() {
         text = text.replace(of_node_1, of_node_4);
     }
     std::fs::write(place.path().join("4.toml"), &text).unwrap();
-    let certs = place.path().join("certs");
-    let certs = [
-        "certs",
-        "--cluster",
-        "locks",
-        "--node",
-        "4",
-        "--directory",
-        certs.to_str().unwrap(),
-    ];
-    assert!(kv(&certs).status.success());
+    run(
+        place.path(),
+        &["raftctl certs --cluster demo --node 4 --directory certs"],
+    );
     servers.push(Server::start(place.path(), 4));
 
     // It asks the others to add it. Then the dead one can go.
