@@ -1,8 +1,10 @@
-//! Tables in the manual name files and tests: each must exist. Code that a chapter quotes must be the code
-//! of the program.
+//! Checks the Markdown pages: the files and tests that tables name exist, quoted code is the program's code, links
+//! resolve, and the README lists every page.
 
-/// The chapter that walks through a program, and the program. Rustdoc cannot compile the quotes: raft-core
-/// does not depend on what the program uses.
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The page that quotes a program in blocks marked `ignore`, and that program. The quotes do not compile by themselves.
 const WALK_THROUGH: (&str, &str) = ("docs/getting-started.md", "examples/src/bin/locks.rs");
 
 /// Every row of a table in `text` that names a file, or a test in a file, that is not there.
@@ -65,7 +67,8 @@ pub(crate) fn check_quotes(
     let code: Vec<&str> = code.lines().map(str::trim).collect();
     let mut findings = Vec::new();
     let mut lines = text.lines().enumerate();
-    while let Some((at, _)) = lines.by_ref().find(|(_, line)| *line == "```ignore") {
+    let begins_quote = |line: &str| line.starts_with("```") && line.ends_with("ignore");
+    while let Some((at, _)) = lines.by_ref().find(|(_, line)| begins_quote(line)) {
         let quote = lines.by_ref().map(|(_, line)| line.trim());
         let quote: Vec<&str> = quote.take_while(|line| *line != "```").collect();
         if !code.windows(quote.len()).any(|lines| lines == quote) {
@@ -106,4 +109,141 @@ fn problem(name: &str, read: &dyn Fn(&str) -> Option<String>) -> Option<String> 
         !text[at + declared.len()..].starts_with(|char: char| char.is_alphanumeric() || char == '_')
     });
     (!found).then(|| format!("`{file}` has no function `{function}`"))
+}
+
+/// The numbered lines of a page that are outside fenced blocks.
+fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let mut is_code = false;
+    (1..).zip(text.lines()).filter(move |(_, line)| {
+        let is_fence = line.trim_start().starts_with("```");
+        is_code ^= is_fence;
+        !is_code && !is_fence
+    })
+}
+
+/// The target of each link, image and link definition of a page, with its line.
+fn links(text: &str) -> Vec<(usize, String)> {
+    let mut links = Vec::new();
+    for (number, line) in prose(text) {
+        let line: String = line.split('`').step_by(2).collect();
+        let defined = line
+            .strip_prefix('[')
+            .and_then(|rest| rest.split_once("]: "));
+        let targets = line
+            .split("](")
+            .skip(1)
+            .chain(defined.map(|(_, target)| target));
+        let targets = targets.filter_map(|rest| rest.split([')', ' ']).next());
+        links.extend(targets.map(|target| (number, target.to_owned())));
+    }
+    links
+}
+
+/// The anchors that a code host gives to the headings of a page. A repeated heading gets a number.
+fn anchors(text: &str) -> Vec<String> {
+    let mut anchors = Vec::new();
+    for (_, line) in prose(text).filter(|(_, line)| line.starts_with('#')) {
+        let title = line.trim_start_matches('#').trim().to_lowercase();
+        let is_dropped = |char: char| !char.is_alphanumeric() && !" -_".contains(char);
+        let plain = title.replace(is_dropped, "").replace(' ', "-");
+        let numbered = (1..).map(|number| format!("{plain}-{number}"));
+        let mut candidates = std::iter::once(plain.clone()).chain(numbered);
+        anchors.extend(candidates.find(|anchor| !anchors.contains(anchor)));
+    }
+    anchors
+}
+
+/// Every relative link of a page whose file or heading does not exist. `read` gets a link's path, which is empty for the
+/// page itself, and returns the text there if the path exists.
+fn broken_links(text: &str, read: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
+    let is_external = |target: &str| target.contains("://") || target.starts_with("mailto:");
+    let resolves = |target: &str| match target.split_once('#') {
+        Some((path, anchor)) => {
+            read(path).is_some_and(|text| anchors(&text).iter().any(|found| found == anchor))
+        }
+        None => read(target).is_some(),
+    };
+    links(text)
+        .into_iter()
+        .filter(|(_, target)| !is_external(target) && !resolves(target))
+        .map(|(line, target)| format!("{line}: the link to `{target}` is broken"))
+        .collect()
+}
+
+/// Every Markdown file below `folder`, except in hidden folders and build output.
+fn pages(folder: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.ends_with(".md") {
+            found.push(entry.path());
+        } else if name != "target" && !name.starts_with('.') {
+            found.extend(pages(&entry.path()));
+        }
+    }
+    found
+}
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
+#[test]
+fn every_relative_link_and_anchor_resolves() {
+    let pages = pages(root());
+    assert!(pages.len() > 20, "only {pages:?} found");
+    let mut findings = Vec::new();
+    for page in pages {
+        let read = |path: &str| {
+            let target = match path {
+                "" => page.clone(),
+                path => page.parent()?.join(path),
+            };
+            // A folder or a picture has no text, and so no anchors.
+            target
+                .exists()
+                .then(|| fs::read_to_string(&target).unwrap_or_default())
+        };
+        let name = page.strip_prefix(root()).unwrap().display();
+        let broken = broken_links(&read("").unwrap(), &read);
+        findings.extend(broken.iter().map(|finding| format!("{name}:{finding}")));
+    }
+    assert!(findings.is_empty(), "\n{}", findings.join("\n"));
+}
+
+#[test]
+fn the_table_of_the_readme_lists_every_page() {
+    let readme = fs::read_to_string(root().join("README.md")).unwrap();
+    let rows = readme.lines().filter(|line| line.starts_with('|'));
+    let listed: Vec<PathBuf> = rows
+        .flat_map(links)
+        .map(|(_, target)| root().join(target))
+        .collect();
+    let mut missing = pages(&root().join("docs"));
+    assert!(!missing.is_empty(), "there are no pages");
+    missing.retain(|page| !listed.contains(page));
+    assert!(missing.is_empty(), "add to README.md: {missing:?}");
+}
+
+#[test]
+fn a_link_to_a_missing_file_or_heading_is_found() {
+    const PAGE: &str = "# From `v0.1`, or_later\n```sh\n# A comment\n```\n## Notes\n## Notes\n";
+    let read = |path: &str| ["", "a.md"].contains(&path).then(|| PAGE.to_owned());
+    for good in [
+        "[a](a.md), [b](a.md#from-v01-or_later), [c](#notes-1)",
+        "[a](https://example.org/b.md), `[b](b.md)`",
+        "```text\n[b](b.md)\n```",
+    ] {
+        assert_eq!(broken_links(good, &read), [""; 0], "{good}");
+    }
+    for (bad, target) in [
+        ("[a](a.md) and ![b](b.png)", "b.png"),
+        ("[`Node`](crate::Node)", "crate::Node"),
+        ("[a](a.md#a-comment)", "a.md#a-comment"),
+        ("[a](#notes-2)", "#notes-2"),
+        ("[b]: b.md", "b.md"),
+    ] {
+        let expected = format!("2: the link to `{target}` is broken");
+        assert_eq!(broken_links(&format!("\n{bad}"), &read), [expected]);
+    }
 }
