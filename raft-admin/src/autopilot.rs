@@ -20,7 +20,7 @@ use std::time::Duration;
 use raft_core::units::HumanDuration;
 use serde::{Deserialize, Serialize};
 
-use crate::server::{ChangeRequest, MemberReport, NodeReport};
+use crate::api::{ChangeRequest, MemberReport, NodeReport};
 
 /// The settings of the autopilot. They can be a section of the service's configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -237,7 +237,7 @@ impl fmt::Display for Decision {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::ProgressReport;
+    use crate::api::ProgressReport;
 
     const DEAD: u64 = 700_000;
 

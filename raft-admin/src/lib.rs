@@ -37,36 +37,29 @@
 //! ```
 
 #[cfg(feature = "server")]
-pub mod autopilot;
+mod api;
 #[cfg(feature = "server")]
-mod backup_file;
-#[cfg(feature = "certs")]
-pub mod certs;
-pub mod failure;
+pub mod autopilot;
+mod cli;
 #[cfg(feature = "server")]
 pub mod health;
 #[cfg(feature = "server")]
 pub mod http;
-pub mod inspect;
-pub mod migrate;
 #[cfg(feature = "server")]
 /// Metrics, alerts and the dashboard: see `docs/metrics.md` in the repository.
 pub mod monitoring {}
-mod offline;
-#[cfg(feature = "client")]
-pub mod online;
 /// How to operate a group: see `docs/operations.md` in the repository.
 pub mod operating {}
-#[cfg(any(feature = "certs", feature = "client"))]
-mod private_file;
-pub mod recover;
 #[cfg(feature = "server")]
 pub mod reload;
-mod salvage;
 #[cfg(feature = "server")]
 pub mod server;
 #[cfg(feature = "server")]
 pub mod signals;
-pub mod terminal;
 
-pub use offline::{DescribeCommand, OfflineCommand};
+#[cfg(feature = "certs")]
+pub use cli::offline::certs;
+pub use cli::offline::{DescribeCommand, OfflineCommand, inspect, migrate, recover};
+#[cfg(feature = "client")]
+pub use cli::online;
+pub use cli::{failure, terminal};

@@ -20,9 +20,9 @@ use serde_json::{Map, Value};
 #[cfg(unix)]
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::failure::Failure;
-use crate::server::with_values;
-use crate::terminal::say;
+use crate::api::with_values;
+use crate::cli::failure::Failure;
+use crate::cli::terminal::say;
 
 /// The result of reading a configuration file again. It prints as one line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -36,7 +36,6 @@ mod server;
 mod socket;
 mod streams;
 pub(crate) mod watchdog;
-mod write_limit;
 
 pub(crate) use client::{ConnectTo, host_and_port};
 pub use client::{HttpClient, RequestError};

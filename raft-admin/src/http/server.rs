@@ -28,9 +28,8 @@ use tokio_rustls::TlsAcceptor;
 use tower_service::Service as _;
 
 use super::limits::HttpLimits;
-use super::socket;
+use super::socket::{self, WriteLimit};
 use super::streams::Streams;
-use super::write_limit::WriteLimit;
 
 /// Serves an axum [`Router`]. See the [module](super) for an example.
 #[derive(Debug)]

@@ -1,22 +1,19 @@
-//! The URLs of the nodes' admin APIs. Each node announces its own to all nodes that it knows, and learns theirs
-//! from the answers, so a node that joins later is soon known to all.
+//! The URLs of the nodes' admin APIs, as far as this node knows them.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use axum::Json;
-use axum::extract::State;
-use axum::http::{Method, StatusCode};
-use futures_util::future::{join, join_all};
+use axum::http::Uri;
 use raft_core::id::NodeId;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::net::lookup_host;
+use tokio::time::timeout;
 
-use super::events::now;
-use super::location::Location;
-use super::problem::Problem;
-use super::state::{Api, Shared};
+use crate::api::now;
+use crate::http::host_and_port;
 
 /// The known URLs.
 #[derive(Debug)]
@@ -25,33 +22,17 @@ pub(super) struct Directory {
     own: Option<u64>,
     known: Mutex<BTreeMap<u64, Entry>>,
     /// The configured URLs. One of them may stand for several nodes.
-    others: Vec<String>,
+    pub(super) others: Vec<String>,
 }
 
 /// The URL of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Entry {
-    url: String,
+pub(super) struct Entry {
+    pub(super) url: String,
     /// The start of the node's API, by the clock of its machine. A later announcement replaces an earlier one.
     since: u64,
 }
 
-/// The message with which nodes tell each other what they know.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Announcement {
-    /// The node that says this.
-    from: u64,
-    cluster: String,
-    group: u64,
-    known: BTreeMap<u64, Entry>,
-}
-
-/// The pause between two rounds while the URL of a member is unknown or this node is new, and after news, which others
-/// may lack.
-const SEARCH_EVERY: Duration = Duration::from_secs(1);
-/// The pause between two rounds otherwise.
-const ANNOUNCE_EVERY: Duration = Duration::from_secs(30);
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// The number of URLs that a node remembers. No group is as large.
 const KNOWN_MAX: usize = 1000;
 
@@ -78,7 +59,7 @@ impl Directory {
         self.known().keys().copied().collect()
     }
 
-    fn learn(&self, news: BTreeMap<u64, Entry>) {
+    pub(super) fn learn(&self, news: BTreeMap<u64, Entry>) {
         let mut known = self.known();
         for (node, entry) in news {
             if self.own == Some(node) {
@@ -99,126 +80,50 @@ impl Directory {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
+    pub(super) fn known(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Announcement {
-    async fn of(api: &Shared) -> Self {
-        let identity = api.node.identity();
-        let mut known = api.directory.known().clone();
-        // While this node asks to join, a member may have its id. The URL of that member counts.
-        if api.joins && api.is_new().await {
-            known.remove(&api.node.id().get());
-        }
-        Self {
-            from: api.node.id().get(),
-            cluster: identity.cluster.to_string(),
-            group: identity.group.get(),
-            known,
-        }
+/// The URL of an admin API.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Location {
+    pub(super) url: String,
+    /// The address to connect to. `None` if any address of the URL's host will do.
+    pub(super) address: Option<SocketAddr>,
+}
+
+const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
+
+impl Location {
+    /// The locations behind a configured URL. One name can stand for many nodes, as a headless service of Kubernetes
+    /// does, so each address of the host is a location.
+    ///
+    /// The error is a text for people.
+    pub(super) async fn all_of(url: &str) -> Result<Vec<Self>, String> {
+        let parsed: Uri = url.parse().map_err(|error| format!("{url}: {error}"))?;
+        let host = host_and_port(&parsed).map_err(|error| format!("{url}: {error}"))?;
+        let found = timeout(LOOK_UP_WITHIN, lookup_host(host)).await;
+        let found = found.map_err(|_| format!("{url}: the name server does not answer"))?;
+        let found = found.map_err(|error| format!("{url}: {error}"))?;
+        let each = found.map(|address| Self {
+            url: url.to_owned(),
+            address: Some(address),
+        });
+        Ok(each.collect())
     }
 }
 
-/// Answers an announcement with everything that this node knows.
-pub(super) async fn announced(
-    State(api): State<Api>,
-    Json(news): Json<Announcement>,
-) -> Result<Json<Announcement>, Problem> {
-    let own = Announcement::of(&api).await;
-    if (&news.cluster, news.group) != (&own.cluster, own.group) {
-        let text = format!(
-            "this is group {} of cluster {}, and not group {} of cluster {}",
-            own.group, own.cluster, news.group, news.cluster
-        );
-        return Err(Problem::new(StatusCode::CONFLICT, "refused", &text));
-    }
-    api.directory.learn(news.known);
-    Ok(Json(Announcement::of(&api).await))
-}
-
-/// Tells the other nodes the URL of this one, and learns theirs, until the API is dropped.
-pub(super) async fn announce(api: Weak<Shared>) {
-    let mut last = String::new();
-    while let Some(api) = api.upgrade() {
-        let (before, was_new) = (api.directory.nodes(), api.is_new().await);
-        let (_, errors) = announce_once(&api).await;
-        let error = errors.join("; ");
-        if !error.is_empty() && error != last {
-            tracing::warn!(node = %api.node.id(), %error, "some admin APIs do not answer");
-        }
-        last = error;
-        let Ok(status) = api.node.status().await else {
-            return;
-        };
-        let mut members = status.raft.membership.members().keys();
-        let is_complete = members.all(|member| api.directory.url(member.get()).is_some());
-        let is_settled = is_complete && !was_new && api.directory.nodes() == before;
-        drop(api);
-        sleep(if is_settled {
-            ANNOUNCE_EVERY
-        } else {
-            SEARCH_EVERY
-        })
-        .await;
+impl From<String> for Location {
+    fn from(url: String) -> Self {
+        Self { url, address: None }
     }
 }
 
-/// Announces this node once. Returns the other nodes that have answered, and the reasons why some have not.
-pub(super) async fn announce_once(api: &Shared) -> (Vec<Location>, Vec<String>) {
-    let own = &Announcement::of(api).await;
-    let known = own.known.iter().filter(|(node, _)| **node != own.from);
-    let known = known.map(|(_, entry)| tell(api, own, Location::from(entry.url.clone())));
-    let is_new = |url: &&String| own.known.values().all(|entry| entry.url != **url);
-    let others = api.directory.others.iter().filter(is_new);
-    let others = others.map(|url| tell_all_at(api, own, url));
-    let (known, others) = join(join_all(known), join_all(others)).await;
-    let (mut nodes, mut errors) = (Vec::new(), Vec::new());
-    for answer in known {
-        match answer {
-            Ok(node) => nodes.extend(node),
-            Err(error) => errors.push(error),
-        }
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.url)
     }
-    for answers in others {
-        match answers {
-            Ok(found) => nodes.extend(found),
-            Err(error) => errors.push(error),
-        }
-    }
-    (nodes, errors)
-}
-
-/// Returns the node that has answered. `None` if that is this one.
-async fn tell(
-    api: &Shared,
-    own: &Announcement,
-    node: Location,
-) -> Result<Option<Location>, String> {
-    let request = (Method::POST, "/nodes");
-    let answer = api.ask::<Announcement>(&node, request, own, ANSWER_WITHIN);
-    let answer = answer.await?;
-    api.directory.learn(answer.known);
-    Ok((answer.from != own.from).then_some(node))
-}
-
-/// Tells all nodes behind a configured URL. Fails if none of them answers.
-async fn tell_all_at(api: &Shared, own: &Announcement, url: &str) -> Result<Vec<Location>, String> {
-    let nodes = Location::all_of(url).await?;
-    let told = join_all(nodes.into_iter().map(|node| tell(api, own, node))).await;
-    let (mut answers, mut last) = (Vec::new(), Err(format!("{url}: the name has no address")));
-    for answer in told {
-        match answer {
-            Ok(node) => {
-                answers.extend(node);
-                last = Ok(());
-            }
-            Err(error) if last.is_err() => last = Err(error),
-            Err(_) => {} // Another node with this name has answered.
-        }
-    }
-    last.map(|()| answers)
 }
 
 #[cfg(test)]

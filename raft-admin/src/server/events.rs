@@ -1,38 +1,20 @@
 //! The events of a node, as lines of JSON.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::http::header::CONTENT_TYPE;
-use axum::response::IntoResponse;
+use axum::body::Bytes;
 use raft_core::config::SettingChange;
 use raft_core::consensus::Leadership;
 use raft_core::id::{LogIndex, NodeId};
 use raft_core::node::{Node, NodeEvent};
-use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use super::problem::Problem;
-use super::state::Api;
-use super::stream;
-use crate::http::Streams;
-
-/// An event in a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EventReport {
-    /// The time of the event, in milliseconds since 1970 by the clock of the node's machine.
-    pub at: u64,
-    /// The node.
-    pub node: u64,
-    /// The kind of the event for programs, for example `leadership_changed`.
-    pub kind: String,
-    /// The event in words.
-    pub text: String,
-}
+use crate::api::{EventReport, now};
+use crate::http::OpenStream;
 
 /// The last events of a node.
 #[derive(Debug, Default)]
@@ -77,6 +59,37 @@ impl RecentEvents {
         self.added.send_modify(|added| *added += 1);
     }
 
+    /// The events from now on, as lines of JSON.
+    pub(super) fn follow(
+        self: &Arc<Self>,
+        stream: OpenStream,
+    ) -> mpsc::Receiver<io::Result<Bytes>> {
+        let (lines, body) = mpsc::channel(1);
+        let recent = Arc::clone(self);
+        // Ends with the node or the server, or when the client has gone.
+        tokio::spawn(async move {
+            let mut added = recent.added.subscribe();
+            let mut seen = *added.borrow_and_update();
+            let told = async {
+                while added.changed().await.is_ok() {
+                    let (new, all) = recent.after(seen);
+                    seen = all;
+                    let new: Vec<u8> = new.iter().flat_map(EventReport::line).collect();
+                    let is_last = recent.has_stopped();
+                    if lines.send(Ok(new.into())).await.is_err() || is_last {
+                        return;
+                    }
+                }
+            };
+            tokio::select! {
+                () = told => {}
+                () = lines.closed() => {}
+                () = stream.server_stops() => {}
+            }
+        });
+        body
+    }
+
     /// Whether the node has stopped, which is its last event.
     fn has_stopped(&self) -> bool {
         let events = self.events();
@@ -111,39 +124,6 @@ impl LostPeers {
     }
 }
 
-pub(super) async fn events(
-    State(api): State<Api>,
-    streams: Streams,
-) -> Result<impl IntoResponse, Problem> {
-    let stream = streams.begin();
-    let stream = stream.map_err(|error| Problem::unavailable(&error))?;
-    let (lines, body) = mpsc::channel(1);
-    let recent = Arc::clone(&api.recent);
-    // Ends with the node or the server, or when the client has gone.
-    tokio::spawn(async move {
-        let mut added = recent.added.subscribe();
-        let mut seen = *added.borrow_and_update();
-        let told = async {
-            while added.changed().await.is_ok() {
-                let (new, all) = recent.after(seen);
-                seen = all;
-                let new: Vec<u8> = new.iter().flat_map(EventReport::line).collect();
-                let is_last = recent.has_stopped();
-                if lines.send(Ok(new.into())).await.is_err() || is_last {
-                    return;
-                }
-            }
-        };
-        tokio::select! {
-            () = told => {}
-            () = lines.closed() => {}
-            () = stream.server_stops() => {}
-        }
-    });
-    let headers = [(CONTENT_TYPE, "application/x-ndjson")];
-    Ok((headers, Body::from_stream(stream::of(body))))
-}
-
 impl EventReport {
     fn new(node: u64, event: &NodeEvent) -> Self {
         let (kind, text) = told(event);
@@ -166,17 +146,6 @@ impl EventReport {
         line.push(b'\n');
         line
     }
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "people compare it with their logs; the protocol does not use it"
-)]
-pub(crate) fn now() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| {
-        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-    })
 }
 
 fn told(event: &NodeEvent) -> (&'static str, String) {

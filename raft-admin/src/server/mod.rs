@@ -26,48 +26,28 @@
 //! names: `?node=3`.
 
 mod access;
-mod access_config;
-mod autopilot;
-mod backup;
-mod cluster;
 mod directory;
 mod events;
-#[cfg(feature = "metrics")]
-mod facade;
-mod forward;
-mod health;
-mod join;
-mod location;
-mod members;
 mod metrics;
 mod options;
-mod page;
-mod problem;
-mod prometheus;
-mod settings;
+mod routes;
 mod state;
-mod status;
-mod stored_bytes;
-mod stream;
+mod tasks;
 
-pub use access::{Access, Certificates, CurrentAccess, Right, Tokens};
-pub use access_config::{AccessConfig, NeedsTls};
-pub use cluster::{ClusterReport, NodeView};
-pub use events::EventReport;
-pub(crate) use events::now;
-pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferred};
+pub use crate::api::{
+    ChangeRequest, Changed, EventReport, MemberReport, NewMember, NodeReport, NodeView, Problem,
+    ProgressReport, SettingReport, SettingValues, SettingsChanged, SettingsReport, TransferRequest,
+    Transferred,
+};
+pub use crate::health::cluster::ClusterReport;
+pub use access::{Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens};
 pub use options::AdminOptions;
-pub use problem::Problem;
-pub(crate) use settings::with_values;
-pub use settings::{SettingReport, SettingValues, SettingsChanged, SettingsReport};
-pub use status::{MemberReport, NodeReport, ProgressReport};
 
 use axum::Router;
-use axum::middleware::{from_fn_with_state, map_response};
-use axum::routing::{get, post};
 use raft_core::node::Node;
 
 use state::Api;
+use tasks::{announce, autopilot, join};
 
 /// The admin API of `node`. Nest it at a path of your choice, for example `/raft`. Call this within a Tokio
 /// runtime.
@@ -97,45 +77,14 @@ pub fn router(node: Node, options: impl Into<AdminOptions>) -> Router {
     let publish_every = options.publish_every;
     let joins_at = options.joins_at.clone();
     let api = Api::new(node, options);
-    tokio::spawn(directory::announce(api.downgrade()));
+    tokio::spawn(announce::run(api.downgrade()));
     tokio::spawn(autopilot::run(api.downgrade(), pilot));
     if let Some(address) = joins_at {
         tokio::spawn(join::run(api.downgrade(), address));
     }
     #[cfg(feature = "metrics")]
     if let Some(every) = publish_every {
-        tokio::spawn(facade::publish(api.downgrade(), every));
+        tokio::spawn(metrics::facade::publish(api.downgrade(), every));
     }
-    let read = Router::new()
-        .route("/status", get(status::status))
-        .route("/cluster", get(cluster::cluster))
-        .route("/node", get(cluster::own))
-        .route("/events", get(events::events))
-        .route("/metrics", get(prometheus::metrics));
-    let to_named = || from_fn_with_state(api.clone(), forward::to_named);
-    let settings = Router::new()
-        .route("/settings", get(settings::show))
-        .route_layer(to_named());
-    let of_leader = Router::new()
-        .route("/members", post(members::change))
-        .route("/transfer", post(members::transfer))
-        .route("/restore", post(backup::restore))
-        .route_layer(from_fn_with_state(api.clone(), forward::to_leader));
-    let of_any = Router::new()
-        .route("/snapshot", post(backup::snapshot))
-        .route("/settings", post(settings::change))
-        .route_layer(to_named());
-    let operate = Router::new()
-        .route("/found", post(members::found))
-        .route("/backup", get(backup::backup))
-        .route("/nodes", post(directory::announced));
-    let open = Router::new()
-        .route("/healthz", get(health::is_running))
-        .route("/readyz", get(health::is_ready));
-    let read = access.guard(read.merge(settings), Right::Read);
-    let operate = access.guard(operate.merge(of_any).merge(of_leader), Right::Operate);
-    let guarded = read.merge(operate).layer(map_response(Problem::complete));
-    let all = guarded.merge(open).merge(page::routes());
-    all.layer(from_fn_with_state(api.clone(), state::learn_server))
-        .with_state(api)
+    routes::all(api, &access)
 }

@@ -13,26 +13,23 @@ use raft_core::node::{Node, Status, StopReason};
 use raft_transport_stream::tls::Credentials;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::task::JoinSet;
+use tokio::sync::Mutex;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
 use super::access::Access;
-use super::directory::Directory;
+use super::directory::{Directory, Location};
 use super::events::RecentEvents;
-use super::location::Location;
-use super::metrics::{Measured, Metric};
 use super::options::AdminOptions;
-use super::problem::Problem;
-use super::status::NodeReport;
-use super::stored_bytes::StoredBytes;
+use crate::api::{NodeReport, Problem};
 use crate::http::watchdog::while_alive;
 use crate::http::{ConnectTo, HttpClient, OpenConnections};
 
 /// One admin API. Clones are handles to it.
 #[derive(Clone)]
-pub(super) struct Api(Arc<Shared>);
+pub(crate) struct Api(Arc<Shared>);
 
-pub(super) struct Shared {
+pub(crate) struct Shared {
     pub(super) node: Node,
     /// The name of the cluster, if the service has given it.
     pub(super) cluster_name: Option<String>,
@@ -41,7 +38,8 @@ pub(super) struct Shared {
     pub(super) recent: Arc<RecentEvents>,
     /// Whether the node asks to be added to the group.
     pub(super) joins: bool,
-    stored_bytes: StoredBytes,
+    /// Held while the files are measured, so that a stalled disk blocks only one thread.
+    measuring: Arc<Mutex<()>>,
     /// The HTTP server, as soon as it has passed a request on.
     connections: OnceLock<OpenConnections>,
     client: HttpClient,
@@ -65,6 +63,8 @@ pub(super) async fn learn_server(
 
 /// The longest answer of another node.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
+/// The other metrics are more important than the size of the files.
+const MEASURED_WITHIN: Duration = Duration::from_secs(1);
 
 impl std::ops::Deref for Api {
     type Target = Shared;
@@ -97,7 +97,7 @@ impl Api {
             joins: options.joins_at.is_some(),
             node,
             cluster_name: options.cluster_name,
-            stored_bytes: StoredBytes::default(),
+            measuring: Arc::default(),
             connections: OnceLock::new(),
             client,
             credentials: options.credentials,
@@ -133,16 +133,21 @@ impl Shared {
         }
     }
 
-    /// The present metrics of this node.
-    pub(super) async fn metrics(&self) -> Result<Vec<Metric>, StopReason> {
-        let status = self.node.status().await?;
-        let measured = Measured {
-            status: &status,
-            report: &self.report_of(&status),
-            stored_bytes: self.stored_bytes.measure(&self.node).await,
-            clients: self.connections.get().and_then(OpenConnections::count),
-        };
-        Ok(measured.metrics())
+    /// The size of the node's files in bytes. `None` if it is not known, or if the disk does not answer.
+    pub(super) async fn stored_bytes(&self) -> Option<u64> {
+        let turn = Arc::clone(&self.measuring).try_lock_owned().ok()?;
+        let node = self.node.clone();
+        let measured = spawn_blocking(move || {
+            let _turn = turn;
+            node.stored_bytes()
+        });
+        let measured = timeout(MEASURED_WITHIN, measured).await;
+        measured.ok()?.ok()?.ok()?
+    }
+
+    /// The number of open connections to the HTTP server, if that is known.
+    pub(super) fn clients(&self) -> Option<u64> {
+        self.connections.get().and_then(OpenConnections::count)
     }
 
     /// Passes a request on to another node, and waits as long as that node is not frozen.

@@ -1,0 +1,14 @@
+//! The requests and responses of the admin API. The server and the command line share them.
+
+pub(crate) mod backup_file;
+mod members;
+mod node;
+mod problem;
+mod settings;
+
+pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferred};
+pub(crate) use node::now;
+pub use node::{EventReport, MemberReport, NodeReport, NodeView, ProgressReport};
+pub use problem::Problem;
+pub(crate) use settings::with_values;
+pub use settings::{SettingReport, SettingValues, SettingsChanged, SettingsReport};

@@ -1,0 +1,238 @@
+//! The error of a request.
+
+use std::fmt::Display;
+
+use axum::Json;
+use axum::body::to_bytes;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use raft_core::consensus::{ChangeRefusal, TransferError};
+use raft_core::id::NodeId;
+use raft_core::node::{
+    ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
+    SetConfigError, SnapshotError, StopReason, TransferLeadershipError,
+};
+use raft_core::sessions::SessionError;
+use serde::{Deserialize, Serialize};
+
+/// The longest text of an error.
+const TEXT_BYTES_MAX: usize = 4096;
+
+/// The body of every answer that reports an error.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+pub struct Problem {
+    /// The kind of the error for programs: `not_leader`, `refused`, `unavailable` (nothing was done, and a later
+    /// attempt may succeed), `unknown`, `stopped`, `not_local`,
+    /// `no_token`, `no_certificate`, `no_right` or `other_site`.
+    pub code: String,
+    /// The event, and the remedy.
+    pub message: String,
+    /// The leader, if the code is `not_leader` and this node knows the leader.
+    pub leader: Option<u64>,
+    #[serde(skip)]
+    status: u16,
+}
+
+impl Problem {
+    /// A problem of a service's own API. `message` should name the remedy.
+    pub fn new(status: StatusCode, code: &str, message: &dyn Display) -> Self {
+        Self {
+            code: code.to_owned(),
+            message: message.to_string(),
+            leader: None,
+            status: status.as_u16(),
+        }
+    }
+
+    /// Gives an error that axum itself has answered, for instance to a body that is no JSON, the form of the others.
+    pub async fn complete(answer: Response) -> Response {
+        let status = answer.status();
+        let is_error = status.is_client_error() || status.is_server_error();
+        let kind = answer.headers().get(CONTENT_TYPE);
+        if !is_error || kind.is_some_and(|kind| kind == "application/json") {
+            return answer;
+        }
+        let text = to_bytes(answer.into_body(), TEXT_BYTES_MAX).await;
+        let text = text.unwrap_or_default();
+        let text = match text.as_ref() {
+            [] => status.to_string().into(),
+            text => String::from_utf8_lossy(text),
+        };
+        Self::new(status, "refused", &text).into_response()
+    }
+
+    /// The refusal of a request to which several rules apply, none of which grants it. A client that has
+    /// proved its name learns what is missing; any other client learns all ways to do so.
+    pub(crate) fn of_all(refusals: Vec<Self>) -> Self {
+        let mut refusals = refusals;
+        if let Some(known) = refusals
+            .iter()
+            .position(|refusal| refusal.code == "no_right")
+        {
+            return refusals.swap_remove(known);
+        }
+        let texts: Vec<&str> = refusals
+            .iter()
+            .map(|refusal| refusal.message.as_str())
+            .collect();
+        let text = texts.join("; or ");
+        match refusals.pop() {
+            Some(last) => Self {
+                message: text,
+                ..last
+            },
+            None => Self::new(
+                StatusCode::FORBIDDEN,
+                "no_right",
+                &"nobody may use this API",
+            ),
+        }
+    }
+
+    /// The status of the answer.
+    pub fn status(&self) -> StatusCode {
+        StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+    }
+
+    pub(crate) fn not_leader(leader: Option<NodeId>, error: &dyn Display) -> Self {
+        Self {
+            leader: leader.map(NodeId::get),
+            ..Self::new(StatusCode::CONFLICT, "not_leader", error)
+        }
+    }
+
+    /// The group has decided against the request, or cannot carry it out now. Nothing has changed.
+    fn refused(error: &dyn Display) -> Self {
+        Self::new(StatusCode::CONFLICT, "refused", error)
+    }
+
+    /// Nothing was done, and a later attempt may succeed.
+    pub fn unavailable(error: &dyn Display) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", error)
+    }
+
+    /// The request may have been carried out, or may still be.
+    fn unknown(error: &dyn Display) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", error)
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        (self.status(), Json(self)).into_response()
+    }
+}
+
+impl From<StopReason> for Problem {
+    fn from(reason: StopReason) -> Self {
+        let text = format!("the node has stopped: {reason}");
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", &text)
+    }
+}
+
+impl From<ChangeMembershipError> for Problem {
+    fn from(error: ChangeMembershipError) -> Self {
+        match error {
+            ChangeMembershipError::Stopped(reason) => reason.into(),
+            ChangeMembershipError::Refused(ChangeRefusal::NotLeader(leader)) => {
+                Self::not_leader(leader, &error)
+            }
+            // The leader is new, or another change is being committed.
+            ChangeMembershipError::Refused(ChangeRefusal::NotReady) => Self::unavailable(&error),
+            ChangeMembershipError::Refused(refusal) => Self::refused(&refusal),
+            other => Self::unknown(&other),
+        }
+    }
+}
+
+impl From<TransferLeadershipError> for Problem {
+    fn from(error: TransferLeadershipError) -> Self {
+        match error {
+            TransferLeadershipError::Stopped(reason) => reason.into(),
+            TransferLeadershipError::Failed(TransferError::NotLeader(leader)) => {
+                Self::not_leader(leader, &error)
+            }
+            TransferLeadershipError::Failed(TransferError::InProgress(_)) => {
+                Self::unavailable(&error)
+            }
+            // This node has given up its leadership, so something has changed.
+            TransferLeadershipError::Failed(
+                TransferError::OtherLeader(_) | TransferError::Unknown(_),
+            ) => Self::unknown(&error),
+            other => Self::refused(&other),
+        }
+    }
+}
+
+impl From<FoundError> for Problem {
+    fn from(error: FoundError) -> Self {
+        match error {
+            FoundError::Stopped(reason) => reason.into(),
+            other => Self::refused(&other),
+        }
+    }
+}
+
+impl From<ProposeError> for Problem {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            _ if error.outcome() == Outcome::Unknown => Self::unknown(&error),
+            ProposeError::Stopped { reason, .. } => reason.into(),
+            ProposeError::TooLarge { .. } => {
+                Self::new(StatusCode::PAYLOAD_TOO_LARGE, "refused", &error)
+            }
+            _ if !error.is_retryable() => Self::refused(&error),
+            _ => Self::unavailable(&error),
+        }
+    }
+}
+
+impl From<SessionError> for Problem {
+    fn from(error: SessionError) -> Self {
+        match error {
+            _ if error.outcome() == Outcome::Unknown => Self::unknown(&error),
+            SessionError::Unanswered { cause, .. } => cause.into(),
+            other => Self::unavailable(&other),
+        }
+    }
+}
+
+impl From<ReadError> for Problem {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Stopped(reason) => reason.into(),
+            ReadError::ZeroLag => Self::new(StatusCode::BAD_REQUEST, "refused", &error),
+            other => Self::unavailable(&other),
+        }
+    }
+}
+
+impl From<SnapshotError> for Problem {
+    fn from(error: SnapshotError) -> Self {
+        match error {
+            SnapshotError::Stopped(reason) => reason.into(),
+            other => Self::refused(&other),
+        }
+    }
+}
+
+impl From<SetConfigError> for Problem {
+    fn from(error: SetConfigError) -> Self {
+        match error {
+            SetConfigError::Stopped(reason) => reason.into(),
+            other => Self::refused(&other),
+        }
+    }
+}
+
+impl From<RestoreError> for Problem {
+    fn from(error: RestoreError) -> Self {
+        match error {
+            RestoreError::NotLeader { leader } => Self::not_leader(leader, &error),
+            other if other.outcome() == Outcome::Unknown => Self::unknown(&other),
+            other => Self::refused(&other),
+        }
+    }
+}

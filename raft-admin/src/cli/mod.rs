@@ -1,0 +1,9 @@
+//! The commands of `raftctl`, which any service can add to its own command line.
+
+pub mod failure;
+pub(crate) mod offline;
+#[cfg(feature = "client")]
+pub mod online;
+#[cfg(any(feature = "certs", feature = "client"))]
+mod private_file;
+pub mod terminal;

@@ -1,0 +1,86 @@
+//! Writes the files, and replaces existing ones only on request.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use crate::cli::failure::{Failure, OrFail};
+use crate::cli::private_file;
+
+/// A file to write.
+pub(super) struct New {
+    pub(super) path: PathBuf,
+    text: String,
+    is_secret: bool,
+}
+
+impl New {
+    /// A file that everyone may read.
+    pub(super) fn public(path: PathBuf, text: String) -> Self {
+        Self {
+            path,
+            text,
+            is_secret: false,
+        }
+    }
+
+    /// A file that only its owner may read.
+    pub(super) fn secret(path: PathBuf, text: String) -> Self {
+        Self {
+            path,
+            text,
+            is_secret: true,
+        }
+    }
+}
+
+/// Writes all files, or none if one of them exists.
+pub(super) fn write_new(news: &[New]) -> Result<(), Failure> {
+    if let Some(there) = news.iter().find(|new| new.path.exists()) {
+        return Err(Failure::new(format!(
+            "{} is there already, and is not overwritten: remove it, or choose another directory",
+            there.path.display()
+        )));
+    }
+    news.iter().try_for_each(|new| write(new, &new.path))
+}
+
+/// Puts the files in the place of those that exist. Each is written aside first, so that a running node never reads
+/// a part of one.
+pub(super) fn replace(news: &[New]) -> Result<(), Failure> {
+    let aside = |new: &New| {
+        let mut name = new.path.clone().into_os_string();
+        name.push(".new");
+        PathBuf::from(name)
+    };
+    for new in news {
+        // One may be left from an attempt that was interrupted.
+        let _ = fs::remove_file(aside(new));
+        write(new, &aside(new))?;
+    }
+    for new in news {
+        let cannot = || format!("cannot replace {}", new.path.display());
+        fs::rename(aside(new), &new.path).or_fail(cannot)?;
+    }
+    Ok(())
+}
+
+fn write(new: &New, path: &Path) -> Result<(), Failure> {
+    let cannot = || format!("cannot write {}", path.display());
+    let file = match new.is_secret {
+        true => private_file::create(path),
+        false => create_public(path),
+    };
+    let mut file = file.or_fail(cannot)?;
+    file.write_all(new.text.as_bytes())
+        .and_then(|()| file.sync_all())
+        .or_fail(cannot)
+}
+
+/// Never opens an existing file.
+fn create_public(path: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o644);
+    options.write(true).create_new(true).open(path)
+}

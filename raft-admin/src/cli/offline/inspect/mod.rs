@@ -1,0 +1,145 @@
+//! `inspect`: reads the directory of a stopped node, and changes nothing there.
+
+pub(super) mod entries;
+mod report;
+mod scan;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use raft_core::id::{GroupId, NodeId};
+use raft_core::recover::Remains;
+use raft_core::store::{MigrationMarker, ReadOnlyStores, WatermarkRecord};
+use raft_core::{HardState, Identity};
+
+use self::entries::{DescribeCommand, Range, say_entries};
+use self::report::{Damage, Report, Whose};
+use self::scan::{Scan, look_at_snapshots, scan};
+use crate::cli::failure::{Failure, OrFail};
+use crate::cli::terminal::say;
+use raft_backends::{OpenError, StoreConfig, StoreKind};
+
+/// The directory, and what to show.
+#[derive(Clone, Debug, Args)]
+pub struct InspectOptions {
+    /// The node's directory, or a store that was set aside in it (damaged-1). The node must be stopped; it cannot start while this runs.
+    pub directory: PathBuf,
+    /// The kind of store in the directory. Default: the kind that its files belong to.
+    #[arg(long)]
+    pub store: Option<StoreKind>,
+    /// The group, if several groups of a process share the log.
+    #[arg(long, default_value_t = 0)]
+    pub group: u64,
+    /// Read the snapshots too, and verify every checksum. The log is always read and verified.
+    #[arg(long)]
+    pub verify: bool,
+    /// Print these entries: FROM..TO, the last one not included, or a single index.
+    #[arg(long)]
+    pub entries: Option<Range>,
+    /// Print JSON, for programs.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Reads the directory and prints its contents. `describe` describes single commands.
+///
+/// # Errors
+/// [`Failure`] if a node has the directory open, there is no store, or data is damaged. The report about the
+/// intact data is printed all the same.
+pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Failure> {
+    let directory = &options.directory;
+    let named = options.store.map(|kind| StoreConfig::new(kind, directory));
+    let Some(store) = named.or_else(|| StoreConfig::detect(directory)) else {
+        return Err(Failure::new(format!(
+            "{} holds no store: name the directory that a node's configuration names",
+            directory.display()
+        )));
+    };
+    let mut damage = Vec::new();
+    let mut stores = match store.open_group_read_only(GroupId::new(options.group)) {
+        Err(OpenError::Store { source, .. }) if source.is_damage() && options.group == 0 => {
+            damage.push(Damage::of(&source));
+            let remains = Remains::read(directory, None).and_then(Remains::into_stores);
+            remains.or_fail(|| source.to_string())?
+        }
+        opened => opened.map_err(|error| Failure::of(&error))?,
+    };
+    if let Some(range) = &options.entries {
+        return say_entries(&mut stores, range, describe, options.json);
+    }
+    let report = look(options, store.kind, &mut stores, damage)?;
+    match options.json {
+        true => {
+            let json = serde_json::to_string_pretty(&report);
+            say(format_args!(
+                "{}",
+                json.or_fail(|| "cannot write JSON".into())?
+            ));
+        }
+        false => say(format_args!("{report}")),
+    }
+    match report.damage.len() {
+        0 => Ok(()),
+        count => Err(Failure::new(format!(
+            "damaged places: {count}; keep the directory, and do not start the node on it. If no member has an \
+             intact log, `recover --from` joins the intact parts of several directories"
+        ))),
+    }
+}
+
+fn look(
+    options: &InspectOptions,
+    kind: StoreKind,
+    stores: &mut ReadOnlyStores,
+    mut damage: Vec<Damage>,
+) -> Result<Report, Failure> {
+    let cannot = || format!("cannot look into {}", options.directory.display());
+    // A damaged record does not hide the others.
+    let identity = kept(stores.record::<Identity>(), &mut damage).or_fail(cannot)?;
+    let vote = kept(stores.record::<HardState>(), &mut damage).or_fail(cannot)?;
+    let moved = kept(stores.record::<MigrationMarker>(), &mut damage).or_fail(cannot)?;
+    let snapshots = look_at_snapshots(stores, options.verify, &mut damage).or_fail(cannot)?;
+    let floor = options.directory.join("floor");
+    let floor = match floor.exists() {
+        true => kept(WatermarkRecord::read(&floor).map(Some), &mut damage).or_fail(cannot)?,
+        false => None,
+    };
+    let bounds = stores.bounds();
+    let Scan {
+        counts,
+        terms,
+        membership,
+    } = scan(stores, &mut damage).or_fail(cannot)?;
+    let newest = snapshots.first().map(|snapshot| snapshot.members.clone());
+    Ok(Report {
+        directory: options.directory.clone(),
+        store: kind.as_str(),
+        whose: identity.map(Whose::of),
+        term: vote.map(|vote| vote.term.get()),
+        vote: vote.and_then(|vote| vote.vote).map(NodeId::get),
+        moved: moved.map(|moved| report::told(&moved)),
+        purged: bounds.purged.into(),
+        last: bounds.last.into(),
+        floor: floor.map(Into::into),
+        counts,
+        terms,
+        membership: membership.or(newest),
+        snapshots,
+        verified: options.verify,
+        damage,
+    })
+}
+
+/// Records damage, and returns other errors.
+fn kept<T>(
+    read: Result<Option<T>, raft_core::store::StoreError>,
+    damage: &mut Vec<Damage>,
+) -> Result<Option<T>, raft_core::store::StoreError> {
+    match read {
+        Err(error) if error.is_damage() => {
+            damage.push(Damage::of(&error));
+            Ok(None)
+        }
+        read => read,
+    }
+}

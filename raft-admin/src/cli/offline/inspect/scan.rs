@@ -1,0 +1,194 @@
+//! Reads the log and the snapshots once, and continues after corrupt data.
+
+use std::io::{self, Read as _};
+
+use indicatif::ProgressBar;
+use raft_core::entry::{Entry, Payload};
+use raft_core::id::ChainLink;
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::store::{ReadOnlyStores, StoreError};
+
+use super::report::{Counts, Damage, Members, SnapshotReport, TermRange};
+use crate::cli::terminal::progress;
+
+/// The contents of the log.
+pub(super) struct Scan {
+    pub(super) counts: Counts,
+    pub(super) terms: Vec<TermRange>,
+    /// The last membership in the log.
+    pub(super) membership: Option<Members>,
+}
+
+/// Reads and verifies every entry and the chain between them, and records damage.
+pub(super) fn scan(
+    stores: &mut ReadOnlyStores,
+    damage: &mut Vec<Damage>,
+) -> Result<Scan, StoreError> {
+    let bounds = stores.bounds();
+    let mut scan = Scan {
+        counts: Counts::default(),
+        terms: Vec::new(),
+        membership: None,
+    };
+    let bar = progress(
+        "reading the log",
+        bounds.last.id.index.distance_from(bounds.purged.id.index),
+    );
+    let (mut range, mut last) = (bounds.range(), Some(bounds.purged));
+    // If a batch fails, its entries are read one by one, to find the damaged ones.
+    let mut alone = false;
+    while !range.is_empty() {
+        let end = if alone { range.start.next() } else { range.end };
+        match stores.read(range.start..end, BATCH_BYTES) {
+            Ok(entries) if !entries.is_empty() => {
+                for entry in entries {
+                    last = Some(scan.see(&entry, last, damage));
+                    range.start = range.start.next();
+                    bar.inc(1);
+                }
+            }
+            Err(error) if !is_about_entry(&error) => return Err(error),
+            _ if !alone => {
+                alone = true;
+                continue;
+            }
+            failed => {
+                let what = format!("entry {}", range.start);
+                let found = match failed {
+                    Err(error @ StoreError::Damaged { .. }) => Damage::of(&error),
+                    Err(error) => Damage::new(LOG, what, error.to_string()),
+                    Ok(_) => Damage::new(LOG, what, "it is not there".into()),
+                };
+                // The error of each entry in a gap names the whole gap.
+                if damage.last() != Some(&found) {
+                    damage.push(found);
+                }
+                // The chain is broken here, so the next entry is verified by itself.
+                last = None;
+                range.start = range.start.next();
+                alone = false;
+                bar.inc(1);
+            }
+        }
+    }
+    bar.finish_and_clear();
+    if last.is_some_and(|last| last != bounds.last) {
+        let detail = "the entry there is another one".into();
+        damage.push(Damage::new(
+            LOG,
+            format!("its end, {}", bounds.last),
+            detail,
+        ));
+    }
+    Ok(scan)
+}
+
+impl Scan {
+    fn see(
+        &mut self,
+        entry: &Entry,
+        last: Option<ChainLink>,
+        damage: &mut Vec<Damage>,
+    ) -> ChainLink {
+        if let Some(last) = last.filter(|last| !entry.follows(*last)) {
+            let detail = format!("it does not follow {last}");
+            damage.push(Damage::new(LOG, format!("entry {}", entry.id()), detail));
+        }
+        let bytes = entry.record_bytes() as u64;
+        let counts = &mut self.counts;
+        counts.entries += 1;
+        counts.bytes += bytes;
+        counts.largest_bytes = counts.largest_bytes.max(bytes);
+        match entry.payload() {
+            Payload::Command(_) => counts.commands += 1,
+            Payload::Blank => counts.blanks += 1,
+            Payload::Restoration { .. } => counts.restorations += 1,
+            Payload::Membership { membership, .. } => {
+                counts.memberships += 1;
+                self.membership = Some(Members::of(entry.id(), membership));
+            }
+            // The entry has a later version.
+            _ => {}
+        }
+        let (term, index) = (entry.term().get(), entry.index().get());
+        match self.terms.last_mut() {
+            Some(range) if range.term == term => range.last = index,
+            Some(_) | None => self.terms.push(TermRange {
+                term,
+                first: index,
+                last: index,
+            }),
+        }
+        entry.link()
+    }
+}
+
+/// Whether the error concerns one entry, and others may still be readable.
+fn is_about_entry(error: &StoreError) -> bool {
+    matches!(
+        error,
+        StoreError::Damaged { .. } | StoreError::Misuse { .. } | StoreError::Purged { .. }
+    )
+}
+
+/// Describes every snapshot. With `verify`, also reads each to its end.
+pub(super) fn look_at_snapshots(
+    stores: &ReadOnlyStores,
+    verify: bool,
+    damage: &mut Vec<Damage>,
+) -> Result<Vec<SnapshotReport>, StoreError> {
+    damage.extend(stores.damaged_snapshots()?.iter().map(Damage::of));
+    let list = stores.snapshots()?;
+    if verify {
+        let bar = progress("reading snapshots", list.iter().map(|meta| meta.size).sum());
+        for meta in &list {
+            if let Some(found) = read(stores, meta, &bar)? {
+                damage.push(found);
+            }
+        }
+        bar.finish_and_clear();
+    }
+    Ok(list.iter().map(report).collect())
+}
+
+fn report(meta: &SnapshotMeta) -> SnapshotReport {
+    SnapshotReport {
+        last: meta.header.last.into(),
+        bytes: meta.size,
+        checksum: format!("{:08x}", meta.checksum),
+        members: Members::of(meta.header.membership_at, &meta.header.membership),
+    }
+}
+
+/// Reads a snapshot to its end. The reader verifies the data.
+fn read(
+    stores: &ReadOnlyStores,
+    meta: &SnapshotMeta,
+    bar: &ProgressBar,
+) -> Result<Option<Damage>, StoreError> {
+    let mut data = match stores.open_snapshot(meta.id()) {
+        Ok((_, data)) => data,
+        Err(error) if error.is_damage() => return Ok(Some(Damage::of(&error))),
+        Err(error) => return Err(error),
+    };
+    let mut buffer = vec![0; PIECE_BYTES];
+    loop {
+        match data.read(&mut buffer) {
+            Ok(0) => return Ok(None),
+            Ok(count) => bar.inc(count as u64),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                let named = error.downcast::<StoreError>();
+                return Ok(Some(match named {
+                    Ok(named) => Damage::of(&named),
+                    Err(error) => Damage::new("snapshots", meta.to_string(), error.to_string()),
+                }));
+            }
+            Err(error) => return Err(StoreError::io("snapshots", "read")(error)),
+        }
+    }
+}
+
+const PIECE_BYTES: usize = 256 << 10;
+const LOG: &str = "the log";
+const BATCH_BYTES: usize = 1 << 20;

@@ -1,0 +1,49 @@
+//! The commands for stopped nodes, as a part of any command line.
+
+#[cfg(feature = "certs")]
+pub mod certs;
+pub mod inspect;
+pub mod migrate;
+pub mod recover;
+mod salvage;
+
+pub use inspect::entries::DescribeCommand;
+
+use clap::Subcommand;
+
+use self::inspect::InspectOptions;
+use self::migrate::MigrateOptions;
+use self::recover::RecoverOptions;
+use crate::cli::failure::Failure;
+
+/// Commands for the directory of a stopped node.
+#[derive(Clone, Debug, Subcommand)]
+pub enum OfflineCommand {
+    /// Show the data of a stopped node, without changing it.
+    Inspect(InspectOptions),
+    /// Move a stopped node's data to another kind of store, and verify it. If it is interrupted, repeat it
+    /// to continue.
+    Migrate(MigrateOptions),
+    /// Recover a group whose majority is lost for ever: shows what would be lost, and does nothing without
+    /// `--yes`.
+    Recover(RecoverOptions),
+    /// Create certificates for the nodes of a cluster, and an authority that signs them.
+    #[cfg(feature = "certs")]
+    Certs(certs::CertsOptions),
+}
+
+impl OfflineCommand {
+    /// Carries out the command. `describe` describes the commands in the log.
+    ///
+    /// # Errors
+    /// [`Failure`] says what was not done, and gives the remedy.
+    pub fn run(&self, describe: DescribeCommand) -> Result<(), Failure> {
+        match self {
+            Self::Inspect(options) => inspect::run(options, describe),
+            Self::Migrate(options) => migrate::run(options),
+            Self::Recover(options) => recover::run(options),
+            #[cfg(feature = "certs")]
+            Self::Certs(options) => certs::run(options),
+        }
+    }
+}

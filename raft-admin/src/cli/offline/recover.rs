@@ -1,0 +1,350 @@
+//! `recover`: the offline recovery of a group that has lost its majority for ever.
+
+use std::fs;
+use std::io::Write as _;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use raft_backends::{StoreConfig, StoreKind};
+use raft_core::address::AddressForm;
+use raft_core::id::{LogIndex, NodeId};
+use raft_core::membership::Membership;
+use raft_core::recover::{
+    JoinedLog, MembershipFile, RecoverError, RecoveryPlan, Remains, follow, force_membership, join,
+    plan, plan_read_only,
+};
+use raft_core::store::{ProtectiveStop, StableRecord as _, Stores};
+use raft_core::{FormerIncarnations, Identity};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::salvage;
+use crate::cli::failure::{Failure, OrFail};
+use crate::cli::terminal::{program, say};
+
+/// The node to recover, and the new members.
+#[derive(Clone, Debug, Args)]
+pub struct RecoverOptions {
+    /// The directory of the node that survived. The node must be stopped.
+    directory: PathBuf,
+    /// The new members: [{"id": 1, "address": "host:port", "voter": true}, ...]. Without it, this node
+    /// continues alone. Name only nodes that you are going to start.
+    #[arg(long)]
+    membership: Option<PathBuf>,
+    /// Members whose disks are gone or were replaced, though they belong to the new members too: 2,3.
+    #[arg(long, value_delimiter = ',', value_name = "NODES")]
+    new_disks: Vec<u64>,
+    /// The directory of a different member, or a copy of it. Its intact entries and snapshots are joined with this node's,
+    /// also if its log is corrupt or was set aside. It is only read. May be given several times.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["follow", "resume"])]
+    from: Vec<PathBuf>,
+    /// Recover although the joined log lacks entries. Everything from the first missing entry on is lost.
+    #[arg(long, conflicts_with_all = ["follow", "resume"])]
+    accept_loss: bool,
+    /// Another member, with its data or with an empty directory: take part in the recovery that wrote this
+    /// plan.
+    #[arg(long, value_name = "PLAN", conflicts_with_all = ["membership", "new_disks"])]
+    follow: Option<PathBuf>,
+    /// With --follow and an empty directory: the number of the node that begins here.
+    #[arg(long, requires = "follow")]
+    node: Option<u64>,
+    /// With --follow and an empty directory: the store of the new node, as in its configuration.
+    #[arg(long, requires = "follow")]
+    store: Option<StoreKind>,
+    /// The node had stopped to protect its data, and the cause is mended: let it start again on its present
+    /// data.
+    #[arg(long, conflicts_with_all = ["membership", "new_disks", "follow"])]
+    resume: bool,
+    /// Print the plan as JSON.
+    #[arg(long)]
+    json: bool,
+    /// Carry out the recovery. Without this, nothing is changed.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Shows the plan, and carries it out with `--yes`.
+///
+/// # Errors
+/// [`Failure`] if the stores or the files cannot be used, or do not belong together.
+pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
+    if Remains::is_set_aside(&options.directory) {
+        return Err(Failure::new(format!(
+            "{} was set aside by a rebuild: name the node's directory around it, and it is read too",
+            options.directory.display()
+        )));
+    }
+    if let Some(path) = &options.follow {
+        return follow_plan(options, &read(path)?);
+    }
+    let Some(store) = StoreConfig::detect(&options.directory) else {
+        let directory = options.directory.display();
+        return Err(Failure::new(format!(
+            "{directory} holds no store: there is nothing to recover"
+        )));
+    };
+    if options.resume {
+        return resume(options, &store);
+    }
+    let membership = match &options.membership {
+        Some(path) => Some(read::<MembershipFile>(path)?.membership()),
+        None => None,
+    };
+    let membership = membership.transpose();
+    let membership = membership.or_fail(|| "the new membership cannot be".into())?;
+    if let Some(membership) = &membership {
+        // The transport is not known here, so only the rules for every address apply.
+        let checked = AddressForm::Opaque.check_members(membership, None);
+        checked.or_fail(|| "the new membership cannot be".into())?;
+    }
+    let joined = joined_log(options, &store)?;
+    let mut new_disks: Vec<NodeId> = options.new_disks.iter().copied().map(NodeId::new).collect();
+    new_disks.extend(joined.iter().flat_map(JoinedLog::new_disks));
+    if let Some(joined) = &joined {
+        told(options.json, joined.to_string().trim_end())?;
+    }
+    let mut stores = match &joined {
+        Some(joined) => joined.preview().or_fail(cannot_recover)?,
+        None => store.open_read_only().map_err(|it| Failure::of(&it))?,
+    };
+    let preview = plan_read_only(&mut stores, membership.clone()).or_fail(cannot_recover)?;
+    let preview = preview.with_new_disks(new_disks);
+    drop(stores);
+    if options.yes {
+        return carry_out(options, &store, joined, &preview, membership);
+    }
+    print(&preview, joined.as_ref(), options.json)?;
+    told(
+        options.json,
+        "nothing was changed: repeat with --yes to do it. That chooses another epoch",
+    )
+}
+
+/// The joined log, if there are directories to join, or the node's own store cannot be used as it is.
+fn joined_log(options: &RecoverOptions, store: &StoreConfig) -> Result<Option<JoinedLog>, Failure> {
+    if options.from.is_empty() && !salvage::has_lost_data(store)? {
+        return Ok(None);
+    }
+    let own = salvage::read_with_set_aside(&store.directory)?;
+    salvage::join(own, &options.from).map(Some)
+}
+
+/// Opens the node's stores, with the joined log in them. A corrupt store is set aside first.
+fn open_joined(
+    options: &RecoverOptions,
+    store: &StoreConfig,
+    joined: &mut JoinedLog,
+) -> Result<Stores, Failure> {
+    let check = |joined: &JoinedLog| match joined.missing().first() {
+        Some(gap) if !options.accept_loss => Err(Failure::new(format!(
+            "the group is not recovered: entry {} is intact in none of these directories. Add those of the other \
+             members with --from, or give up the log from there on with --accept-loss",
+            gap.start
+        ))),
+        Some(_) | None => Ok(()),
+    };
+    check(joined)?;
+    if joined.needs_rebuild() {
+        let rebuilt = store.rebuild("a recovery has found the store corrupt");
+        drop(rebuilt.map_err(|error| Failure::of(&error))?);
+        let own = salvage::read_with_set_aside(&store.directory)?;
+        *joined = salvage::join(own, &options.from)?;
+        check(joined)?;
+    }
+    let mut stores = open(store)?;
+    joined.write_to(&mut stores).or_fail(not_recovered)?;
+    Ok(stores)
+}
+
+fn carry_out(
+    options: &RecoverOptions,
+    store: &StoreConfig,
+    mut joined: Option<JoinedLog>,
+    preview: &RecoveryPlan,
+    membership: Option<Membership>,
+) -> Result<(), Failure> {
+    let unchanged = "nothing was changed (--new-disks names disks that are gone or were replaced)";
+    preview.check_lost().or_fail(|| unchanged.into())?;
+    let mut stores = match &mut joined {
+        Some(joined) => open_joined(options, store, joined)?,
+        None => open(store)?,
+    };
+    let plan = plan(&stores, membership).or_fail(cannot_recover)?;
+    let plan = plan.with_new_disks(preview.new_disks.iter().copied());
+    // The other members need the plan, so it is written before the epoch begins.
+    let file = plan_file(&options.directory, &plan)?;
+    let written = fs::write(&file, json(&plan, None)?);
+    written.or_fail(|| {
+        format!(
+            "the group is not recovered: cannot write {}",
+            file.display()
+        )
+    })?;
+    force_membership(&mut stores, &plan).or_fail(not_recovered)?;
+    print(&plan, joined.as_ref(), options.json)?;
+    told(options.json, &next_steps(&plan, &file, store.kind))
+}
+
+fn not_recovered() -> String {
+    "the group is not recovered: repeat the command".into()
+}
+
+/// The file for the plan. It is beside the node's directory, which belongs to the store.
+fn plan_file(directory: &Path, plan: &RecoveryPlan) -> Result<PathBuf, Failure> {
+    let directory = std::path::absolute(directory);
+    let directory = directory.or_fail(|| "cannot tell where the plan goes".into())?;
+    Ok(directory.with_file_name(format!("recovery-{}.json", plan.epoch)))
+}
+
+/// The next steps for the operator, each with its command.
+fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreKind) -> String {
+    let (own, epoch) = (plan.found.identity.node, plan.epoch);
+    let mut steps = format!("done: node {own} begins recovery epoch {epoch}. Next:\n");
+    let mut step = |words: String| steps.extend(["  ", &words, "\n"]);
+    let is_member = |node: &NodeId| plan.membership.contains(*node);
+    for (lost, address) in plan.lost.iter().filter(|(node, _)| !is_member(node)) {
+        step(format!(
+            "keep node {lost} ({address}) off, or move its directory aside: it may not run with its old data"
+        ));
+    }
+    let others = plan.membership.members().iter();
+    for (node, member) in others.filter(|(node, _)| **node != own) {
+        step(format!(
+            "on node {node} ({}): {} recover ITS-DIRECTORY --follow {} --yes",
+            member.address,
+            program(),
+            file.display()
+        ));
+    }
+    step("start every member".into());
+    step(format!(
+        "before a node is added later, also with an old number and an empty directory: {} recover ITS-DIRECTORY \
+         --follow {} --node NUMBER --store {store} --yes",
+        program(),
+        file.display()
+    ));
+    steps.truncate(steps.trim_end().len());
+    steps
+}
+
+/// Writes bytes unchanged.
+fn put_out(bytes: &[u8]) -> Result<(), Failure> {
+    let mut out = std::io::stdout().lock();
+    out.write_all(bytes)
+        .and_then(|()| out.flush())
+        .or_fail(|| "cannot write the output".into())
+}
+
+fn cannot_recover() -> String {
+    "cannot recover".into()
+}
+
+fn print(plan: &RecoveryPlan, joined: Option<&JoinedLog>, as_json: bool) -> Result<(), Failure> {
+    match as_json {
+        true => put_out(&json(plan, joined)?),
+        false => put_out(plan.to_string().as_bytes()),
+    }
+}
+
+fn json(plan: &RecoveryPlan, joined: Option<&JoinedLog>) -> Result<Vec<u8>, Failure> {
+    #[derive(Serialize)]
+    struct Printed<'a> {
+        #[serde(flatten)]
+        plan: &'a RecoveryPlan,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        missing: Option<&'a [Range<LogIndex>]>,
+    }
+    let missing = joined.map(JoinedLog::missing);
+    let json = serde_json::to_vec_pretty(&Printed { plan, missing });
+    let json = json.or_fail(|| "cannot write the plan".into());
+    json.map(|json| [json.as_slice(), b"\n"].concat())
+}
+
+fn follow_plan(options: &RecoverOptions, plan: &RecoveryPlan) -> Result<(), Failure> {
+    let (first, epoch) = (plan.found.identity.node, plan.epoch);
+    let store = match (StoreConfig::detect(&options.directory), options.store) {
+        (Some(there), _) => there,
+        (None, Some(kind)) if kind.is_durable() => StoreConfig::new(kind, &options.directory),
+        (None, _) => {
+            return Err(Failure::new(format!(
+                "{} holds no store: say with --node and --store which node begins there, and on which store",
+                options.directory.display()
+            )));
+        }
+    };
+    if !options.yes {
+        let words = format!(
+            "this node would follow node {first} into recovery epoch {epoch}. Nothing was changed: repeat \
+             with --yes to do it"
+        );
+        return told(false, &words);
+    }
+    let stores = match store.open() {
+        Err(error) if error.is_damage() => store.rebuild(&error.to_string()),
+        opened => opened,
+    };
+    let mut stores = stores.map_err(|error| Failure::of(&error))?;
+    let node = options.node.map(NodeId::new).or_else(|| owner(&stores));
+    let followed = match (follow(&mut stores, plan), node) {
+        (Err(RecoverError::Empty), Some(node)) => join(&mut stores, plan, node),
+        (Err(RecoverError::Empty), None) => {
+            let text = "the store is empty: say with --node which node begins there";
+            return Err(Failure::new(text));
+        }
+        (followed, _) => followed,
+    };
+    followed.or_fail(|| format!("cannot follow node {first}"))?;
+    let own = name(&stores);
+    let words =
+        format!("done: {own} follows node {first} into recovery epoch {epoch}. Next: start it");
+    told(false, &words)
+}
+
+/// The owner of these stores, or of the corrupt ones that they replace.
+fn owner(stores: &Stores) -> Option<NodeId> {
+    let stable = stores.stable.as_ref();
+    let former = || FormerIncarnations::load(stable).ok()??.identity;
+    let identity = Identity::load(stable).ok()?.or_else(former)?;
+    Some(identity.node)
+}
+
+fn name(stores: &Stores) -> String {
+    owner(stores).map_or("this node".into(), |node| format!("node {node}"))
+}
+
+/// Lets a node start again that had stopped to protect its data.
+fn resume(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure> {
+    if !options.yes {
+        let words = "the node would start again as it is: repeat with --yes to allow it";
+        return told(false, words);
+    }
+    let mut stores = open(store)?;
+    let own = name(&stores);
+    let settled = ProtectiveStop::settle(stores.stable.as_mut());
+    let words = match settled.or_fail(|| format!("{own} may not start yet"))? {
+        Some(reason) => format!(
+            "done: {own} may start again, though it had stopped because {reason}. Next: start it"
+        ),
+        None => format!("{own} had not stopped to protect its data: nothing was changed"),
+    };
+    told(false, &words)
+}
+
+fn open(store: &StoreConfig) -> Result<Stores, Failure> {
+    let stores = store.open();
+    stores.map_err(|error| Failure::of(&error))
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
+    let text = fs::read(path).or_fail(|| format!("cannot read {}", path.display()))?;
+    serde_json::from_slice(&text).or_fail(|| format!("cannot use {}", path.display()))
+}
+
+/// Prints the result, unless the output is for a program.
+fn told(json: bool, words: &str) -> Result<(), Failure> {
+    if !json {
+        say(format_args!("{words}"));
+    }
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! Carries out the commands for running nodes.
+
+use std::time::Duration;
+
+use raft_core::membership::Priority;
+use serde_json::Value;
+use tokio::time::sleep;
+
+use super::client::Session;
+use crate::api::{ChangeRequest, Changed, TransferRequest, Transferred};
+use crate::cli::failure::Failure;
+use crate::cli::terminal::progress;
+
+pub(super) async fn change(
+    session: &Session<'_>,
+    change: &ChangeRequest,
+    done: &str,
+) -> Result<(), Failure> {
+    let changed = tokio::select! {
+        changed = session.command("/members", change) => changed,
+        () = show_progress(session, change) => return Ok(()), // It has no end.
+    };
+    let changed = changed?;
+    let Changed { index, term } = changed;
+    session.tell(&changed, &format_args!("{done} (entry {index}.{term})"))
+}
+
+/// Shows at a terminal how much of the log the new members have, until it is dropped.
+async fn show_progress(session: &Session<'_>, change: &ChangeRequest) {
+    let added = change.add.iter().map(|member| member.id);
+    let joining: Vec<u64> = added.chain(change.promote.iter().copied()).collect();
+    let bar = progress("entries to new members", 0);
+    loop {
+        sleep(LOOK_EVERY).await;
+        let Ok((cluster, _)) = session.cluster().await else {
+            continue;
+        };
+        let Some(leader) = cluster.leader() else {
+            continue;
+        };
+        let members = leader.members.iter();
+        let joining = members.filter(|member| joining.contains(&member.id));
+        let matched = joining.filter_map(|member| Some(member.progress.as_ref()?.matched));
+        if let Some(least) = matched.min() {
+            bar.set_length(leader.last);
+            bar.set_position(least);
+        }
+    }
+}
+
+pub(super) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure> {
+    let (before, _) = session.cluster().await?;
+    let report = before.newest();
+    let report = report.ok_or_else(|| Failure::new(before.health.to_string()))?;
+    let member = report.members.iter().find(|member| member.id == id);
+    let member = member.ok_or_else(|| Failure::new(format!("node {id} is no member")))?;
+    let lowest = ChangeRequest {
+        set_priority: vec![(id, Priority::LEAST)],
+        ..ChangeRequest::default()
+    };
+    let changed: Changed = session.command("/members", &lowest).await?;
+    let mut text = String::new();
+    if before.leader().is_none_or(|leader| leader.id == id) {
+        let to = TransferRequest::default();
+        let Transferred { leader } = session.command("/transfer", &to).await?;
+        text = format!("node {leader} leads\n");
+    }
+    text += &format!("node {id} leads only if no other node can. To undo this: priority {id} ");
+    text += &member.priority.to_string();
+    session.tell(&changed, &text)
+}
+
+pub(super) async fn found(session: &Session<'_>) -> Result<(), Failure> {
+    session.command::<()>("/found", &()).await?;
+    session.tell(&(), &"the group is founded")
+}
+
+pub(super) async fn snapshot(session: &Session<'_>) -> Result<(), Failure> {
+    let taken: Value = session.command("/snapshot", &()).await?;
+    session.tell(&taken, &format_args!("the snapshot is taken: {taken}"))
+}
+
+pub(super) async fn transfer(session: &Session<'_>, to: Option<u64>) -> Result<(), Failure> {
+    let to = TransferRequest { to };
+    let done: Transferred = session.command("/transfer", &to).await?;
+    session.tell(&done, &format_args!("node {} leads", done.leader))
+}
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -1,0 +1,520 @@
+//! Sends requests to nodes, and finds the leader among them.
+
+use std::fmt::Display;
+use std::future::Future;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::Request;
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::request::Builder;
+use axum::http::{HeaderValue, Method, StatusCode};
+use axum::response::Response;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use futures_util::future::join_all;
+use raft_core::node::BackupDescription;
+use raft_core::units::HumanDuration;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::api::Problem;
+use crate::cli::failure::{Failure, OrFail as _};
+use crate::cli::terminal::say;
+use crate::health::ClusterReport;
+use crate::http::watchdog::{SILENCE_MAX, while_alive};
+use crate::http::{HttpClient, TlsConfig};
+
+/// The nodes to ask, the proof of the client's rights, and the time limit.
+#[derive(Clone, Debug, Args)]
+pub struct AdminClient {
+    /// The admin API of any nodes: http://HOST:PORT/PATH,... Several are tried one after the other.
+    #[arg(long, env = "RAFT_NODES", value_delimiter = ',', required = true)]
+    nodes: Vec<String>,
+    #[command(flatten)]
+    proof: ClientProof,
+    /// How long to wait. By default 30s for a leader, and for the end of the work as long as it takes.
+    #[arg(long)]
+    within: Option<HumanDuration>,
+    /// Print JSON, for programs.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    overrides: RestoreOverrides,
+}
+
+/// The proof of a client's rights, as options of a command line.
+#[derive(Clone, Debug, Default, Args)]
+pub struct ClientProof {
+    /// The token, if the API requires one.
+    #[arg(long, env = "RAFT_TOKEN", hide_env_values = true)]
+    pub token: Option<String>,
+    /// The certificate of the authority that the nodes trust (PEM), for https.
+    #[arg(long, env = "RAFT_CA")]
+    pub ca: Option<PathBuf>,
+    /// Your certificate (PEM), if the API requires one.
+    #[arg(long, env = "RAFT_CERT", requires_all = ["private_key", "ca"])]
+    pub cert: Option<PathBuf>,
+    /// The private key of your certificate (PEM).
+    #[arg(id = "private_key", long = "key", env = "RAFT_KEY", requires = "cert")]
+    pub key: Option<PathBuf>,
+}
+
+/// The options of `restore` that skip a check.
+///
+/// `OnlineCommand` is exhaustive, so its variant cannot have fields for them. The variant declares
+/// [`Self::arguments`], and its `AdminClient` reads them. For all other commands they are off.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RestoreOverrides {
+    any_cluster: bool,
+    any_kind: bool,
+}
+
+const ANY_CLUSTER: &str = "any-cluster";
+const ANY_KIND: &str = "any-kind";
+
+impl RestoreOverrides {
+    pub(super) fn arguments() -> [Arg; 2] {
+        let flag = |name| Arg::new(name).long(name).action(ArgAction::SetTrue);
+        [
+            flag(ANY_CLUSTER)
+                .help("Accept a backup of a different cluster, for instance in a disaster recovery drill"),
+            flag(ANY_KIND).help(
+                "Accept a backup of a different kind of state machine. Only for a machine that was renamed: \
+                 a state that the machine cannot read can stop every node permanently",
+            ),
+        ]
+    }
+
+    pub(super) fn apply(self, mut backup: BackupDescription) -> BackupDescription {
+        if self.any_cluster {
+            backup = backup.for_any_cluster();
+        }
+        if self.any_kind {
+            backup = backup.for_any_kind();
+        }
+        backup
+    }
+}
+
+impl FromArgMatches for RestoreOverrides {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_set = |name| matches!(matches.try_get_one(name), Ok(Some(&true)));
+        Ok(Self {
+            any_cluster: is_set(ANY_CLUSTER),
+            any_kind: is_set(ANY_KIND),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for RestoreOverrides {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
+}
+
+/// A client that is ready to send requests.
+pub(super) struct Session<'a> {
+    options: &'a AdminClient,
+    http: HttpClient,
+    token: Option<HeaderValue>,
+}
+
+/// The result of one request to one node.
+enum Answer<T> {
+    Done(T),
+    /// The request failed here, but another node may carry it out.
+    Elsewhere(Failure),
+    /// No node will carry out the request.
+    Refused(Failure),
+}
+
+impl<T> Answer<T> {
+    fn into_result(self) -> Result<T, Failure> {
+        match self {
+            Self::Done(value) => Ok(value),
+            Self::Elsewhere(failure) | Self::Refused(failure) => Err(failure),
+        }
+    }
+
+    /// Goes on with the value, if there is one.
+    async fn and_then<U>(self, next: impl AsyncFnOnce(T) -> Answer<U>) -> Answer<U> {
+        match self {
+            Self::Done(value) => next(value).await,
+            Self::Elsewhere(failure) => Answer::Elsewhere(failure),
+            Self::Refused(failure) => Answer::Refused(failure),
+        }
+    }
+}
+
+/// The time for looking at a node.
+const LOOK_WITHIN: Duration = Duration::from_secs(3);
+/// The time to find a leader.
+const LEADER_WITHIN: Duration = Duration::from_secs(30);
+/// An election takes a few of these pauses.
+const PAUSE: Duration = Duration::from_millis(200);
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+impl AdminClient {
+    /// A client of these nodes. Each is the URL of an admin API: http://HOST:PORT/PATH.
+    pub fn new(nodes: Vec<String>, proof: ClientProof, within: Duration) -> Self {
+        Self {
+            nodes,
+            proof,
+            within: Some(HumanDuration(within)),
+            json: false,
+            overrides: RestoreOverrides::default(),
+        }
+    }
+
+    /// Prints results as JSON.
+    #[must_use]
+    pub fn json(mut self, json: bool) -> Self {
+        self.json = json;
+        self
+    }
+
+    pub(super) fn open(&self) -> Result<Session<'_>, Failure> {
+        Ok(Session {
+            options: self,
+            http: self.proof.http()?,
+            token: self.proof.authorization()?,
+        })
+    }
+}
+
+impl ClientProof {
+    /// The proof by the certificate of a node.
+    pub fn of_node(files: &TlsConfig) -> Self {
+        Self {
+            token: None,
+            ca: Some(files.authorities.clone()),
+            cert: Some(files.certificate.clone()),
+            key: Some(files.key.clone()),
+        }
+    }
+
+    /// A client that shows the certificate, if there is one.
+    ///
+    /// # Errors
+    /// [`Failure`] names the file that cannot be used.
+    pub fn http(&self) -> Result<HttpClient, Failure> {
+        let own = self.cert.as_deref().zip(self.key.as_deref());
+        match &self.ca {
+            Some(authority) => HttpClient::trusting(authority, own)
+                .or_fail(|| "cannot use the certificates".into()),
+            None => Ok(HttpClient::new()),
+        }
+    }
+
+    /// The value of the header `Authorization`, if there is a token.
+    ///
+    /// # Errors
+    /// [`Failure`] for a token that no header can have.
+    pub fn authorization(&self) -> Result<Option<HeaderValue>, Failure> {
+        let token = self.token.as_ref();
+        let token = token.map(|token| HeaderValue::try_from(format!("Bearer {token}")));
+        token.transpose().or_fail(|| "this is no token".into())
+    }
+}
+
+impl Session<'_> {
+    /// The group as all these nodes see it, and the nodes that have not answered.
+    ///
+    /// Fails if the nodes refuse to tell, for instance for a wrong token. That says nothing about the group.
+    pub(super) async fn cluster(&self) -> Result<(ClusterReport, Vec<(&str, Failure)>), Failure> {
+        let nodes = self.options.nodes.iter();
+        let asked = nodes.map(async |node| {
+            let report = self.get::<ClusterReport>(node, "/cluster").await;
+            (node.as_str(), report)
+        });
+        let answers = join_all(asked).await;
+        let is_known = answers.iter().any(|(_, it)| matches!(it, Answer::Done(_)));
+        let (mut views, mut failures) = (Vec::new(), Vec::new());
+        for (node, answer) in answers {
+            match answer {
+                Answer::Done(report) => views.extend(report.nodes),
+                Answer::Refused(failure) if !is_known => return Err(failure),
+                Answer::Elsewhere(failure) | Answer::Refused(failure) => {
+                    failures.push((node, failure));
+                }
+            }
+        }
+        Ok((ClusterReport::new(views), failures))
+    }
+
+    /// The checks that `restore` is to skip.
+    pub(super) fn overrides(&self) -> RestoreOverrides {
+        self.options.overrides
+    }
+
+    /// Whether the results are for a program.
+    pub(super) fn is_for_program(&self) -> bool {
+        self.options.json
+    }
+
+    /// Prints the result: as JSON for programs, and as text for people.
+    pub(super) fn tell(&self, result: &impl Serialize, text: &dyn Display) -> Result<(), Failure> {
+        if !self.is_for_program() {
+            say(format_args!("{text}"));
+            return Ok(());
+        }
+        let json = serde_json::to_value(result).or_fail(|| "cannot encode the result".into())?;
+        say(format_args!("{json:#}"));
+        Ok(())
+    }
+
+    /// The URLs of the nodes that were given.
+    pub(super) fn nodes(&self) -> &[String] {
+        &self.options.nodes
+    }
+
+    /// Lets the leader carry out `request`. Repeats it until there is a leader.
+    ///
+    /// Fails if the request was refused, if its outcome is unknown, or if no leader was found in time.
+    pub(super) async fn command<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: &impl Serialize,
+    ) -> Result<T, Failure> {
+        let body = serde_json::to_vec(request).or_fail(|| "cannot encode the request".into())?;
+        let body = Bytes::from(body);
+        self.at_the_leader(async |node| self.exchange(node, path, body.clone()).await)
+            .await
+    }
+
+    /// Lets one node carry out `request`.
+    pub(super) async fn post<T: DeserializeOwned>(
+        &self,
+        node: &str,
+        path: &str,
+        request: &impl Serialize,
+    ) -> Result<T, Failure> {
+        let body = serde_json::to_vec(request).or_fail(|| "cannot encode the request".into())?;
+        self.exchange(node, path, Bytes::from(body))
+            .await
+            .into_result()
+    }
+
+    /// Sends JSON to one node, and waits for the whole answer.
+    async fn exchange<T: DeserializeOwned>(
+        &self,
+        node: &str,
+        path: &str,
+        body: Bytes,
+    ) -> Answer<T> {
+        let request = Request::post(path).header(CONTENT_TYPE, "application/json");
+        self.change(node, request, Body::from(body)).await
+    }
+
+    /// Sends a request that changes something, and waits for the whole answer.
+    async fn change<T: DeserializeOwned>(
+        &self,
+        node: &str,
+        request: Builder,
+        body: Body,
+    ) -> Answer<T> {
+        let exchange = async {
+            let read = async |answer| {
+                json(node, answer)
+                    .await
+                    .map_or_else(Answer::Refused, Answer::Done)
+            };
+            self.send(node, request, body).await.and_then(read).await
+        };
+        // A new member may need hours for all data.
+        let Some(HumanDuration(within)) = self.options.within else {
+            return exchange.await;
+        };
+        let answer = timeout(within, exchange).await;
+        answer.unwrap_or_else(|_| {
+            let text = format!("{node} has not answered within {within:?}. {MAY_BE_DONE}");
+            Answer::Refused(Failure::new(text))
+        })
+    }
+
+    /// Sends a body that cannot be sent twice. It goes to the leader, or to a node that can pass it on.
+    pub(super) async fn upload<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: Body,
+    ) -> Result<T, Failure> {
+        let finds_leader = async |node: &str| {
+            // Only the leader itself, and a node that can pass requests on to it, have its report.
+            let reaches = async |cluster: ClusterReport| match cluster.leader() {
+                Some(_) => Answer::Done(node.to_owned()),
+                None => {
+                    Answer::Elsewhere(Failure::new(format!("{node} does not reach the leader")))
+                }
+            };
+            self.get(node, "/cluster").await.and_then(reaches).await
+        };
+        let node = self.at_the_leader(finds_leader).await?;
+        self.change(&node, Request::post(path), body)
+            .await
+            .into_result()
+    }
+
+    /// Lets `receive` read the answer of the first node that gives one. Fails if that node freezes meanwhile.
+    pub(super) async fn download<T>(
+        &self,
+        path: &str,
+        receive: impl AsyncFnOnce(Response) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let begin = async |node: &str| {
+            let answer = self.send(node, Request::get(path), Body::empty()).await;
+            answer
+                .and_then(async |answer| Answer::Done((node.to_owned(), answer)))
+                .await
+        };
+        let (node, answer) = self.at_the_leader(begin).await?;
+        let received = while_alive(&self.http, &node, receive(answer)).await;
+        received.or_fail(|| "the answer has broken off".into())?
+    }
+
+    /// Returns what one node shows.
+    pub(super) async fn look<T: DeserializeOwned>(
+        &self,
+        node: &str,
+        path: &str,
+    ) -> Result<T, Failure> {
+        self.get(node, path).await.into_result()
+    }
+
+    async fn get<T: DeserializeOwned>(&self, node: &str, path: &str) -> Answer<T> {
+        let exchange = async {
+            let read = async |answer| {
+                json(node, answer)
+                    .await
+                    .map_or_else(Answer::Elsewhere, Answer::Done)
+            };
+            self.send(node, Request::get(path), Body::empty())
+                .await
+                .and_then(read)
+                .await
+        };
+        let answer = timeout(LOOK_WITHIN, exchange).await;
+        answer.unwrap_or_else(|_| {
+            let text = format!("{node} has not answered within {LOOK_WITHIN:?}");
+            Answer::Elsewhere(Failure::new(text))
+        })
+    }
+
+    async fn at_the_leader<T>(
+        &self,
+        mut act: impl AsyncFnMut(&str) -> Answer<T>,
+    ) -> Result<T, Failure> {
+        let began = Instant::now();
+        let within = self
+            .options
+            .within
+            .map_or(LEADER_WITHIN, |HumanDuration(within)| within);
+        loop {
+            let mut last = None;
+            for node in &self.options.nodes {
+                match act(node).await {
+                    Answer::Done(value) => return Ok(value),
+                    Answer::Refused(failure) => return Err(failure),
+                    Answer::Elsewhere(failure) => last = Some(failure),
+                }
+            }
+            if began.elapsed() >= within {
+                let last = last.map_or(String::new(), |last| format!(" ({last})"));
+                return Err(Failure::new(format!(
+                    "nothing was done: none of these nodes leads, or its leader is not ready{last}"
+                )));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn send(&self, node: &str, request: Builder, body: Body) -> Answer<Response> {
+        let path = request
+            .uri_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        let url = format!("{}{path}", node.trim_end_matches('/'));
+        let mut request = match request.uri(url).body(body) {
+            Ok(request) => request,
+            Err(error) => return Answer::Refused(Failure::new(format!("{node}: {error}"))),
+        };
+        if let Some(token) = &self.token {
+            request.headers_mut().insert(AUTHORIZATION, token.clone());
+        }
+        let only_reads = request.method() == Method::GET;
+        let lost = match while_alive(&self.http, node, Box::pin(self.http.send(request))).await {
+            Ok(Ok(answer)) if answer.status() == StatusCode::OK => return Answer::Done(answer),
+            Ok(Ok(answer)) => return refusal(node, answer, only_reads).await,
+            Ok(Err(error)) if error.is_unsent => return Answer::Elsewhere(Failure::of(&error)),
+            Ok(Err(error)) => Failure::of(&error),
+            Err(frozen) => Failure::of(&frozen),
+        };
+        match only_reads {
+            true => Answer::Elsewhere(lost),
+            false => Answer::Refused(Failure::new(format!("{lost}. {MAY_BE_DONE}"))),
+        }
+    }
+}
+
+const MAY_BE_DONE: &str = "What was asked for may still be carried out: see `status`";
+
+async fn refusal<T>(node: &str, answer: Response, only_reads: bool) -> Answer<T> {
+    let status = answer.status();
+    // One node may be unable to show what another one can. Rights are the same everywhere.
+    let lacks_right = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+    let failed = match only_reads && !lacks_right {
+        true => Answer::Elsewhere,
+        false => Answer::Refused,
+    };
+    match json::<Problem>(node, answer).await {
+        Ok(problem)
+            if matches!(
+                problem.code.as_str(),
+                "not_leader" | "stopped" | "unavailable"
+            ) =>
+        {
+            Answer::Elsewhere(Failure::of(&problem))
+        }
+        Ok(problem) => failed(Failure::of(&problem)),
+        Err(_) => {
+            let text =
+                format!("{node} answers with {status}: is that the address of the admin API?");
+            failed(Failure::new(text))
+        }
+    }
+}
+
+async fn json<T: DeserializeOwned>(node: &str, answer: Response) -> Result<T, Failure> {
+    let body = timeout(SILENCE_MAX, to_bytes(answer.into_body(), ANSWER_BYTES_MAX)).await;
+    let broken = || format!("the answer of {node} has broken off");
+    let body = body.or_fail(broken)?.or_fail(broken)?;
+    serde_json::from_slice(&body)
+        .or_fail(|| format!("{node} has given another answer than expected"))
+}
+
+/// Runs a command to its end, also if the caller is within a Tokio runtime.
+pub(super) fn block_on<T: Send, F: Future<Output = T>>(
+    command: impl FnOnce() -> F + Send,
+) -> Result<T, Failure> {
+    let run = || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        runtime.map(|runtime| runtime.block_on(command()))
+    };
+    let ended = std::thread::scope(|scope| scope.spawn(run).join());
+    match ended {
+        Ok(ended) => ended.or_fail(|| "cannot start".into()),
+        Err(panic) => std::panic::resume_unwind(panic),
+    }
+}

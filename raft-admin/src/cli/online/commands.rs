@@ -1,0 +1,319 @@
+//! The commands for running nodes.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use raft_core::id::{LogId, LogIndex, Term};
+use raft_core::membership::Priority;
+
+use super::client::{AdminClient, RestoreOverrides, block_on};
+use super::settings::{self, Among, NewSetting};
+use super::{actions, backup, events, status};
+use crate::api::{ChangeRequest, NewMember};
+use crate::cli::failure::Failure;
+
+/// The options of a change of the membership.
+#[derive(Clone, Debug, Args)]
+pub struct ChangeClient {
+    /// Refuse the change if the membership is no longer that of this entry, as `status` shows it: INDEX.TERM.
+    #[arg(long, value_name = "ENTRY", value_parser = entry)]
+    unchanged_since: Option<LogId>,
+    /// The nodes to ask.
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// Commands for a running group.
+#[derive(Clone, Debug, Subcommand)]
+pub enum OnlineCommand {
+    /// Show the members and the health of the group, and how to repair it. Fails if the group cannot commit anything.
+    #[command(visible_alias = "members")]
+    Status {
+        /// The nodes to ask.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+    /// Add a member. It votes as soon as it has caught up, and the command waits for that.
+    Add {
+        /// The new member. It should be running, without an initial membership.
+        id: u64,
+        /// The address where the other nodes reach it: HOST:PORT.
+        address: String,
+        /// Add it as a learner, which gets the log and does not vote.
+        #[arg(long)]
+        learner: bool,
+        /// The condition, and the nodes to ask.
+        #[command(flatten)]
+        client: ChangeClient,
+    },
+    /// Remove a member.
+    Remove {
+        /// The member to remove.
+        id: u64,
+        /// The condition, and the nodes to ask.
+        #[command(flatten)]
+        client: ChangeClient,
+    },
+    /// Replace a member by a new one, in one change.
+    Replace {
+        /// The member to remove.
+        old: u64,
+        /// The new member.
+        new: u64,
+        /// The address where the other nodes reach the new member: HOST:PORT.
+        address: String,
+        /// The condition, and the nodes to ask.
+        #[command(flatten)]
+        client: ChangeClient,
+    },
+    /// Let a learner vote.
+    Promote {
+        /// The learner.
+        id: u64,
+        /// The condition, and the nodes to ask.
+        #[command(flatten)]
+        client: ChangeClient,
+    },
+    /// Make a voter a learner.
+    Demote {
+        /// The voter.
+        id: u64,
+        /// The condition, and the nodes to ask.
+        #[command(flatten)]
+        client: ChangeClient,
+    },
+    /// Change the address where the other nodes reach a member. A node with a configured address of its own
+    /// changes it by itself.
+    SetAddress {
+        /// The member.
+        id: u64,
+        /// The new address: HOST:PORT.
+        address: String,
+        /// The condition, and the nodes to ask.
+        #[command(flatten)]
+        client: ChangeClient,
+    },
+    /// Set how strongly a voter is preferred as leader. A node of low priority leads if no better one can.
+    Priority {
+        /// The voter.
+        id: u64,
+        /// From 0, the lowest, to 255. Every member begins with 100.
+        priority: u8,
+        /// The condition, and the nodes to ask.
+        #[command(flatten)]
+        client: ChangeClient,
+    },
+    /// Keep the leadership away from a node before you stop its machine: hand over, and give it the lowest
+    /// priority. It still votes.
+    Drain {
+        /// The node.
+        id: u64,
+        /// The nodes to ask.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+    /// Abort the change of the membership that is in progress, for instance because the new member never
+    /// catches up.
+    Abort {
+        /// The nodes to ask.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+    /// Found a group of one node. A group of several begins by itself when all of them are up; a single node
+    /// could not ask others whether the group existed before.
+    Found {
+        /// The node.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+    /// Transfer the leadership.
+    Transfer {
+        /// The next leader. Without it, the leader chooses the most suitable node.
+        to: Option<u64>,
+        /// The nodes to ask.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+    /// Show the settings of a node, or change some while it runs.
+    ///
+    /// A change lasts until the node restarts, unless its configuration file is changed, too.
+    Settings {
+        /// New values, as in the configuration file: election_timeout=500ms. Optional ones can be `off`.
+        #[arg(value_name = "NAME=VALUE")]
+        changes: Vec<NewSetting>,
+        /// All nodes of the group, one after the other. Otherwise the first node that answers.
+        #[arg(long)]
+        all: bool,
+        /// The nodes to ask.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+    /// Take a snapshot on the first of the nodes, so that its log gets shorter. Nodes do this by themselves.
+    Snapshot {
+        /// The nodes to ask.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+    /// Write the state of the group to a file.
+    Backup {
+        /// The file. It must not exist yet.
+        file: PathBuf,
+        /// The nodes to ask.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+    /// Replace the state of the group by a backup. Without --yes, only verify the file and describe it.
+    #[command(args = RestoreOverrides::arguments())]
+    Restore {
+        /// The file.
+        file: PathBuf,
+        /// Confirm the command. Everything that was written since the backup is lost.
+        #[arg(long)]
+        yes: bool,
+        /// The nodes to ask.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+    /// Print the last events of all nodes: elections with their reasons, changes of the members, faults, and what the
+    /// autopilot says.
+    Events {
+        /// Also print the events to come, until you interrupt the command.
+        #[arg(short, long)]
+        follow: bool,
+        /// The nodes to ask.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+}
+
+impl OnlineCommand {
+    /// Carries out the command.
+    ///
+    /// # Errors
+    /// [`Failure`] with what was not done, and the reason.
+    pub fn run(&self) -> Result<(), Failure> {
+        block_on(|| self.carry_out())?
+    }
+
+    async fn carry_out(&self) -> Result<(), Failure> {
+        let (client, unchanged_since) = self.client();
+        let session = &client.open()?;
+        match self {
+            Self::Status { .. } => status::show(session).await,
+            Self::Drain { id, .. } => actions::drain(session, *id).await,
+            Self::Found { .. } => actions::found(session).await,
+            Self::Transfer { to, .. } => actions::transfer(session, *to).await,
+            Self::Settings { changes, all, .. } => {
+                let among = if *all { Among::All } else { Among::One };
+                match changes.is_empty() {
+                    true => settings::show(session, among).await,
+                    false => settings::change(session, among, changes).await,
+                }
+            }
+            Self::Snapshot { .. } => actions::snapshot(session).await,
+            Self::Backup { file, .. } => backup::backup(session, file).await,
+            Self::Restore { file, yes, .. } => backup::restore(session, file, *yes).await,
+            Self::Events { follow, .. } => events::events(session, *follow).await,
+            _ => {
+                let (change, done) = self.change(unchanged_since);
+                actions::change(session, &change, &done).await
+            }
+        }
+    }
+
+    /// The nodes to ask, and the entry whose membership must still be in force, if the command names one.
+    fn client(&self) -> (&AdminClient, Option<LogId>) {
+        match self {
+            Self::Add { client, .. }
+            | Self::Remove { client, .. }
+            | Self::Replace { client, .. }
+            | Self::Promote { client, .. }
+            | Self::Demote { client, .. }
+            | Self::SetAddress { client, .. }
+            | Self::Priority { client, .. } => (&client.client, client.unchanged_since),
+            Self::Status { client }
+            | Self::Drain { client, .. }
+            | Self::Abort { client }
+            | Self::Found { client }
+            | Self::Transfer { client, .. }
+            | Self::Settings { client, .. }
+            | Self::Snapshot { client }
+            | Self::Backup { client, .. }
+            | Self::Restore { client, .. }
+            | Self::Events { client, .. } => (client, None),
+        }
+    }
+
+    /// The change of the membership that this command asks for, and the text for its success. The change is
+    /// empty if it is another command.
+    fn change(&self, unchanged_since: Option<LogId>) -> (ChangeRequest, String) {
+        let mut change = ChangeRequest {
+            unchanged_since,
+            ..ChangeRequest::default()
+        };
+        let at = |id: &u64, address: &String| NewMember {
+            id: *id,
+            address: address.clone(),
+        };
+        let done = match self {
+            Self::Add {
+                id,
+                address,
+                learner,
+                ..
+            } => {
+                let list = match learner {
+                    true => &mut change.add_learners,
+                    false => &mut change.add,
+                };
+                list.push(at(id, address));
+                format!("node {id} is a member")
+            }
+            Self::Remove { id, .. } => {
+                change.remove.push(*id);
+                format!(
+                    "node {id} is removed: stop it, and keep its data until the group is healthy"
+                )
+            }
+            Self::Replace {
+                old, new, address, ..
+            } => {
+                change.add.push(at(new, address));
+                change.remove.push(*old);
+                format!("node {new} is in the place of node {old}")
+            }
+            Self::Promote { id, .. } => {
+                change.promote.push(*id);
+                format!("node {id} votes")
+            }
+            Self::Demote { id, .. } => {
+                change.demote.push(*id);
+                format!("node {id} is a learner")
+            }
+            Self::SetAddress { id, address, .. } => {
+                change.set_address.push(at(id, address));
+                format!("node {id} is at {address}")
+            }
+            Self::Priority { id, priority, .. } => {
+                change.set_priority.push((*id, Priority::new(*priority)));
+                format!("node {id} has priority {priority}")
+            }
+            Self::Abort { .. } => {
+                change.abort = true;
+                "the change is aborted".to_owned()
+            }
+            _ => String::new(),
+        };
+        (change, done)
+    }
+}
+
+fn entry(text: &str) -> Result<LogId, String> {
+    let parsed = text.split_once('.').and_then(|(index, term)| {
+        Some(LogId {
+            term: Term::new(term.parse().ok()?),
+            index: LogIndex::new(index.parse().ok()?),
+        })
+    });
+    parsed.ok_or_else(|| "write INDEX.TERM, for example 17.3".to_owned())
+}

@@ -1,0 +1,119 @@
+//! Prints the events of a group.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
+
+use humantime::format_rfc3339_millis;
+use tokio::time::sleep;
+
+use super::client::Session;
+use crate::api::EventReport;
+use crate::cli::failure::{Failure, OrFail as _};
+use crate::cli::terminal::say;
+
+/// An event that several nodes may have reported.
+struct Line {
+    event: EventReport,
+    nodes: Vec<u64>,
+}
+
+/// Prints the last events of all nodes. With `follow`, also those to come, and then it has no end.
+pub(super) async fn events(session: &Session<'_>, follow: bool) -> Result<(), Failure> {
+    // The events of each node at its last answer.
+    let mut known: BTreeMap<u64, Vec<EventReport>> = BTreeMap::new();
+    loop {
+        let (cluster, failures) = session.cluster().await?;
+        if cluster.newest().is_none() && known.is_empty() {
+            let first = failures.into_iter().next();
+            return Err(first.map_or_else(|| Failure::new("no node answers"), |(_, first)| first));
+        }
+        let mut new = Vec::new();
+        for node in cluster
+            .nodes
+            .into_iter()
+            .filter(|node| !node.events.is_empty())
+        {
+            let old = known.insert(node.id, node.events.clone());
+            let old = old.unwrap_or_default();
+            let is_new = |event: &EventReport| !old.contains(event);
+            new.extend(node.events.into_iter().filter(is_new));
+        }
+        new.sort_by_key(|event| event.at);
+        match session.is_for_program() {
+            true => new.iter().try_for_each(print_json)?,
+            false => merged(new).iter().for_each(print),
+        }
+        if !follow {
+            return Ok(());
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Nodes report the same election or change one after the other. They share a line.
+fn merged(events: Vec<EventReport>) -> Vec<Line> {
+    let mut lines: Vec<Line> = Vec::new();
+    for event in events {
+        let is_same = |line: &&mut Line| {
+            let other = &line.event;
+            (&other.kind, &other.text) == (&event.kind, &event.text)
+                && event.at.saturating_sub(other.at) < SAME_WITHIN
+                && !line.nodes.contains(&event.node)
+        };
+        match lines.iter_mut().rev().find(is_same) {
+            Some(line) => {
+                line.nodes.push(event.node);
+                line.nodes.sort_unstable();
+            }
+            None => lines.push(Line {
+                nodes: vec![event.node],
+                event,
+            }),
+        }
+    }
+    lines
+}
+
+/// One event on each line.
+fn print_json(event: &EventReport) -> Result<(), Failure> {
+    let event = serde_json::to_string(event).or_fail(|| "cannot encode an event".into())?;
+    say(format_args!("{event}"));
+    Ok(())
+}
+
+fn print(line: &Line) {
+    let at = format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(line.event.at));
+    let nodes: Vec<String> = line.nodes.iter().map(u64::to_string).collect();
+    let (nodes, EventReport { kind, text, .. }) = (nodes.join(","), &line.event);
+    say(format_args!("{at} node {nodes} {kind}: {text}"));
+}
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// In milliseconds.
+const SAME_WITHIN: u64 = 5_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_that_report_the_same_share_a_line() {
+        let event = |at, node, text: &str| EventReport {
+            at,
+            node,
+            kind: "leadership_changed".into(),
+            text: text.into(),
+        };
+        let events = vec![
+            event(1_000, 1, "node 2 leads"),
+            event(1_010, 2, "node 2 leads"),
+            event(1_020, 3, "no leader is known"),
+            event(1_030, 3, "node 2 leads"),
+            event(1_040, 1, "node 2 leads"),
+            event(9_000, 2, "node 2 leads"),
+        ];
+        let lines = merged(events);
+        let nodes: Vec<&[u64]> = lines.iter().map(|line| line.nodes.as_slice()).collect();
+        assert_eq!(nodes, [&[1, 2, 3][..], &[3], &[1], &[2]]);
+    }
+}

@@ -1,0 +1,13 @@
+//! The commands for running nodes, over their [admin API](crate::server).
+
+mod actions;
+mod backup;
+mod client;
+mod commands;
+mod events;
+mod settings;
+mod status;
+
+pub use client::{AdminClient, ClientProof};
+pub use commands::OnlineCommand;
+pub use settings::NewSetting;

@@ -1,0 +1,204 @@
+//! Shows and changes the settings of running nodes.
+
+use std::cmp::Reverse;
+
+use raft_core::units::HumanDuration;
+use serde_json::Value;
+
+use super::client::Session;
+use crate::api::{NodeView, SettingReport, SettingValues, SettingsChanged, SettingsReport};
+use crate::cli::failure::Failure;
+use crate::cli::terminal::Table;
+
+/// A new value of a setting, as on a command line: `NAME=VALUE`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct NewSetting {
+    name: String,
+    value: Value,
+}
+
+/// The nodes that a command is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Among {
+    /// The first of the given nodes that answers.
+    One,
+    /// Every node of the group.
+    All,
+}
+
+/// The setting that decides in which order nodes change.
+const HEARTBEAT: &str = "heartbeat_interval";
+
+impl std::str::FromStr for NewSetting {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (name, value) = text
+            .split_once('=')
+            .ok_or("write NAME=VALUE, for example snapshot_entries=1000000")?;
+        let value = match value {
+            "off" => Value::Null,
+            // Numbers, `true` and `false`. In a configuration file, everything else is in quotes.
+            value => serde_json::from_str(value).unwrap_or_else(|_| value.into()),
+        };
+        Ok(Self {
+            name: name.to_owned(),
+            value,
+        })
+    }
+}
+
+pub(super) async fn show(session: &Session<'_>, among: Among) -> Result<(), Failure> {
+    let reports = reports(session, among).await?;
+    let nodes = reports
+        .iter()
+        .map(|(_, report)| format!("node {}", report.node));
+    let headings = ["setting".to_owned()].into_iter().chain(nodes);
+    let mut table = Table::new(headings.chain(["while it runs".to_owned()]));
+    let Some((_, first)) = reports.first() else {
+        return Ok(());
+    };
+    for setting in &first.settings {
+        let values = reports
+            .iter()
+            .map(|(_, report)| value(report, &setting.name));
+        let values = values.map(|value| value.map_or("?".to_owned(), text));
+        let may_change = match setting.needs_restart {
+            true => "fixed",
+            false => "may change",
+        };
+        let name = [setting.name.clone()].into_iter();
+        table.row(name.chain(values).chain([may_change.to_owned()]));
+    }
+    session.tell(&reports, &table)
+}
+
+/// Changes settings of one node, or of all nodes one after the other. Continues if a node refuses.
+pub(super) async fn change(
+    session: &Session<'_>,
+    among: Among,
+    settings: &[NewSetting],
+) -> Result<(), Failure> {
+    let settings = settings
+        .iter()
+        .map(|new| (new.name.clone(), new.value.clone()));
+    let settings: SettingValues = settings.collect();
+    let mut nodes = reports(session, among).await?;
+    if among == Among::All {
+        let (cluster, _) = session.cluster().await?;
+        let leader = cluster.leader().map(|leader| leader.id);
+        let leads = |report: &SettingsReport| Some(report.node) == leader;
+        // A leader must not send fewer heartbeats than its followers expect at any time.
+        let becomes_slower = nodes.iter().any(|(_, report)| {
+            let present = value(report, HEARTBEAT).and_then(duration);
+            leads(report) && settings.get(HEARTBEAT).and_then(duration) > present
+        });
+        match becomes_slower {
+            true => nodes.sort_by_key(|(_, report)| leads(report)),
+            false => nodes.sort_by_key(|(_, report)| Reverse(leads(report))),
+        }
+    }
+    let (mut done, mut refusals) = (Vec::new(), Vec::new());
+    for (url, SettingsReport { node, .. }) in &nodes {
+        let answer = session.post::<SettingsChanged>(url, "/settings", &settings);
+        match answer.await {
+            Ok(changed) => done.push(changed),
+            Err(failure) => refusals.push(format!("node {node} keeps its settings: {failure}")),
+        }
+    }
+    if !done.is_empty() {
+        let lines = done.iter().map(
+            |SettingsChanged { node, changed }| match changed.as_slice() {
+                [] => format!("node {node}: has these settings already\n"),
+                changed => format!("node {node}: {}\n", changed.join(", ")),
+            },
+        );
+        let last = "this lasts until a node restarts: change the configuration files, too";
+        session.tell(&done, &(lines.collect::<String>() + last))?;
+    }
+    match refusals.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::new(refusals.join("; "))),
+    }
+}
+
+/// The settings of the nodes, each with the URL of its API. Fails if one of all nodes does not answer.
+async fn reports(
+    session: &Session<'_>,
+    among: Among,
+) -> Result<Vec<(String, SettingsReport)>, Failure> {
+    let urls = match among {
+        Among::One => session.nodes().to_vec(),
+        Among::All => {
+            let (cluster, _) = session.cluster().await?;
+            let members = cluster.newest().map_or(&[][..], |report| &report.members);
+            let is_member = |node: &&NodeView| members.iter().any(|member| member.id == node.id);
+            let nodes: Vec<&NodeView> = cluster.nodes.iter().filter(is_member).collect();
+            if let Some(silent) = nodes.iter().find(|node| node.report.is_none()) {
+                let reason = silent.error.as_deref().unwrap_or("it does not answer");
+                let text = format!("node {} cannot be reached: {reason}", silent.id);
+                return Err(Failure::new(text));
+            }
+            let urls = nodes.iter().map(|node| node.url.clone());
+            // If the nodes have told no URLs, those on the command line are all.
+            let urls = urls.collect::<Option<Vec<String>>>();
+            urls.filter(|urls| !urls.is_empty())
+                .unwrap_or_else(|| session.nodes().to_vec())
+        }
+    };
+    let (mut reports, mut last) = (Vec::new(), None);
+    for url in urls {
+        match session.look::<SettingsReport>(&url, "/settings").await {
+            Ok(report) => reports.push((url, report)),
+            Err(failure) if among == Among::All => return Err(failure),
+            Err(failure) => last = Some(failure),
+        }
+        if among == Among::One && !reports.is_empty() {
+            break;
+        }
+    }
+    match last.filter(|_| reports.is_empty()) {
+        Some(failure) => Err(failure),
+        None => Ok(reports),
+    }
+}
+
+fn value<'a>(report: &'a SettingsReport, name: &str) -> Option<&'a Value> {
+    let mut settings = report.settings.iter();
+    let setting: Option<&SettingReport> = settings.find(|setting| setting.name == name);
+    setting.map(|setting| &setting.value)
+}
+
+fn duration(value: &Value) -> Option<HumanDuration> {
+    value.as_str()?.parse().ok()
+}
+
+/// As [`NewSetting`] reads it.
+fn text(value: &Value) -> String {
+    match value {
+        Value::Null => "off".to_owned(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_printed_value_is_read_alike() {
+        for (typed, expected) in [
+            ("500ms", Value::from("500ms")),
+            ("64MiB", Value::from("64MiB")),
+            ("7", Value::from(7)),
+            ("true", Value::from(true)),
+            ("off", Value::Null),
+        ] {
+            let setting: NewSetting = format!("name={typed}").parse().unwrap();
+            assert_eq!((setting.name.as_str(), &setting.value), ("name", &expected));
+            assert_eq!(text(&setting.value), typed);
+        }
+        assert!("reads_max".parse::<NewSetting>().is_err());
+    }
+}

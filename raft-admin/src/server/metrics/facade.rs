@@ -1,0 +1,111 @@
+//! Publishes the metrics of a node through the facade `metrics`, for programs with an exporter for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
+use std::time::Duration;
+
+use metrics::{
+    Label, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
+};
+use raft_core::node::Histogram;
+use tokio::time::sleep;
+
+use super::catalog::{Metric, Sample, Value, measure};
+use crate::server::state::Shared;
+
+/// A metric of this node, or of a member.
+type Name = (&'static str, Option<u64>);
+
+/// The metrics that the recorder has got.
+struct Published {
+    /// The node and its group.
+    labels: [Label; 2],
+    gauges: BTreeSet<Name>,
+    histograms: BTreeMap<Name, Histogram>,
+}
+
+/// Publishes until the API is dropped or the node has stopped.
+pub(crate) async fn publish(api: Weak<Shared>, every: Duration) {
+    let mut published = None;
+    while let Some(api) = api.upgrade() {
+        let Ok(metrics) = measure(&api).await else {
+            return;
+        };
+        let identity = api.node.identity();
+        drop(api);
+        let published = published.get_or_insert_with(|| Published {
+            labels: [
+                Label::new("node", identity.node.to_string()),
+                Label::new("group", identity.group.to_string()),
+            ],
+            gauges: BTreeSet::new(),
+            histograms: BTreeMap::new(),
+        });
+        published.update(metrics);
+        sleep(every).await;
+    }
+}
+
+impl Published {
+    fn update(&mut self, metrics: Vec<Metric>) {
+        let mut gauges = BTreeSet::new();
+        for Metric {
+            name,
+            help,
+            samples,
+        } in metrics
+        {
+            for Sample { member, value } in samples {
+                let labels = self.labels(member);
+                match value {
+                    Value::Gauge(value) => {
+                        describe_gauge!(name, help);
+                        gauge!(name, labels).set(value);
+                        gauges.insert((name, member));
+                    }
+                    Value::Counter(count) => {
+                        describe_counter!(name, help);
+                        counter!(name, labels).absolute(count);
+                    }
+                    Value::Histogram(now) => {
+                        describe_histogram!(name, help);
+                        let before = self.histograms.insert((name, member), now);
+                        let recorder = histogram!(name, labels);
+                        for (seconds, count) in news(&before.unwrap_or_default(), &now) {
+                            recorder.record_many(seconds, count);
+                        }
+                    }
+                }
+            }
+        }
+        // A recorder keeps the last value for ever. The number of failures that a former leader could tolerate would
+        // raise false alarms.
+        for (name, member) in self.gauges.difference(&gauges) {
+            gauge!(*name, self.labels(*member)).set(f64::NAN);
+        }
+        self.gauges = gauges;
+    }
+
+    fn labels(&self, member: Option<u64>) -> Vec<Label> {
+        let member = member.map(|id| Label::new("member", id.to_string()));
+        self.labels.iter().cloned().chain(member).collect()
+    }
+}
+
+/// The durations that were counted since `before`, in seconds, and how often. Each is the middle of its bucket.
+fn news(before: &Histogram, now: &Histogram) -> Vec<(f64, usize)> {
+    let (mut begin, mut counted) = (Duration::ZERO, 0);
+    let buckets = before.buckets().zip(now.buckets());
+    let each = buckets.map(|((_, before), (end, now))| {
+        let total = now.saturating_sub(before);
+        let count = total.saturating_sub(counted);
+        let end = end.unwrap_or(begin);
+        let middle = (begin + end) / 2;
+        (begin, counted) = (end, total);
+        (
+            middle.as_secs_f64(),
+            usize::try_from(count).unwrap_or(usize::MAX),
+        )
+    });
+    each.filter(|(_, count)| *count > 0).collect()
+}

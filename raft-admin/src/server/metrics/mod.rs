@@ -1,0 +1,6 @@
+//! The metrics of a node: one catalog, and two ways to publish it.
+
+mod catalog;
+#[cfg(feature = "metrics")]
+pub(super) mod facade;
+pub(super) mod prometheus;

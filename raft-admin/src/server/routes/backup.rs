@@ -1,0 +1,166 @@
+//! Snapshots, backups and restores. `backup_file` has the format of a backup.
+
+use std::io::{self, BufReader, Read};
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::{HeaderValue, Method, StatusCode};
+use axum::response::IntoResponse;
+use futures_util::future::join_all;
+use futures_util::stream::poll_fn;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use raft_core::id::NodeId;
+use raft_core::node::{BackupDescription, BackupRejection, Node, ReadMode, RestoreError};
+use raft_core::units::ByteSize;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_util::io::{StreamReader, SyncIoBridge};
+
+use super::reports::ANSWER_WITHIN;
+use crate::api::backup_file::{first_line, read_description};
+use crate::api::{NodeReport, Problem, SettingsReport};
+use crate::server::directory::Location;
+use crate::server::state::Api;
+
+pub(super) async fn snapshot(State(node): State<Node>) -> Result<Json<Value>, Problem> {
+    let meta = node.snapshot().await?;
+    Ok(Json(
+        json!({ "last": meta.id().index.get(), "bytes": meta.size }),
+    ))
+}
+
+/// Sends the state with every write that was answered before the request.
+pub(super) async fn backup(State(api): State<Api>) -> Result<impl IntoResponse, Problem> {
+    api.node.read_barrier(ReadMode::Linearizable).await?;
+    let (mut backup, data) = api.node.create_backup().await?;
+    backup.cluster_name.clone_from(&api.cluster_name);
+    let first = first_line(&backup)
+        .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "refused", &error))?;
+    // So the client can tell how much is missing.
+    let length = first.len() as u64 + backup.snapshot.size;
+    let (parts, mut body) = mpsc::channel(PARTS_AHEAD);
+    // Ends after the last part, or when the client has gone.
+    tokio::task::spawn_blocking(move || send_parts(first, data, &parts));
+    let headers = [
+        (
+            CONTENT_TYPE,
+            HeaderValue::from_static("application/octet-stream"),
+        ),
+        (CONTENT_LENGTH, length.into()),
+    ];
+    let body = poll_fn(move |context| body.poll_recv(context));
+    Ok((headers, Body::from_stream(body)))
+}
+
+fn send_parts(first: Vec<u8>, mut data: impl Read, parts: &mpsc::Sender<io::Result<Bytes>>) {
+    let mut part = Ok(Bytes::from(first));
+    loop {
+        let is_last = part.is_err();
+        if parts.blocking_send(part).is_err() || is_last {
+            return;
+        }
+        let mut buffer = Vec::with_capacity(PART_BYTES);
+        let read = data
+            .by_ref()
+            .take(PART_BYTES as u64)
+            .read_to_end(&mut buffer);
+        part = match read {
+            Ok(0) => return,
+            Ok(_) => Ok(Bytes::from(buffer)),
+            Err(error) => Err(error),
+        };
+    }
+}
+
+pub(super) async fn restore(State(api): State<Api>, body: Body) -> Result<Json<Value>, Problem> {
+    let (sender, mut parts) = mpsc::channel(PARTS_AHEAD);
+    tokio::spawn(receive_parts(body, sender));
+    let parts = poll_fn(move |context| parts.poll_recv(context));
+    let mut data = BufReader::new(SyncIoBridge::new(StreamReader::new(parts)));
+    let read = tokio::task::spawn_blocking(move || Ok((read_description(&mut data)?, data))).await;
+    let read = read.map_err(io::Error::other).flatten();
+    let (backup, data) =
+        read.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, "refused", &error))?;
+    check_space_of_peers(&api, &backup).await?;
+    let restored = api.node.restore_backup(backup.clone(), data).await;
+    let restored = restored.map_err(|error| for_operator(error, &backup))?;
+    Ok(Json(
+        json!({ "index": restored.id.index.get(), "term": restored.id.term.get() }),
+    ))
+}
+
+/// Passes the parts of an upload on. After the restore has failed, it discards them for a while: if the
+/// connection were closed, a client that is still sending would get a broken pipe instead of the reason.
+async fn receive_parts(body: Body, parts: mpsc::Sender<io::Result<Bytes>>) {
+    let mut body = body.into_data_stream().map_err(io::Error::other);
+    loop {
+        let part = tokio::select! {
+            part = body.next() => part,
+            () = parts.closed() => break,
+        };
+        let Some(part) = part else { return };
+        let is_last = part.is_err();
+        // Fails if the restore has ended, which the next turn notices.
+        let _ = parts.send(part).await;
+        if is_last {
+            return;
+        }
+    }
+    let discard = async { while let Some(Ok(_)) = body.next().await {} };
+    let _ = timeout(DISCARD_WITHIN, discard).await;
+}
+
+/// Checks the disks of the leader's peers; the leader checks its own. A peer whose free space is not known
+/// does not prevent a restore, which may be needed most while members are down.
+async fn check_space_of_peers(api: &Api, backup: &BackupDescription) -> Result<(), Problem> {
+    let peers = api.node.status().await?.raft.peers;
+    let checks = peers
+        .iter()
+        .map(async |peer| match disk(api, peer.id).await {
+            Some((free, reserve)) => backup.check_space(peer.id, free, reserve),
+            None => Ok(()),
+        });
+    let checked: Result<(), _> = join_all(checks).await.into_iter().collect();
+    Ok(checked.map_err(RestoreError::from)?)
+}
+
+/// The free space and the `disk_reserve` of a member, in bytes. `None` if it does not tell them.
+async fn disk(api: &Api, member: NodeId) -> Option<(u64, u64)> {
+    let node = Location::from(api.directory.url(member.get())?);
+    let get = |path| (Method::GET, path);
+    let (report, settings) = tokio::join!(
+        api.ask::<NodeReport>(&node, get("/status"), &(), ANSWER_WITHIN),
+        api.ask::<SettingsReport>(&node, get("/settings"), &(), ANSWER_WITHIN),
+    );
+    let report = report.ok().filter(|report| report.id == member.get())?;
+    let mut settings = settings.ok()?.settings.into_iter();
+    let reserve = settings.find(|setting| setting.name == "disk_reserve")?;
+    let ByteSize(reserve) = serde_json::from_value(reserve.value).ok()?;
+    Some((report.disk_free?, reserve))
+}
+
+/// The library's errors name its functions as overrides. An operator needs the options of `raftctl`.
+fn for_operator(error: RestoreError, backup: &BackupDescription) -> Problem {
+    let text = match error {
+        RestoreError::Foreign(foreign) => format!(
+            "this is a {backup}, and the group is of a different cluster ({}): restore a backup of this \
+             cluster or, to copy the state of the other one, use `raftctl restore --any-cluster`",
+            foreign.here
+        ),
+        RestoreError::Rejected(BackupRejection::WrongKind { here, .. }) => format!(
+            "this is a {backup}, and the group's state machine is of kind {here:?}: restore a backup of \
+             this service or, if its state machine was only renamed, use `raftctl restore --any-kind`"
+        ),
+        other => return other.into(),
+    };
+    Problem::new(StatusCode::CONFLICT, "refused", &text)
+}
+
+const PART_BYTES: usize = 256 << 10;
+const PARTS_AHEAD: usize = 4;
+/// The time that a client has to notice the answer to an upload that it has not completed.
+const DISCARD_WITHIN: Duration = Duration::from_secs(30);

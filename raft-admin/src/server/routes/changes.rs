@@ -1,0 +1,82 @@
+//! Changes the membership, the leader and the settings.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use raft_core::consensus::{TransferError, TransferTarget};
+use raft_core::id::NodeId;
+use raft_core::node::{Node, TransferLeadershipError};
+
+use super::forward::Hops;
+use crate::api::{
+    ChangeRequest, Changed, Problem, SettingValues, SettingsChanged, TransferRequest, Transferred,
+    with_values,
+};
+use crate::server::state::Api;
+
+pub(super) async fn members(
+    State(api): State<Api>,
+    hops: Hops,
+    Json(request): Json<ChangeRequest>,
+) -> Result<Response, Problem> {
+    let node = &api.node;
+    let own = node.id();
+    let leaves = [&request.remove, &request.demote].map(|nodes| nodes.contains(&own.get()));
+    let raft = node.status().await?.raft;
+    let leads = raft.leadership.leader == Some(own);
+    // A change by an old view will be refused, and must not cost the leadership.
+    let is_current = request
+        .unchanged_since
+        .is_none_or(|entry| entry == raft.membership_at);
+    // The next leader can tell the caller how the change has ended. This node could not.
+    if leads
+        && is_current
+        && leaves.contains(&true)
+        && let Ok(next) = node.transfer_leadership(TransferTarget::Best).await
+    {
+        let problem = Problem::not_leader(Some(next), &"this node has handed over");
+        return hops
+            .pass_on_json(&api, next, "members", &request)
+            .await
+            .unwrap_or(Err(problem));
+    }
+    let at = node.change_membership(request.change()).await?;
+    let (index, term) = (at.index.get(), at.term.get());
+    Ok(Json(Changed { index, term }).into_response())
+}
+
+pub(super) async fn transfer(
+    State(node): State<Node>,
+    Json(request): Json<TransferRequest>,
+) -> Result<Json<Transferred>, Problem> {
+    let to = request.to.map(NodeId::new);
+    let to = to.map_or(TransferTarget::Best, TransferTarget::Node);
+    let leader = match node.transfer_leadership(to).await {
+        // A repeated request is done already.
+        Err(TransferLeadershipError::Failed(TransferError::IsLeader)) => node.id(),
+        transferred => transferred?,
+    };
+    let leader = leader.get();
+    Ok(Json(Transferred { leader }))
+}
+
+/// Founds a group of one node. A group of several begins by itself.
+pub(super) async fn found(State(node): State<Node>) -> Result<Json<()>, Problem> {
+    node.found().await?;
+    Ok(Json(()))
+}
+
+pub(super) async fn settings(
+    State(node): State<Node>,
+    Json(values): Json<SettingValues>,
+) -> Result<Json<SettingsChanged>, Problem> {
+    let config = with_values(&node.config(), values);
+    let config =
+        config.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, "refused", &error))?;
+    let changed = node.set_config(config).await?;
+    Ok(Json(SettingsChanged {
+        node: node.id().get(),
+        changed: changed.iter().map(ToString::to_string).collect(),
+    }))
+}

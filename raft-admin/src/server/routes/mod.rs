@@ -1,0 +1,53 @@
+//! The routes of the admin API, each with the permission that it needs.
+
+mod backup;
+mod changes;
+mod forward;
+mod page;
+mod probes;
+mod reports;
+
+use axum::Router;
+use axum::middleware::{from_fn_with_state, map_response};
+use axum::routing::{get, post};
+
+use super::access::{Access, Right};
+use super::metrics::prometheus;
+use super::state::{Api, learn_server};
+use super::tasks::announce;
+use crate::api::Problem;
+
+pub(super) fn all(api: Api, access: &Access) -> Router {
+    let read = Router::new()
+        .route("/status", get(reports::status))
+        .route("/cluster", get(reports::cluster))
+        .route("/node", get(reports::own))
+        .route("/events", get(reports::events))
+        .route("/metrics", get(prometheus::metrics));
+    let to_named = || from_fn_with_state(api.clone(), forward::to_named);
+    let settings = Router::new()
+        .route("/settings", get(reports::settings))
+        .route_layer(to_named());
+    let of_leader = Router::new()
+        .route("/members", post(changes::members))
+        .route("/transfer", post(changes::transfer))
+        .route("/restore", post(backup::restore))
+        .route_layer(from_fn_with_state(api.clone(), forward::to_leader));
+    let of_any = Router::new()
+        .route("/snapshot", post(backup::snapshot))
+        .route("/settings", post(changes::settings))
+        .route_layer(to_named());
+    let operate = Router::new()
+        .route("/found", post(changes::found))
+        .route("/backup", get(backup::backup))
+        .route("/nodes", post(announce::answer));
+    let open = Router::new()
+        .route("/healthz", get(probes::is_running))
+        .route("/readyz", get(probes::is_ready));
+    let read = access.guard(read.merge(settings), Right::Read);
+    let operate = access.guard(operate.merge(of_any).merge(of_leader), Right::Operate);
+    let guarded = read.merge(operate).layer(map_response(Problem::complete));
+    let all = guarded.merge(open).merge(page::routes());
+    all.layer(from_fn_with_state(api.clone(), learn_server))
+        .with_state(api)
+}

@@ -1,0 +1,42 @@
+//! The page that shows the group in a browser. Its files are part of the program, and load nothing from
+//! elsewhere.
+
+use axum::Router;
+use axum::extract::OriginalUri;
+use axum::http::header::{
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS,
+};
+use axum::response::{IntoResponse, Redirect};
+use axum::routing::get;
+
+/// The page asks only the API that serves it, and no other site can show it in a frame.
+const POLICY: &str =
+    "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'; form-action 'none'";
+
+/// Needs no right, because the files tell nothing about the group.
+pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
+    let file = |kind, text: &'static str| get(move || async move { answer(kind, text) });
+    Router::new()
+        .route("/", get(redirect))
+        .route(
+            "/page",
+            file("text/html; charset=utf-8", include_str!("index.html")),
+        )
+        .route("/page.css", file("text/css", include_str!("page.css")))
+        .route("/page.js", file("text/javascript", include_str!("page.js")))
+}
+
+/// The links of the page are relative to the place where the service has mounted the API.
+async fn redirect(OriginalUri(uri): OriginalUri) -> Redirect {
+    Redirect::temporary(&format!("{}/page", uri.path().trim_end_matches('/')))
+}
+
+fn answer(kind: &'static str, text: &'static str) -> impl IntoResponse {
+    let headers = [
+        (CONTENT_TYPE, kind),
+        (CONTENT_SECURITY_POLICY, POLICY),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (CACHE_CONTROL, "no-cache"),
+    ];
+    (headers, text)
+}

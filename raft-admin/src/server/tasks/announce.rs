@@ -1,0 +1,151 @@
+//! Each node announces the URL of its admin API to all nodes that it knows, and learns theirs from the answers, so
+//! a node that joins later is soon known to all.
+
+use std::collections::BTreeMap;
+use std::sync::Weak;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{Method, StatusCode};
+use futures_util::future::{join, join_all};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use crate::api::Problem;
+use crate::server::directory::{Entry, Location};
+use crate::server::state::{Api, Shared};
+
+/// The message with which nodes tell each other what they know.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Announcement {
+    /// The node that says this.
+    from: u64,
+    cluster: String,
+    group: u64,
+    known: BTreeMap<u64, Entry>,
+}
+
+/// The pause between two rounds while the URL of a member is unknown or this node is new, and after news, which others
+/// may lack.
+const SEARCH_EVERY: Duration = Duration::from_secs(1);
+/// The pause between two rounds otherwise.
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(30);
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+
+impl Announcement {
+    async fn of(api: &Shared) -> Self {
+        let identity = api.node.identity();
+        let mut known = api.directory.known().clone();
+        // While this node asks to join, a member may have its id. The URL of that member counts.
+        if api.joins && api.is_new().await {
+            known.remove(&api.node.id().get());
+        }
+        Self {
+            from: api.node.id().get(),
+            cluster: identity.cluster.to_string(),
+            group: identity.group.get(),
+            known,
+        }
+    }
+}
+
+/// Answers an announcement with everything that this node knows.
+pub(crate) async fn answer(
+    State(api): State<Api>,
+    Json(news): Json<Announcement>,
+) -> Result<Json<Announcement>, Problem> {
+    let own = Announcement::of(&api).await;
+    if (&news.cluster, news.group) != (&own.cluster, own.group) {
+        let text = format!(
+            "this is group {} of cluster {}, and not group {} of cluster {}",
+            own.group, own.cluster, news.group, news.cluster
+        );
+        return Err(Problem::new(StatusCode::CONFLICT, "refused", &text));
+    }
+    api.directory.learn(news.known);
+    Ok(Json(Announcement::of(&api).await))
+}
+
+/// Tells the other nodes the URL of this one, and learns theirs, until the API is dropped.
+pub(crate) async fn run(api: Weak<Shared>) {
+    let mut last = String::new();
+    while let Some(api) = api.upgrade() {
+        let (before, was_new) = (api.directory.nodes(), api.is_new().await);
+        let (_, errors) = announce_once(&api).await;
+        let error = errors.join("; ");
+        if !error.is_empty() && error != last {
+            tracing::warn!(node = %api.node.id(), %error, "some admin APIs do not answer");
+        }
+        last = error;
+        let Ok(status) = api.node.status().await else {
+            return;
+        };
+        let mut members = status.raft.membership.members().keys();
+        let is_complete = members.all(|member| api.directory.url(member.get()).is_some());
+        let is_settled = is_complete && !was_new && api.directory.nodes() == before;
+        drop(api);
+        sleep(if is_settled {
+            ANNOUNCE_EVERY
+        } else {
+            SEARCH_EVERY
+        })
+        .await;
+    }
+}
+
+/// Announces this node once. Returns the other nodes that have answered, and the reasons why some have not.
+pub(super) async fn announce_once(api: &Shared) -> (Vec<Location>, Vec<String>) {
+    let own = &Announcement::of(api).await;
+    let known = own.known.iter().filter(|(node, _)| **node != own.from);
+    let known = known.map(|(_, entry)| tell(api, own, Location::from(entry.url.clone())));
+    let is_new = |url: &&String| own.known.values().all(|entry| entry.url != **url);
+    let others = api.directory.others.iter().filter(is_new);
+    let others = others.map(|url| tell_all_at(api, own, url));
+    let (known, others) = join(join_all(known), join_all(others)).await;
+    let (mut nodes, mut errors) = (Vec::new(), Vec::new());
+    for answer in known {
+        match answer {
+            Ok(node) => nodes.extend(node),
+            Err(error) => errors.push(error),
+        }
+    }
+    for answers in others {
+        match answers {
+            Ok(found) => nodes.extend(found),
+            Err(error) => errors.push(error),
+        }
+    }
+    (nodes, errors)
+}
+
+/// Returns the node that has answered. `None` if that is this one.
+async fn tell(
+    api: &Shared,
+    own: &Announcement,
+    node: Location,
+) -> Result<Option<Location>, String> {
+    let request = (Method::POST, "/nodes");
+    let answer = api.ask::<Announcement>(&node, request, own, ANSWER_WITHIN);
+    let answer = answer.await?;
+    api.directory.learn(answer.known);
+    Ok((answer.from != own.from).then_some(node))
+}
+
+/// Tells all nodes behind a configured URL. Fails if none of them answers.
+async fn tell_all_at(api: &Shared, own: &Announcement, url: &str) -> Result<Vec<Location>, String> {
+    let nodes = Location::all_of(url).await?;
+    let told = join_all(nodes.into_iter().map(|node| tell(api, own, node))).await;
+    let (mut answers, mut last) = (Vec::new(), Err(format!("{url}: the name has no address")));
+    for answer in told {
+        match answer {
+            Ok(node) => {
+                answers.extend(node);
+                last = Ok(());
+            }
+            Err(error) if last.is_err() => last = Err(error),
+            Err(_) => {} // Another node with this name has answered.
+        }
+    }
+    last.map(|()| answers)
+}

@@ -1,0 +1,5 @@
+//! The background tasks of the admin API. Each ends when the API is dropped or its node stops.
+
+pub(super) mod announce;
+pub(super) mod autopilot;
+pub(super) mod join;
