@@ -1,4 +1,4 @@
-# Alerts of Prometheus for services on raft-core. `raft-admin/src/monitoring.md` says what to do about each.
+# Alerts of Prometheus for services on raft-core. `docs/metrics.md` says what to do about each.
 groups:
   - name: raft
     rules:
@@ -13,13 +13,13 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No node of group {{ $labels.group }} of {{ $labels.job }} gives metrics any more.
+          summary: No node of group {{ $labels.group }} of {{ $labels.job }} reports metrics any more.
       - alert: RaftCannotLoseANode
         expr: min by (job, group) (raft_failure_tolerance) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Group {{ $labels.group }} of {{ $labels.job }} stands still if it loses one more voter.
+          summary: Group {{ $labels.group }} of {{ $labels.job }} loses its quorum if one more voter fails.
       - alert: RaftLeaderChangesOften
         expr: max by (job, group) (increase(raft_leader_changes_total[15m])) > 3
         labels: { severity: warning }
@@ -36,7 +36,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Node {{ $labels.member }} lacks {{ $value }} entries.
+          summary: Node {{ $labels.member }} is {{ $value }} entries behind.
       - alert: RaftDiskIsFull
         expr: raft_disk_is_full == 1
         labels: { severity: critical }
@@ -53,7 +53,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Node {{ $labels.node }} needs {{ $value }} s for slow syncs of its log.
+          summary: Node {{ $labels.node }} has a p99 fsync latency of {{ $value }} s.
       - alert: RaftStateMachineLags
         expr: raft_apply_lag_seconds > 3
         for: 2m
@@ -65,7 +65,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Node {{ $labels.node }} refuses {{ $value }} proposals in a second.
+          summary: Node {{ $labels.node }} rejects {{ $value }} proposals per second.
       - alert: RaftSnapshotFails
         expr: increase(raft_snapshots_failed_total[1h]) > 0
         labels: { severity: warning }
@@ -76,10 +76,10 @@ groups:
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: Node {{ $labels.node }} has been replacing damaged data for half an hour.
+          summary: Node {{ $labels.node }} has been repairing corrupt data for half an hour.
       - alert: RaftCertificateExpires
         expr: raft_certificate_expires_soon == 1
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: The certificate of node {{ $labels.node }} is to be replaced.
+          summary: The certificate of node {{ $labels.node }} expires soon. Renew it with raftctl certs --renew.

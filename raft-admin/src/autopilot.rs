@@ -1,4 +1,4 @@
-//! Replaces or removes voters that are dead for long, without an operator.
+//! Replaces or removes voters that have been dead for a long time, without an operator.
 //!
 //! The leader of the group decides, from what it knows of its followers:
 //!
@@ -10,8 +10,8 @@
 //! 3. If learners are to be removed, too ([`learner_dead_after`](Autopilot::learner_dead_after)), it removes a learner
 //!    that was silent for that long.
 //!
-//! It makes one change at a time, and only while a majority would remain without the dead voter. It never removes a node
-//! that it is to [keep](Autopilot::keep).
+//! It makes one change at a time, and only while a majority would remain without the dead voter. It never removes a
+//! node that it is to [keep](Autopilot::keep).
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -40,13 +40,13 @@ pub struct Autopilot {
     pub keep: BTreeSet<u64>,
 }
 
-/// The use of the autopilot's decisions.
+/// Whether the autopilot acts on its decisions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {
     /// It decides nothing.
     Off,
-    /// It tells each decision as an event, with the command that carries it out.
+    /// It reports each decision as an event, with the command that carries it out.
     #[default]
     Advise,
     /// It carries its decisions out.
@@ -225,8 +225,8 @@ impl fmt::Display for Decision {
         | Self::NeedsSpare { dead, silent }) = self;
         write!(f, "node {dead} was silent for {} s: ", silent.as_secs())?;
         match self {
-            Self::Replace { spare, .. } => write!(f, "node {spare}, which has caught up, takes its place"),
-            Self::Remove { .. } => f.write_str("it is removed, because the others are enough"),
+            Self::Replace { spare, .. } => write!(f, "node {spare}, which has caught up, replaces it"),
+            Self::Remove { .. } => f.write_str("it can be removed, because enough voters remain"),
             Self::NeedsSpare { .. } => f.write_str(
                 "the group needs another node, because without this voter it would tolerate too few failures",
             ),

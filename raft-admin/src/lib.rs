@@ -4,8 +4,8 @@
 //!
 //! ```text
 //! raftctl inspect data/one --verify                    shows the node's data; changes nothing
-//! raftctl migrate --from old --to new --to-store wal   moves the data to another kind of store
-//! raftctl recover data/one                             recovers a group whose majority is lost for ever
+//! raftctl migrate --from old --to new --to-store wal   moves the data to a different store backend
+//! raftctl recover data/one                             recovers a group that has permanently lost its quorum
 //! raftctl certs --cluster orders --node 1,2,3 --directory certs
 //! ```
 //!
@@ -13,8 +13,8 @@
 //!
 //! ```text
 //! export RAFT_NODES=https://10.0.0.1:9001/raft RAFT_CA=authority.pem RAFT_CERT=alice.pem RAFT_KEY=alice.key
-//! raftctl status                                       shows the health, and how to repair it
-//! raftctl replace 2 4 10.0.0.4:7000                    moves a voter to another machine
+//! raftctl status                                       shows the health, and how to fix each problem
+//! raftctl replace 2 4 10.0.0.4:7000                    moves a voter to a different machine
 //! raftctl drain 3                                      keeps the leadership away from a machine to be stopped
 //! raftctl backup state.backup                          writes the state of the group to a file
 //! raftctl settings snapshot_entries=1000000 --all      changes a setting of all nodes while they run

@@ -67,7 +67,7 @@ pub fn reload_on_hangup<E: Error>(
     async move {
         let mut hangups = match hangups {
             Ok(hangups) => hangups,
-            Err(error) => return say(format_args!("cannot take SIGHUP: {error}")),
+            Err(error) => return say(format_args!("cannot handle SIGHUP: {error}")),
         };
         loop {
             tokio::select! {

@@ -2,8 +2,8 @@
 
 use std::io;
 
-/// Waits for SIGINT (Ctrl-C) or SIGTERM. From this call on, they no longer end the process by themselves, so that a node
-/// can hand its leadership over and stop in order. Call it within a Tokio runtime.
+/// Waits for SIGINT (Ctrl-C) or SIGTERM. From this call on, they no longer end the process by themselves, so that a
+/// node can hand its leadership over and stop in order. Call it within a Tokio runtime.
 ///
 /// On Windows, it waits for Ctrl-C or Ctrl-Break.
 ///

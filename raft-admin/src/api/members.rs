@@ -53,7 +53,7 @@ pub struct Changed {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TransferRequest {
-    /// The next leader. Without it, the present leader chooses the most suitable node.
+    /// The next leader. Without it, the current leader chooses the most suitable node.
     pub to: Option<u64>,
 }
 

@@ -21,7 +21,7 @@ pub struct NodeReport {
     pub group: u64,
     /// The incarnation of the node. It changes when the disk is replaced.
     pub incarnation: u64,
-    /// The recovery epoch, which grows with each recovery from the loss of a majority. Zero if there was
+    /// The recovery epoch, which grows with each recovery from the loss of a quorum. Zero if there was
     /// none.
     pub recovery_epoch: u64,
     /// The node's role: `follower`, `pre-candidate`, `candidate` or `leader`.
@@ -32,7 +32,7 @@ pub struct NodeReport {
     pub leader: Option<u64>,
     /// The reason for the last change of the leader.
     pub leadership_reason: String,
-    /// The group's time in microseconds. On a leader this is the present time, on others that of the last
+    /// The group's time in microseconds. On a leader this is the current time, on others that of the last
     /// entry.
     pub time: u64,
     /// The index of the last entry in the log.
@@ -60,7 +60,7 @@ pub struct NodeReport {
     pub certificate: Option<(u64, u64)>,
     /// How long the oldest committed entry has been waiting for the state machine.
     pub apply_lag: u64,
-    /// The damage, while the node is being rebuilt from the others. `None` otherwise.
+    /// The corruption that was found, while the node is being repaired from its peers. `None` otherwise.
     pub rebuilding: Option<String>,
     /// The incarnation that votes in place of this one, because an old disk was put back. `None` if this
     /// one votes.
@@ -117,7 +117,7 @@ pub struct NodeView {
     pub id: u64,
     /// The address where the other nodes reach it. Empty if it is not known.
     pub address: String,
-    /// The URL of its admin API. `None` if it has told none.
+    /// The URL of its admin API. `None` if it has announced none.
     pub url: Option<String>,
     /// The state of the node. `None` if it does not answer.
     pub report: Option<NodeReport>,

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 /// The longest text of an error.
 const TEXT_BYTES_MAX: usize = 4096;
 
-/// The body of every answer that reports an error.
+/// The body of every error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Problem {
@@ -27,7 +27,7 @@ pub struct Problem {
     /// attempt may succeed), `unknown`, `stopped`, `not_local`,
     /// `no_token`, `no_certificate`, `no_right` or `other_site`.
     pub code: String,
-    /// The event, and the remedy.
+    /// The error and how to fix it, for people.
     pub message: String,
     /// The leader, if the code is `not_leader` and this node knows the leader.
     pub leader: Option<u64>,
@@ -46,7 +46,7 @@ impl Problem {
         }
     }
 
-    /// Gives an error that axum itself has answered, for instance to a body that is no JSON, the form of the others.
+    /// Turns an error response of axum itself, for instance to invalid JSON, into a [`Problem`].
     pub async fn complete(answer: Response) -> Response {
         let status = answer.status();
         let is_error = status.is_client_error() || status.is_server_error();
@@ -91,7 +91,7 @@ impl Problem {
         }
     }
 
-    /// The status of the answer.
+    /// The HTTP status of the response.
     pub fn status(&self) -> StatusCode {
         StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }

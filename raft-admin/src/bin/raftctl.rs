@@ -24,8 +24,8 @@ Commands for running nodes ask the admin API of any of them, and find the leader
 
   export RAFT_NODES=https://10.0.0.1:8001/raft,https://10.0.0.2:8001/raft
   export RAFT_CA=authority.pem RAFT_CERT=ann.pem RAFT_KEY=ann.key     (or RAFT_TOKEN)
-  raftctl status                      how the group is, and what to do
-  raftctl replace 2 4 10.0.0.4:7001   put node 4 in the place of node 2
+  raftctl status                      the group's health, and how to fix it
+  raftctl replace 2 4 10.0.0.4:7001   replace node 2 with node 4
   raftctl drain 3                     before you stop the machine of node 3
   raftctl events --follow             elections, changes and faults, as they happen
 

@@ -40,7 +40,7 @@ impl ClusterReport {
         let mut nodes: Vec<NodeView> = Vec::new();
         let missing = members.iter().map(|member| NodeView {
             id: member.id,
-            error: Some("this node has not told the URL of its admin API".into()),
+            error: Some("this node has not announced the URL of its admin API".into()),
             ..NodeView::default()
         });
         for view in views.into_iter().chain(missing) {

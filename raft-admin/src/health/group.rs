@@ -25,7 +25,7 @@ pub struct Health {
 pub enum HealthState {
     /// Everything works.
     Healthy,
-    /// The group works, and an operator has to repair something.
+    /// The group works, and an operator has to fix something.
     Degraded,
     /// The group cannot commit anything.
     Unavailable,
@@ -36,7 +36,7 @@ pub(crate) const SILENT_MILLIS: u64 = 3_000;
 /// A voter that lacks more entries than this cannot take the place of another one that fails. Under load, the others
 /// lack a few, too. The alert `RaftMemberLags` has the same limit.
 const LAG_MAX: u64 = 100_000;
-/// A disk is reported if it has finished no write for this many milliseconds.
+/// A disk is reported if it has completed no write for this many milliseconds.
 const SLOW_DISK_MILLIS: u64 = 500;
 
 /// A certificate is reported in its last 30 days, or in the last third of its time if that is shorter.
@@ -48,7 +48,8 @@ const SLOW_MACHINE_MILLIS: u64 = 3_000;
 
 /// How many more voters may fail, whichever they are, before the group of this leader can commit nothing.
 ///
-/// A leader does not know whose disk is full. [`Health::of`] has the reports of all nodes, and counts those as failed, too.
+/// A leader does not know whose disk is full. [`Health::of`] has the reports of all nodes, and counts those as failed,
+/// too.
 pub fn tolerance(leader: &NodeReport) -> u64 {
     spare_voters(leader, |voter| trouble_of(voter, leader.last).is_none()).unwrap_or(0)
 }
@@ -88,7 +89,7 @@ fn trouble_of(voter: &MemberReport, last: u64) -> Option<String> {
     let is_far_behind = lacks > LAG_MAX || progress.state == "snapshot";
     is_far_behind.then(|| {
         format!(
-            "node {id} ({address}) lacks {lacks} entries: wait until it has caught up before you stop another node"
+            "node {id} ({address}) is {lacks} entries behind: wait until it has caught up before you stop another node"
         )
     })
 }
@@ -129,7 +130,8 @@ fn silent_api(node: &NodeView) -> Option<String> {
 /// Which voters to start, as far as the nodes that answer know them.
 fn missing(reports: &[&NodeReport]) -> String {
     let Some(newest) = reports.iter().max_by_key(|report| report.last) else {
-        return "no node answers: are they running, and are these their addresses?".into();
+        return "no node answers: check that the nodes are running, and that these are their URLs"
+            .into();
     };
     let answers = |member: &MemberReport| reports.iter().any(|report| report.id == member.id);
     let voters = newest.members.iter().filter(|member| member.voter);
@@ -286,7 +288,7 @@ fn troubles_within(report: &NodeReport) -> Vec<String> {
     if report.disk_waits >= SLOW_DISK_MILLIS {
         let waits = report.disk_waits;
         troubles.push(format!(
-            "the disk of node {id} has finished no write for {waits} ms"
+            "the disk of node {id} has completed no write for {waits} ms"
         ));
     }
     if report.disk_is_full {
@@ -312,7 +314,7 @@ fn troubles_within(report: &NodeReport) -> Vec<String> {
     }
     if let Some(damage) = &report.rebuilding {
         troubles.push(format!(
-            "node {id} rebuilds its data from the others: {damage}"
+            "node {id} is repairing its data from the other nodes: {damage}"
         ));
     }
     troubles
@@ -388,7 +390,7 @@ mod tests {
         leads.last += 1;
         let text = health(&[leads]).to_string();
         assert!(text.contains("works, cannot lose another node"), "{text}");
-        assert!(text.contains("lacks 100001 entries"), "{text}");
+        assert!(text.contains("is 100001 entries behind"), "{text}");
 
         let view = |id, report| NodeView {
             id,

@@ -65,7 +65,7 @@ enum Trust {
     Fixed(Arc<ClientConfig>),
 }
 
-/// The reason why a request has no answer.
+/// The reason why a request got no response.
 #[derive(Debug, thiserror::Error)]
 #[error("{url} {what}: {source}")]
 pub struct RequestError {
@@ -94,8 +94,8 @@ impl HttpClient {
         Self::default()
     }
 
-    /// A client that also uses HTTPS, for requests of one node of a cluster to another. It proves the node's
-    /// name by its certificate.
+    /// A client that also uses HTTPS, for requests of one node of a cluster to another. It authenticates with the
+    /// node's certificate.
     pub fn of_node(credentials: Arc<Credentials>, cluster: ClusterId) -> Self {
         Self {
             trust: Trust::Node(credentials, cluster),
@@ -116,7 +116,7 @@ impl HttpClient {
         })
     }
 
-    /// Sends a request with an absolute URL. Returns the answer when its headers have arrived; its body
+    /// Sends a request with an absolute URL. Returns the response when its headers have arrived; its body
     /// follows.
     ///
     /// A server may close an idle connection at the moment when the next request arrives there. Then nobody knows
@@ -124,7 +124,7 @@ impl HttpClient {
     /// which its server keeps it. Requests that change nothing, such as `GET`, are repeated on another connection.
     ///
     /// # Errors
-    /// [`RequestError`] if there is no answer.
+    /// [`RequestError`] if there is no response.
     pub async fn send(&self, request: Request) -> Result<Response, RequestError> {
         let url = request.uri().clone();
         let chosen = request.extensions().get::<ConnectTo>();
@@ -205,7 +205,7 @@ impl HttpClient {
             _ if !is_secure => None,
             Trust::Nothing => {
                 return Err(invalid(
-                    "https needs the certificate of the nodes' authority",
+                    "https needs the cluster's CA certificate (--ca or RAFT_CA)",
                 ));
             }
             Trust::Node(credentials, cluster) => Some(credentials.https_client(*cluster).into()),

@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct HttpLimits {
-    /// The number of open connections. Default 1000. If another client connects, connections without a request
+    /// The maximum number of open connections. Default 1000. If another client connects, connections without a request
     /// are closed to make room. It waits if there are none.
     pub connections_max: usize,
-    /// The time for the handshake of TLS. Default 10 s.
+    /// The timeout of the TLS handshake. Default 10 s.
     pub handshake_timeout: HumanDuration,
     /// The time until a connection without a request is closed. The headers of the next request must be
     /// complete before. It is also the longest pause within the body of a request. Default 60 s.
     pub idle_timeout: HumanDuration,
-    /// The time after which a connection is closed if its client does not read the answer. Default 30 s.
+    /// The time after which a connection is closed if its client does not read the response. Default 30 s.
     pub unread_timeout: HumanDuration,
     /// The time that requests have to finish when the server stops. Default 5 s.
     pub stop_timeout: HumanDuration,

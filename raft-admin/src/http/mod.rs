@@ -2,13 +2,13 @@
 //!
 //! [`HttpServer`] serves any axum [`Router`] and keeps its resources within [`HttpLimits`], whatever the clients
 //! do. With TLS it uses the same files as the nodes' transport, and reads them again when they change. A client
-//! may prove its name by a certificate of the same authority, and need not.
+//! may authenticate with a certificate of the same CA (mTLS).
 //!
 //! Handlers find these extensions in each request:
 //! - [`ConnectInfo<SocketAddr>`](axum::extract::ConnectInfo), the client's address;
-//! - [`ClientCertificate`], if the client has shown a certificate.
+//! - [`ClientCertificate`], if the client has presented a certificate.
 //!
-//! A handler whose answer has no end takes [`Streams`] as an argument.
+//! A handler that streams an endless response takes [`Streams`] as an argument.
 //!
 //! ```no_run
 //! # async fn serve(node: raft_core::node::Node) -> Result<(), Box<dyn std::error::Error>> {

@@ -56,7 +56,7 @@ struct Shared {
 pub struct OpenConnections(Weak<Shared>);
 
 impl OpenConnections {
-    /// The present number. `None` if the server has ended, or is of another kind.
+    /// The current number. `None` if the server has ended, or is of another kind.
     pub fn count(&self) -> Option<u64> {
         // The server holds one itself, and each connection holds one.
         let holders = self.0.strong_count();
@@ -184,7 +184,7 @@ impl Shared {
         let shared = Arc::clone(self);
         open.spawn(async move {
             if let Err(error) = shared.connected(stream, address).await {
-                tracing::debug!(%address, %error, "an HTTP connection has failed");
+                tracing::debug!(%address, %error, "an HTTP connection failed");
             }
         });
     }
@@ -243,7 +243,7 @@ impl Shared {
         let has_asked = Notify::new();
         let service = service_fn(|request| {
             has_asked.notify_one();
-            let mut request = with_patience(request, limits.idle_timeout.0);
+            let mut request = with_body_timeout(request, limits.idle_timeout.0);
             let extensions = request.extensions_mut();
             extensions.insert(connections.clone());
             extensions.insert(self.streams.clone());
@@ -311,7 +311,7 @@ const PLAIN_TEXT_REFUSED: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: te
     connection: close\r\ncontent-length: 36\r\n\r\nuse https:// here, and not http://\r\n";
 
 /// Ends the body of a request with an error if the client pauses for too long within it.
-fn with_patience(request: Request<Incoming>, within: Duration) -> Request {
+fn with_body_timeout(request: Request<Incoming>, within: Duration) -> Request {
     request.map(|body| {
         if body.is_end_stream() {
             return Body::empty();

@@ -10,8 +10,9 @@ use tokio::sync::watch;
 
 use super::limits::HttpLimits;
 
-/// The streams of a server: answers that have no end. A handler gets this as an argument, and [begins](Self::begin)
-/// a stream with it. On a server of another kind, streams have no limit, and do not learn that the server stops.
+/// The endless responses of a server, such as event streams. A handler gets this as an argument, and
+/// [begins](Self::begin) a stream with it. On a server of another kind, streams have no limit, and do not learn that
+/// the server stops.
 #[derive(Clone, Debug, Default)]
 pub struct Streams(Option<Server>);
 
@@ -23,13 +24,13 @@ struct Server {
     open: Arc<AtomicUsize>,
 }
 
-/// An open stream. Its handler keeps this until the answer has ended.
+/// An open stream. Its handler keeps this until the response has ended.
 #[derive(Debug)]
 pub struct OpenStream(Option<Server>);
 
-/// The server has as many streams as it may have.
+/// The server has reached its limit of open streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this node sends as many streams as it may: ask another node")]
+#[error("this node has reached its limit of open streams: use a different node")]
 pub struct TooManyStreams;
 
 impl Streams {

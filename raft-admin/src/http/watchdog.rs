@@ -1,7 +1,7 @@
 //! Tells a node that works for long from one that is frozen.
 //!
 //! A change of the membership or a backup may take hours, so no time limit suits them. And the system keeps the
-//! connections of a frozen process alive. So the node is asked for a sign of life while the work lasts.
+//! connections of a frozen process alive. So the node gets health checks while the work lasts.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::client::HttpClient;
 
 /// The admin API at this URL has stopped answering.
 #[derive(Debug, thiserror::Error)]
-#[error("{0} has given no sign of life for {SILENCE_MAX:?}")]
+#[error("{0} has not responded to health checks for {SILENCE_MAX:?}")]
 pub(crate) struct Frozen(String);
 
 /// Waits for `work` as long as the admin API at `url` answers other requests.

@@ -19,7 +19,7 @@ use crate::http::ClientCertificate;
 /// Decides who may use the admin API, and the other routes of a service that it [guards](Access::guard).
 #[derive(Clone, Debug)]
 pub enum Access {
-    /// Only programs on the same machine may use it.
+    /// Only clients on the same machine may use it.
     Loopback,
     /// Every client with a token may use it, from anywhere. Use this only on a server with TLS, because
     /// anybody on the way can read a token that is sent in plain text.
@@ -29,16 +29,16 @@ pub enum Access {
     Certificates(Certificates),
     /// A client may use it if one of these rules grants it.
     Any(Vec<Access>),
-    /// The present rule decides. It may change while the server runs.
+    /// The current rule decides. It may change while the server runs.
     Current(CurrentAccess),
 }
 
-/// A rule that can be replaced while servers use it. A clone is another handle to the same rule.
+/// A rule that can be replaced while servers use it. A clone is a handle to the same rule.
 #[derive(Clone, Debug)]
 pub struct CurrentAccess(Arc<watch::Sender<Access>>);
 
-/// Secrets that grant rights. A client sends one in a header: `Authorization: Bearer TOKEN`. An empty one grants
-/// nothing.
+/// Bearer tokens that grant permissions. A client sends one in a header: `Authorization: Bearer TOKEN`. An empty one
+/// grants nothing.
 #[derive(Clone, Default)]
 pub struct Tokens {
     /// The token with [`Right::Read`].
@@ -55,10 +55,10 @@ impl std::fmt::Debug for Tokens {
     }
 }
 
-/// The rights of certificates. Every certificate of the server's authorities may read.
+/// The permissions of client certificates (mTLS). Every certificate that a trusted CA has signed may read.
 #[derive(Clone, Debug)]
 pub struct Certificates {
-    /// The nodes of this cluster have [`Right::Operate`], because they pass requests on to each other.
+    /// The nodes of this cluster have [`Right::Operate`], because they forward requests to each other.
     pub cluster: ClusterId,
     /// The DNS names in certificates that have [`Right::Write`].
     pub writers: Vec<String>,
@@ -66,10 +66,11 @@ pub struct Certificates {
     pub operators: Vec<String>,
 }
 
-/// The right that a request needs. Each right includes those before it.
+/// The permission that a request needs. Each permission includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(alias = "Permission")]
 pub enum Right {
-    /// To look at the node and its group, and to read the data of the service.
+    /// To read the state of the node and its group, and the data of the service.
     Read,
     /// To change the data of the service. The admin API has no such request; it is for the service's own routes.
     Write,
@@ -78,7 +79,7 @@ pub enum Right {
 }
 
 impl Access {
-    /// Refuses all requests to these routes that do not have the right.
+    /// Rejects every request to these routes that lacks the permission.
     pub fn guard<S>(&self, routes: Router<S>, right: Right) -> Router<S>
     where
         S: Clone + Send + Sync + 'static,
@@ -86,13 +87,13 @@ impl Access {
         routes.route_layer(from_fn_with_state((self.clone(), right), answer))
     }
 
-    /// Checks whether a request has the right.
+    /// Checks whether a request has the permission.
     ///
     /// # Errors
-    /// The [`Problem`] says how to get the right. It is an answer.
+    /// The [`Problem`] says how to authenticate. Send it as the response.
     pub fn check(&self, right: Right, request: &Request) -> Result<(), Problem> {
         if right > Right::Read && is_of_another_site(request) {
-            let text = "a page of another site may change nothing here";
+            let text = "cross-site requests are rejected";
             return Err(Problem::new(StatusCode::FORBIDDEN, "other_site", &text));
         }
         self.grant(right, request)
@@ -129,7 +130,7 @@ impl Access {
 }
 
 impl CurrentAccess {
-    /// Begins with this rule.
+    /// Starts with this rule.
     pub fn new(access: Access) -> Self {
         Self(Arc::new(watch::Sender::new(access)))
     }
@@ -160,7 +161,7 @@ fn check_loopback(request: &Request) -> Result<(), Problem> {
     let text = match (is_local, has_local_name) {
         (true, true) => return Ok(()),
         (true, false) => "without a token or a certificate, use the address 127.0.0.1 in the URL",
-        (false, _) => "this API answers programs on its own machine alone",
+        (false, _) => "without authentication, this API accepts only requests from its own machine",
     };
     Err(Problem::new(StatusCode::FORBIDDEN, "not_local", &text))
 }
@@ -213,10 +214,10 @@ impl Right {
     fn check(self, proof: &str, needed: Self) -> Result<(), Problem> {
         let may = match self {
             _ if self >= needed => return Ok(()),
-            Self::Read => "look, and change nothing",
-            Self::Write | Self::Operate => "change the data, and not the group",
+            Self::Read => "read",
+            Self::Write | Self::Operate => "read and write data",
         };
-        let text = format!("this {proof} may {may}");
+        let text = format!("permission denied: this {proof} may only {may}");
         Err(Problem::new(StatusCode::FORBIDDEN, "no_right", &text))
     }
 }
@@ -224,7 +225,7 @@ impl Right {
 impl Certificates {
     fn check(&self, right: Right, request: &Request) -> Result<(), Problem> {
         let Some(shown) = request.extensions().get::<ClientCertificate>() else {
-            let text = "show a certificate of the nodes' authority";
+            let text = "present a client certificate that the cluster's CA has signed";
             return Err(Problem::new(
                 StatusCode::UNAUTHORIZED,
                 "no_certificate",
@@ -249,8 +250,8 @@ fn is_same(given: &[u8], token: &[u8]) -> bool {
     !token.is_empty() && given.len() == token.len() && differences == 0
 }
 
-/// The rights of clients that use HTTPS, as a section of any configuration file. Every client with a certificate of the
-/// nodes' authorities may read.
+/// The permissions of HTTPS clients, as a section of any configuration file. Every client with a certificate that the
+/// cluster's CA has signed may read.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AccessConfig {
@@ -266,17 +267,17 @@ pub struct AccessConfig {
     pub operate_token: String,
 }
 
-/// Rights were configured for a server without TLS. Anybody on the way could read the tokens, and nobody could show a
-/// certificate.
+/// Permissions were configured for a server without TLS. Tokens would travel in plain text, and no client could present
+/// a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "[access] gives rights by certificates and tokens, and they need HTTPS: write https = true"
+    "[access] grants permissions by certificates and tokens, which need HTTPS: write https = true"
 )]
 pub struct NeedsTls;
 
 impl AccessConfig {
     /// The rule for a server with or without TLS. Without it, only programs on the same machine have access, with every
-    /// right.
+    /// permission.
     ///
     /// # Errors
     /// [`NeedsTls`].

@@ -166,14 +166,12 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
             ("membership_changed", format!("{membership}, by entry {at}"))
         }
         IncarnationSuperseded { by } => {
-            let text = format!(
-                "incarnation {by} votes in the place of this one: an old disk was put back"
-            );
+            let text = format!("incarnation {by} holds this node's vote: an old disk was put back");
             ("incarnation_superseded", text)
         }
         Removed { at } => ("removed", format!("this node was removed by entry {at}")),
         Rebuilding { reason } => ("rebuilding", reason.clone()),
-        Rebuilt => ("rebuilt", "the lost data are here again".into()),
+        Rebuilt => ("rebuilt", "the lost data is repaired".into()),
         LossFound { acknowledged, last } => {
             ("loss_found", lost("the disk", (*last, *acknowledged)))
         }

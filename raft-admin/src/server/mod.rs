@@ -1,8 +1,8 @@
 //! The admin API of a node, to be mounted in the HTTP server of a service.
 //!
-//! | request | answer | right |
+//! | request | response | permission |
 //! |---|---|---|
-//! | `GET /`, `GET /page` | the page that shows the group in a browser | none; what it shows needs the right to read |
+//! | `GET /`, `GET /page` | the web UI | none; its data needs read |
 //! | `GET /status` | [`NodeReport`] | read |
 //! | `GET /cluster` | [`ClusterReport`]: all nodes and the health of the group | read |
 //! | `GET /node` | [`NodeView`]: this node and its last events | read |
@@ -11,17 +11,17 @@
 //! | `GET /healthz` | 200 while the node runs | none |
 //! | `GET /readyz` | 200 while the node can serve requests, otherwise 503 with the reason | none |
 //! | `POST /members` | changes the membership by a [`ChangeRequest`], and answers when the change is complete | operate |
-//! | `POST /found` | founds a group of which this node is the only member | operate |
+//! | `POST /found` | bootstraps a group of which this node is the only member | operate |
 //! | `POST /transfer` | transfers the leadership by a [`TransferRequest`] | operate |
 //! | `POST /snapshot` | takes a snapshot | operate |
 //! | `GET /backup` | a backup of the state, to be stored in a file | operate |
-//! | `POST /restore` | replaces the state of the group by such a backup | operate |
+//! | `POST /restore` | replaces the state of the group with such a backup | operate |
 //! | `GET /settings` | [`SettingsReport`]: the settings of this node, and which of them may change while it runs | read |
 //! | `POST /settings` | changes the settings of this node by [`SettingValues`], until it stops | operate |
 //! | `POST /nodes` | the nodes tell each other the URLs of their APIs | operate |
 //!
-//! If a request was not carried out, the answer is a [`Problem`]. If only the leader can carry it out, the node
-//! passes it on to the leader. This needs the URLs in [`AdminOptions`]; without them, the problem names the
+//! If a request was not carried out, the response is a [`Problem`]. If only the leader can carry it out, the node
+//! forwards it to the leader. This needs the URLs in [`AdminOptions`]; without them, the problem names the
 //! leader. `POST /snapshot` and `/settings` are for the node that gets the request, or for another one that the query
 //! names: `?node=3`.
 
@@ -54,7 +54,7 @@ use tasks::{announce, autopilot, join};
 ///
 /// The API needs the address of each client. An [`HttpServer`](crate::http::HttpServer) gives it, and so does
 /// axum's own server with `into_make_service_with_connect_info::<SocketAddr>()`. A request without an address is
-/// refused unless it has a [token](Tokens) or a [certificate](Certificates).
+/// rejected unless it has a [token](Tokens) or a [certificate](Certificates).
 ///
 /// ```no_run
 /// # async fn serve(node: raft_core::node::Node) -> std::io::Result<()> {

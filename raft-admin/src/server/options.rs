@@ -9,7 +9,7 @@ use crate::autopilot::Autopilot;
 
 /// The options of a [`router`](super::router). An [`Access`] alone will do, too.
 ///
-/// With the URLs, every node answers every request: it passes those that only the leader can carry out on to
+/// With the URLs, every node answers every request: it forwards those that only the leader can carry out to
 /// the leader, and `GET /cluster` shows all nodes. The nodes tell each other their URLs, so each needs its own
 /// and that of any other node.
 #[derive(Clone, Debug)]
@@ -64,7 +64,7 @@ impl AdminOptions {
         self
     }
 
-    /// The certificates with which this node proves its name to the other nodes. They are needed if the URLs
+    /// The certificates with which this node authenticates to the other nodes. They are needed if the URLs
     /// begin with `https`. In any case the API warns before they expire. `None` changes nothing.
     #[must_use]
     pub fn credentials(mut self, credentials: impl Into<Option<Arc<Credentials>>>) -> Self {
@@ -81,7 +81,7 @@ impl AdminOptions {
         self
     }
 
-    /// Sets the autopilot, which replaces voters that are dead for long. By default it only advises.
+    /// Sets the autopilot, which replaces dead voters. By default it only advises.
     #[must_use]
     pub fn autopilot(mut self, autopilot: Autopilot) -> Self {
         self.autopilot = autopilot;

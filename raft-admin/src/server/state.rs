@@ -211,7 +211,7 @@ impl Shared {
                 let problem = serde_json::from_slice::<Problem>(&body);
                 return Err(match problem {
                     Ok(problem) => format!("{url}: {problem}"),
-                    Err(_) => format!("{url} is no admin API"),
+                    Err(_) => format!("{url} is not an admin API"),
                 });
             }
             serde_json::from_slice(&body).map_err(|error| format!("{url}: {error}"))

@@ -211,7 +211,10 @@ async fn the_command_line_proves_its_rights_by_a_certificate() {
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
     let refused = raftctl(&["status"]).await;
-    assert!(refused.contains("show a certificate"), "{refused}");
+    assert!(
+        refused.contains("present a client certificate"),
+        "{refused}"
+    );
     let file = |name: &str| files.join(name).to_str().unwrap().to_owned();
     let (place, cert, key) = (file(""), file("alice.pem"), file("alice.key"));
     let of_alice = ["certs", "--cluster", "orders", "--operator", "alice"];
@@ -281,6 +284,6 @@ async fn the_autopilot_puts_a_spare_in_the_place_of_a_dead_voter() {
     let report = group.cluster(0, |report| voters(report) == [1, 2, 4]);
     let report = report.await;
     let mut events = report.nodes.iter().flat_map(|node| &node.events);
-    let reason = "node 4, which has caught up, takes its place";
+    let reason = "node 4, which has caught up, replaces it";
     assert!(events.any(|event| event.kind == "autopilot" && event.text.contains(reason)));
 }

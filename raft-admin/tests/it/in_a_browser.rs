@@ -255,7 +255,7 @@ async fn a_person_watches_a_group_and_changes_it() {
         browser.sees("#events", &format!("node {leader} leads"));
         // This token gives the right to look only.
         browser.change(&next, "lead");
-        browser.sees("#result", "may look, and change nothing");
+        browser.sees("#result", "may only read");
 
         browser.click("#token");
         browser.answer(&[("token", "change")]);
@@ -289,7 +289,7 @@ fn change_members(browser: &Browser) {
     browser.sees("#result", "Node 4 is a member.");
     browser.change("2", "replace");
     browser.answer(&[("id", "5"), ("address", "5:1")]);
-    browser.sees("#result", "Node 5 is a member in the place of node 2.");
+    browser.sees("#result", "Node 5 has replaced node 2.");
     browser.change("5", "move");
     browser.answer(&[("address", "5:2")]);
     browser.sees("#result", "Node 5 is reached at 5:2.");

@@ -160,7 +160,7 @@ async fn a_group_is_looked_after() {
     assert_eq!(leader, Some(4.into()), "a refused change moves no leader");
     group.start(5, None, &Access::Loopback).await;
     group
-        .done(&["replace", "2", "5", "e:1"], "in the place of node 2")
+        .done(&["replace", "2", "5", "e:1"], "has replaced node 2")
         .await;
 
     group
@@ -280,7 +280,7 @@ async fn a_single_node_is_founded_by_command() {
     let alone = Membership::of_voters([(1, "a:1")]).unwrap();
     group.start(1, Some(alone), &Access::Loopback).await;
     says(&group.raftctl(&["status"]).await, 1, "UNAVAILABLE");
-    group.done(&["found"], "the group is founded").await;
+    group.done(&["found"], "the group is bootstrapped").await;
     let can_lose_none = "healthy, cannot lose another node";
     group.done(&["status"], can_lose_none).await;
 }
@@ -324,7 +324,7 @@ async fn a_token_for_looking_changes_nothing() {
     }
     group.done(&["status", "--token", "look"], "healthy").await;
     let refused = group.raftctl(&["remove", "3", "--token", "look"]).await;
-    says(&refused, 1, "this token may look, and change nothing");
+    says(&refused, 1, "this token may only read");
     group
         .done(&["remove", "3", "--token", "change"], "is removed")
         .await;
@@ -351,6 +351,6 @@ async fn no_command_waits_for_a_frozen_node_for_ever() {
     let backup = ["backup", file.to_str().unwrap()];
     let (backup, change) = tokio::join!(group.raftctl(&backup), group.raftctl(&["remove", "3"]));
     says(&backup, 0, "wrote");
-    says(&change, 1, "no sign of life");
+    says(&change, 1, "has not responded to health checks");
     says(&change, 1, "may still be carried out");
 }

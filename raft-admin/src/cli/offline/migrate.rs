@@ -1,4 +1,4 @@
-//! `migrate`: moves a stopped node's data to another kind of store.
+//! `migrate`: moves a stopped node's data to a different store backend.
 
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ pub struct MigrateOptions {
     /// The directory to move to. It must be new, or belong to an attempt that was interrupted.
     #[arg(long)]
     to: PathBuf,
-    /// The new kind of store.
+    /// The new store backend.
     #[arg(long)]
     to_store: StoreKind,
     /// Print JSON, for programs.

@@ -21,13 +21,14 @@ use crate::cli::failure::Failure;
 pub enum OfflineCommand {
     /// Show the data of a stopped node, without changing it.
     Inspect(InspectOptions),
-    /// Move a stopped node's data to another kind of store, and verify it. If it is interrupted, repeat it
+    /// Move a stopped node's data to a different store backend, and verify it. If it is interrupted, repeat it
     /// to continue.
     Migrate(MigrateOptions),
-    /// Recover a group whose majority is lost for ever: shows what would be lost, and does nothing without
+    /// Disaster recovery for a group that has permanently lost its quorum. Shows what would be lost, and does nothing
+    /// without
     /// `--yes`.
     Recover(RecoverOptions),
-    /// Create certificates for the nodes of a cluster, and an authority that signs them.
+    /// Create certificates for the nodes of a cluster, and a certificate authority (CA) that signs them.
     #[cfg(feature = "certs")]
     Certs(certs::CertsOptions),
 }

@@ -1,4 +1,4 @@
-//! `recover`: the offline recovery of a group that has lost its majority for ever.
+//! `recover`: the offline recovery of a group that has permanently lost its quorum.
 
 use std::fs;
 use std::io::Write as _;
@@ -35,24 +35,24 @@ pub struct RecoverOptions {
     /// Members whose disks are gone or were replaced, though they belong to the new members too: 2,3.
     #[arg(long, value_delimiter = ',', value_name = "NODES")]
     new_disks: Vec<u64>,
-    /// The directory of a different member, or a copy of it. Its intact entries and snapshots are joined with this node's,
-    /// also if its log is corrupt or was set aside. It is only read. May be given several times.
+    /// The directory of a different member, or a copy of it. Its intact entries and snapshots are joined with this
+    /// node's, also if its log is corrupt or was set aside. It is only read. May be given several times.
     #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["follow", "resume"])]
     from: Vec<PathBuf>,
     /// Recover although the joined log lacks entries. Everything from the first missing entry on is lost.
     #[arg(long, conflicts_with_all = ["follow", "resume"])]
     accept_loss: bool,
-    /// Another member, with its data or with an empty directory: take part in the recovery that wrote this
+    /// A further member, with its data or with an empty directory: take part in the recovery that wrote this
     /// plan.
     #[arg(long, value_name = "PLAN", conflicts_with_all = ["membership", "new_disks"])]
     follow: Option<PathBuf>,
-    /// With --follow and an empty directory: the number of the node that begins here.
+    /// With --follow and an empty directory: the id of the node that starts here.
     #[arg(long, requires = "follow")]
     node: Option<u64>,
     /// With --follow and an empty directory: the store of the new node, as in its configuration.
     #[arg(long, requires = "follow")]
     store: Option<StoreKind>,
-    /// The node had stopped to protect its data, and the cause is mended: let it start again on its present
+    /// The node had stopped to protect its data, and the cause is fixed: let it start again on its current
     /// data.
     #[arg(long, conflicts_with_all = ["membership", "new_disks", "follow"])]
     resume: bool,
@@ -92,11 +92,11 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
         None => None,
     };
     let membership = membership.transpose();
-    let membership = membership.or_fail(|| "the new membership cannot be".into())?;
+    let membership = membership.or_fail(|| "the new membership is invalid".into())?;
     if let Some(membership) = &membership {
         // The transport is not known here, so only the rules for every address apply.
         let checked = AddressForm::Opaque.check_members(membership, None);
-        checked.or_fail(|| "the new membership cannot be".into())?;
+        checked.or_fail(|| "the new membership is invalid".into())?;
     }
     let joined = joined_log(options, &store)?;
     let mut new_disks: Vec<NodeId> = options.new_disks.iter().copied().map(NodeId::new).collect();
@@ -117,7 +117,7 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
     print(&preview, joined.as_ref(), options.json)?;
     told(
         options.json,
-        "nothing was changed: repeat with --yes to do it. That chooses another epoch",
+        "nothing was changed: repeat with --yes to do it. That chooses a new epoch",
     )
 }
 

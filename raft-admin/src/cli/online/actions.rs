@@ -53,7 +53,7 @@ pub(super) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
     let report = before.newest();
     let report = report.ok_or_else(|| Failure::new(before.health.to_string()))?;
     let member = report.members.iter().find(|member| member.id == id);
-    let member = member.ok_or_else(|| Failure::new(format!("node {id} is no member")))?;
+    let member = member.ok_or_else(|| Failure::new(format!("node {id} is not a member")))?;
     let lowest = ChangeRequest {
         set_priority: vec![(id, Priority::LEAST)],
         ..ChangeRequest::default()
@@ -72,7 +72,7 @@ pub(super) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
 
 pub(super) async fn found(session: &Session<'_>) -> Result<(), Failure> {
     session.command::<()>("/found", &()).await?;
-    session.tell(&(), &"the group is founded")
+    session.tell(&(), &"the group is bootstrapped")
 }
 
 pub(super) async fn snapshot(session: &Session<'_>) -> Result<(), Failure> {

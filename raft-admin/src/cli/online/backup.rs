@@ -33,7 +33,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// complete. Only its owner may read it.
 pub(super) async fn backup(session: &Session<'_>, file: &Path) -> Result<(), Failure> {
     if file.exists() {
-        return Err(Failure::new(format!("{} is there already", file.display())));
+        return Err(Failure::new(format!("{} already exists", file.display())));
     }
     let part = std::path::absolute(file).or_fail(|| file.display().to_string())?;
     let mut part = part.into_os_string();
@@ -61,7 +61,7 @@ async fn receive(answer: Response, file: &Path) -> Result<u64, Failure> {
     let bar = progress_of_bytes("receiving the backup", total.unwrap_or_default());
     let mut data = answer.into_body().into_data_stream();
     while let Some(piece) = data.next().await {
-        let piece = piece.or_fail(|| "the backup broke off".into())?;
+        let piece = piece.or_fail(|| "the backup download was interrupted".into())?;
         out.write_all(&piece).or_fail(cannot)?;
         bar.inc(piece.len() as u64);
     }

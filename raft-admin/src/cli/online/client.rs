@@ -26,7 +26,7 @@ use crate::health::ClusterReport;
 use crate::http::watchdog::{SILENCE_MAX, while_alive};
 use crate::http::{HttpClient, TlsConfig};
 
-/// The nodes to ask, the proof of the client's rights, and the time limit.
+/// The nodes to connect to, the client's credentials, and the timeout.
 #[derive(Clone, Debug, Args)]
 pub struct AdminClient {
     /// The admin API of any nodes: http://HOST:PORT/PATH,... Several are tried one after the other.
@@ -34,7 +34,7 @@ pub struct AdminClient {
     nodes: Vec<String>,
     #[command(flatten)]
     proof: ClientProof,
-    /// How long to wait. By default 30s for a leader, and for the end of the work as long as it takes.
+    /// The timeout. By default the command waits 30s for a leader, and without limit for the operation to complete.
     #[arg(long)]
     within: Option<HumanDuration>,
     /// Print JSON, for programs.
@@ -44,13 +44,13 @@ pub struct AdminClient {
     overrides: RestoreOverrides,
 }
 
-/// The proof of a client's rights, as options of a command line.
+/// A client's credentials, as command-line options.
 #[derive(Clone, Debug, Default, Args)]
 pub struct ClientProof {
     /// The token, if the API requires one.
     #[arg(long, env = "RAFT_TOKEN", hide_env_values = true)]
     pub token: Option<String>,
-    /// The certificate of the authority that the nodes trust (PEM), for https.
+    /// The cluster's CA certificate (PEM), for https.
     #[arg(long, env = "RAFT_CA")]
     pub ca: Option<PathBuf>,
     /// Your certificate (PEM), if the API requires one.
@@ -194,7 +194,7 @@ impl AdminClient {
 }
 
 impl ClientProof {
-    /// The proof by the certificate of a node.
+    /// Authenticates with a node's certificate.
     pub fn of_node(files: &TlsConfig) -> Self {
         Self {
             token: None,
@@ -204,7 +204,7 @@ impl ClientProof {
         }
     }
 
-    /// A client that shows the certificate, if there is one.
+    /// A client that presents the certificate, if there is one.
     ///
     /// # Errors
     /// [`Failure`] names the file that cannot be used.
@@ -220,11 +220,13 @@ impl ClientProof {
     /// The value of the header `Authorization`, if there is a token.
     ///
     /// # Errors
-    /// [`Failure`] for a token that no header can have.
+    /// [`Failure`] if the token is not a valid header value.
     pub fn authorization(&self) -> Result<Option<HeaderValue>, Failure> {
         let token = self.token.as_ref();
         let token = token.map(|token| HeaderValue::try_from(format!("Bearer {token}")));
-        token.transpose().or_fail(|| "this is no token".into())
+        token
+            .transpose()
+            .or_fail(|| "the token contains a character that an HTTP header cannot carry".into())
     }
 }
 
@@ -379,7 +381,7 @@ impl Session<'_> {
         };
         let (node, answer) = self.at_the_leader(begin).await?;
         let received = while_alive(&self.http, &node, receive(answer)).await;
-        received.or_fail(|| "the answer has broken off".into())?
+        received.or_fail(|| "the response was interrupted".into())?
     }
 
     /// Returns what one node shows.
@@ -466,7 +468,7 @@ impl Session<'_> {
     }
 }
 
-const MAY_BE_DONE: &str = "What was asked for may still be carried out: see `status`";
+const MAY_BE_DONE: &str = "The request may still be carried out: see `status`";
 
 async fn refusal<T>(node: &str, answer: Response, only_reads: bool) -> Answer<T> {
     let status = answer.status();
@@ -496,10 +498,9 @@ async fn refusal<T>(node: &str, answer: Response, only_reads: bool) -> Answer<T>
 
 async fn json<T: DeserializeOwned>(node: &str, answer: Response) -> Result<T, Failure> {
     let body = timeout(SILENCE_MAX, to_bytes(answer.into_body(), ANSWER_BYTES_MAX)).await;
-    let broken = || format!("the answer of {node} has broken off");
+    let broken = || format!("the response of {node} was interrupted");
     let body = body.or_fail(broken)?.or_fail(broken)?;
-    serde_json::from_slice(&body)
-        .or_fail(|| format!("{node} has given another answer than expected"))
+    serde_json::from_slice(&body).or_fail(|| format!("{node} sent an unexpected response"))
 }
 
 /// Runs a command to its end, also if the caller is within a Tokio runtime.

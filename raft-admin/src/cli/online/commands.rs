@@ -15,7 +15,7 @@ use crate::cli::failure::Failure;
 /// The options of a change of the membership.
 #[derive(Clone, Debug, Args)]
 pub struct ChangeClient {
-    /// Refuse the change if the membership is no longer that of this entry, as `status` shows it: INDEX.TERM.
+    /// Reject the change if the membership is no longer that of this entry, as `status` shows it: INDEX.TERM.
     #[arg(long, value_name = "ENTRY", value_parser = entry)]
     unchanged_since: Option<LogId>,
     /// The nodes to ask.
@@ -26,7 +26,8 @@ pub struct ChangeClient {
 /// Commands for a running group.
 #[derive(Clone, Debug, Subcommand)]
 pub enum OnlineCommand {
-    /// Show the members and the health of the group, and how to repair it. Fails if the group cannot commit anything.
+    /// Show the members and the health of the group, and how to fix each problem. Fails if the group cannot commit
+    /// anything.
     #[command(visible_alias = "members")]
     Status {
         /// The nodes to ask.
@@ -54,7 +55,7 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: ChangeClient,
     },
-    /// Replace a member by a new one, in one change.
+    /// Replace a member with a new one, in one change.
     Replace {
         /// The member to remove.
         old: u64,
@@ -66,7 +67,7 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: ChangeClient,
     },
-    /// Let a learner vote.
+    /// Promote a learner to a voter.
     Promote {
         /// The learner.
         id: u64,
@@ -74,7 +75,7 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: ChangeClient,
     },
-    /// Make a voter a learner.
+    /// Demote a voter to a learner.
     Demote {
         /// The voter.
         id: u64,
@@ -103,7 +104,7 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: ChangeClient,
     },
-    /// Keep the leadership away from a node before you stop its machine: hand over, and give it the lowest
+    /// Prepare a node for maintenance: transfer the leadership away from it, and give it the lowest
     /// priority. It still votes.
     Drain {
         /// The node.
@@ -119,8 +120,10 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Found a group of one node. A group of several begins by itself when all of them are up; a single node
-    /// could not ask others whether the group existed before.
+    /// Bootstrap a group of one node. A larger group bootstraps itself when all initial members are up; a single
+    /// node has no peer to ask whether the group already exists.
+    #[doc(alias = "bootstrap")]
+    #[command(visible_alias = "bootstrap")]
     Found {
         /// The node.
         #[command(flatten)]
@@ -162,7 +165,7 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Replace the state of the group by a backup. Without --yes, only verify the file and describe it.
+    /// Replace the state of the group with a backup. Without --yes, only verify the file and describe it.
     #[command(args = RestoreOverrides::arguments())]
     Restore {
         /// The file.
@@ -174,8 +177,8 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Print the last events of all nodes: elections with their reasons, changes of the members, faults, and what the
-    /// autopilot says.
+    /// Print the last events of all nodes: elections with their reasons, changes of the members, faults, and the
+    /// autopilot's decisions.
     Events {
         /// Also print the events to come, until you interrupt the command.
         #[arg(short, long)]
@@ -280,7 +283,7 @@ impl OnlineCommand {
             } => {
                 change.add.push(at(new, address));
                 change.remove.push(*old);
-                format!("node {new} is in the place of node {old}")
+                format!("node {new} has replaced node {old}")
             }
             Self::Promote { id, .. } => {
                 change.promote.push(*id);

@@ -16,7 +16,7 @@ pub(super) async fn show(session: &Session<'_>) -> Result<(), Failure> {
     session.tell(&cluster, &text)?;
     match cluster.health.is_available() {
         true => Ok(()),
-        false => Err(Failure::new("the group decides nothing")),
+        false => Err(Failure::new("the group cannot commit")),
     }
 }
 
@@ -58,7 +58,7 @@ fn nodes(cluster: &ClusterReport, failures: &[(&str, Failure)]) -> Table {
 /// The members as this node knows them. The leader knows most about them.
 fn members(report: &NodeReport) -> Table {
     let mut table = Table::new([
-        "member", "address", "votes", "priority", "lacks", "heard", "state",
+        "member", "address", "votes", "priority", "lag", "heard", "state",
     ]);
     for member in &report.members {
         let progress = member.progress.as_ref();

@@ -163,7 +163,7 @@ impl Measured<'_> {
         vec![
             gauge(
                 "raft_is_rebuilding",
-                "Whether damaged data is being replaced.",
+                "Whether the node is repairing corrupt data from its peers.",
                 flag(report.rebuilding.is_some()),
             ),
             gauge(
@@ -178,7 +178,7 @@ impl Measured<'_> {
             ),
             gauge(
                 "raft_store_bytes",
-                "The size of the node's files: the log, the snapshots, and damaged files that were kept.",
+                "The size of the node's files: the log, the snapshots, and corrupt files that were set aside.",
                 self.stored_bytes.map(number),
             ),
             gauge(
@@ -188,7 +188,7 @@ impl Measured<'_> {
             ),
             gauge(
                 "raft_certificate_expires_soon",
-                "Whether that certificate is to be replaced.",
+                "Whether the certificate of the node's API is due for renewal.",
                 certificate.map(|_| flag(days_of_old_certificate(report).is_some())),
             ),
         ]
@@ -250,7 +250,7 @@ impl Measured<'_> {
             ),
             counter(
                 "raft_proposals_refused_total",
-                "Proposals refused.",
+                "Proposals rejected.",
                 counters.proposals_refused,
             ),
             counter(
@@ -294,12 +294,12 @@ impl Measured<'_> {
         vec![
             gauge(
                 "raft_failure_tolerance",
-                "How many more voters may fail before the group stands still.",
+                "How many more voters may fail before the group loses its quorum.",
                 leads.then(|| number(tolerance(report))),
             ),
             Metric {
                 name: "raft_member_lag_entries",
-                help: "Entries that a member lacks on its disk.",
+                help: "The replication lag of a member, in entries.",
                 samples: of_each(&|progress| number(report.last.saturating_sub(progress.matched))),
             },
             Metric {
@@ -329,7 +329,7 @@ fn of_latencies(latencies: &Latencies) -> Vec<Metric> {
     vec![
         own(
             "raft_log_sync_seconds",
-            "The time of each sync of the log, with the writes before it.",
+            "The latency of each fsync of the log, with the writes before it.",
             &latencies.log_sync,
         ),
         own(
@@ -349,7 +349,7 @@ fn of_latencies(latencies: &Latencies) -> Vec<Metric> {
         ),
         Metric {
             name: "raft_round_trip_seconds",
-            help: "The time from a leader's heartbeat to the answer of a member.",
+            help: "The time from a leader's heartbeat to a member's response.",
             samples: round_trips.collect(),
         },
     ]

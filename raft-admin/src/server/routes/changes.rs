@@ -35,7 +35,7 @@ pub(super) async fn members(
         && leaves.contains(&true)
         && let Ok(next) = node.transfer_leadership(TransferTarget::Best).await
     {
-        let problem = Problem::not_leader(Some(next), &"this node has handed over");
+        let problem = Problem::not_leader(Some(next), &"this node has transferred the leadership");
         return hops
             .pass_on_json(&api, next, "members", &request)
             .await
@@ -61,7 +61,7 @@ pub(super) async fn transfer(
     Ok(Json(Transferred { leader }))
 }
 
-/// Founds a group of one node. A group of several begins by itself.
+/// Bootstraps a group of one node. A larger group bootstraps itself.
 pub(super) async fn found(State(node): State<Node>) -> Result<Json<()>, Problem> {
     node.found().await?;
     Ok(Json(()))

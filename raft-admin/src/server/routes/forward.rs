@@ -45,7 +45,7 @@ pub(super) async fn to_named(State(api): State<Api>, request: Request, next: Nex
         Some(Ok(named)) if named == api.node.id() => return next.run(request).await,
         Some(Ok(named)) => named,
         Some(Err(_)) => {
-            let text = "write the number of a node: ?node=3";
+            let text = "write the id of a node: ?node=3";
             return Problem::new(StatusCode::BAD_REQUEST, "refused", &text).into_response();
         }
     };

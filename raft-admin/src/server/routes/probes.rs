@@ -24,10 +24,10 @@ pub(super) async fn is_ready(State(node): State<Node>) -> Answer {
         return unavailable("no leader is known");
     }
     if !raft.membership.contains(raft.id) {
-        return unavailable("this node does not belong to the group");
+        return unavailable("this node is not a member of the group");
     }
     if let Some(former) = raft.rebuilding {
-        return unavailable(format!("its data is being rebuilt: {}", former.reason));
+        return unavailable(format!("its data is being repaired: {}", former.reason));
     }
     let behind = raft.heard_commit.get().saturating_sub(raft.applied.get());
     match behind > BEHIND_MAX {

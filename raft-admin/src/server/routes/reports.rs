@@ -93,12 +93,12 @@ async fn view_of(api: &Shared, id: u64) -> NodeView {
             api.ask::<NodeView>(&node, (Method::GET, "/node"), &(), ANSWER_WITHIN)
                 .await
         }
-        None => Err("this node has not told the URL of its admin API".into()),
+        None => Err("this node has not announced the URL of its admin API".into()),
     };
     match asked {
         Ok(view) if view.id == id => view,
         Ok(view) => NodeView {
-            error: Some(format!("node {} answers in its place", view.id)),
+            error: Some(format!("node {} answers at its URL", view.id)),
             id,
             url,
             ..NodeView::default()

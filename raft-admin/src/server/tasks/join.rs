@@ -1,9 +1,9 @@
 //! Lets a new node join its group.
 //!
 //! A node with empty stores and without an initial membership waits until a group adds it. With
-//! [`AdminOptions::join`](crate::server::AdminOptions::join) it asks for that itself, at the nodes whose URLs it was given.
-//! They pass the request on to the leader. A node that knows a membership never asks: if that membership does not
-//! contain the node, an operator has removed it.
+//! [`AdminOptions::join`](crate::server::AdminOptions::join) it asks for that itself, at the nodes whose URLs it was
+//! given. They pass the request on to the leader. A node that knows a membership never asks: if that membership does
+//! not contain the node, an operator has removed it.
 //!
 //! A member that has lost its data does not know that it is a member. The group does, and sends it everything again.
 

@@ -38,7 +38,7 @@ impl New {
 pub(super) fn write_new(news: &[New]) -> Result<(), Failure> {
     if let Some(there) = news.iter().find(|new| new.path.exists()) {
         return Err(Failure::new(format!(
-            "{} is there already, and is not overwritten: remove it, or choose another directory",
+            "{} already exists, and is not overwritten: remove it, or choose a different directory",
             there.path.display()
         )));
     }

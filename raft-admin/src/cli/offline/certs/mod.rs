@@ -1,7 +1,7 @@
-//! `certs`: creates an authority for one cluster, and a certificate for each node.
+//! `certs`: creates a certificate authority (CA) for one cluster, and a certificate for each node.
 //!
 //! ```text
-//! authority.pem   the authority that every node trusts: [tls] authorities
+//! authority.pem   the CA that every node trusts: [tls] authorities
 //! authority.key   signs certificates of further nodes: keep it off the servers
 //! node-1.pem      [tls] certificate of node 1
 //! node-1.key      [tls] key of node 1
@@ -32,7 +32,7 @@ pub struct CertsOptions {
     /// The cluster's name, as in the configuration of its nodes.
     #[arg(long)]
     cluster: String,
-    /// The nodes' numbers: 1,2,3.
+    /// The node ids: 1,2,3.
     #[arg(
         long = "node",
         required_unless_present = "operators",
@@ -46,15 +46,15 @@ pub struct CertsOptions {
     /// db1.example.com,10.0.0.1. This machine's own, localhost, is always among them.
     #[arg(long = "host", value_delimiter = ',')]
     hosts: Vec<String>,
-    /// The directory for the files. If it has an authority already, that one signs; otherwise one is
+    /// The directory for the files. If it has a CA already, that one signs; otherwise one is
     /// created.
     #[arg(long)]
     directory: PathBuf,
-    /// Replace the files of these nodes and operators by new ones, which also have the host names of the old ones.
+    /// Replace the files of these nodes and operators with new ones, which also have the host names of the old ones.
     /// Running nodes notice it and use them.
     #[arg(long)]
     renew: bool,
-    /// How many days the certificates are valid. The authority's is valid for ten years.
+    /// How many days the certificates are valid. The CA certificate is valid for ten years.
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u16).range(1..=3650))]
     days: u16,
 }
@@ -88,7 +88,7 @@ pub fn run(options: &CertsOptions) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Creates certificates for `nodes` of a cluster, and an authority if there is none. Returns the paths of
+/// Creates certificates for `nodes` of a cluster, and a CA if there is none. Returns the paths of
 /// the new files.
 ///
 /// # Errors
@@ -119,16 +119,17 @@ fn certify(
                 std::fs::read_to_string(path).or_fail(|| format!("cannot read {}", path.display()))
             };
             Authority::of(&read(&paths.0)?, &read(&paths.1)?)
-                .or_fail(|| format!("cannot use the authority in {}", directory.display()))?
+                .or_fail(|| format!("cannot use the CA in {}", directory.display()))?
         }
         (false, false) if renew => {
             let directory = directory.display();
             return Err(Failure::new(format!(
-                "there is no authority in {directory}: renew the files where they were made"
+                "there is no CA in {directory}: renew the files where they were made"
             )));
         }
         (false, false) => {
-            let (authority, pem, key) = Authority::found().or_fail(|| "cannot certify".into())?;
+            let (authority, pem, key) =
+                Authority::found().or_fail(|| "cannot create the CA".into())?;
             news.push(New::public(paths.0, pem));
             news.push(New::secret(paths.1, key));
             authority
@@ -139,7 +140,7 @@ fn certify(
                 false => (paths.1, paths.0),
             };
             return Err(Failure::new(format!(
-                "{} is there and {} is not: bring both, or choose another directory",
+                "{} exists and {} does not: provide both, or choose a different directory",
                 there.display(),
                 missing.display()
             )));
@@ -153,7 +154,7 @@ fn certify(
         };
         let (pem, key) = authority
             .certify(holder, Validity::days(days.into()))
-            .or_fail(|| format!("cannot certify {}", holder.file))?;
+            .or_fail(|| format!("cannot issue a certificate for {}", holder.file))?;
         news.push(New::public(path("pem"), pem));
         news.push(New::secret(path("key"), key));
     }
@@ -201,7 +202,7 @@ impl Holder {
             || !name.chars().all(is_plain)
         {
             return Err(Failure::new(format!(
-                "{name:?} cannot be the name of an operator: use small letters, digits and hyphens, for example alice"
+                "{name:?} cannot be the name of an operator: use lowercase letters, digits and hyphens, for example alice"
             )));
         }
         Ok(Self {

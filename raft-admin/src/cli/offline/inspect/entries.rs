@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::terminal::{Table, say};
 
-/// Describes a command of a service in a few words, for `inspect --entries`. `None` if the bytes are no command
+/// Describes a command of a service in a few words, for `inspect --entries`. `None` if the bytes are not a command
 /// of the service.
 pub type DescribeCommand = fn(&[u8]) -> Option<String>;
 

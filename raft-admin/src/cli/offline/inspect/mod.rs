@@ -22,9 +22,10 @@ use raft_backends::{OpenError, StoreConfig, StoreKind};
 /// The directory, and what to show.
 #[derive(Clone, Debug, Args)]
 pub struct InspectOptions {
-    /// The node's directory, or a store that was set aside in it (damaged-1). The node must be stopped; it cannot start while this runs.
+    /// The node's directory, or a store that was set aside in it (damaged-1). The node must be stopped; it cannot start
+    /// while this runs.
     pub directory: PathBuf,
-    /// The kind of store in the directory. Default: the kind that its files belong to.
+    /// The store backend. Default: detected from the directory's files.
     #[arg(long)]
     pub store: Option<StoreKind>,
     /// The group, if several groups of a process share the log.
@@ -44,7 +45,7 @@ pub struct InspectOptions {
 /// Reads the directory and prints its contents. `describe` describes single commands.
 ///
 /// # Errors
-/// [`Failure`] if a node has the directory open, there is no store, or data is damaged. The report about the
+/// [`Failure`] if a node has the directory open, there is no store, or data is corrupt. The report about the
 /// intact data is printed all the same.
 pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Failure> {
     let directory = &options.directory;
@@ -81,7 +82,7 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
     match report.damage.len() {
         0 => Ok(()),
         count => Err(Failure::new(format!(
-            "damaged places: {count}; keep the directory, and do not start the node on it. If no member has an \
+            "corrupt places: {count}; keep the directory, and do not start the node on it. If no member has an \
              intact log, `recover --from` joins the intact parts of several directories"
         ))),
     }
@@ -93,7 +94,7 @@ fn look(
     stores: &mut ReadOnlyStores,
     mut damage: Vec<Damage>,
 ) -> Result<Report, Failure> {
-    let cannot = || format!("cannot look into {}", options.directory.display());
+    let cannot = || format!("cannot inspect {}", options.directory.display());
     // A damaged record does not hide the others.
     let identity = kept(stores.record::<Identity>(), &mut damage).or_fail(cannot)?;
     let vote = kept(stores.record::<HardState>(), &mut damage).or_fail(cannot)?;

@@ -214,7 +214,7 @@ impl fmt::Display for Report {
                 "{} of group {} in cluster {}",
                 whose.node, whose.group, whose.cluster
             ),
-            None => "unknown: none was ever started here, or its record is damaged".to_owned(),
+            None => "unknown: none was ever started here, or its record is corrupt".to_owned(),
         };
         table.row(["node", &whose]);
         if let Some(whose) = &self.whose {
@@ -235,11 +235,11 @@ impl fmt::Display for Report {
                 thousands(floor.commits),
                 floor.last
             );
-            table.row(["floor", &text]);
+            table.row(["watermark", &text]);
         }
         let counts = &self.counts;
         let text = format!(
-            "{} ({} commands, {} memberships, {} of restorations, {} blank), {} in all, the largest {}",
+            "{} ({} commands, {} memberships, {} of restores, {} blank), {} in all, the largest {}",
             thousands(counts.entries),
             thousands(counts.commands),
             thousands(counts.memberships),
@@ -319,15 +319,15 @@ impl Report {
         for damage in &self.damage {
             writeln!(
                 f,
-                "\nDAMAGED: {}, {}: {}",
+                "\nCORRUPT: {}, {}: {}",
                 damage.place, damage.what, damage.detail
             )?;
         }
         match (self.damage.is_empty(), self.verified) {
-            (true, true) => write!(f, "\neverything was read, and every checksum holds"),
+            (true, true) => write!(f, "\neverything was read, and every checksum matches"),
             (true, false) => write!(
                 f,
-                "\nthe log was read and holds; the data of snapshots was not read (--verify does)"
+                "\nthe log was read and is intact; the data of snapshots was not read (--verify does)"
             ),
             (false, _) => Ok(()),
         }

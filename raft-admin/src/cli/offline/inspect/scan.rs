@@ -73,7 +73,7 @@ pub(super) fn scan(
     }
     bar.finish_and_clear();
     if last.is_some_and(|last| last != bounds.last) {
-        let detail = "the entry there is another one".into();
+        let detail = "a different entry is stored there".into();
         damage.push(Damage::new(
             LOG,
             format!("its end, {}", bounds.last),

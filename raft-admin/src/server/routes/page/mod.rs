@@ -13,7 +13,7 @@ use axum::routing::get;
 const POLICY: &str =
     "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'; form-action 'none'";
 
-/// Needs no right, because the files tell nothing about the group.
+/// Needs no permission, because the files tell nothing about the group.
 pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
     let file = |kind, text: &'static str| get(move || async move { answer(kind, text) });
     Router::new()

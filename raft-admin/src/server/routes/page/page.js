@@ -36,11 +36,11 @@ async function send(path, body, signal) {
 
 /** With these codes nothing was done, and a later attempt may succeed. */
 const RETRYABLE = ["not_leader", "unavailable"];
-const PATIENCE = 5000;
+const TIMEOUT = 5000;
 
 /** Like `call`. Repeats the request while the leadership moves, for some seconds. */
 async function callWithRetries(path, body) {
-  const end = performance.now() + PATIENCE;
+  const end = performance.now() + TIMEOUT;
   for (;;) {
     try {
       return await call(path, body);
@@ -130,7 +130,7 @@ function showProgress(report) {
   if (!report) return;
   const parts = [`Term ${report.term}`, `entry ${report.committed.toLocaleString()} is committed`];
   const commit = usual(report.id, (latencies) => latencies.commit);
-  if (commit) parts.push(`99 % of the writes within ${commit}`);
+  if (commit) parts.push(`commit latency p99 ${commit}`);
   $("progress").textContent = parts.join(" · ");
 }
 
@@ -175,7 +175,7 @@ function describe({ id, report, error }, leader) {
   const member = leader?.members.find((member) => member.id === id);
   const progress = member?.progress;
   const isLeader = leader?.id === id;
-  const role = isLeader ? "leader" : leader && !member ? "no member" : member?.voter === false ? "learner" : progress?.vote_counts === false ? "no vote yet" : "voter";
+  const role = isLeader ? "leader" : leader && !member ? "not a member" : member?.voter === false ? "learner" : progress?.vote_counts === false ? "no vote yet" : "voter";
   const silence = isLeader ? 0 : (progress?.last_contact ?? 0);
   const isSilent = silence >= 3000 || (!report && silence > 0) || (!report && !leader);
   const lag = leader && progress ? Math.max(0, leader.last - progress.matched) : null;
@@ -199,7 +199,7 @@ function disk(report) {
   if (report.disk_waits >= 500) return `no write for ${span(report.disk_waits)}`;
   const free = report.disk_free == null ? "" : `${Math.round(report.disk_free / 2 ** 30).toLocaleString()} GiB free`;
   const sync = usual(report.id, (latencies) => latencies.log_sync);
-  return [report.disk_is_full ? "nearly full" : free, sync && `syncs within ${sync}`].filter(Boolean).join(", ");
+  return [report.disk_is_full ? "nearly full" : free, sync && `fsync p99 ${sync}`].filter(Boolean).join(", ");
 }
 
 const span = (ms) => (ms < 120_000 ? `${Math.round(ms / 1000)} s` : `${Math.round(ms / 60_000)} min`);
@@ -249,7 +249,7 @@ const check = (name, label) => ({ name, label, type: "checkbox", required: false
 const password = () => ({ ...text("token", "Token"), type: "password" });
 
 /** Asks for the fields. Returns their values, or null if the person cancels. */
-function ask(question, fields = [], confirm = "Do it") {
+function ask(question, fields = [], confirm = "Confirm") {
   $("question").textContent = question;
   $("do").textContent = confirm;
   $("do").hidden = false;
@@ -287,7 +287,7 @@ function tell(message, hasFailed) {
 
 /** Carries a request out, and tells its end. */
 async function request(path, body, done) {
-  tell("The group is asked…");
+  tell("Waiting for the group…");
   try {
     const answer = await callWithRetries(path, body);
     tell(typeof done === "function" ? done(answer) : done);
@@ -315,7 +315,7 @@ async function change(body, done) {
 const actions = {
   async add() {
     const next = 1 + Math.max(0, ...view.nodes.map((node) => node.id));
-    const fields = [number("id", "Its number", next), text("address", "The address at which the other nodes reach it"), check("learner", "Only as a learner, which does not vote")];
+    const fields = [number("id", "Node id", next), text("address", "The address at which the other nodes reach it"), check("learner", "Only as a learner, which does not vote")];
     const asked = await ask("Add a member", fields);
     if (!asked) return;
     const member = { id: Number(asked.id), address: asked.address };
@@ -330,7 +330,7 @@ const actions = {
     if (asked) await request("restore", file, "The backup is the state of the group.");
   },
   async backup() {
-    tell("The backup is fetched…");
+    tell("Downloading the backup…");
     try {
       const link = make("a", { download: "raft.backup", href: URL.createObjectURL(await (await send("backup")).blob()) });
       link.click();
@@ -341,25 +341,25 @@ const actions = {
     }
   },
   async token() {
-    await askForToken("Use another token");
+    await askForToken("Use a different token");
   },
   async found() {
-    if (await ask("Found a new group of this node alone?")) await request("found", {}, "The group is founded.");
+    if (await ask("Bootstrap a new group with this node as its only member?")) await request("found", {}, "The group is bootstrapped.");
   },
   async abort() {
     if (await ask("Abort the change of the membership?")) await request("members", { abort: true }, "The change was aborted.");
   },
   async member(id) {
     const choice = await choose(`Node ${id}`, [
-      ["lead", "Let it lead"],
-      ["promote", "Give it a vote"],
-      ["demote", "Take its vote: it becomes a learner"],
-      ["move", "It has moved to another address…"],
-      ["drain", "Keep the leadership away: its machine will be stopped"],
+      ["lead", "Transfer the leadership to it"],
+      ["promote", "Promote it to a voter"],
+      ["demote", "Demote it to a learner"],
+      ["move", "Change its address…"],
+      ["drain", "Drain it for maintenance"],
       ["prioritize", "Set its priority as leader…"],
       ["configure", "Change its settings…"],
       ["compact", "Take a snapshot, so that its log gets shorter"],
-      ["replace", "Replace it by another machine…"],
+      ["replace", "Replace it with a new node…"],
       ["remove", "Remove it"],
     ]);
     await changes[choice]?.(id);
@@ -370,7 +370,7 @@ const changes = {
   lead: (id) => request("transfer", { to: id }, (done) => `Node ${done.leader} leads.`),
   promote: (id) => change({ promote: [id] }, `Node ${id} votes.`),
   async demote(id) {
-    if (await ask(`Take the vote of node ${id}?`)) await change({ demote: [id] }, `Node ${id} is a learner.`);
+    if (await ask(`Demote node ${id} to a learner?`)) await change({ demote: [id] }, `Node ${id} is a learner.`);
   },
   async move(id) {
     const asked = await ask(`Node ${id} has moved`, [text("address", "Its new address")]);
@@ -402,10 +402,10 @@ const changes = {
   compact: (id) => request(`snapshot?node=${id}`, {}, (taken) => `The snapshot of node ${id} ends with entry ${taken.last}.`),
   async replace(id) {
     const next = 1 + Math.max(...view.nodes.map((node) => node.id));
-    const asked = await ask(`Replace node ${id}`, [number("id", "The number of the new node", next), text("address", "Its address")]);
+    const asked = await ask(`Replace node ${id}`, [number("id", "The id of the new node", next), text("address", "Its address")]);
     if (!asked) return;
     const add = [{ id: Number(asked.id), address: asked.address }];
-    await change({ remove: [id], add }, `Node ${asked.id} is a member in the place of node ${id}.`);
+    await change({ remove: [id], add }, `Node ${asked.id} has replaced node ${id}.`);
   },
   async remove(id) {
     if (await ask(`Remove node ${id} from the group?`, [], "Remove")) await change({ remove: [id] }, `Node ${id} is removed.`);
@@ -451,7 +451,7 @@ $("backup").addEventListener("click", (event) => {
 async function look() {
   try {
     // A frozen node keeps its connections, and the page would go on showing its last answer.
-    show(await call("cluster", undefined, AbortSignal.timeout(PATIENCE)));
+    show(await call("cluster", undefined, AbortSignal.timeout(TIMEOUT)));
     $("token").hidden = token === "";
   } catch (failure) {
     if (failure.status === 401) {
