@@ -77,8 +77,7 @@ function show(cluster) {
   $("found").hidden = Boolean(leader) || members.length !== 1 || members[0] !== 1;
   const change = (leader ?? reports[0])?.changing_to;
   $("change").hidden = !change;
-  $("change").textContent = change ? `The membership is changing to ${change}. ` : "";
-  if (change) $("change").append(make("button", { type: "button", textContent: "Abort", onclick: () => act("abort") }));
+  $("goal").textContent = change ? `The membership is changing to ${change}.` : "";
   showEvents(nodes);
 }
 
