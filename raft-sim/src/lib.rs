@@ -8,87 +8,58 @@
 //!
 //! ```text
 //!               of the node itself                       played by the simulator
-//!  start        node::stores                             sync_stores: stores on a simulated disk
-//!  writing      node::log_writer                         disk: what a crash leaves
-//!  applying     node::applier                            replica, or user_machine
-//!  snapshots    node::snapshotting, transport::Inbox     streams: their way to another node
-//!  answers      node::pending_requests                   calls: clients that wait for answers
-//!  event loop   none: one thing happens after another    driver, event: on virtual time
+//!  start        node::stores                             node/stores: stores on a simulated disk
+//!  writing      node::log_writer                         node/disk: what a crash leaves
+//!  applying     node::applier                            node/replica, or user_machine
+//!  snapshots    node::snapshotting, transport::Inbox     world/streams: their way to another node
+//!  answers      node::pending_requests                   world/calls: clients that wait for answers
+//!  event loop   none: one thing happens after another    world/driver, world/event: on virtual time
 //! ```
+//!
+//! Each folder of the sources uses only those below it:
+//!
+//! | folder | contents |
+//! |---|---|
+//! | `run` | the phases of a run, and the liveness checks after its faults |
+//! | `faults`, `operator` | what goes wrong and what an operator does, as implementations of one trait |
+//! | `world` | the cluster: timeline, network, and the driver of each node |
+//! | `workload`, `user_machine` | the clients, and your state machine |
+//! | `check` | the safety checkers, one property a file |
+//! | `node` | one node's disk, clock and state machine |
+//! | `plan`, `report` | what a seed determines, and what a run returns |
 
-mod adversary;
-mod applying;
-mod bandwidth;
-mod burst;
-mod calls;
-mod chance;
 mod check;
-mod client;
-mod clock;
-mod cluster;
-mod damage;
-mod deposed;
 mod deprecated;
-mod disk;
-mod driver;
-mod event;
-mod fault_rates;
 mod faults;
-mod hardware;
-mod idle;
-mod in_force;
-mod lasting;
-mod machine;
 pub mod model;
-mod moments;
-mod moving;
-mod network;
-mod observe;
+mod node;
 mod operator;
-mod partial_snapshot;
 mod plan;
-mod programs;
-mod quiescence;
-mod repair;
-mod replica;
 mod report;
-mod restoring;
-mod rolling;
-mod rounds;
-mod session_clients;
-mod settings;
-mod situation;
-mod snapshotting;
-mod start;
-mod story;
-mod streams;
-mod sync_stores;
-mod syncing;
-mod tampering;
-mod targeted_faults;
+mod rng;
+mod run;
 mod user_machine;
-mod watch;
-mod wiped;
 mod workload;
+mod world;
 
 /// How to test a state machine in the simulator: see `docs/simulation.md` in the repository.
 pub mod simulate_your_own_machine {}
 
-pub use adversary::Adversary;
-pub use bandwidth::Bandwidth;
-pub use chance::Chance;
 pub use deprecated::*;
-pub use fault_rates::Mishaps;
 pub use plan::Plan;
+pub use plan::adversary::Adversary;
+pub use plan::bandwidth::Bandwidth;
+pub use plan::mishaps::Mishaps;
+pub use report::coverage::{Situation, Situations};
+pub use report::trace::{Arrow, Line, Mark, Story};
 pub use report::{FAULTS, Report, Violation};
-pub use situation::{Situation, Situations};
-pub use story::{Arrow, Line, Mark, Story};
+pub use rng::Chance;
 pub use user_machine::{Ending, Observed, Operation, Workload};
 
-use cluster::Cluster;
 use raft_core::state_machine::StateMachine;
-use session_clients::SessionClients;
+use run::Run;
 use user_machine::Trial;
+use workload::sessions::{self, SessionClients};
 
 /// Simulates a cluster with a user's state machine. `seed` determines the whole run. `machine` creates the
 /// state machine of each node, `workload` controls the clients, and the run has every fault that the
@@ -122,7 +93,7 @@ where
     F: Fn() -> M + Clone + 'static,
     W: Workload<M>,
 {
-    Cluster::run(move || own(plan, machine.clone(), workload.clone()))
+    Run::simulate(move || own(plan, machine.clone(), workload.clone()))
 }
 
 /// Repeats the run of `seed` with a user's state machine, and records everything.
@@ -145,15 +116,15 @@ where
     told(own(plan, machine, workload))
 }
 
-fn own<M, F, W>(plan: &Plan, machine: F, workload: W) -> Cluster
+fn own<M, F, W>(plan: &Plan, machine: F, workload: W) -> Run
 where
     M: StateMachine,
     F: Fn() -> M + Clone + 'static,
     W: Workload<M>,
 {
     let trial = Trial::new(plan.seed, machine, workload);
-    let cluster = Cluster::new(plan.clone()).with(Box::new(trial));
-    cluster.shown_by(|seed| format!("raft_sim::replay({seed}, machine, workload)"))
+    let run = Run::new(plan.clone()).with(Box::new(trial));
+    run.shown_by(|seed| format!("raft_sim::replay({seed}, machine, workload)"))
 }
 
 /// Simulates the run of `seed` with the simulator's own state machine, from the first election to the
@@ -162,7 +133,7 @@ where
 /// # Errors
 /// The first [`Violation`] of a safety property, or of liveness after the faults have ended.
 pub fn run_seed(seed: u64) -> Result<Report, Box<Violation>> {
-    Cluster::run(|| cluster_of_seed(seed))
+    Run::simulate(|| run_of_seed(seed))
 }
 
 /// Simulates three nodes under a light load for ten minutes, without faults and with one client. Use it to
@@ -171,17 +142,17 @@ pub fn run_seed(seed: u64) -> Result<Report, Box<Violation>> {
 /// # Errors
 /// The first [`Violation`].
 pub fn run_light(seed: u64) -> Result<Report, Box<Violation>> {
-    Cluster::run(|| Cluster::new(Plan::light(seed)))
+    Run::simulate(|| Run::new(Plan::light(seed)))
 }
 
 /// In one run in thirteen the clients use [sessions](raft_core::sessions).
-fn cluster_of_seed(seed: u64) -> Cluster {
-    let cluster = Cluster::new(Plan::from_seed(seed));
+fn run_of_seed(seed: u64) -> Run {
+    let run = Run::new(Plan::from_seed(seed));
     if seed % 13 != 6 {
-        return cluster;
+        return run;
     }
-    let trial = Trial::new(seed, session_clients::machine, SessionClients::default());
-    cluster.with(Box::new(trial))
+    let trial = Trial::new(seed, sessions::machine, SessionClients::default());
+    run.with(Box::new(trial))
 }
 
 /// A run with its events.
@@ -197,12 +168,12 @@ pub struct Replay {
 
 /// Repeats the run of `seed`, and records everything.
 pub fn replay_seed(seed: u64) -> Replay {
-    told(cluster_of_seed(seed))
+    told(run_of_seed(seed))
 }
 
-fn told(cluster: Cluster) -> Replay {
-    let plan = cluster.plan.clone();
-    let (outcome, story) = cluster.run_told(STORY_LINES_MAX);
+fn told(run: Run) -> Replay {
+    let plan = run.cluster.plan.clone();
+    let (outcome, story) = run.run_told(STORY_LINES_MAX);
     Replay {
         plan,
         outcome,

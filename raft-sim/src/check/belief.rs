@@ -7,10 +7,10 @@ use raft_core::consensus::Effect;
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, NodeId};
 
+use super::step::{Says, Step, Took};
 use super::{Held, broken};
-use crate::disk::Image;
-use crate::driver::SimNode;
-use crate::watch::{Says, Step, Took};
+use crate::node::SimNode;
+use crate::node::disk::Image;
 
 const PROPERTY: &str = "true belief";
 

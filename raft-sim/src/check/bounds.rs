@@ -6,8 +6,9 @@ use raft_core::consensus::Effect;
 use raft_core::id::NodeId;
 use raft_core::message::Body;
 
+use super::step::{Step, Took};
+use super::watched::Watched;
 use super::{Held, broken};
-use crate::watch::{Step, Took, Watched};
 
 /// The messages that may exceed the window: a request for an answer that may be lost, and a probe.
 const PROBES_MAX: usize = 2;

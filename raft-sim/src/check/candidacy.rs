@@ -2,8 +2,9 @@
 
 use raft_core::consensus::RoleName;
 
+use super::step::{Moment, Says, Step, Took};
+use super::watched::Watched;
 use super::{Held, broken};
-use crate::watch::{Moment, Says, Step, Took, Watched};
 
 impl Step<'_> {
     /// A node campaigns when it has heard no leader for too long, if it has a vote in its newest membership, or

@@ -1,7 +1,7 @@
 //! A leader commits by counting only entries of its own term (thesis §3.6.2, figure 3.7).
 
+use super::step::Step;
 use super::{Held, broken};
-use crate::watch::Step;
 
 impl Step<'_> {
     pub(crate) fn commits_rightly(&self) -> Held {

@@ -9,9 +9,9 @@ use raft_core::id::{LogId, LogIndex, NodeId};
 use raft_core::membership::Membership;
 use raft_core::time::Timestamp;
 
+use super::step::Step;
 use super::{Checks, Held, broken};
-use crate::driver::SimNode;
-use crate::watch::Step;
+use crate::node::SimNode;
 
 const PROPERTY: &str = "configuration safety";
 

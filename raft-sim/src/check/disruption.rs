@@ -4,8 +4,9 @@ use raft_core::consensus::Effect;
 use raft_core::id::NodeId;
 use raft_core::message::Body;
 
+use super::step::{Says, Step, Took};
+use super::watched::Watched;
 use super::{Held, broken};
-use crate::watch::{Says, Step, Took, Watched};
 
 const PROPERTY: &str = "a live leader is not disrupted";
 

@@ -3,11 +3,11 @@
 
 use raft_core::consensus::{Effect, InvalidMessage};
 use raft_core::entry::Entry;
-use raft_core::id::{LogIndex, NodeId};
 use raft_core::message::Body;
 
+use super::step::{Says, Step, Took};
+use super::watched::Watched;
 use super::{Held, broken};
-use crate::watch::{Says, Step, Took, Watched};
 
 impl Step<'_> {
     /// A leader or candidate of an earlier term is told the present term (rule 56).
@@ -186,24 +186,4 @@ impl Step<'_> {
         let detail = format!("node {} holds a lease {since:?} after it asked", self.node);
         broken("a lease ends in time", detail)
     }
-}
-
-/// The last index that an append covers.
-pub(crate) fn covered(body: &Body) -> Option<LogIndex> {
-    match body {
-        Body::Append {
-            previous, entries, ..
-        } => Some(entries.last().map_or(previous.index, Entry::index)),
-        _ => None,
-    }
-}
-
-/// Whether a step rejects an append of `from`.
-pub(crate) fn rejects(effects: &[Effect], from: NodeId) -> bool {
-    effects.iter().any(|effect| match effect {
-        Effect::Send(message) => {
-            message.to == from && matches!(message.body, Body::AppendRejected { .. })
-        }
-        _ => false,
-    })
 }

@@ -2,8 +2,8 @@
 
 use raft_core::id::{Incarnation, NodeId, Term};
 
+use super::step::Step;
 use super::{Checks, Held, broken};
-use crate::watch::Step;
 
 const PROPERTY: &str = "election safety";
 

@@ -156,11 +156,10 @@ fn is_count(reply: &Reply, applied: &mut u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use raft_core::id::{LogIndex, Term};
     use raft_core::internal::Call;
+    use std::time::Duration;
 
     struct Log {
         judge: ExactlyOnce,

@@ -7,10 +7,10 @@ use raft_core::consensus::{Effect, Raft};
 use raft_core::id::{LogId, NodeId};
 use raft_core::message::Body;
 
+use super::step::{Step, Took};
 use super::{Checks, Held, broken};
-use crate::disk::Disk;
-use crate::driver::SimNode;
-use crate::watch::{Step, Took};
+use crate::node::SimNode;
+use crate::node::disk::Disk;
 
 impl Step<'_> {
     /// A node whose stores were rebuilt takes no part in an election that counts votes by name.

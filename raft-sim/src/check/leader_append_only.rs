@@ -2,8 +2,8 @@
 
 use raft_core::consensus::Effect;
 
+use super::step::Step;
 use super::{Held, broken};
-use crate::watch::Step;
 
 impl Step<'_> {
     /// A leader keeps all entries of its log during its term, except those that a snapshot has replaced.

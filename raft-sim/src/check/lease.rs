@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use raft_core::id::NodeId;
 use raft_core::time::Timestamp;
 
+use super::step::Step;
 use super::{Held, broken};
-use crate::driver::SimNode;
-use crate::watch::Step;
+use crate::node::SimNode;
 
 impl Step<'_> {
     /// Compares the leases by the clock of each leader, because a paused leader may be the next to run.

@@ -11,7 +11,7 @@
 use raft_core::id::{ChainLink, LogId, LogIndex, NodeId};
 
 use super::{Checks, Held, broken};
-use crate::machine::Machine;
+use crate::node::machine::Machine;
 
 const PROPERTY: &str = "linearizability";
 

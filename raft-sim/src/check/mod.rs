@@ -20,21 +20,24 @@ mod leader_append_only;
 mod leader_completeness;
 mod lease;
 mod linearizability;
-mod liveness;
 mod log_matching;
 mod past;
+mod rounds;
 mod send_gate;
 mod sends_once;
 mod stability;
 mod state_machine_safety;
+mod step;
 mod step_down;
 mod transfer;
+mod watched;
 
-pub(super) use duties::{covered, rejects};
 pub(super) use every_future_resolves::{Asked, Futures};
 pub(super) use exactly_once::ExactlyOnce;
 pub(super) use group_time::{Clocks, GroupTime};
 pub(super) use sends_once::SentOnce;
+pub(super) use step::{Moment, Step};
+pub(super) use watched::Watched;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -78,6 +81,13 @@ pub(super) type Held = Result<(), Broken>;
 
 pub(super) fn broken(property: &'static str, detail: String) -> Held {
     Err(Broken { property, detail })
+}
+
+/// The message of a panic.
+pub(super) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().cloned();
+    let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
+    text.unwrap_or_else(|| "a panic without a message".to_owned())
 }
 
 impl Checks {

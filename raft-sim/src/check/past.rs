@@ -1,7 +1,7 @@
 //! A message of an earlier term or of another group changes nothing (rules 19 and 38).
 
+use super::step::{Says, Step, Took};
 use super::{Held, broken};
-use crate::watch::{Says, Step, Took};
 
 impl Step<'_> {
     /// Pre-votes and their answers are ignored here, because they ask about a term and do not begin it.

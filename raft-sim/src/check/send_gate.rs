@@ -5,7 +5,7 @@ use raft_core::id::LogIndex;
 use raft_core::message::{Body, Message};
 
 use super::{Checks, Held, broken};
-use crate::disk::Image;
+use crate::node::disk::Image;
 
 impl Checks {
     /// Compares a message that is about to leave with the sender's disk.

@@ -1,8 +1,8 @@
 //! Without faults no node campaigns (thesis §3.4). A node that does so has missed a message of its leader,
 //! or has not counted it.
 
+use super::step::{Says, Step, Took};
 use super::{Held, broken};
-use crate::watch::{Says, Step, Took};
 
 impl Step<'_> {
     pub(crate) fn is_calm(&self) -> Held {

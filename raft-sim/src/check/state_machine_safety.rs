@@ -6,7 +6,7 @@ use raft_core::consensus::Raft;
 use raft_core::id::{LogIndex, NodeId};
 
 use super::{Checks, Held, broken};
-use crate::machine::Machine;
+use crate::node::machine::Machine;
 
 const PROPERTY: &str = "state machine safety";
 

@@ -7,9 +7,10 @@ use raft_core::consensus::Effect;
 use raft_core::id::NodeId;
 use raft_core::message::Body;
 
+use super::step::{Step, Took};
+use super::watched::Watched;
 use super::{Held, broken};
-use crate::driver::SimNode;
-use crate::watch::{Step, Took, Watched};
+use crate::node::SimNode;
 
 const PROPERTY: &str = "transfer of leadership";
 

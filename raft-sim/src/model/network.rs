@@ -8,7 +8,7 @@ use raft_core::message::Message;
 use raft_core::snapshot::SnapshotMeta;
 
 use super::table::{Id, Table};
-use crate::machine::Machine;
+use crate::node::machine::Machine;
 
 /// Something that one node has sent to another.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -21,11 +21,11 @@ use super::bounds::{Bounds, ELECTION_TIMEOUT};
 use super::fingerprint::{CLOCK_START, fingerprint_of};
 use super::network::Parcel;
 use crate::check::{Broken, Checks, Held, broken};
-use crate::disk::{Disk, Image};
-use crate::machine::Machine;
-use crate::replica::Replica;
-use crate::start::identity;
-use crate::sync_stores::LentDisk;
+use crate::node::disk::{Disk, Image};
+use crate::node::machine::Machine;
+use crate::node::replica::Replica;
+use crate::node::start::identity;
+use crate::node::stores::LentDisk;
 
 /// The whole state of a node.
 #[derive(Clone, Debug)]

@@ -10,7 +10,7 @@ use super::action::{address, node_at};
 use super::bounds::{Bounds, Start};
 use super::node::Node;
 use crate::check::{Broken, Checks};
-use crate::disk::Image;
+use crate::node::disk::Image;
 
 /// The first state of a node.
 struct Begun {

@@ -9,8 +9,7 @@ use super::facts::is_decision;
 use super::network::Parcels;
 use super::node::{Fact, Node, Turn};
 use super::table::{Id, Table};
-use crate::check::Broken;
-use crate::cluster::panic_text;
+use crate::check::{Broken, panic_text};
 
 /// All states of nodes, and the steps between them.
 #[derive(Debug, Default)]

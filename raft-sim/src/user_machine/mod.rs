@@ -8,7 +8,6 @@
 //!  (applies every entry once; its twin is restored from a snapshot now and then)
 //! ```
 
-mod clients;
 mod reference;
 mod subject;
 mod trial;
@@ -16,4 +15,5 @@ mod workload;
 
 pub(super) use subject::Subject;
 pub(super) use trial::Trial;
+pub(super) use workload::Asked;
 pub use workload::{Ending, Observed, Operation, Workload};

@@ -10,13 +10,12 @@ use std::fmt;
 use bytes::Bytes;
 use raft_core::entry::{Entry, Payload};
 use raft_core::id::{LogId, LogIndex, NodeId};
-use raft_core::state_machine::{Committed, StateMachine};
+use raft_core::state_machine::{Committed, StateMachine, StateMachineError};
 
-use super::trial::{failed, miscounted, restored, snapshot_of};
 use super::workload::{Observed, Workload};
-use crate::chance::Chance;
 use crate::check::{Broken, Held, broken};
-use crate::machine::Machine;
+use crate::node::machine::Machine;
+use crate::rng::Chance;
 
 /// The results of applying the committed log to a new state machine.
 pub(super) struct Reference<M> {
@@ -278,4 +277,41 @@ fn checksum<M: StateMachine, W: Workload<M>>(workload: &W, machine: &mut M) -> R
     state
         .map(|state| crc32c::crc32c(&state))
         .map_err(|error| failed("snapshot", &error))
+}
+
+/// Restores the machine from the snapshot `from`. Does nothing if there is none.
+fn restored<M: StateMachine>(mut machine: M, from: &Machine) -> Result<M, Broken> {
+    let (Some(bytes), Some(meta)) = (&from.saved, from.meta()) else {
+        return Ok(machine);
+    };
+    let mut rest = bytes.as_ref();
+    machine
+        .restore(&meta, &mut rest)
+        .map_err(|error| failed("restore", &error))?;
+    let header = meta.header;
+    machine.membership_changed(header.membership_at, &header.membership);
+    Ok(machine)
+}
+
+fn snapshot_of(machine: &mut impl StateMachine) -> Result<Bytes, Broken> {
+    let mut bytes = Vec::new();
+    let view = machine.snapshot();
+    view.and_then(|view| view.write(&mut bytes))
+        .map_err(|error| failed("snapshot", &error))?;
+    Ok(bytes.into())
+}
+
+/// The violation for a state machine that has failed, which would stop its node.
+fn failed(call: &str, error: &StateMachineError) -> Broken {
+    Broken {
+        property: "the machine goes on",
+        detail: format!("{call} fails: {error}"),
+    }
+}
+
+fn miscounted(responses: usize, commands: usize) -> Broken {
+    Broken {
+        property: "one response for each command",
+        detail: format!("apply returns {responses} responses to {commands} commands"),
+    }
 }

@@ -15,9 +15,8 @@ use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachi
 use super::reference::{Reference, Who, judged};
 use super::subject::Subject;
 use super::workload::{Asked, Ending, Workload};
-use crate::chance::Chance;
 use crate::check::{Broken, Held};
-use crate::machine::Machine;
+use crate::rng::Chance;
 
 /// One run of a user's state machine and workload.
 pub(crate) struct Trial<M, F, W> {
@@ -205,42 +204,5 @@ impl<M> Replica<M> {
 impl<M, F, W> fmt::Debug for Trial<M, F, W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Trial").finish_non_exhaustive()
-    }
-}
-
-/// Restores the machine from the snapshot `from`. Does nothing if there is none.
-pub(super) fn restored<M: StateMachine>(mut machine: M, from: &Machine) -> Result<M, Broken> {
-    let (Some(bytes), Some(meta)) = (&from.saved, from.meta()) else {
-        return Ok(machine);
-    };
-    let mut rest = bytes.as_ref();
-    machine
-        .restore(&meta, &mut rest)
-        .map_err(|error| failed("restore", &error))?;
-    let header = meta.header;
-    machine.membership_changed(header.membership_at, &header.membership);
-    Ok(machine)
-}
-
-pub(super) fn snapshot_of(machine: &mut impl StateMachine) -> Result<Bytes, Broken> {
-    let mut bytes = Vec::new();
-    let view = machine.snapshot();
-    view.and_then(|view| view.write(&mut bytes))
-        .map_err(|error| failed("snapshot", &error))?;
-    Ok(bytes.into())
-}
-
-/// The violation for a state machine that has failed, which would stop its node.
-pub(super) fn failed(call: &str, error: &StateMachineError) -> Broken {
-    Broken {
-        property: "the machine goes on",
-        detail: format!("{call} fails: {error}"),
-    }
-}
-
-pub(super) fn miscounted(responses: usize, commands: usize) -> Broken {
-    Broken {
-        property: "one response for each command",
-        detail: format!("apply returns {responses} responses to {commands} commands"),
     }
 }

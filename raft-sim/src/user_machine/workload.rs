@@ -7,8 +7,9 @@ use raft_core::state_machine::{StateMachine, StateMachineError};
 use raft_core::time::ClusterTime;
 use serde::Serialize;
 
-use crate::chance::Chance;
 use raft_core::codec;
+
+use crate::rng::Chance;
 
 /// The operations of the clients of a state machine `M`, and the checks of their results. See [the chapter of
 /// the manual](crate::simulate_your_own_machine) for an example.

@@ -12,10 +12,9 @@ mod terminal;
 use std::process::ExitCode;
 
 use clap::Parser;
-use raft_sim::Violation;
 
 use options::{SimulateCommand, SimulateOptions};
-use terminal::{Failure, complain};
+use terminal::complain;
 
 /// Carries out the command. Fails if Raft's guarantees are violated.
 fn main() -> ExitCode {
@@ -32,19 +31,4 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
-}
-
-/// The command that replays a seed.
-fn replay_command(seed: u64) -> String {
-    format!("cargo run --release -p raft-sim -- replay {seed} --html seed-{seed}.html")
-}
-
-/// Describes a violation, and how to replay it.
-fn violated(violation: &Violation) -> Failure {
-    let (seed, at) = (violation.seed, violation.at);
-    let (property, detail) = (violation.property, &violation.detail);
-    let again = replay_command(seed);
-    Failure::new(format!(
-        "VIOLATION of {property} in seed {seed} after {at:?}: {detail}\nsee it again: {again}"
-    ))
 }

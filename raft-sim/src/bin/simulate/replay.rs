@@ -4,11 +4,11 @@ use std::fs;
 use std::time::Duration;
 
 use raft_core::time::Timestamp;
-use raft_sim::Story;
+use raft_sim::{Story, Violation};
 
 use super::options::ReplayOptions;
 use super::page::page;
-use super::violated;
+
 use crate::terminal::{Failure, complain, say};
 
 /// Runs the seed, prints its log, and writes its page. Fails if the seed has a violation.
@@ -51,4 +51,19 @@ fn window(options: &ReplayOptions, story: &Story) -> Timestamp {
         return Timestamp::ZERO;
     }
     end.before(Duration::try_from_secs_f64(options.last).unwrap_or(Duration::MAX))
+}
+
+/// The command that replays a seed.
+fn replay_command(seed: u64) -> String {
+    format!("cargo run --release -p raft-sim -- replay {seed} --html seed-{seed}.html")
+}
+
+/// Describes a violation, and how to replay it.
+pub(super) fn violated(violation: &Violation) -> Failure {
+    let (seed, at) = (violation.seed, violation.at);
+    let (property, detail) = (violation.property, &violation.detail);
+    let again = replay_command(seed);
+    Failure::new(format!(
+        "VIOLATION of {property} in seed {seed} after {at:?}: {detail}\nsee it again: {again}"
+    ))
 }

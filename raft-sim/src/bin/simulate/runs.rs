@@ -11,8 +11,8 @@ use raft_sim::{Report, Violation};
 use tokio::time::Instant;
 
 use super::options::RunOptions;
+use super::replay::violated;
 use super::report::Figures;
-use super::violated;
 use crate::terminal::{Failure, complain, progress, say};
 
 /// Simulates the requested hours, and prints the figures.

@@ -1,0 +1,102 @@
+//! The rounds in which a leader asks its followers for confirmation. Records when each was sent, who has
+//! answered it, and which forwarded reads wait for a later one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use raft_core::consensus::Effect;
+use raft_core::id::NodeId;
+use raft_core::membership::Membership;
+use raft_core::message::{Body, ReadId, Round};
+use raft_core::time::Timestamp;
+
+use super::step::{Heard, Step};
+
+/// The rounds of one leadership.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rounds {
+    /// The time at which each round was first sent, by the leader's clock.
+    pub(crate) sent: BTreeMap<Round, Timestamp>,
+    /// For each read, the newest round that was sent when it was first requested.
+    pub(crate) asked: BTreeMap<(NodeId, ReadId), Round>,
+    answered: BTreeMap<NodeId, Round>,
+    /// The newest round that a quorum has answered, by the membership that was in force then.
+    pub(crate) confirmed: Round,
+    membership: Option<Arc<Membership>>,
+}
+
+/// The number of remembered rounds. They cover far more time than a lease.
+const ROUNDS_MAX: usize = 2_000;
+
+impl Rounds {
+    /// Records the rounds of this step.
+    pub(crate) fn note(&mut self, step: &Step<'_>) {
+        if !step.after.is_leader || step.is_elected() {
+            *self = Self::default();
+        }
+        if !step.after.is_leader {
+            return;
+        }
+        let newest = self.sent.last_key_value();
+        let newest = newest.map_or(Round::default(), |(round, _)| *round);
+        match step.moment.heard {
+            Some(Heard::Answer(from, round)) if step.moment.is_of(step.after.term) => {
+                let answered = self.answered.entry(from).or_default();
+                *answered = round.max(*answered);
+            }
+            Some(Heard::Read(from, read)) => {
+                self.asked.entry((from, read)).or_insert(newest);
+            }
+            _ => {}
+        }
+        for effect in step.effects {
+            if let Effect::Send(message) = effect
+                && let Body::Heartbeat { round, .. } = message.body
+            {
+                self.sent.entry(round).or_insert(step.moment.local);
+            }
+        }
+        if self.sent.len() > ROUNDS_MAX {
+            self.sent.pop_first();
+        }
+        let now = step.raft.membership();
+        let before = self.membership.replace(Arc::clone(&now));
+        if let Some(before) = before.filter(|before| !Arc::ptr_eq(before, &now)) {
+            // The step may have confirmed reads before it changed the membership.
+            self.confirm(&before, step.node);
+        }
+        self.confirm(&now, step.node);
+    }
+
+    fn confirm(&mut self, membership: &Membership, leader: NodeId) {
+        // A leader that is the only voter confirms each round by itself.
+        let newest = self.sent.last_key_value();
+        let all = newest.map_or(Round::default(), |(round, _)| Round(round.0 + 1));
+        let answered = self.answered_by_quorum_of(membership, leader);
+        self.confirmed = answered.unwrap_or(all).max(self.confirmed);
+    }
+
+    /// The newest round that a majority has answered, or a majority of each half. `None` if the leader is
+    /// the only voter.
+    pub(crate) fn answered_by_quorum(&self, step: &Step<'_>) -> Option<Round> {
+        self.answered_by_quorum_of(&step.raft.membership(), step.node)
+    }
+
+    fn answered_by_quorum_of(&self, membership: &Membership, leader: NodeId) -> Option<Round> {
+        let own = Round(u64::MAX);
+        let answered = |voter: &NodeId| {
+            if *voter == leader {
+                return own;
+            }
+            self.answered.get(voter).copied().unwrap_or_default()
+        };
+        let answered_of = |half: &BTreeSet<NodeId>| {
+            let mut rounds: Vec<Round> = half.iter().map(answered).collect();
+            rounds.sort_unstable_by(|a, b| b.cmp(a));
+            rounds.get(half.len() / 2).copied()
+        };
+        let halves = [membership.voters(), membership.outgoing()];
+        let rounds = halves.into_iter().filter_map(answered_of);
+        rounds.min().filter(|round| *round != own)
+    }
+}

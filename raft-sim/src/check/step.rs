@@ -1,0 +1,258 @@
+//! One step of a core, as the checkers see it: the event, and the state before and after it.
+
+use std::sync::Arc;
+
+use raft_core::config::Config;
+use raft_core::consensus::{Effect, Event, Raft, RoleName, Sequence};
+use raft_core::entry::Entry;
+use raft_core::id::{GroupId, Incarnation, LogId, LogIndex, NodeId, Term};
+use raft_core::internal::{Belief, Brief};
+use raft_core::membership::Membership;
+use raft_core::message::{Body, Message, ReadId, Round};
+use raft_core::time::Timestamp;
+
+/// One step of one node, for the checkers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Step<'a> {
+    pub(crate) node: NodeId,
+    /// The core after the step.
+    pub(crate) raft: &'a Raft,
+    pub(crate) config: &'a Config,
+    pub(crate) moment: &'a Moment,
+    pub(crate) after: &'a Brief,
+    pub(crate) effects: &'a [Effect],
+}
+
+/// The known facts at the beginning of a step.
+#[derive(Clone, Debug)]
+pub(crate) struct Moment {
+    /// The time of the node's own clock.
+    pub(crate) local: Timestamp,
+    pub(crate) before: Brief,
+    pub(crate) took: Took,
+    /// The leader that it followed.
+    pub(crate) leader: Option<NodeId>,
+    /// The information of a leader about the sender of the message.
+    pub(crate) belief: Option<Belief>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) membership_at: LogId,
+    pub(crate) election_deadline: Option<Timestamp>,
+    /// The node that it had voted for in this term.
+    pub(crate) vote: Option<NodeId>,
+    /// The last index of the received append.
+    pub(crate) covers: Option<LogIndex>,
+    /// The event, if it concerns rounds.
+    pub(crate) heard: Option<Heard>,
+    /// The former incarnation that has ended, as the sender claims.
+    pub(crate) claims_over: Option<Incarnation>,
+    /// The last index of the received snapshot.
+    pub(crate) snapshot: Option<LogIndex>,
+    pub(crate) is_message: bool,
+}
+
+/// The event of a step, in the detail that the checkers need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Took {
+    TimePassed,
+    Message {
+        from: NodeId,
+        term: Term,
+        says: Says,
+    },
+    /// A message of another group.
+    Foreign,
+    /// The receiver of a snapshot has more of it, or all.
+    Receives(NodeId),
+    Unreachable(NodeId),
+    /// The snapshot that a follower needs cannot be read.
+    Unreadable,
+    Persisted(Sequence),
+    /// A new snapshot of the node's own state machine is on its disk.
+    OwnSnapshot,
+    Other,
+}
+
+/// The content of a message, in the detail that the checkers need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Says {
+    PreVote {
+        last: LogId,
+        transfer: bool,
+    },
+    PreVoteReply,
+    Vote {
+        last: LogId,
+        transfer: bool,
+    },
+    /// A message that only a leader sends to its followers.
+    Leads,
+    /// The answer of a follower to its leader.
+    Follows,
+    Rejects {
+        previous: LogIndex,
+    },
+    TimeoutNow,
+    Other,
+}
+
+/// An event that concerns rounds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Heard {
+    /// A follower answers this round.
+    Answer(NodeId, Round),
+    /// A follower asks for a read without a lease.
+    Read(NodeId, ReadId),
+}
+
+impl Moment {
+    pub(crate) fn new(raft: &Raft, local: Timestamp, event: &Event) -> Self {
+        let took = match event {
+            // A snapshot that the node had already purges nothing.
+            Event::SnapshotTaken(meta) if raft.status().snapshot >= Some(meta.id()) => Took::Other,
+            _ => Took::of(event),
+        };
+        let from = match took {
+            Took::Message { from, .. } => Some(from),
+            _ => None,
+        };
+        Self {
+            local,
+            before: raft.status_brief(),
+            took,
+            leader: raft.leadership().leader,
+            belief: from.and_then(|from| raft.belief(from)),
+            membership: raft.membership(),
+            membership_at: raft.membership_at(),
+            election_deadline: raft.election_deadline(),
+            vote: raft.vote(),
+            covers: match event {
+                Event::Received(message) => covered(&message.body),
+                _ => None,
+            },
+            heard: Heard::of(event),
+            claims_over: match event {
+                Event::Received(Message {
+                    body: Body::HeartbeatReply { supersedes, .. },
+                    ..
+                }) => *supersedes,
+                _ => None,
+            },
+            snapshot: match event {
+                Event::SnapshotReceived { meta, .. } => Some(meta.id().index),
+                _ => None,
+            },
+            is_message: matches!(event, Event::Received(_)),
+        }
+    }
+
+    /// Whether the step received a message of this term.
+    pub(crate) fn is_of(&self, wanted: Term) -> bool {
+        matches!(self.took, Took::Message { term, .. } if term == wanted)
+    }
+}
+
+impl Took {
+    fn of(event: &Event) -> Self {
+        match event {
+            Event::TimePassed => Self::TimePassed,
+            Event::Received(message) if message.group != GroupId::default() => Self::Foreign,
+            Event::Received(Message {
+                from, term, body, ..
+            }) => Self::Message {
+                from: *from,
+                term: *term,
+                says: Says::of(body),
+            },
+            Event::SnapshotReceived { from, term, .. } => Self::Message {
+                from: *from,
+                term: *term,
+                says: Says::Leads,
+            },
+            Event::SnapshotSent { to, .. } | Event::SnapshotProgressed { to, .. } => {
+                Self::Receives(*to)
+            }
+            Event::Unreachable(peer) => Self::Unreachable(*peer),
+            Event::SnapshotUnreadable { .. } => Self::Unreadable,
+            Event::Persisted(sequence) => Self::Persisted(*sequence),
+            Event::SnapshotTaken(_) => Self::OwnSnapshot,
+            _ => Self::Other,
+        }
+    }
+}
+
+impl Says {
+    fn of(body: &Body) -> Self {
+        match body {
+            Body::PreVote { last, transfer } => Self::PreVote {
+                last: *last,
+                transfer: *transfer,
+            },
+            Body::PreVoteReply { .. } => Self::PreVoteReply,
+            Body::Vote { last, transfer } => Self::Vote {
+                last: *last,
+                transfer: *transfer,
+            },
+            Body::Append { .. } | Body::Heartbeat { .. } => Self::Leads,
+            Body::AppendAccepted { .. }
+            | Body::HeartbeatReply { .. }
+            | Body::SnapshotInstalled { .. } => Self::Follows,
+            Body::AppendRejected { previous, .. } => Self::Rejects {
+                previous: *previous,
+            },
+            Body::TimeoutNow => Self::TimeoutNow,
+            _ => Self::Other,
+        }
+    }
+}
+
+impl Step<'_> {
+    /// Whether the node was elected in this step.
+    pub(crate) fn is_elected(&self) -> bool {
+        self.after.is_leader && !self.moment.before.is_leader
+    }
+
+    /// Whether the node began to campaign in this step.
+    pub(crate) fn campaigns(&self) -> bool {
+        let (before, after) = (&self.moment.before, self.after);
+        match after.role {
+            RoleName::PreCandidate => before.role == RoleName::Follower,
+            RoleName::Candidate => before.role != after.role || before.term != after.term,
+            RoleName::Follower | RoleName::Leader => false,
+        }
+    }
+}
+
+impl Heard {
+    pub(crate) fn of(event: &Event) -> Option<Self> {
+        let Event::Received(message) = event else {
+            return None;
+        };
+        match message.body {
+            Body::HeartbeatReply { round, .. } => Some(Self::Answer(message.from, round)),
+            Body::ReadIndex {
+                read, lease: false, ..
+            } => Some(Self::Read(message.from, read)),
+            _ => None,
+        }
+    }
+}
+
+/// The last index that an append covers.
+fn covered(body: &Body) -> Option<LogIndex> {
+    match body {
+        Body::Append {
+            previous, entries, ..
+        } => Some(entries.last().map_or(previous.index, Entry::index)),
+        _ => None,
+    }
+}
+
+/// Whether a step rejects an append of `from`.
+pub(crate) fn rejects(effects: &[Effect], from: NodeId) -> bool {
+    effects.iter().any(|effect| match effect {
+        Effect::Send(message) => {
+            message.to == from && matches!(message.body, Body::AppendRejected { .. })
+        }
+        _ => false,
+    })
+}

@@ -1,0 +1,190 @@
+//! The earlier promises of each process. The checkers use them for rules that clients cannot observe.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raft_core::consensus::{Effect, Raft, RoleName, Sequence};
+use raft_core::id::{LogIndex, NodeId};
+use raft_core::time::Timestamp;
+
+use super::rounds::Rounds;
+use super::step::{Says, Step, Took, rejects};
+
+/// The recorded facts about one process of a node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Watched {
+    /// The leader that sent the last message, and the time of that message.
+    pub(crate) leader_heard: Option<(NodeId, Timestamp)>,
+    /// For a leader, the time of the last answer of each node.
+    pub(crate) heard: BTreeMap<NodeId, Timestamp>,
+    /// The time since which it has led this membership without a pause.
+    pub(crate) steady_since: Timestamp,
+    /// The time since which it has led without a vote and with nothing left to do.
+    pub(crate) voteless_since: Option<Timestamp>,
+    pub(crate) transferring_since: Option<Timestamp>,
+    /// The writes that are not durable.
+    pub(crate) writes: VecDeque<(Sequence, Timestamp)>,
+    /// The last entry through which this leader's appends and snapshots have shown that both logs are
+    /// equal.
+    pub(crate) verified: LogIndex,
+    /// The last entry that the state machine was given.
+    pub(crate) fed: LogIndex,
+    pub(crate) rounds: Rounds,
+    /// The time until which it keeps the promises of an earlier process.
+    pub(crate) silent_until: Option<Timestamp>,
+    pub(crate) last_step: Timestamp,
+    /// The time of the last step that proves that the node was not paused.
+    pub(crate) last_sign: Timestamp,
+    /// The amounts in use since before its limits changed.
+    pub(crate) in_use: InUse,
+}
+
+/// The amounts that a leader had in use when its limits changed. While they exceed a new limit, they may not
+/// grow.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct InUse {
+    /// The append messages on their way to each node.
+    pub(crate) messages: BTreeMap<NodeId, usize>,
+    /// The bytes of proposals that are not applied.
+    pub(crate) proposal_bytes: usize,
+}
+
+impl Watched {
+    /// Records the facts of this step.
+    pub(crate) fn note(&mut self, step: &Step<'_>) {
+        self.note_leader(step);
+        self.note_leadership(step);
+        self.note_writes(step);
+        self.note_verified(step);
+        self.rounds.note(step);
+        self.in_use.note(step);
+        let (after, local) = (step.after, step.moment.local);
+        self.transferring_since = after
+            .is_transferring
+            .then(|| self.transferring_since.unwrap_or(local));
+        self.last_step = local;
+        // A request may reach a paused node, so it does not prove that the node is running.
+        if !matches!(step.moment.took, Took::Other | Took::OwnSnapshot) {
+            self.last_sign = local;
+        }
+    }
+
+    fn note_leader(&mut self, step: &Step<'_>) {
+        let Step { moment, after, .. } = step;
+        let is_new_term = after.term != moment.before.term;
+        if is_new_term || after.role != RoleName::Follower {
+            self.leader_heard = None;
+        }
+        match moment.took {
+            Took::Message {
+                from,
+                term,
+                says: Says::Leads,
+            } if term == after.term && step.raft.leadership().leader == Some(from) => {
+                self.leader_heard = Some((from, moment.local));
+            }
+            Took::Unreachable(peer) => {
+                self.leader_heard = self.leader_heard.filter(|(leader, _)| *leader != peer);
+            }
+            _ => {}
+        }
+    }
+
+    fn note_leadership(&mut self, step: &Step<'_>) {
+        let Step { moment, after, .. } = step;
+        let local = moment.local;
+        if !after.is_leader {
+            self.heard.clear();
+            self.voteless_since = None;
+            return;
+        }
+        // At rest a leader sends a heartbeat every 2.5 intervals.
+        let was_paused = local.since(self.last_sign) > 3 * step.config.heartbeat_interval;
+        let has_changed = step.raft.membership_at() != moment.membership_at;
+        if step.is_elected() || was_paused || has_changed {
+            self.steady_since = local;
+        }
+        match moment.took {
+            Took::Message {
+                from,
+                term,
+                says: Says::Follows | Says::Rejects { .. },
+            } if term == after.term => {
+                self.heard.insert(from, local);
+            }
+            Took::Receives(to) => {
+                self.heard.insert(to, local);
+            }
+            _ => {}
+        }
+        let membership = step.raft.membership();
+        let is_done = membership.goal().is_none()
+            && step.raft.membership_at().index <= after.committed
+            && step.raft.term_at(after.committed) == Some(after.term);
+        let is_voteless = !after.is_voter && is_done;
+        self.voteless_since = is_voteless.then(|| self.voteless_since.unwrap_or(local));
+    }
+
+    fn note_verified(&mut self, step: &Step<'_>) {
+        let Step { moment, after, .. } = step;
+        if after.term != moment.before.term || after.role != RoleName::Follower {
+            self.verified = LogIndex::ZERO;
+        }
+        let Took::Message { from, .. } = moment.took else {
+            return;
+        };
+        if !moment.is_of(after.term) || rejects(step.effects, from) {
+            return;
+        }
+        self.verified = self.verified.max(moment.covers.unwrap_or_default());
+        for effect in step.effects {
+            if let Effect::Restore(meta) = effect {
+                self.verified = meta.id().index;
+            }
+        }
+        if let Some(last) = moment.snapshot {
+            self.verified = self.verified.max(last);
+        }
+    }
+
+    fn note_writes(&mut self, step: &Step<'_>) {
+        if let Took::Persisted(through) = step.moment.took {
+            self.writes.retain(|(sequence, _)| *sequence > through);
+        }
+        for effect in step.effects {
+            if let Effect::Persist(write) = effect {
+                self.writes.push_back((write.sequence, step.moment.local));
+            }
+        }
+    }
+
+    /// The settings of the node are about to change. Times that were measured with the former timeouts begin
+    /// again.
+    pub(crate) fn settings_change(&mut self, raft: &Raft, local: Timestamp) {
+        // A leader sends to removed nodes, too, until they know that they are removed.
+        let peers = raft.status().peers.into_iter();
+        let messages = peers.map(|peer| (peer.id, peer.in_flight_messages));
+        self.in_use = InUse {
+            messages: messages.collect(),
+            proposal_bytes: raft.unapplied(),
+        };
+        self.steady_since = local;
+        self.voteless_since = self.voteless_since.map(|_| local);
+        self.transferring_since = self.transferring_since.map(|_| local);
+    }
+}
+
+impl InUse {
+    /// Records what is still in use after this step.
+    pub(crate) fn note(&mut self, step: &Step<'_>) {
+        self.proposal_bytes = self.proposal_bytes.min(step.raft.unapplied());
+        for (id, count) in &mut self.messages {
+            *count = (*count).min(on_their_way(step.raft, *id));
+        }
+        self.messages.retain(|_, count| *count > 0);
+    }
+}
+
+/// The number of append messages on their way to this node.
+fn on_their_way(raft: &Raft, to: NodeId) -> usize {
+    raft.belief(to).map_or(0, |belief| belief.in_flight.0)
+}

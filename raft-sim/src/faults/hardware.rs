@@ -1,0 +1,243 @@
+//! Faults of hardware: disks that are full, slow, failing, damaged or lost, clocks that jump, and unstable
+//! links.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_core::consensus::{Event, Write};
+use raft_core::id::NodeId;
+
+use super::actions::on_hardware;
+use crate::check::{Broken, Held};
+use crate::node::damage::Rot;
+use crate::operator::Operator;
+use crate::report::coverage::Situation;
+use crate::report::trace::Mark;
+use crate::rng::SharedChance;
+use crate::world::{Cluster, Fault, Happening, Own, Work};
+
+/// Active at the rates of the plan's [`Mishaps`](crate::Mishaps).
+pub(super) struct HardwareFaults {
+    chance: SharedChance,
+    operator: Rc<Operator>,
+    /// The faults that aim at a disk. They get their tick after these, except when a disk has just filled up.
+    aimed: Vec<Rc<dyn Fault>>,
+}
+
+impl HardwareFaults {
+    pub(super) fn new(operator: Rc<Operator>, aimed: Vec<Rc<dyn Fault>>) -> Self {
+        Self {
+            chance: operator.chance.clone(),
+            operator,
+            aimed,
+        }
+    }
+
+    /// Makes a clock jump. It jumps far forward, as after a suspended machine continues. It jumps back by
+    /// less than an election timeout, because time stands still for the core until the clock has caught up.
+    fn jump_clock(&self, cluster: &mut Cluster, id: NodeId) {
+        cluster.count("clock jumps");
+        let timeout = cluster.plan.config.election_timeout;
+        let is_forward = self.chance.coin();
+        let most = if is_forward { 10 * timeout } else { timeout };
+        let by = self.chance.duration(Duration::ZERO, most);
+        cluster.meet_if_leads(id, Situation::LeadersClockJumped);
+        cluster.tell(Some(id), Mark::Fault, || {
+            let way = if is_forward { "forward" } else { "back" };
+            format!("its clock jumps {way} by {by:?}")
+        });
+        if let Some(node) = cluster.nodes.get_mut(&id) {
+            node.clock.jump(by, is_forward);
+        }
+        cluster.wake_when_due(id);
+    }
+
+    fn begin_flapping(&self, cluster: &mut Cluster, id: NodeId) {
+        cluster.count("flapping links");
+        cluster.tell(Some(id), Mark::Fault, || "its links flap".to_owned());
+        let one_way = self.chance.coin();
+        let others = cluster.ids();
+        cluster.network.flap(id, &others, one_way);
+        let turns = self.chance.between(4, 20);
+        flap_after(cluster, Duration::ZERO, self.chance.clone(), turns);
+    }
+
+    fn rot(&self, cluster: &mut Cluster, id: NodeId) -> Held {
+        let node = cluster.nodes.get_mut(&id);
+        let rot = node.and_then(|node| self.chance.with(|chance| node.disk.rot(chance)));
+        let Some(rot) = rot else {
+            return Ok(());
+        };
+        self.operator.count_harm();
+        cluster.count(match rot {
+            Rot::Record(_) => "rotten records",
+            Rot::HardState => "rotten votes",
+            Rot::Data(_) => "rotten snapshots",
+            Rot::Description(_) => "rotten descriptions",
+        });
+        cluster.tell(Some(id), Mark::Fault, || {
+            format!("its disk is damaged: {rot:?}")
+        });
+        match self.chance.coin() {
+            true => self
+                .operator
+                .stop_and_reopen(cluster, id, "is stopped soon after"),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns whether a write fails. If so, the node stops, and some of this write and the waiting ones
+    /// may be on the disk.
+    fn write_fails(
+        &self,
+        cluster: &mut Cluster,
+        id: NodeId,
+        write: &Write,
+    ) -> Result<bool, Broken> {
+        let is_full = cluster.is_full(id);
+        let rate = cluster.plan.mishaps.failing_write;
+        let fails = cluster.faults_go_on() && self.chance.happens(rate);
+        if !is_full && !fails {
+            return Ok(false);
+        }
+        let (count, met) = if is_full {
+            ("writes without room", Situation::StoppedByFullDisk)
+        } else {
+            ("failed writes", Situation::StoppedByFailedWrite)
+        };
+        cluster.count(count);
+        cluster.meet(met);
+        if let Some(node) = cluster.nodes.get_mut(&id) {
+            node.disk.write(write.clone());
+        }
+        self.operator
+            .stop_and_reopen(cluster, id, "cannot write, and stops")?;
+        Ok(true)
+    }
+
+    /// Returns whether a sync fails. If so, the node stops, and the writes of the sync may be on the disk
+    /// or not.
+    fn sync_fails(&self, cluster: &mut Cluster, id: NodeId) -> Result<bool, Broken> {
+        let rate = cluster.plan.mishaps.failing_sync;
+        if !cluster.faults_go_on() || !self.chance.happens(rate) {
+            return Ok(false);
+        }
+        cluster.count("failed syncs");
+        cluster.meet_if_leads(id, Situation::LeaderStoppedByFailedSync);
+        self.operator
+            .stop_and_reopen(cluster, id, "cannot sync, and stops")?;
+        Ok(true)
+    }
+
+    /// The additional time of a sync on a slow disk, or on one that has stopped responding.
+    fn slowness(&self, cluster: &Cluster, id: NodeId) -> Duration {
+        let node = cluster.nodes.get(&id).filter(|_| cluster.faults_go_on());
+        let Some(hardware) = node.map(|node| node.hardware) else {
+            return Duration::ZERO;
+        };
+        let stands = match hardware.gathers_until.since(cluster.now) {
+            Duration::ZERO => hardware.stands_until.since(cluster.now),
+            gathers => gathers,
+        };
+        if hardware.slow_until <= cluster.now {
+            return stands;
+        }
+        let (low, high) = (Duration::from_millis(50), Duration::from_millis(500));
+        stands.max(self.chance.duration(low, high))
+    }
+}
+
+impl Fault for HardwareFaults {
+    fn tick(&self, cluster: &mut Cluster) -> Held {
+        let mishaps = cluster.plan.mishaps.clone();
+        let ids = cluster.ids();
+        let chance = &self.chance;
+        let Some(victim) = chance.pick(&ids).copied() else {
+            return Ok(());
+        };
+        if chance.happens(mishaps.full_disk) {
+            let length = chance.duration(Duration::ZERO, Duration::from_secs(3));
+            let until = cluster.now + length;
+            // Usually the node notices it in time, and nothing fails.
+            if !length.as_micros().is_multiple_of(4) {
+                return fill_disk(cluster, victim, length);
+            }
+            cluster.count("full disks");
+            cluster.tell(Some(victim), Mark::Fault, || "its disk is full".to_owned());
+            on_hardware(cluster, victim, |hardware| hardware.full_until = until);
+        }
+        if self.chance.happens(mishaps.slow_disk) {
+            let length = Duration::from_secs(2);
+            let until = cluster.now + self.chance.duration(Duration::ZERO, length);
+            cluster.count("slow disks");
+            cluster.tell(Some(victim), Mark::Fault, || "its disk is slow".to_owned());
+            on_hardware(cluster, victim, |hardware| hardware.slow_until = until);
+        }
+        if self.chance.happens(mishaps.clock_jump) {
+            self.jump_clock(cluster, victim);
+        }
+        if self.chance.happens(mishaps.flapping) {
+            self.begin_flapping(cluster, victim);
+        }
+        if self.chance.happens(mishaps.rot) && self.operator.may_lose(cluster, victim) {
+            self.rot(cluster, victim)?;
+        }
+        if self.chance.happens(mishaps.loss) && self.operator.may_lose(cluster, victim) {
+            self.operator.lose_disk(cluster, victim);
+        }
+        self.aimed.iter().try_for_each(|fault| fault.tick(cluster))
+    }
+
+    fn prevents(&self, cluster: &mut Cluster, work: Work<'_>) -> Result<bool, Broken> {
+        match work {
+            Work::Write(id, write) => self.write_fails(cluster, id, write),
+            Work::Sync(id) => self.sync_fails(cluster, id),
+            _ => Ok(false),
+        }
+    }
+
+    fn delays(&self, cluster: &mut Cluster, work: Work<'_>, usual: Duration) -> Duration {
+        let Work::Sync(id) = work else {
+            return usual;
+        };
+        let mut after = usual;
+        if cluster.faults_go_on() && cluster.chance.happens(cluster.plan.disk_stall) {
+            cluster.count("disk stalls");
+            after = cluster
+                .chance
+                .duration(cluster.plan.sync.1, Duration::from_secs(4));
+            let node = cluster.nodes.get(&id);
+            if node.is_some_and(|node| after > node.config.disk_stall_timeout) {
+                cluster.meet(Situation::DiskStalled);
+            }
+        }
+        after + self.slowness(cluster, id)
+    }
+}
+
+/// The disk of a node is nearly full for this time.
+fn fill_disk(cluster: &mut Cluster, id: NodeId, length: Duration) -> Held {
+    let Some(node) = cluster.nodes.get(&id).filter(|node| node.raft.is_some()) else {
+        return Ok(());
+    };
+    let process = node.process;
+    cluster.count("nearly full disks");
+    cluster.meet_if_leads(id, Situation::LeaderWithFullDisk);
+    cluster.schedule(length, Happening::Own(id, process, Own::DiskHasRoom));
+    cluster.step(id, Event::DiskSpaceChanged { is_full: true })
+}
+
+/// Unstable links break or heal after this time, and `turns` times in all. Each state lasts for about as long as
+/// an election.
+fn flap_after(cluster: &mut Cluster, after: Duration, chance: SharedChance, turns: u64) {
+    cluster.after(after, move |cluster| {
+        let Some(turns) = turns.checked_sub(1).filter(|_| cluster.faults_go_on()) else {
+            cluster.network.end_flapping();
+            return Ok(());
+        };
+        cluster.network.turn_flapping();
+        let after = chance.duration(Duration::ZERO, 2 * cluster.plan.config.election_timeout);
+        flap_after(cluster, after, chance, turns);
+        Ok(())
+    });
+}

@@ -1,0 +1,73 @@
+//! Ends partitions. A targeted fault may need the network to stay as it is for longer.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_core::id::NodeId;
+use raft_core::time::Timestamp;
+
+use super::actions::{crash_and_restart, kick_after};
+use crate::report::trace::Mark;
+use crate::world::Cluster;
+
+/// The faults that cut links share this.
+#[derive(Debug, Default)]
+pub(super) struct Healing {
+    /// The leader that is cut off until a snapshot overtakes its writes, and the time by which this ends.
+    pub(super) cut_off: Cell<Option<(NodeId, Timestamp)>>,
+    held_until: Cell<Timestamp>,
+}
+
+impl Healing {
+    /// Keeps the network as it is until this time.
+    pub(super) fn hold(&self, until: Timestamp) {
+        self.held_until.set(until);
+    }
+
+    /// The time until which the network stays as it is.
+    pub(super) fn holds(&self, now: Timestamp) -> Option<Timestamp> {
+        let cut_off = self
+            .cut_off
+            .get()
+            .map(|(_, until)| until)
+            .unwrap_or_default();
+        let until = cut_off.max(self.held_until.get());
+        (until > now).then_some(until)
+    }
+
+    pub(super) fn heal_after(self: &Rc<Self>, cluster: &mut Cluster, after: Duration) {
+        let healing = Rc::clone(self);
+        cluster.after(after, move |cluster| {
+            if let Some(until) = healing.holds(cluster.now) {
+                healing.heal_after(cluster, until.since(cluster.now));
+                return Ok(());
+            }
+            let victims = cluster.network.heal();
+            cluster.tell(None, Mark::Fault, || "the network heals".to_owned());
+            strike_at_healing(cluster, &victims);
+            Ok(())
+        });
+    }
+}
+
+/// The network heals. The nodes that were cut off campaign before they hear of the decisions that they
+/// missed, and the leader that made them has crashed.
+fn strike_at_healing(cluster: &mut Cluster, victims: &BTreeSet<NodeId>) {
+    if !cluster.faults_go_on() || !cluster.plan.adversary.strikes_at_healing {
+        return;
+    }
+    if let Some((_, leader)) = cluster.newest_leadership()
+        && !victims.contains(&leader)
+    {
+        cluster.count("aimed crashes");
+        crash_and_restart(cluster, leader);
+    }
+    for victim in victims.iter().copied() {
+        for kick in 0..4 {
+            let after = (kick * 2 + 1) * cluster.plan.config.election_timeout / 2;
+            kick_after(cluster, after, victim);
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The faults of a run. Each implements [`Fault`], and most have random numbers of their own, so that a new fault
+//! does not change the runs in which it is not active.
+
+mod actions;
+mod deposed;
+mod hardware;
+mod healing;
+mod moments;
+mod overtaking;
+mod random;
+mod stalled_sync;
+mod tampering;
+mod targeted;
+
+use std::rc::Rc;
+
+use self::deposed::DeposedLeaders;
+use self::hardware::HardwareFaults;
+use self::healing::Healing;
+use self::moments::Moments;
+use self::overtaking::Overtaking;
+use self::random::RandomFaults;
+use self::stalled_sync::StalledSync;
+use self::tampering::Tampering;
+use self::targeted::TargetedFaults;
+use crate::operator::Operator;
+use crate::operator::moving::Moves;
+use crate::operator::restoring::Restorer;
+use crate::operator::settings::Settings;
+use crate::operator::upgrades::Upgrades;
+use crate::plan::Plan;
+use crate::world::Fault;
+
+/// All faults of a plan, and its operator. Their order is a part of the run that a seed gives.
+pub(crate) fn of_plan(plan: &Plan) -> Vec<Rc<dyn Fault>> {
+    let seed = plan.seed;
+    let moves = Moves::new(seed);
+    let operator = Rc::new(Operator::new(plan, moves.is_some()));
+    let healing = Rc::new(Healing::default());
+    let moments = Moments::new(seed);
+    let stalled_sync = Rc::new(StalledSync::new(&moments, healing.clone()));
+    let overtaking = Rc::new(Overtaking::new(seed, healing.clone(), stalled_sync.clone()));
+    let deposed = Rc::new(DeposedLeaders::new(seed, healing.clone(), operator.clone()));
+    let all = [
+        active(Some(HardwareFaults::new(
+            operator.clone(),
+            vec![stalled_sync, deposed],
+        ))),
+        active(Some(RandomFaults {
+            healing: healing.clone(),
+        })),
+        active(Some(Tampering {
+            operator: operator.clone(),
+        })),
+        active(Settings::new(plan)),
+        active(Some(TargetedFaults::new(seed, healing, overtaking.clone()))),
+        Some(overtaking),
+        active(Some(moments)),
+        active(moves),
+        active(Upgrades::new(seed)),
+        Some(operator),
+        active(Some(Restorer::new(seed))),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+fn active(fault: Option<impl Fault + 'static>) -> Option<Rc<dyn Fault>> {
+    Some(Rc::new(fault?))
+}

@@ -1,0 +1,102 @@
+//! Faults at moments that random faults seldom hit: while a write waits on a node that does not lead, while a
+//! replaced tail is on its way to a disk, and while a leader transfers its leadership.
+
+use std::time::Duration;
+
+use raft_core::consensus::{Effect, TransferTarget};
+use raft_core::id::NodeId;
+use raft_core::message::Body;
+
+use super::actions::{crash_and_restart, hurry_succession};
+use crate::check::Held;
+use crate::rng::SharedChance;
+use crate::world::{Cluster, Fault, Happening, Occasion, Work};
+
+/// Active in one run in three, with random numbers of its own.
+#[derive(Clone)]
+pub(super) struct Moments {
+    pub(super) chance: SharedChance,
+    pub(super) happens: bool,
+}
+
+impl Moments {
+    pub(super) fn new(seed: u64) -> Self {
+        let chance = SharedChance::new(seed, 53);
+        Self {
+            happens: seed % 10 != 9 && chance.below(3) == 0,
+            chance,
+        }
+    }
+
+    /// Whether this moment is used. On average one in `many` is.
+    fn is_one_of(&self, many: u64) -> bool {
+        self.happens && self.chance.below(many) == 0
+    }
+
+    /// A node has begun to replace the tail of its log. It crashes before the new tail is on its disk, and
+    /// restarts before its leader notices.
+    fn strike_replaced_tail(&self, cluster: &mut Cluster, id: NodeId) {
+        if cluster.faults_go_on() && self.is_one_of(4) {
+            cluster.count("aimed crashes");
+            cluster.crash(id);
+            let most = cluster.plan.config.heartbeat_interval / 2;
+            let after = self.chance.duration(Duration::ZERO, most);
+            cluster.schedule(after, Happening::Restart(id));
+        }
+    }
+
+    /// A node has forwarded a write to its leader. The leader loses its leadership before the write is
+    /// applied.
+    fn strike_forward(&self, cluster: &mut Cluster) {
+        if cluster.faults_go_on() && self.is_one_of(8) {
+            let most = 2 * cluster.plan.latency.1;
+            let after = self.chance.duration(Duration::ZERO, most);
+            let moments = self.clone();
+            cluster.after(after, move |cluster| moments.depose(cluster));
+        }
+    }
+
+    /// The newest leader crashes or transfers its leadership.
+    fn depose(&self, cluster: &mut Cluster) -> Held {
+        let Some((_, leader)) = cluster
+            .newest_leadership()
+            .filter(|_| cluster.faults_go_on())
+        else {
+            return Ok(());
+        };
+        if self.chance.coin() {
+            return cluster.request_transfer(leader, TransferTarget::Best);
+        }
+        let ids = cluster.ids();
+        cluster.count("aimed crashes");
+        crash_and_restart(cluster, leader);
+        hurry_succession(cluster, leader, &ids);
+        Ok(())
+    }
+}
+
+impl Fault for Moments {
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+        match occasion {
+            Occasion::ReplacingTail(id) => self.strike_replaced_tail(cluster, id),
+            Occasion::Reported(_, Effect::Forwarded { .. }) => self.strike_forward(cluster),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// An order to campaign sometimes arrives after its sender has given up the transfer.
+    fn delays(&self, cluster: &mut Cluster, work: Work<'_>, usual: Duration) -> Duration {
+        let Work::Send(message) = work else {
+            return usual;
+        };
+        let is_order = message.body == Body::TimeoutNow && cluster.faults_go_on();
+        // The order is repeated with each heartbeat, so in some terms every copy is late.
+        let is_late = self.happens && message.term.get().is_multiple_of(2);
+        if !is_order || !is_late {
+            return usual;
+        }
+        let timeout = cluster.plan.config.election_timeout;
+        usual + self.chance.duration(timeout / 2, 3 * timeout)
+    }
+}

@@ -1,0 +1,85 @@
+//! A snapshot that overtakes writes. A leader is cut off together with one follower, whose disk does not
+//! respond, so the leader's entries wait there. Meanwhile the others elect another leader, which sends a
+//! snapshot that ends before those entries.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_core::id::NodeId;
+
+use super::actions::{burst_at, on_hardware};
+use super::healing::Healing;
+use super::stalled_sync::StalledSync;
+use crate::check::{Broken, Held};
+use crate::report::trace::Mark;
+use crate::rng::SharedChance;
+use crate::world::{Cluster, Fault, Occasion};
+
+/// Active in one run in three, with random numbers of its own.
+pub(super) struct Overtaking {
+    chance: SharedChance,
+    happens: bool,
+    healing: Rc<Healing>,
+    stalled_sync: Rc<StalledSync>,
+}
+
+impl Overtaking {
+    pub(super) fn new(seed: u64, healing: Rc<Healing>, stalled_sync: Rc<StalledSync>) -> Self {
+        let chance = SharedChance::new(seed, 31);
+        Self {
+            happens: chance.below(3) == 0,
+            chance,
+            healing,
+            stalled_sync,
+        }
+    }
+
+    /// A leader was cut off together with this follower. Returns the time at which the network heals, if
+    /// this fault is active.
+    pub(super) fn stall_friend(
+        &self,
+        cluster: &mut Cluster,
+        leader: NodeId,
+        friend: NodeId,
+    ) -> Result<Option<Duration>, Broken> {
+        if !self.happens || cluster.newest_leadership().map(|(_, id)| id) != Some(leader) {
+            return Ok(None);
+        }
+        let timeout = cluster.plan.config.election_timeout;
+        let heals = 6 * timeout;
+        let gathers_until = cluster.now + self.chance.duration(Duration::ZERO, timeout / 2);
+        let stands_until = cluster.now + heals + self.chance.duration(timeout, 8 * timeout);
+        self.healing
+            .cut_off
+            .set(Some((leader, cluster.now + heals)));
+        cluster.count("disks stalled by aim");
+        cluster.tell(Some(friend), Mark::Fault, || {
+            "its disk stands still, just now".to_owned()
+        });
+        on_hardware(cluster, friend, |hardware| {
+            hardware.gathers_until = gathers_until;
+            hardware.stands_until = stands_until;
+        });
+        burst_at(cluster, leader)?;
+        self.stalled_sync.return_soon(cluster, leader, stands_until);
+        Ok(Some(heals))
+    }
+}
+
+impl Fault for Overtaking {
+    /// When the node that has replaced the cut-off leader has stored a snapshot, the network heals before more
+    /// entries can be sent.
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+        if let Occasion::SnapshotTaken(id) = occasion
+            && let Some((cut_off, _)) = self.healing.cut_off.get()
+            && id != cut_off
+            && cluster
+                .newest_leadership()
+                .is_some_and(|(_, leader)| leader == id)
+        {
+            self.healing.cut_off.set(None);
+            self.healing.heal_after(cluster, Duration::ZERO);
+        }
+        Ok(())
+    }
+}

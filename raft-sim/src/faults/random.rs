@@ -1,0 +1,154 @@
+//! Crashes, partitions, pauses, membership changes, transfers and snapshot requests, at random times.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_core::change::MembershipChange;
+use raft_core::consensus::{Event, TransferTarget};
+use raft_core::id::NodeId;
+
+use super::actions::{burst_at, crash_and_restart};
+use super::healing::Healing;
+use crate::check::Held;
+use crate::report::trace::Mark;
+use crate::world::{Cluster, Fault, Occasion};
+
+/// Active in every run, at the rates of the plan.
+pub(super) struct RandomFaults {
+    pub(super) healing: Rc<Healing>,
+}
+
+impl Fault for RandomFaults {
+    fn tick(&self, cluster: &mut Cluster) -> Held {
+        let ids = cluster.ids();
+        let Some(victim) = cluster.chance.pick(&ids).copied() else {
+            return Ok(());
+        };
+        if cluster.chance.happens(cluster.plan.crash) {
+            crash_and_restart(cluster, victim);
+        }
+        if cluster.chance.happens(cluster.plan.partition) {
+            let one_way = cluster.network.cut_some(&ids);
+            cluster.count(if one_way {
+                "one-way partitions"
+            } else {
+                "partitions"
+            });
+            cluster.tell(None, Mark::Fault, || "the network is cut".to_owned());
+            cluster.observe_cut();
+            burst(cluster)?;
+            let heals = cluster
+                .chance
+                .duration(Duration::ZERO, 10 * cluster.plan.config.election_timeout);
+            self.healing.heal_after(cluster, heals);
+        }
+        if cluster.chance.happens(cluster.plan.pause) {
+            let length = cluster
+                .chance
+                .duration(Duration::ZERO, 5 * cluster.plan.config.election_timeout);
+            cluster.pause(victim, length);
+        }
+        if cluster.chance.happens(cluster.plan.churn) {
+            change_membership(cluster)?;
+        }
+        if cluster.chance.happens(cluster.plan.transfer)
+            && let Some(leader) = cluster.any_leader()
+        {
+            let to = if cluster.chance.coin() {
+                TransferTarget::Best
+            } else {
+                TransferTarget::Node(victim)
+            };
+            cluster.request_transfer(leader, to)?;
+        }
+        if cluster.chance.happens(cluster.plan.election_kick) {
+            cluster.count("elections kicked");
+            cluster.step(victim, Event::CampaignRequested)?;
+        }
+        ask_for_snapshot(cluster, &ids)
+    }
+
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+        if let Occasion::Promised(id) = occasion
+            && cluster.faults_go_on()
+            && cluster.chance.happens(cluster.plan.aimed_crash / 10)
+        {
+            cluster.count("aimed crashes");
+            crash_and_restart(cluster, id);
+        }
+        Ok(())
+    }
+}
+
+/// Changes the membership: adds or removes members, or changes who votes, sometimes several at once.
+fn change_membership(cluster: &mut Cluster) -> Held {
+    let Some(leader) = cluster.any_leader() else {
+        return Ok(());
+    };
+    let raft = cluster.raft(leader);
+    let Some(membership) = raft.map(|raft| raft.status().membership) else {
+        return Ok(());
+    };
+    if membership
+        .members()
+        .keys()
+        .any(|id| cluster.is_impaired(*id))
+    {
+        return Ok(()); // The operator first replaces that node.
+    }
+    // A node that has lost data gets no vote.
+    let ids = cluster.nodes.keys().copied();
+    let ids = ids.filter(|id| !cluster.is_impaired(*id));
+    let ids: Vec<NodeId> = ids.collect();
+    let mut change = MembershipChange::new();
+    for _ in 0..cluster.chance.between(1, 3) {
+        let Some(node) = cluster.chance.pick(&ids).copied() else {
+            continue;
+        };
+        if cluster.is_impaired(node) && !cluster.plan.mishaps.is_beyond_contract {
+            continue; // A group that adds a damaged node has one intact disk less.
+        }
+        let (address, choice) = (cluster.address(node), cluster.chance.coin());
+        change = match (membership.contains(node), membership.is_voter(node)) {
+            (false, _) if choice => change.add_voter(node, address),
+            (false, _) => change.add_learner(node, address),
+            (true, false) if choice => change.promote(node),
+            (true, true) if choice => change.demote(node),
+            (true, true) if cluster.asks.below(4) == 0 => {
+                change.remove(node).add_voter(node, address)
+            }
+            (true, _) => change.remove(node),
+        };
+    }
+    if cluster.chance.happens(100_000) {
+        change = MembershipChange::abort();
+    }
+    cluster.request_change(leader, change)
+}
+
+/// In one run in thirteen, a leader accepts some writes for which no client waits.
+fn burst(cluster: &mut Cluster) -> Held {
+    if cluster.plan.seed % 13 != 10 {
+        return Ok(());
+    }
+    match cluster.any_leader().filter(|leader| cluster.is_up(*leader)) {
+        Some(leader) => burst_at(cluster, leader),
+        None => Ok(()),
+    }
+}
+
+/// A caller may request a snapshot.
+fn ask_for_snapshot(cluster: &mut Cluster, ids: &[NodeId]) -> Held {
+    if !cluster.asks.happens(cluster.plan.snapshot_requests) {
+        return Ok(());
+    }
+    match cluster
+        .asks
+        .pick(ids)
+        .copied()
+        .filter(|id| cluster.is_up(*id))
+    {
+        Some(node) => cluster.ask_for_snapshot(node),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,135 @@
+//! A leader loses its leadership and leads again, all within one fsync of a follower.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_core::consensus::TransferTarget;
+use raft_core::id::NodeId;
+use raft_core::time::Timestamp;
+
+use super::actions::{burst_at, hurry_succession, on_hardware, reach_only};
+use super::healing::Healing;
+use super::moments::Moments;
+use crate::check::Held;
+use crate::report::trace::Mark;
+use crate::rng::SharedChance;
+use crate::world::{Cluster, Fault, Happening};
+
+/// Active together with [`Moments`], whose random numbers it shares.
+pub(super) struct StalledSync {
+    chance: SharedChance,
+    happens: bool,
+    healing: Rc<Healing>,
+    /// A leader that will soon lead again.
+    returning: Cell<Option<Returning>>,
+}
+
+/// A leader that transfers its leadership, and leads again before a follower's disk has ended one sync.
+#[derive(Clone, Copy, Debug)]
+struct Returning {
+    leader: NodeId,
+    has_left: bool,
+    until: Timestamp,
+    asked_at: Timestamp,
+}
+
+/// The rate at which a leader is made to do so, for each millisecond, in a million.
+const RETURNS: u64 = 500;
+
+/// The time after which a transfer is requested again.
+const ASKS: Duration = Duration::from_millis(150);
+
+impl StalledSync {
+    pub(super) fn new(moments: &Moments, healing: Rc<Healing>) -> Self {
+        Self {
+            chance: moments.chance.clone(),
+            happens: moments.happens,
+            healing,
+            returning: Cell::new(None),
+        }
+    }
+
+    /// Makes this leader lose its leadership, and lead again before `until`.
+    pub(super) fn return_soon(&self, cluster: &Cluster, leader: NodeId, until: Timestamp) {
+        if !self.happens {
+            return;
+        }
+        self.returning.set(Some(Returning {
+            leader,
+            has_left: false,
+            until,
+            asked_at: cluster.now,
+        }));
+    }
+
+    fn go_on_returning(&self, cluster: &mut Cluster, mut returning: Returning) -> Held {
+        let Returning {
+            leader,
+            has_left,
+            until,
+            asked_at,
+        } = returning;
+        let present = cluster.newest_leadership().map(|(_, id)| id);
+        let is_back = has_left && present == Some(leader);
+        if is_back || until <= cluster.now {
+            self.returning.set(None);
+            return Ok(());
+        }
+        let Some(present) = present.filter(|_| cluster.now.since(asked_at) >= ASKS) else {
+            return Ok(());
+        };
+        returning.has_left = present != leader;
+        returning.asked_at = cluster.now;
+        self.returning.set(Some(returning));
+        let to = match returning.has_left {
+            true => TransferTarget::Node(leader),
+            false => TransferTarget::Best,
+        };
+        cluster.request_transfer(present, to)
+    }
+}
+
+impl Fault for StalledSync {
+    fn tick(&self, cluster: &mut Cluster) -> Held {
+        if let Some(returning) = self.returning.get() {
+            return self.go_on_returning(cluster, returning);
+        }
+        let is_free = self.healing.holds(cluster.now).is_none();
+        if !self.happens || !self.chance.happens(RETURNS) || !is_free {
+            return Ok(());
+        }
+        let Some((_, leader)) = cluster.newest_leadership() else {
+            return Ok(());
+        };
+        let others = cluster.nodes.keys().copied().filter(|id| *id != leader);
+        let others: Vec<NodeId> = others.collect();
+        let Some(follower) = self.chance.pick(&others).copied() else {
+            return Ok(());
+        };
+        let timeout = cluster.plan.config.election_timeout;
+        let (gathers_until, until) = (cluster.now + 5 * timeout, cluster.now + 6 * timeout);
+        cluster.count("disks stalled by aim");
+        cluster.tell(Some(follower), Mark::Fault, || {
+            "its disk stands still for two elections".to_owned()
+        });
+        on_hardware(cluster, follower, |hardware| {
+            hardware.gathers_until = gathers_until;
+            hardware.stands_until = until;
+        });
+        if self.chance.coin() {
+            self.return_soon(cluster, leader, until);
+            return burst_at(cluster, leader);
+        }
+        // The leader crashes before its own disk has the entries that it has sent only to this follower. It
+        // is elected again without them, and replaces them before the follower's disk has stored any.
+        reach_only(cluster, leader, follower);
+        burst_at(cluster, leader)?;
+        cluster.network.heal();
+        cluster.count("aimed crashes");
+        cluster.crash(leader);
+        cluster.schedule(Duration::from_millis(1), Happening::Restart(leader));
+        hurry_succession(cluster, follower, &[leader]);
+        Ok(())
+    }
+}

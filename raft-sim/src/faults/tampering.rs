@@ -1,0 +1,170 @@
+//! Disks with other contents than their node has left: an older image of the database, or the disk of
+//! another node. Raft guarantees nothing on such a disk, but the store must notice it.
+
+use std::fmt;
+use std::rc::Rc;
+
+use raft_core::id::NodeId;
+
+use crate::check::{Broken, Held};
+use crate::node::damage::Damaged;
+use crate::operator::{Operator, lose};
+use crate::report::coverage::Situation;
+use crate::report::trace::Mark;
+use crate::world::{Cluster, Failure, Fault};
+
+/// Active at the plan's rate of [tampering](crate::Plan::tampering).
+pub(super) struct Tampering {
+    pub(super) operator: Rc<Operator>,
+}
+
+/// A change to a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Tampered {
+    RolledBack,
+    /// The whole disk was restored from a copy, including the data outside the database.
+    Restored,
+    /// The database was replaced by the one of this node.
+    Swapped(NodeId),
+}
+
+impl fmt::Display for Tampered {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::RolledBack => f.write_str("gets an old image of its database back"),
+            Self::Restored => f.write_str("gets an old copy of its whole disk back"),
+            Self::Swapped(other) => write!(f, "gets the disk of {other}"),
+        }
+    }
+}
+
+impl Fault for Tampering {
+    fn tick(&self, cluster: &mut Cluster) -> Held {
+        if !cluster.asks.happens(cluster.plan.tampering) {
+            return Ok(());
+        }
+        let ids = cluster.ids();
+        let (victim, other) = (
+            cluster.asks.pick(&ids).copied(),
+            cluster.asks.pick(&ids).copied(),
+        );
+        let Some((victim, other)) = victim.zip(other) else {
+            return Ok(());
+        };
+        let swaps = victim != other && cluster.asks.coin();
+        if !swaps && copies(cluster, victim) {
+            return Ok(());
+        }
+        // A node that finds another disk waits for its successor.
+        if !self.operator.may_lose(cluster, victim)
+            || cluster.is_impaired(other)
+            || !self.operator.has_spare_name(cluster)
+        {
+            return Ok(());
+        }
+        let restores_all = cluster.plan.restores_old_copies && !swaps;
+        if restores_all && !may_get_its_copy(cluster, victim) {
+            if let Some(node) = cluster.nodes.get_mut(&victim) {
+                node.disk.apart.copy = None;
+            }
+            copies(cluster, victim);
+            return Ok(());
+        }
+        let theirs = cluster
+            .nodes
+            .get(&other)
+            .map(|node| node.disk.durable().clone());
+        let Some(disk) = cluster.nodes.get_mut(&victim).map(|node| &mut node.disk) else {
+            return Ok(());
+        };
+        // The snapshots are stored elsewhere.
+        let snapshots = disk.durable().clone();
+        let (image, tampered) = if swaps {
+            (theirs.map(Box::new), Tampered::Swapped(other))
+        } else if restores_all {
+            let copy = disk.apart.copy.take();
+            // Nothing on the disk shows that there was more data.
+            disk.apart.floor = copy.as_ref().map_or(0, |copy| copy.stamp.syncs);
+            (copy, Tampered::Restored)
+        } else {
+            let copy = disk.apart.copy.take();
+            let copy = copy.map(|copy| Box::new(copy.with_snapshots_of(&snapshots)));
+            (copy, Tampered::RolledBack)
+        };
+        disk.apart.replaced_by = image;
+        if let Some(node) = cluster
+            .nodes
+            .get_mut(&victim)
+            .filter(|_| tampered == Tampered::Restored)
+        {
+            node.overwritten.push((node.incarnation(victim), snapshots));
+        }
+        self.operator.count_harm();
+        cluster.count(match tampered {
+            Tampered::RolledBack => "disks rolled back",
+            Tampered::Restored => "disks restored from a copy",
+            Tampered::Swapped(_) => "disks swapped",
+        });
+        cluster.tell(Some(victim), Mark::Fault, || tampered.to_string());
+        self.operator.stop_and_reopen(cluster, victim, "is stopped")
+    }
+
+    fn explains(
+        &self,
+        cluster: &mut Cluster,
+        id: NodeId,
+        failure: Failure<'_>,
+    ) -> Result<bool, Broken> {
+        let Failure::WrongDisk(Damaged(what)) = failure else {
+            return Ok(false);
+        };
+        let was_replaced = cluster
+            .nodes
+            .get(&id)
+            .is_some_and(|node| node.disk.is_replaced());
+        cluster.meet_if(was_replaced, Situation::ForeignDiskFound);
+        cluster.meet(Situation::DamageFoundAtStart);
+        cluster.tell(Some(id), Mark::Fault, || format!("finds {what}"));
+        lose(cluster, id);
+        Ok(true)
+    }
+}
+
+/// Whether Raft's guarantees hold if the whole disk of `victim` is replaced by its copy. No node can notice
+/// that before the next heartbeat, so the copy must have the same term and vote, and every other voter must
+/// have the entries that are lost.
+fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
+    let Some(disk) = cluster.nodes.get(&victim).map(|node| &node.disk) else {
+        return false;
+    };
+    let (present, copy) = (disk.durable(), disk.apart.copy.as_deref());
+    let Some(last) = present.last_link() else {
+        return false;
+    };
+    let has_all = |voter: &NodeId| {
+        let node = cluster
+            .nodes
+            .get(voter)
+            .filter(|_| !cluster.is_impaired(*voter));
+        node.is_some_and(|node| node.disk.durable().holds(last))
+    };
+    let memberships = cluster.appended.that_may_count(&cluster.checks);
+    let mut voters = memberships
+        .iter()
+        .flat_map(|it| it.voters().union(it.outgoing()));
+    copy.is_some_and(|copy| copy.hard_state == present.hard_state) && voters.all(has_all)
+}
+
+/// Copies this database, unless there is a copy. Returns whether it did.
+fn copies(cluster: &mut Cluster, id: NodeId) -> bool {
+    let Some(disk) = cluster.nodes.get_mut(&id).map(|node| &mut node.disk) else {
+        return true;
+    };
+    if disk.apart.copy.is_some() {
+        return false;
+    }
+    if !disk.is_damaged() {
+        disk.apart.copy = Some(Box::new(disk.durable().clone()));
+    }
+    true
+}

@@ -1,0 +1,272 @@
+//! Targeted faults, which strike at the worst moment.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_core::consensus::{Effect, Event, InvalidMessage, RoleName};
+use raft_core::id::{GroupId, Incarnation, NodeId};
+use raft_core::message::{Body, Message, Round};
+
+use super::actions::{crash_and_restart, hurry_succession};
+use super::healing::Healing;
+use super::overtaking::Overtaking;
+use crate::check::{Broken, Held};
+use crate::plan::adversary::Adversary;
+use crate::report::coverage::Situation;
+use crate::report::trace::Mark;
+use crate::rng::SharedChance;
+use crate::world::{Cluster, Failure, Fault, Happening, Occasion, Way, Work};
+
+/// Active at the rates of the plan's [`Adversary`], with random numbers of its own.
+pub(super) struct TargetedFaults {
+    chance: SharedChance,
+    healing: Rc<Healing>,
+    overtaking: Rc<Overtaking>,
+}
+
+impl TargetedFaults {
+    pub(super) fn new(seed: u64, healing: Rc<Healing>, overtaking: Rc<Overtaking>) -> Self {
+        Self {
+            chance: SharedChance::new(seed, 6),
+            healing,
+            overtaking,
+        }
+    }
+
+    /// Cuts off exactly the newest leader or exactly the newest voter. Clients do not notice.
+    fn cut_off(&self, cluster: &mut Cluster) -> Held {
+        let Some((_, leader)) = cluster.newest_leadership() else {
+            return Ok(());
+        };
+        let voters = cluster.raft(leader);
+        let newest = voters.and_then(|raft| raft.membership().voters().last().copied());
+        let victim = if self.chance.happens(700_000) {
+            leader
+        } else {
+            newest.unwrap_or(leader)
+        };
+        cluster.count("partitions");
+        cluster.tell(Some(victim), Mark::Fault, || "is cut off".to_owned());
+        let ids = cluster.ids();
+        let timeout = cluster.plan.config.election_timeout;
+        // Sometimes one follower stays connected to it, because a leader that is alone notices the cut
+        // sooner.
+        let friend = self.chance.pick(&ids).copied();
+        let friend = friend.filter(|_| self.chance.coin());
+        let others = ids.iter().filter(|other| Some(**other) != friend);
+        cluster.network.cut_off(victim, others.copied());
+        if let Some(friend) = friend.filter(|friend| *friend != victim) {
+            let others = ids.iter().filter(|other| **other != victim);
+            cluster.network.cut_off(friend, others.copied());
+        }
+        cluster.observe_cut();
+        let heals = self.chance.duration(timeout, 8 * timeout);
+        let aimed = match friend.filter(|friend| *friend != victim) {
+            Some(friend) => self.overtaking.stall_friend(cluster, victim, friend)?,
+            None => None,
+        };
+        let heals = aimed.unwrap_or(heals);
+        self.healing.heal_after(cluster, heals);
+        hurry_succession(cluster, victim, &ids);
+        Ok(())
+    }
+
+    /// Sends a message of another group, or an order to campaign from a node that does not lead.
+    fn send_strange(&self, cluster: &mut Cluster, ids: &[NodeId]) -> Held {
+        let pair = (self.chance.pick(ids), self.chance.pick(ids));
+        let (Some(from), Some(to)) = (pair.0.copied(), pair.1.copied()) else {
+            return Ok(());
+        };
+        let is_awake = |id: NodeId| {
+            cluster
+                .nodes
+                .get(&id)
+                .filter(|n| n.paused_until <= cluster.now)
+        };
+        let Some(raft) = is_awake(to).and_then(|node| node.raft.as_ref()) else {
+            return Ok(());
+        };
+        let brief = raft.status_brief();
+        let is_of_group = self.chance.coin();
+        let leads = cluster
+            .newest_leadership()
+            .is_some_and(|(_, leader)| leader == from);
+        if from == to || (is_of_group && leads) {
+            return Ok(());
+        }
+        let (group, term, body) = if is_of_group {
+            (GroupId::default(), brief.term, Body::TimeoutNow)
+        } else {
+            let heartbeat = Body::Heartbeat {
+                round: Round(1),
+                commit: raft.link_at(brief.last.index).unwrap_or_default(),
+                acknowledged: None,
+            };
+            (GroupId::new(7), brief.term.next(), heartbeat)
+        };
+        cluster.count("messages of strangers");
+        let message = Message {
+            group,
+            from,
+            incarnation: Incarnation::new(from.get()),
+            founding: None,
+            to,
+            term,
+            body,
+        };
+        cluster.step(to, Event::Received(message))
+    }
+
+    /// The time after which a copy of a message arrives. `None` if there is no copy.
+    fn old_copy(&self, cluster: &Cluster, times: u64) -> Option<Duration> {
+        let rate = times * cluster.plan.adversary.old_copies;
+        let comes = cluster.faults_go_on() && self.chance.happens(rate);
+        let latest = 20 * cluster.plan.config.election_timeout;
+        comes.then(|| self.chance.duration(Duration::ZERO, latest))
+    }
+
+    fn crash_at_rate(&self, cluster: &mut Cluster, id: NodeId, rate: u64) {
+        if cluster.faults_go_on() && self.chance.happens(rate) {
+            cluster.count("aimed crashes");
+            crash_and_restart(cluster, id);
+        }
+    }
+}
+
+impl Fault for TargetedFaults {
+    fn tick(&self, cluster: &mut Cluster) -> Held {
+        let plan = cluster.plan.adversary.clone();
+        if self.chance.happens(plan.cut) && self.healing.holds(cluster.now).is_none() {
+            self.cut_off(cluster)?;
+        }
+        if self.chance.happens(plan.leader_pause)
+            && let Some((_, leader)) = cluster.newest_leadership()
+        {
+            let timeout = cluster.plan.config.election_timeout;
+            let length = self.chance.duration(timeout, 6 * timeout);
+            cluster.pause(leader, length);
+        }
+        let ids = cluster.ids();
+        if self.chance.happens(plan.kick)
+            && let Some(node) = self.chance.pick(&ids).copied()
+        {
+            cluster.count("elections kicked");
+            cluster.step(node, Event::CampaignRequested)?;
+        }
+        if self.chance.happens(plan.strangers) {
+            self.send_strange(cluster, &ids)?;
+        }
+        Ok(())
+    }
+
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+        let Adversary {
+            aimed_crash,
+            change_crash,
+            ..
+        } = cluster.plan.adversary;
+        match occasion {
+            Occasion::Promised(id) | Occasion::ReceivedPart(id) => {
+                self.crash_at_rate(cluster, id, aimed_crash)
+            }
+            Occasion::Reported(id, Effect::MembershipChanged { .. }) => {
+                self.crash_at_rate(cluster, id, change_crash)
+            }
+            Occasion::Resumed(id) => resume(cluster, id)?,
+            Occasion::Sent(message) => {
+                if let Some(delay) = self.old_copy(cluster, 1) {
+                    cluster.repeat(message, delay);
+                }
+            }
+            Occasion::SendingSnapshot(from, to, term, snapshot) => {
+                if let Some(delay) = self.old_copy(cluster, 10) {
+                    // No node waits for the result.
+                    let way = Way {
+                        from,
+                        process: 0,
+                        to,
+                    };
+                    let copy = Box::new(snapshot.clone());
+                    cluster.schedule(delay, Happening::SnapshotArrives(way, term, copy));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn delays(&self, cluster: &mut Cluster, work: Work<'_>, usual: Duration) -> Duration {
+        let is_slow = match work {
+            Work::Fetch => cluster.plan.adversary.slow_fetch,
+            Work::Restore => cluster.plan.adversary.slow_restore,
+            _ => false,
+        };
+        match is_slow && cluster.faults_go_on() {
+            true => usual + self.chance.duration(Duration::ZERO, SLOW_MAX),
+            false => usual,
+        }
+    }
+
+    fn explains(
+        &self,
+        cluster: &mut Cluster,
+        _: NodeId,
+        failure: Failure<'_>,
+    ) -> Result<bool, Broken> {
+        let is_strange = matches!(
+            failure,
+            Failure::Dropped(InvalidMessage::WrongAddressee { .. })
+        );
+        Ok(is_strange && cluster.plan.adversary.strangers > 0)
+    }
+}
+
+/// Continues a paused node. Its messages arrive one by one, and clients send requests before, between
+/// and after them.
+fn resume(cluster: &mut Cluster, id: NodeId) -> Held {
+    let adversary = cluster.plan.adversary.clone();
+    let leads = cluster.raft(id);
+    let leads = leads.is_some_and(|raft| raft.leadership().role == RoleName::Leader);
+    if adversary.asks_the_resumed && leads {
+        cluster.meet(Situation::ResumedLeaderAsked);
+        let held = cluster.held.remove(&id).unwrap_or_default();
+        let clients = cluster.plan.clients;
+        for client in 0..clients {
+            ask_at(cluster, client, id)?;
+        }
+        let step = Duration::from_micros(20);
+        for (happening, at) in held.into_iter().zip(1_u32..) {
+            if matches!(happening, Happening::Own(..)) {
+                cluster.schedule(Duration::ZERO, happening); // The node's own events stay in order.
+                continue;
+            }
+            cluster.schedule(step * at, happening);
+            let client = u64::from(at) % clients.max(1);
+            cluster.after(step * at + step / 2, move |cluster| {
+                ask_at(cluster, client, id)
+            });
+        }
+    }
+    if adversary.wakes_first {
+        cluster.step(id, Event::TimePassed)?;
+    }
+    Ok(())
+}
+
+/// A client that waits for nothing sends a read to this node.
+fn ask_at(cluster: &mut Cluster, client: u64, node: NodeId) -> Held {
+    // The clients of a user's workload choose their reads themselves.
+    if cluster.clients.waiting.contains_key(&client)
+        || cluster.subject.is_some()
+        || !cluster.is_up(node)
+    {
+        return Ok(());
+    }
+    cluster.begin_read(client, node)
+}
+
+const SLOW_MAX: Duration = Duration::from_secs(3);
+const _: () = assert!(
+    SLOW_MAX.as_secs() < 4,
+    "a run waits for delayed messages for four seconds"
+);

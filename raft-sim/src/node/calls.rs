@@ -1,0 +1,158 @@
+//! The callers that wait for the answers of one process of a node.
+
+use raft_core::config::Config;
+use raft_core::entry::Proposal;
+use raft_core::id::LogIndex;
+use raft_core::internal::{
+    ChangeResult, PendingRequests, ProposeResult, ReadResult, SnapshotResult, Snapshotting,
+    TransferResult,
+};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::time::Timestamp;
+use tokio::sync::oneshot;
+
+/// The callers of one process of a node: in the node's bookkeeping, and as the simulator knows them.
+#[derive(Debug)]
+pub(crate) struct Calls {
+    pub(crate) own: PendingRequests,
+    pub(crate) proposals: Lines<Proposer, ProposeResult>,
+    pub(crate) reads: Lines<Reader, ReadResult>,
+    pub(crate) changes: Lines<u64, ChangeResult>,
+    pub(crate) transfers: Lines<u64, TransferResult>,
+    pub(crate) woken_at: Option<Timestamp>,
+}
+
+/// The callers that wait for one kind of answer, in the order of their calls.
+#[derive(Debug)]
+pub(crate) struct Lines<Caller, Answer>(Vec<(Caller, oneshot::Receiver<Answer>)>);
+
+/// The caller of a proposal.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Proposer {
+    pub(crate) call: u64,
+    /// The client that waits. `None` if no client waits for this proposal, or no longer.
+    pub(crate) client: Option<u64>,
+    /// The proposed value, if the simulator knows it.
+    pub(crate) value: Option<u64>,
+}
+
+/// The caller of a read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reader {
+    pub(crate) call: u64,
+    pub(crate) client: u64,
+}
+
+/// A proposal that is to be sent.
+#[derive(Clone, Debug)]
+pub(crate) struct SentProposal {
+    pub(crate) client: Option<u64>,
+    pub(crate) value: Option<u64>,
+    pub(crate) sealed: Proposal,
+}
+
+/// All answers that were given, by kind.
+#[derive(Debug)]
+pub(crate) struct Answers {
+    pub(crate) proposals: Vec<(Proposer, Option<ProposeResult>)>,
+    pub(crate) reads: Vec<(Reader, Option<ReadResult>)>,
+    pub(crate) changes: Vec<(u64, Option<ChangeResult>)>,
+    pub(crate) transfers: Vec<(u64, Option<TransferResult>)>,
+}
+
+/// The requests of one process of a node.
+#[derive(Debug, Default)]
+pub(crate) struct SnapshotRequests {
+    pub(crate) own: Snapshotting,
+    pub(crate) callers: Lines<Caller, SnapshotResult>,
+}
+
+/// A caller that waits for a snapshot.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Caller {
+    pub(crate) call: u64,
+    /// The last applied entry when the snapshot was requested.
+    pub(crate) applied: LogIndex,
+}
+
+impl<Caller: Copy, Answer> Lines<Caller, Answer> {
+    /// Opens a channel for the caller's answer.
+    pub(crate) fn open(&mut self, caller: Caller) -> oneshot::Sender<Answer> {
+        let (reply, answer) = oneshot::channel();
+        self.0.push((caller, answer));
+        reply
+    }
+
+    /// Returns the callers that were answered, with their answers. The answer is `None` if there will be
+    /// none.
+    pub(crate) fn heard(&mut self) -> Vec<(Caller, Option<Answer>)> {
+        let mut heard = Vec::new();
+        self.0.retain_mut(|(caller, line)| {
+            let answer = match line.try_recv() {
+                Ok(answer) => Some(answer),
+                Err(oneshot::error::TryRecvError::Closed) => None,
+                Err(oneshot::error::TryRecvError::Empty) => return true,
+            };
+            heard.push((*caller, answer));
+            false
+        });
+        heard
+    }
+}
+
+impl<Caller, Answer> Default for Lines<Caller, Answer> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl Calls {
+    /// The callers of a new process whose state machine has applied everything through `applied`.
+    pub(crate) fn new(config: &Config, applied: LogIndex) -> Self {
+        Self {
+            own: PendingRequests::new(config, applied),
+            proposals: Lines::default(),
+            reads: Lines::default(),
+            changes: Lines::default(),
+            transfers: Lines::default(),
+            woken_at: None,
+        }
+    }
+
+    /// A client stops waiting. The node must still answer its proposal.
+    pub(crate) fn forget(&mut self, client: u64) {
+        for (proposer, _) in &mut self.proposals.0 {
+            if proposer.client == Some(client) {
+                proposer.client = None;
+            }
+        }
+    }
+
+    pub(crate) fn answers(&mut self) -> Answers {
+        Answers {
+            proposals: self.proposals.heard(),
+            reads: self.reads.heard(),
+            changes: self.changes.heard(),
+            transfers: self.transfers.heard(),
+        }
+    }
+}
+
+impl SnapshotRequests {
+    /// `newest` is the newest snapshot in the store.
+    pub(crate) fn new(newest: Option<SnapshotMeta>) -> Self {
+        Self {
+            own: Snapshotting::new(newest),
+            callers: Lines::default(),
+        }
+    }
+
+    pub(crate) fn is_in_progress(&self) -> bool {
+        self.own.is_in_progress()
+    }
+
+    /// A snapshot was received.
+    pub(crate) fn stored(&mut self, meta: &SnapshotMeta) {
+        self.own.stored(meta);
+    }
+}

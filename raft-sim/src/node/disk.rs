@@ -1,0 +1,587 @@
+//! The disk of a node: its durable data, and the data that a loss of power now would destroy.
+//!
+//! A database counts its syncs, and contains the identity of its node. The count is also stored outside the
+//! database as a [watermark](raft_core::store::Watermark). A database with a smaller count is older than it
+//! should be.
+
+use std::collections::VecDeque;
+use std::hash::{Hash, Hasher};
+
+use raft_core::consensus::{IndexRange, Sequence, Write};
+use raft_core::entry::{Entry, Payload};
+use raft_core::id::{ChainLink, LogId, LogIndex, NodeId, Term};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::store::LogBounds;
+use raft_core::{FormerIncarnations, HardState};
+
+use super::damage::{Damage, Damaged, Rot};
+use super::machine::Machine;
+use crate::rng::Chance;
+
+/// The durable [`Image`], and the writes that have not reached it.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Disk {
+    durable: Image,
+    queue: VecDeque<Write>,
+    /// The number of queued writes in the sync in progress.
+    syncing: usize,
+    pub(crate) apart: Apart,
+}
+
+/// The data that a crash leaves.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Image {
+    pub(crate) hard_state: HardState,
+    purged: ChainLink,
+    entries: Vec<Entry>,
+    /// The snapshots, the newest last.
+    snapshots: Vec<(SnapshotMeta, Machine)>,
+    /// The former incarnations, if the stores were rebuilt.
+    pub(crate) former: Option<FormerIncarnations>,
+    /// The damaged parts.
+    pub(crate) damage: Damage,
+    pub(crate) stamp: Stamp,
+}
+
+/// The database's record of itself. It is not part of the state that is compared, because the number of
+/// syncs does not change the contents.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Stamp {
+    owner: Option<NodeId>,
+    pub(crate) syncs: u64,
+}
+
+/// The data outside the database, and the changes that somebody has made to the disk.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Apart {
+    pub(crate) floor: u64,
+    /// A copy of the database.
+    pub(crate) copy: Option<Box<Image>>,
+    /// The image that replaces the database at the next start.
+    pub(crate) replaced_by: Option<Box<Image>>,
+}
+
+impl Hash for Stamp {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Hash for Apart {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Disk {
+    /// A new disk, for the first incarnation of a node.
+    pub(crate) fn new() -> Self {
+        let mut disk = Self::default();
+        disk.durable_mut().former = Some(FormerIncarnations::of_empty_stores());
+        disk
+    }
+
+    /// Whether the stores were rebuilt and, as far as the node knows, the group does not count its vote
+    /// yet.
+    pub(crate) fn is_repairing(&self) -> bool {
+        let former = self.durable().former.as_ref();
+        former.is_some_and(|former| !former.is_repaired)
+    }
+
+    pub(crate) fn durable(&self) -> &Image {
+        &self.durable
+    }
+
+    pub(crate) fn durable_mut(&mut self) -> &mut Image {
+        &mut self.durable
+    }
+
+    /// Adds a write. Returns whether the disk was idle, so that a sync can begin.
+    pub(crate) fn write(&mut self, write: Write) -> bool {
+        self.queue.push_back(write);
+        self.syncing == 0
+    }
+
+    /// Begins a sync of all queued writes. Returns false if there are none.
+    pub(crate) fn begin_sync(&mut self) -> bool {
+        self.syncing = self.queue.len();
+        self.syncing > 0
+    }
+
+    /// Whether no write is waiting.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// Ends the sync, and returns its writes for the caller to store.
+    pub(crate) fn take_synced(&mut self) -> Vec<Write> {
+        let count = std::mem::take(&mut self.syncing);
+        self.queue.drain(..count).collect()
+    }
+
+    /// Ends the sync, and returns the number through which writes are durable now.
+    pub(crate) fn end_sync(&mut self) -> Option<Sequence> {
+        let mut last = None;
+        for write in self.take_synced() {
+            last = Some(write.sequence);
+            self.durable.perform(&write);
+        }
+        if last.is_some() {
+            self.stamp();
+        }
+        last
+    }
+
+    /// The power fails. Some prefix of the unsynced writes may have reached the disk, cut between any two
+    /// records. Term and vote of a write may be there without its entries.
+    pub(crate) fn crash(&mut self, chance: &mut Chance) -> Lost {
+        let mut lost: Vec<Write> = self.queue.drain(..).collect();
+        let before = lost.len();
+        let mut told = Lost {
+            had_entries: lost.iter().any(|write| !write.append.is_empty()),
+            had_replaced_tail: lost.iter().any(|write| write.truncate_from.is_some()),
+            had_vote: lost
+                .iter()
+                .any(|write| write.hard_state.is_some_and(|state| state.vote.is_some())),
+            ..Lost::default()
+        };
+        self.syncing = 0;
+        lost.truncate(usize::try_from(chance.below(lost.len() as u64 + 1)).unwrap_or(0));
+        if chance.coin()
+            && let Some(hard_state) = lost.iter().rev().find_map(|write| write.hard_state)
+        {
+            self.durable.hard_state = hard_state;
+            self.durable.damage.hard_state = false;
+            told.has_early_hard_state = lost.len() > 1;
+            for write in &mut lost {
+                write.hard_state = None;
+            }
+        }
+        if let Some(torn) = lost.last_mut() {
+            let kept = chance.below(torn.append.len() as u64 + 1);
+            told.is_torn = kept > 0 && kept < torn.append.len() as u64;
+            torn.append.truncate(usize::try_from(kept).unwrap_or(0));
+        }
+        told.kept_writes = lost.len();
+        told.lost_writes = before - lost.len();
+        if told.kept_writes > 0 {
+            self.stamp_unsynced();
+        }
+        for write in lost {
+            self.durable.perform(&write);
+        }
+        told
+    }
+
+    /// Whether anything is damaged, noticed or not.
+    pub(crate) fn is_damaged(&self) -> bool {
+        !self.durable().damage.is_empty() || self.is_replaced()
+    }
+
+    /// Damages a random part, if anything is stored.
+    pub(crate) fn rot(&mut self, chance: &mut Chance) -> Option<Rot> {
+        let image = self.durable_mut();
+        let records = image.indexes();
+        let snapshots = image.snapshot_ids();
+        // The newest snapshot is the most important one.
+        let rot = match (chance.below(6), snapshots.last()) {
+            (0 | 1, _) if !records.is_empty() => Rot::Record(*chance.pick(&records)?),
+            (2 | 3, Some(newest)) => Rot::Data(*newest),
+            (4, Some(newest)) => Rot::Description(*newest),
+            _ if image.hard_state != HardState::default() => Rot::HardState,
+            _ => return None,
+        };
+        image.damage.note(rot);
+        Some(rot)
+    }
+
+    /// A sync has ended.
+    pub(crate) fn stamp(&mut self) {
+        self.stamp_unsynced();
+        self.apart.floor = self.durable().stamp.syncs;
+    }
+
+    /// Data reached the disk without a sync. The count is a part of it.
+    pub(crate) fn stamp_unsynced(&mut self) {
+        self.durable_mut().stamp.syncs += 1;
+    }
+
+    /// Whether another image replaces the database.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.apart.replaced_by.is_some()
+    }
+
+    /// The checks of a store before it reads anything else: whose database it is, and whether it has lost
+    /// data.
+    pub(crate) fn look(&mut self, id: NodeId) -> Result<(), Damaged> {
+        let found = self.apart.replaced_by.as_deref();
+        let stamp = found.unwrap_or(self.durable()).stamp;
+        let is_foreign = stamp.owner.is_some_and(|owner| owner != id);
+        if is_foreign {
+            return Err(Damaged(format!(
+                "a disk that is another node's ({stamp:?})"
+            )));
+        }
+        if !is_foreign && stamp.syncs < self.apart.floor {
+            let floor = self.apart.floor;
+            return Err(Damaged(format!(
+                "a database below its floor of {floor} ({stamp:?})"
+            )));
+        }
+        if let Some(image) = self.apart.replaced_by.take() {
+            *self.durable_mut() = *image;
+        }
+        // From here on the node may use everything that it has found.
+        self.apart.floor = self.durable().stamp.syncs;
+        self.durable_mut().stamp.owner = Some(id);
+        Ok(())
+    }
+
+    /// Describes the entries that a truncation at `from` removes.
+    pub(crate) fn suffix(&self, from: LogIndex) -> Suffix {
+        let stored = self.durable.entries.iter();
+        let queued = self.queue.iter().flat_map(|write| &write.append);
+        let is_in = |entry: &&Entry| entry.index() >= from;
+        let is_unsynced = queued.clone().any(|entry| is_in(&entry));
+        let removed: Vec<&Entry> = stored.chain(queued).filter(is_in).collect();
+        let first = removed.first().map(|entry| entry.term());
+        Suffix {
+            spans_terms: removed.iter().any(|entry| Some(entry.term()) != first),
+            has_membership: removed
+                .iter()
+                .any(|entry| matches!(entry.payload(), Payload::Membership { .. })),
+            is_unsynced,
+        }
+    }
+
+    /// Stores a snapshot durably.
+    pub(crate) fn keep_snapshot(&mut self, meta: SnapshotMeta, machine: Machine) {
+        let image = &mut self.durable;
+        for id in image.snapshot_ids() {
+            if id.index == meta.id().index {
+                image.damage.without(id);
+            }
+        }
+        image
+            .snapshots
+            .retain(|(known, _)| known.id().index != meta.id().index);
+        image.snapshots.push((meta, machine));
+        // A snapshot that took long to arrive may be older than the others.
+        image.snapshots.sort_by_key(|(meta, _)| meta.id().index);
+    }
+
+    /// Removes all snapshots except the two newest.
+    pub(crate) fn retain_snapshots(&mut self) {
+        self.durable.retain(2, LogIndex::new(u64::MAX));
+    }
+
+    /// The state in the snapshot that ends with `last`. `None` if there is no such snapshot.
+    pub(crate) fn snapshot(&self, last: LogId) -> Result<Option<Machine>, Damaged> {
+        let damage = &self.durable.damage;
+        if damage.data.contains(&last) || damage.descriptions.contains(&last) {
+            return Err(Damaged(format!("snapshot {last}")));
+        }
+        let mut snapshots = self.durable.snapshots.iter();
+        let found = snapshots.find(|(meta, _)| meta.id() == last);
+        Ok(found.map(|(_, machine)| machine.clone()))
+    }
+
+    /// The newest snapshot, readable or not.
+    pub(crate) fn newest_stored(&self) -> Option<LogId> {
+        self.durable.snapshots.last().map(|(meta, _)| meta.id())
+    }
+
+    /// The newest listed snapshot, if its data can be read.
+    pub(crate) fn newest_snapshot(&self) -> Option<&(SnapshotMeta, Machine)> {
+        let damage = &self.durable.damage;
+        let newest = self.durable.listed().next_back()?;
+        (!damage.data.contains(&newest.0.id())).then_some(newest)
+    }
+
+    /// Reads the entries in `range`, up to `bytes_max`. Like a real log, it returns written entries whether
+    /// they are synced or not. `None` if the first entry is purged.
+    pub(crate) fn read(
+        &self,
+        range: IndexRange,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<Entry>>, Damaged> {
+        let image = &self.durable;
+        if range.start <= image.purged.id.index {
+            return Ok(None);
+        }
+        let mut bytes = 0;
+        let entries = image
+            .entries
+            .iter()
+            .filter(|entry| range.contains(&entry.index()));
+        let fits = entries.take_while(|entry| {
+            let fits = bytes == 0 || bytes + entry.record_bytes() <= bytes_max;
+            bytes += entry.record_bytes();
+            fits
+        });
+        let read: Vec<Entry> = fits.cloned().collect();
+        for entry in &read {
+            if image.damage.records.contains(&entry.index()) {
+                return Err(Damaged(format!("entry {}", entry.id())));
+            }
+        }
+        Ok(Some(read))
+    }
+}
+
+impl Image {
+    /// The disk of a cluster that starts with `entries`.
+    pub(crate) fn bootstrapped(entries: Vec<Entry>) -> Disk {
+        let durable = Self {
+            entries,
+            ..Self::default()
+        };
+        Disk {
+            durable,
+            ..Disk::default()
+        }
+    }
+
+    /// New stores. They get the intact snapshots of these if `keeps` is set, except a snapshot of the
+    /// founding, which does not show whose votes count.
+    pub(crate) fn rebuilt(&self, former: FormerIncarnations, keeps: bool) -> Disk {
+        let Damage {
+            data, descriptions, ..
+        } = &self.damage;
+        let mut disk = Disk::default();
+        for (meta, machine) in self.snapshots() {
+            let is_damaged = data.contains(&meta.id()) || descriptions.contains(&meta.id());
+            let is_founding = meta.header.membership.is_founding();
+            if keeps && !is_damaged && !is_founding {
+                disk.keep_snapshot(meta.clone(), machine.clone());
+            }
+        }
+        disk.durable_mut().former = Some(former);
+        disk
+    }
+
+    /// This database with the snapshots of another image.
+    pub(crate) fn with_snapshots_of(self, other: &Self) -> Self {
+        Self {
+            snapshots: other.snapshots.clone(),
+            ..self
+        }
+    }
+
+    /// Whether the image has the entry, or a snapshot that contains it.
+    pub(crate) fn holds(&self, link: ChainLink) -> bool {
+        self.last_contained() >= link.id.index
+            || self
+                .entry(link.id.index)
+                .is_some_and(|entry| entry.link() == link)
+    }
+
+    /// The term in which a restart would begin. Entries and snapshots count, because a received snapshot
+    /// may be durable before term and vote are.
+    pub(crate) fn term(&self) -> Term {
+        let log = self.entries.last().map(|entry| entry.id().term);
+        let snapshot = self.snapshots.last().map(|(meta, _)| meta.id().term);
+        let found = log.into_iter().chain(snapshot).chain([self.purged.id.term]);
+        found.fold(self.hard_state.term, Term::max)
+    }
+
+    /// The last entry of the log or of the snapshots.
+    pub(crate) fn last(&self) -> LogIndex {
+        let log = self
+            .entries
+            .last()
+            .map_or(self.purged.id.index, Entry::index);
+        log.max(self.last_contained())
+    }
+
+    /// The snapshots with intact descriptions, the newest last.
+    fn listed(&self) -> impl DoubleEndedIterator<Item = &(SnapshotMeta, Machine)> {
+        let listed =
+            |(meta, _): &&(SnapshotMeta, Machine)| !self.damage.descriptions.contains(&meta.id());
+        self.snapshots.iter().filter(listed)
+    }
+
+    /// The last purged entry.
+    pub(crate) fn purged(&self) -> ChainLink {
+        self.purged
+    }
+
+    /// The bounds of the log.
+    pub(crate) fn bounds(&self) -> LogBounds {
+        LogBounds {
+            purged: self.purged,
+            last: self.entries.last().map_or(self.purged, Entry::link),
+        }
+    }
+
+    /// The descriptions that can be listed, the newest first.
+    pub(crate) fn listed_metas(&self) -> Vec<SnapshotMeta> {
+        self.listed().rev().map(|(meta, _)| meta.clone()).collect()
+    }
+
+    /// The indexes of all stored entries.
+    pub(crate) fn indexes(&self) -> Vec<LogIndex> {
+        self.entries.iter().map(Entry::index).collect()
+    }
+
+    /// All snapshots, damaged or not, the newest last.
+    pub(crate) fn snapshots(&self) -> &[(SnapshotMeta, Machine)] {
+        &self.snapshots
+    }
+
+    /// The last entries of all snapshots, damaged or not.
+    pub(crate) fn snapshot_ids(&self) -> Vec<LogId> {
+        self.snapshots.iter().map(|(meta, _)| meta.id()).collect()
+    }
+
+    /// Of the snapshots that end at `through` or earlier, keeps the newest `keep` and removes the others.
+    pub(crate) fn retain(&mut self, keep: usize, through: LogIndex) {
+        let ends_before = |(meta, _): &(SnapshotMeta, Machine)| meta.id().index <= through;
+        let old = self.snapshots.partition_point(ends_before);
+        for (meta, _) in self.snapshots.drain(..old.saturating_sub(keep.max(1))) {
+            self.damage.without(meta.id());
+        }
+    }
+
+    pub(crate) fn last_link(&self) -> Option<ChainLink> {
+        self.entry(self.last()).map(Entry::link)
+    }
+
+    fn last_contained(&self) -> LogIndex {
+        self.snapshots
+            .last()
+            .map_or(LogIndex::ZERO, |(meta, _)| meta.id().index)
+    }
+
+    fn entry(&self, index: LogIndex) -> Option<&Entry> {
+        let first = self.entries.first()?.index();
+        let offset = index.get().checked_sub(first.get())?;
+        self.entries.get(usize::try_from(offset).ok()?)
+    }
+
+    fn perform(&mut self, write: &Write) {
+        if let Some(hard_state) = write.hard_state {
+            self.hard_state = hard_state;
+            self.damage.hard_state = false;
+        }
+        if let Some(from) = write.truncate_from {
+            self.truncate(from);
+        }
+        if let Some(through) = write.purge_through {
+            self.purge(through);
+        }
+        self.append(&write.append);
+        if let Some(former) = self.former.as_mut().filter(|_| write.repaired) {
+            former.is_repaired = true;
+        }
+    }
+
+    pub(crate) fn append(&mut self, entries: &[Entry]) {
+        self.entries.extend_from_slice(entries);
+    }
+
+    pub(crate) fn truncate(&mut self, from: LogIndex) {
+        self.damage.truncated(from);
+        self.entries.retain(|entry| entry.index() < from);
+    }
+
+    pub(crate) fn purge(&mut self, through: ChainLink) {
+        if through.id.index <= self.purged.id.index {
+            return;
+        }
+        if self
+            .entry(through.id.index)
+            .is_some_and(|entry| entry.link() == through)
+        {
+            self.entries
+                .retain(|entry| entry.index() > through.id.index);
+            self.damage.purged(through.id.index);
+        } else {
+            self.entries.clear();
+            self.damage.records.clear();
+        }
+        self.purged = through;
+    }
+}
+
+/// The effect of a crash on the unsynced writes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Lost {
+    pub(crate) had_entries: bool,
+    pub(crate) had_replaced_tail: bool,
+    pub(crate) had_vote: bool,
+    pub(crate) is_torn: bool,
+    pub(crate) has_early_hard_state: bool,
+    pub(crate) kept_writes: usize,
+    pub(crate) lost_writes: usize,
+}
+
+/// The entries that a truncation removes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Suffix {
+    pub(crate) spans_terms: bool,
+    pub(crate) has_membership: bool,
+    /// Whether some of them have not reached the disk yet.
+    pub(crate) is_unsynced: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWNER: NodeId = NodeId::new(1);
+
+    fn synced(disk: &mut Disk, term: u64) {
+        let hard_state = HardState {
+            term: Term::new(term),
+            vote: None,
+        };
+        disk.write(Write {
+            sequence: Sequence(term),
+            hard_state: Some(hard_state),
+            ..Write::default()
+        });
+        assert!(disk.begin_sync());
+        disk.end_sync();
+    }
+
+    fn used_disk() -> Disk {
+        let mut disk = Disk::default();
+        disk.look(OWNER).unwrap();
+        synced(&mut disk, 1);
+        disk
+    }
+
+    #[test]
+    fn an_older_image_is_found_below_the_floor() {
+        let mut disk = used_disk();
+        let copy = disk.durable().clone();
+        disk.apart.replaced_by = Some(Box::new(copy.clone()));
+        assert!(disk.look(OWNER).is_ok(), "nothing was synced since");
+        synced(&mut disk, 2);
+        disk.apart.replaced_by = Some(Box::new(copy));
+        assert!(disk.look(OWNER).is_err());
+        assert_eq!(
+            disk.durable().hard_state.term,
+            Term::new(2),
+            "it is not touched"
+        );
+    }
+
+    #[test]
+    fn what_a_crash_has_left_counts_from_the_next_start_on() {
+        let mut disk = used_disk();
+        let copy = disk.durable().clone();
+        disk.stamp_unsynced();
+        disk.look(OWNER).unwrap();
+        disk.apart.replaced_by = Some(Box::new(copy));
+        assert!(disk.look(OWNER).is_err());
+    }
+
+    #[test]
+    fn the_disk_of_another_node_is_not_taken_for_ones_own() {
+        let mut disk = used_disk();
+        let theirs = disk.durable().clone();
+        assert!(disk.look(NodeId::new(2)).is_err());
+        let mut other = Disk::default();
+        other.look(NodeId::new(2)).unwrap();
+        other.apart.replaced_by = Some(Box::new(theirs));
+        assert!(other.look(NodeId::new(2)).is_err());
+    }
+}

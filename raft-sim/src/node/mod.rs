@@ -1,0 +1,276 @@
+//! One simulated node: its disk, clock and state machine, and the parts of the real node that run on them.
+
+pub(crate) mod calls;
+pub(crate) mod clock;
+pub(crate) mod damage;
+pub(crate) mod disk;
+pub(crate) mod machine;
+pub(crate) mod partial_snapshot;
+pub(crate) mod replica;
+pub(crate) mod start;
+pub(crate) mod stores;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raft_core::config::Config;
+use raft_core::consensus::Raft;
+use raft_core::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
+use raft_core::internal::{Applier, Job, LogWriter, Peers, StatedAddresses};
+use raft_core::membership::Membership;
+use raft_core::time::Timestamp;
+use raft_core::transport::Inbox;
+use raft_core::{FormerIncarnations, Identity};
+
+use self::calls::{Calls, SnapshotRequests};
+use self::clock::Clock;
+use self::disk::{Disk, Image};
+use self::machine::Machine;
+use self::partial_snapshot::Parts;
+use self::replica::Replica;
+use self::stores::LentDisk;
+use crate::plan::Plan;
+use crate::rng::Chance;
+
+/// One node: its core while it is running, and its disk, which remains.
+#[derive(Debug)]
+pub(crate) struct SimNode {
+    pub(crate) raft: Option<Raft>,
+    /// The initial membership at each start. It is used only if the stores are empty.
+    pub(crate) initial_membership: Option<Membership>,
+    pub(crate) disk: Disk,
+    pub(crate) condition: Condition,
+    /// The latest version of commands that its program knows.
+    pub(crate) command_version: u16,
+    /// The disks of earlier incarnations, which were damaged or lost.
+    pub(crate) former_disks: Vec<Image>,
+    /// The state of its state machine, and its position in the log.
+    pub(crate) machine: Machine,
+    /// Writes the log while the node is running.
+    pub(crate) writer: Option<LogWriter>,
+    /// Feeds the state machine while the node is running.
+    pub(crate) applier: Option<Applier>,
+    /// The state machine, if it is the simulator's own.
+    pub(crate) replica: Replica,
+    /// The disk, as the applier uses it.
+    pub(crate) lent: LentDisk,
+    pub(crate) process: u64,
+    pub(crate) paused_until: Timestamp,
+    /// The callers that wait for an answer.
+    pub(crate) calls: Calls,
+    /// The number of snapshots that the machine still has to restore.
+    pub(crate) restores: usize,
+    pub(crate) clock: Clock,
+    /// The time of its last election, in any of its processes.
+    pub(crate) elected_at: Option<Timestamp>,
+    /// The time at which the sync in progress began.
+    pub(crate) syncing_since: Option<Timestamp>,
+    /// The contents of its disks when old copies took their place, each with its incarnation.
+    pub(crate) overwritten: Vec<(Incarnation, Image)>,
+    /// The time of a crash while a replaced tail was on its way to the disk.
+    pub(crate) tail_lost_at: Option<Timestamp>,
+    /// The configuration of the last start.
+    pub(crate) config: Config,
+    pub(crate) hardware: Hardware,
+    pub(crate) woken_at: Option<Timestamp>,
+    /// The jobs of the state machine, in order. Each part has a time of its own.
+    pub(crate) jobs: VecDeque<Vec<Job>>,
+    /// The time until which the state machine is busy.
+    pub(crate) busy_until: Timestamp,
+    /// The greatest index that local reads have returned in this process.
+    pub(crate) shown: LogIndex,
+    /// The snapshot in progress, and the callers that wait for it.
+    pub(crate) snapshotting: SnapshotRequests,
+    /// Receives snapshots. Parts of them survive a restart, like the disk.
+    pub(crate) inbox: Inbox,
+    pub(crate) parts: Parts,
+    /// The addresses at which this process expects the others. `None` in runs in which no node moves.
+    pub(crate) places: Option<KnownPlaces>,
+    /// The sender of the last snapshot.
+    pub(crate) sender: Option<NodeId>,
+}
+
+impl SimNode {
+    /// A new node. Only a founder has an initial membership.
+    pub(crate) fn new(id: NodeId, plan: &Plan, initial_membership: Option<Membership>) -> Self {
+        let mut chance = Chance::new(plan.seed, 1_000 + id.get());
+        let drift = i64::try_from(chance.below(2 * plan.drift + 1)).unwrap_or(0)
+            - i64::try_from(plan.drift).unwrap_or(0);
+        let parts = Parts::default();
+        Self {
+            raft: None,
+            initial_membership,
+            disk: Disk::new(),
+            condition: Condition::Sound,
+            command_version: 0,
+            former_disks: Vec::new(),
+            machine: Machine::default(),
+            writer: None,
+            applier: None,
+            replica: Replica::default(),
+            lent: LentDisk::default(),
+            process: 0,
+            paused_until: Timestamp::ZERO,
+            calls: Calls::new(&plan.config, LogIndex::ZERO),
+            restores: 0,
+            elected_at: None,
+            syncing_since: None,
+            overwritten: Vec::new(),
+            tail_lost_at: None,
+            config: plan.config_of(id, 0),
+            clock: Clock::new(chance.below(1 << 40), drift),
+            hardware: Hardware::default(),
+            woken_at: None,
+            jobs: VecDeque::new(),
+            busy_until: Timestamp::ZERO,
+            shown: LogIndex::ZERO,
+            snapshotting: SnapshotRequests::default(),
+            inbox: parts.inbox(),
+            parts,
+            sender: None,
+            places: None,
+        }
+    }
+
+    /// The time that the node's own clock shows `now`.
+    pub(crate) fn local(&self, now: Timestamp) -> Timestamp {
+        self.clock.local(now)
+    }
+
+    /// Removes old snapshots, unless one of them may still have to be restored.
+    pub(crate) fn retain_snapshots(&mut self) {
+        if self.restores == 0 {
+            self.disk.retain_snapshots();
+        }
+    }
+
+    /// Records the position of the machine in the log, and its state if it is the simulator's own machine.
+    pub(crate) fn look_at_machine(&mut self, applier: &Applier, is_a_users: bool) {
+        match is_a_users {
+            true => self.machine.move_to(&applier.position),
+            false => self.machine = self.replica.at(&applier.position),
+        }
+    }
+
+    /// The incarnation of node `id`. It changes each time its stores are rebuilt.
+    pub(crate) fn incarnation(&self, id: NodeId) -> Incarnation {
+        Incarnation::new(id.get() + LIVES_APART * self.renewals())
+    }
+
+    /// The identity in the stores of node `id`.
+    pub(crate) fn identity(&self, id: NodeId) -> Identity {
+        start::identity(id, self.incarnation(id))
+    }
+
+    /// Whether the stores were rebuilt and, as far as the node knows, its data is not complete yet.
+    pub(crate) fn is_repairing(&self) -> bool {
+        let knows = self.raft.as_ref().is_none_or(Raft::is_repairing);
+        self.disk.is_repairing() && knows
+    }
+
+    fn renewals(&self) -> u64 {
+        self.former_disks.len() as u64
+    }
+
+    /// The disk of this incarnation of node `id`: the present disk, or a former one as it was when it was
+    /// damaged or lost.
+    pub(crate) fn disk_of(&self, id: NodeId, incarnation: Incarnation) -> Option<&Image> {
+        let before = incarnation.get().checked_sub(id.get())? / LIVES_APART;
+        let before = usize::try_from(before).ok()?;
+        match before == self.former_disks.len() {
+            true => Some(self.disk.durable()),
+            false => self.former_disks.get(before),
+        }
+    }
+
+    /// Whether this incarnation of the node has had the entry on its disk.
+    pub(crate) fn has_held(
+        &self,
+        (id, incarnation): (NodeId, Incarnation),
+        link: ChainLink,
+    ) -> bool {
+        let overwritten = self.overwritten.iter().filter(|(of, _)| *of == incarnation);
+        let mut disks = overwritten
+            .map(|(_, disk)| disk)
+            .chain(self.disk_of(id, incarnation));
+        disks.any(|disk| disk.holds(link))
+    }
+
+    /// The latest term that any incarnation of this node has had on its disk.
+    pub(crate) fn latest_term(&self) -> Term {
+        let former = self.former_disks.iter().map(Image::term);
+        former.fold(self.disk.durable().term(), Term::max)
+    }
+
+    /// Rebuilds the stores. The readable part of the damaged ones shows whose they were. Without that,
+    /// their snapshots belong to no node.
+    pub(crate) fn rebuild(&mut self, id: NodeId, reason: &str, is_readable: bool, keeps: bool) {
+        let identity = self.identity(id);
+        let damaged = std::mem::take(&mut self.disk);
+        let image = damaged.durable();
+        let identity = Some(identity).filter(|_| is_readable);
+        let before = image.former.clone().filter(|_| is_readable);
+        let former = FormerIncarnations::new(identity, before, reason);
+        self.disk = image.rebuilt(former, is_readable && keeps);
+        self.former_disks.push(image.clone());
+    }
+
+    /// Empties the disk, so that nothing on it shows that there was data.
+    pub(crate) fn forget_everything(&mut self, keeps_initial_membership: bool) {
+        let lost = std::mem::take(&mut self.disk);
+        self.former_disks.push(lost.durable().clone());
+        self.disk = Disk::new();
+        if !keeps_initial_membership {
+            self.initial_membership = None;
+        }
+        self.parts = Parts::default();
+        self.inbox = self.parts.inbox();
+    }
+
+    /// Whether the node is lost, has corruption that may still be unnoticed, or was not counted again since its
+    /// repair.
+    pub(crate) fn is_impaired(&self) -> bool {
+        let lacks = |(_, had): &(_, Image)| self.machine.applied() < had.last();
+        self.condition != Condition::Sound
+            || self.disk.is_damaged()
+            || self.is_repairing()
+            || self.overwritten.iter().any(lacks)
+    }
+}
+
+/// Whether a node still has the disk with which the group knows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Condition {
+    Sound,
+    /// It has restarted with an empty disk, and has had no vote since. Unless it is added again, it needs a
+    /// successor.
+    Wiped {
+        is_added_again: bool,
+    },
+    /// It never runs again, because its disk is lost or was found corrupt.
+    Lost,
+}
+
+/// The hardware of a node, except for the contents of its disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Hardware {
+    /// The disk is full until this time.
+    pub(crate) full_until: Timestamp,
+    /// Every sync is slow until this time.
+    pub(crate) slow_until: Timestamp,
+    /// A sync that begins before this time ends at this time, and writes wait for it.
+    pub(crate) gathers_until: Timestamp,
+    /// A later sync that begins before this time ends at this time.
+    pub(crate) stands_until: Timestamp,
+}
+
+/// The addresses that one process of a node knows.
+#[derive(Debug)]
+pub(crate) struct KnownPlaces {
+    pub(crate) peers: Peers,
+    /// The addresses that other nodes have given when they connected.
+    pub(crate) said: BTreeMap<NodeId, String>,
+    pub(crate) stated: StatedAddresses,
+}
+
+/// The difference between the numbers of two incarnations of a node.
+const LIVES_APART: u64 = 100;

@@ -1,0 +1,116 @@
+//! The simulator's own state machine in the form that a node's applier uses.
+
+use std::io::Read;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use raft_core::id::{LogId, LogIndex};
+use raft_core::internal::Position;
+use raft_core::membership::Membership;
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{
+    CommandVersions, Committed, SnapshotView, StateMachine, StateMachineError,
+};
+
+use super::machine::Machine;
+
+/// A handle to the state machine of one process of a node. The applier has another handle.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Replica {
+    told: Arc<Mutex<Told>>,
+    /// The latest version of commands that it knows.
+    knows: u16,
+}
+
+/// The state machine, and the information that it was given.
+#[derive(Debug, Default)]
+struct Told {
+    machine: Machine,
+    executed: Vec<Executed>,
+    /// The entry of the last membership that it was given.
+    membership: Option<LogId>,
+}
+
+/// An executed command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Executed {
+    pub(crate) index: LogIndex,
+    /// The written value.
+    pub(crate) value: u64,
+    /// The hash of the state after it.
+    pub(crate) hash: u32,
+}
+
+impl Replica {
+    pub(crate) fn new(knows: u16) -> Self {
+        let told = Arc::default();
+        Self { told, knows }
+    }
+
+    fn told(&self) -> MutexGuard<'_, Told> {
+        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The state at this position in the log.
+    pub(crate) fn at(&self, position: &Position) -> Machine {
+        let mut machine = self.told().machine.clone();
+        machine.move_to(position);
+        machine
+    }
+
+    /// The commands that were executed since the last call.
+    pub(crate) fn take_executed(&self) -> Vec<Executed> {
+        std::mem::take(&mut self.told().executed)
+    }
+
+    /// The membership that it considers to be in force.
+    pub(crate) fn membership(&self) -> Option<LogId> {
+        self.told().membership
+    }
+}
+
+impl StateMachine for Replica {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        let told = &mut *self.told();
+        let execute = |one: &Committed| {
+            let written = told.machine.execute(one.id, one.time, &one.command);
+            let value = written.unwrap_or_default();
+            told.executed.push(Executed {
+                index: one.id.index,
+                value,
+                hash: told.machine.hash,
+            });
+            Bytes::copy_from_slice(&value.to_le_bytes())
+        };
+        Ok(batch.iter().map(execute).collect())
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::of_bytes(self.told().machine.encode()))
+    }
+
+    fn restore(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+    ) -> Result<(), StateMachineError> {
+        let mut bytes = Vec::new();
+        from.read_to_end(&mut bytes)?;
+        let machine = Machine::default().decoded(&bytes.into());
+        let unreadable = || StateMachineError::new(format!("{meta} is no state of this machine"));
+        self.told().machine = machine.ok_or_else(unreadable)?.restored();
+        Ok(())
+    }
+
+    fn command_versions(&self) -> CommandVersions {
+        CommandVersions::new(self.knows, |_| Some(0))
+    }
+
+    fn membership_changed(&mut self, at: LogId, _: &Membership) {
+        self.told().membership = Some(at);
+    }
+
+    fn may_block(&self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,156 @@
+//! Starts a node on its disk. The node's own code reads the disk (`node::stores`).
+
+use raft_core::config::Config;
+use raft_core::consensus::Recovery;
+use raft_core::id::{ClusterId, GroupId, Incarnation, LogIndex, NodeId, RecoveryEpoch};
+use raft_core::internal::{Applier, LogWriter, Who};
+use raft_core::membership::Membership;
+use raft_core::node::StartError;
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::StateMachine;
+use raft_core::store::Stores;
+use raft_core::{Identity, internal};
+
+use super::disk::Disk;
+use super::stores::LentDisk;
+use crate::report::coverage::Situation;
+
+/// The parts of a node that has started.
+#[derive(Debug)]
+pub(crate) struct Started {
+    pub(crate) recovery: Recovery,
+    pub(crate) applied: LogIndex,
+    /// The latest version of commands that the state machine knows.
+    pub(crate) command_version: u16,
+    /// Writes the core's data to the disk.
+    pub(crate) writer: LogWriter,
+    /// Feeds the state machine, which was restored.
+    pub(crate) applier: Applier,
+    /// The snapshot from which it was restored.
+    pub(crate) base: Option<SnapshotMeta>,
+    /// The rare situations of this start.
+    pub(crate) situations: Vec<Situation>,
+}
+
+/// The identity of a node in its present incarnation. There is one cluster with one group.
+pub(crate) fn identity(node: NodeId, incarnation: Incarnation) -> Identity {
+    Identity {
+        cluster: ClusterId::new(0),
+        group: GroupId::default(),
+        node,
+        incarnation,
+        epoch: RecoveryEpoch::default(),
+    }
+}
+
+impl LentDisk {
+    /// Starts the node `identity` on `disk`, with an empty state machine. If the stores are empty, it uses
+    /// the initial membership.
+    pub(crate) fn start(
+        &self,
+        disk: &mut Disk,
+        (identity, initial_membership): (Identity, Option<Membership>),
+        config: &Config,
+        machine: Box<dyn StateMachine>,
+    ) -> Result<Started, StartError> {
+        let who = Who {
+            cluster: identity.cluster,
+            group: identity.group,
+            node: identity.node,
+            initial_membership,
+            epoch: identity.epoch,
+        };
+        let stores = Stores {
+            log: Box::new(self.clone()),
+            stable: Box::new(self.records(identity)),
+            snapshots: self.snapshots(),
+        };
+        let (newest, purged) = (disk.newest_stored(), disk.durable().purged());
+        let found = self.during(disk, || internal::recover(&who, config, stores, machine))?;
+        let mut situations = Vec::new();
+        let base = found.newest_snapshot;
+        if newest != base.as_ref().map(SnapshotMeta::id) {
+            situations.push(Situation::StartedPastDamagedSnapshot);
+        }
+        if base.is_some() {
+            situations.push(Situation::StartedFromSnapshot);
+        } else if disk.durable().indexes().is_empty() {
+            situations.push(Situation::StartedAsStranger);
+        }
+        if purged != disk.durable().purged() {
+            situations.push(Situation::StartedBehindSnapshot);
+        }
+        Ok(Started {
+            recovery: found.recovery,
+            applied: found.applied,
+            command_version: found.command_versions.latest(),
+            writer: LogWriter::new(found.log, found.stable),
+            applier: found.applier,
+            base,
+            situations,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::damage::Rot;
+    use crate::node::disk::Image;
+    use crate::node::replica::Replica;
+    use raft_core::HardState;
+    use raft_core::consensus::Write;
+    use raft_core::entry::{Entry, Payload, Proposal};
+    use raft_core::id::{ChainLink, Term};
+    use raft_core::time::ClusterTime;
+
+    fn disk() -> Disk {
+        let mut last = ChainLink::ORIGIN;
+        let mut entries = Vec::new();
+        for _ in 0..4 {
+            let blank = Proposal::new(Payload::Blank);
+            let entry = Entry::new(last, Term::new(1), ClusterTime::ZERO, blank);
+            last = entry.link();
+            entries.push(entry);
+        }
+        Image::bootstrapped(entries)
+    }
+
+    fn start(disk: &mut Disk) -> Result<Started, StartError> {
+        let identity = identity(NodeId::new(1), Incarnation::new(1));
+        let (config, machine) = (Config::default(), Box::new(Replica::default()));
+        LentDisk::default().start(disk, (identity, None), &config, machine)
+    }
+
+    fn index(index: u64) -> LogIndex {
+        LogIndex::new(index)
+    }
+
+    #[test]
+    fn a_damaged_record_is_neither_read_nor_taken_for_the_end_of_the_log() {
+        let mut disk = disk();
+        disk.durable_mut().damage.note(Rot::Record(index(3)));
+        assert!(disk.read(index(1)..index(5), 1_000).is_err());
+        let before = disk.read(index(1)..index(3), 1_000).unwrap();
+        assert_eq!(before.map(|entries| entries.len()), Some(2));
+        let error = start(&mut disk).unwrap_err();
+        assert!(error.is_damage(), "{error}");
+    }
+
+    #[test]
+    fn damage_goes_with_what_it_is_in() {
+        let mut disk = disk();
+        disk.durable_mut().damage.note(Rot::Record(index(3)));
+        disk.durable_mut().damage.note(Rot::HardState);
+        let write = Write {
+            hard_state: Some(HardState::default()),
+            truncate_from: Some(index(3)),
+            ..Write::default()
+        };
+        disk.write(write);
+        assert!(disk.begin_sync());
+        disk.end_sync();
+        assert!(!disk.is_damaged());
+        start(&mut disk).unwrap();
+    }
+}

@@ -1,0 +1,213 @@
+//! The disk of a node as stores, which its start-up code, its log writer and its applier use.
+//!
+//! The node owns the disk, and lends it to the stores while they work. Nothing else happens during that
+//! time. Everything that the stores write is durable at once. The writes that a crash may lose wait in
+//! [`Disk::write`] until their sync ends, and are stored then.
+
+use std::io::{self, Cursor};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use raft_core::FormerIncarnations;
+use raft_core::entry::Entry;
+use raft_core::id::{ChainLink, LogId, LogIndex};
+use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
+use raft_core::store::{
+    LogBounds, LogReader, LogStore, SnapshotRead, SnapshotSink, SnapshotStore, StableKey,
+    StableRecord, StableStore, StoreError,
+};
+use raft_core::{HardState, Identity};
+
+use super::damage::Damaged;
+use super::disk::Disk;
+use super::machine::Machine;
+
+/// The disk while it is lent, otherwise an empty one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LentDisk(Arc<Mutex<Disk>>);
+
+const PLACE: &str = "the simulated disk";
+
+impl LentDisk {
+    /// Lends `disk` while `work` runs.
+    pub(crate) fn during<T>(&self, disk: &mut Disk, work: impl FnOnce() -> T) -> T {
+        std::mem::swap(disk, &mut *self.disk());
+        let done = work();
+        std::mem::swap(disk, &mut *self.disk());
+        done
+    }
+
+    pub(crate) fn snapshots(&self) -> Arc<dyn SnapshotStore> {
+        Arc::new(self.clone())
+    }
+
+    /// The stable records of a disk that belongs to this node.
+    pub(crate) fn records(&self, identity: Identity) -> Records {
+        Records {
+            disk: self.clone(),
+            identity,
+        }
+    }
+
+    fn disk(&self) -> MutexGuard<'_, Disk> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn damaged(Damaged(what): Damaged) -> StoreError {
+    StoreError::damaged(PLACE, what, &"it is not what was written")
+}
+
+impl SnapshotStore for LentDisk {
+    fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
+        Ok(self.disk().durable().listed_metas())
+    }
+
+    fn damaged(&self) -> Result<Vec<StoreError>, StoreError> {
+        let disk = self.disk();
+        let descriptions = disk.durable().damage.descriptions.iter().rev();
+        let named = descriptions.map(|last| damaged(Damaged(format!("snapshot {last}"))));
+        Ok(named.collect())
+    }
+
+    fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
+        Ok(Box::new(Sink {
+            disk: self.clone(),
+            header: header.clone(),
+            bytes: Vec::new(),
+        }))
+    }
+
+    fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
+        let found = self.disk().snapshot(last).map_err(damaged)?;
+        let found = found.and_then(|machine| Some((machine.meta()?, machine.saved?)));
+        let (meta, bytes) = found.ok_or_else(|| StoreError::Misuse {
+            place: PLACE.to_owned(),
+            detail: format!("there is no snapshot {last}"),
+        })?;
+        Ok((meta, Box::new(Cursor::new(bytes))))
+    }
+
+    fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
+        self.disk().durable_mut().retain(keep, through);
+        Ok(())
+    }
+}
+
+impl LogStore for LentDisk {
+    fn bounds(&self) -> Result<LogBounds, StoreError> {
+        Ok(self.disk().durable().bounds())
+    }
+
+    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
+        self.disk().durable_mut().append(entries);
+        Ok(())
+    }
+
+    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
+        self.disk().durable_mut().truncate(from);
+        Ok(())
+    }
+
+    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
+        self.disk().durable_mut().purge(through);
+        Ok(())
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        Ok(()) // Everything is durable already.
+    }
+
+    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
+        Ok(Box::new(self.clone()))
+    }
+}
+
+/// Term and vote, and the node's other records.
+#[derive(Debug)]
+pub(crate) struct Records {
+    disk: LentDisk,
+    identity: Identity,
+}
+
+impl StableStore for Records {
+    fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
+        let disk = self.disk.disk();
+        let image = disk.durable();
+        match key {
+            StableKey::HardState if image.damage.hard_state => {
+                Err(damaged(Damaged("term and vote".to_owned())))
+            }
+            StableKey::HardState if image.hard_state == HardState::default() => Ok(None),
+            StableKey::HardState => image.hard_state.to_record().map(Some),
+            StableKey::Identity => self.identity.to_record().map(Some),
+            StableKey::FormerIncarnations => {
+                let former = image.former.as_ref();
+                former.map(StableRecord::to_record).transpose()
+            }
+            _ => Ok(None), // Records of other programs, or of a protective stop.
+        }
+    }
+
+    fn set(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
+        let mut disk = self.disk.disk();
+        let image = disk.durable_mut();
+        match key {
+            StableKey::HardState => {
+                image.hard_state = HardState::from_record(value)?;
+                image.damage.hard_state = false;
+            }
+            StableKey::FormerIncarnations => {
+                image.former = Some(FormerIncarnations::from_record(value)?);
+            }
+            _ => {
+                return Err(StoreError::Misuse {
+                    place: PLACE.to_owned(),
+                    detail: format!("nobody here sets {}", key.name()),
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl LogReader for LentDisk {
+    fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
+        let requested = range.start;
+        let disk = self.disk();
+        let read = disk.read(range, bytes_max).map_err(damaged)?;
+        read.ok_or_else(|| StoreError::Purged {
+            requested,
+            purged: disk.durable().purged().id.index,
+        })
+    }
+}
+
+/// A snapshot that is being written.
+struct Sink {
+    disk: LentDisk,
+    header: SnapshotHeader,
+    bytes: Vec<u8>,
+}
+
+impl io::Write for Sink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.bytes.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl SnapshotSink for Sink {
+    fn finish(self: Box<Self>) -> Result<SnapshotMeta, StoreError> {
+        let (meta, machine) = Machine::saved(self.header, Bytes::from(self.bytes));
+        self.disk.disk().keep_snapshot(meta.clone(), machine);
+        Ok(meta)
+    }
+
+    fn discard(self: Box<Self>) {}
+}

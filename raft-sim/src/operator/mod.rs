@@ -1,0 +1,278 @@
+//! The operator of the group. A node whose disk is lost or corrupt is repaired, or a node with a new id takes its
+//! place. The operator also moves and upgrades nodes, changes their settings, and restores backups.
+
+pub(crate) mod moving;
+mod repair;
+pub(crate) mod restoring;
+pub(crate) mod settings;
+mod tolerance;
+pub(crate) mod upgrades;
+mod wiped;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_core::change::MembershipChange;
+use raft_core::id::NodeId;
+use raft_core::membership::Membership;
+
+use crate::check::{Broken, Held};
+use crate::node::{Condition, SimNode};
+use crate::plan::Plan;
+use crate::report::coverage::Situation;
+use crate::report::trace::Mark;
+use crate::rng::SharedChance;
+use crate::world::{Cluster, Failure, Fault, Happening};
+
+/// The operator's handling of lost and corrupt disks.
+pub(crate) struct Operator {
+    /// The random numbers of hardware faults, and of the downtime that they cause.
+    pub(crate) chance: SharedChance,
+    /// Whether the operator checks the group regularly.
+    is_on_duty: bool,
+    /// The successor of each lost node.
+    successors: RefCell<BTreeMap<NodeId, NodeId>>,
+    /// The ids that no node has had yet, the next one last.
+    reserve: RefCell<Vec<NodeId>>,
+    /// The number of disks that may still be lost or corrupted.
+    harms_left: Cell<u64>,
+    /// The random numbers of nodes that are rebuilt.
+    repairs: SharedChance,
+    /// Whether nodes are rebuilt although there are ids for successors. They are in half of the runs.
+    rebuilds: bool,
+    /// The random numbers of nodes that restart empty.
+    wipes: SharedChance,
+    /// Whether nodes restart empty. They do in three runs in four.
+    wipes_disks: bool,
+    /// Whether the operator leaves it to the group to accept such nodes again.
+    lets_wiped_heal: bool,
+    /// The machines that are still to be replaced one after the other, in order.
+    rolling: RefCell<VecDeque<NodeId>>,
+}
+
+/// The interval at which the operator checks the group.
+const LOOKS: Duration = Duration::from_millis(200);
+
+/// The largest number of new nodes in a run.
+const RESERVE: u64 = 4;
+
+/// The largest number of lost or damaged disks in a run.
+const HARMS: u64 = 12;
+
+impl Operator {
+    /// If `nodes_move`, the operator also helps members that have moved and that no node can find.
+    pub(crate) fn new(plan: &Plan, nodes_move: bool) -> Self {
+        let (repairs, wipes) = (
+            SharedChance::new(plan.seed, 20),
+            SharedChance::new(plan.seed, 22),
+        );
+        Self {
+            chance: SharedChance::new(plan.seed, 11),
+            is_on_duty: plan.mishaps.do_harm() || nodes_move,
+            successors: RefCell::default(),
+            reserve: RefCell::new(Self::reserved_ids(plan).rev().collect()),
+            harms_left: Cell::new(HARMS),
+            rebuilds: repairs.coin(),
+            repairs,
+            wipes_disks: wipes.below(4) > 0,
+            lets_wiped_heal: wipes.coin(),
+            wipes,
+            rolling: RefCell::new(Self::rolling_order(plan)),
+        }
+    }
+
+    /// The ids of the nodes that may succeed lost ones.
+    pub(crate) fn reserved_ids(plan: &Plan) -> impl DoubleEndedIterator<Item = NodeId> {
+        let used = plan.nodes + plan.spares;
+        (used + 1..=used + RESERVE).map(NodeId::new)
+    }
+
+    /// Records that a disk was lost or corrupted.
+    pub(crate) fn count_harm(&self) {
+        self.harms_left.set(self.harms_left.get().saturating_sub(1));
+    }
+
+    fn look_after(self: Rc<Self>, cluster: &mut Cluster, after: Duration) {
+        cluster.after(after, move |cluster| {
+            Rc::clone(&self).look_after(cluster, LOOKS);
+            self.operate(cluster)
+        });
+    }
+
+    /// Checks the group, and repairs it if necessary.
+    fn operate(&self, cluster: &mut Cluster) -> Held {
+        self.replace_next(cluster);
+        let Some(leader) = cluster.newest_leader().map(|raft| raft.leadership().leader) else {
+            return Ok(());
+        };
+        let leader = leader.and_then(|id| Some((id, cluster.nodes.get(&id)?.raft.as_ref()?)));
+        let Some((leader, raft)) = leader else {
+            return Ok(());
+        };
+        let membership = raft.membership();
+        let astray = cannot_be_found(cluster, leader, &membership);
+        if membership.is_joint() || membership.goal().is_some() {
+            // Aborts a change that waits for a node that never runs again, or that is to be found first.
+            let never_comes = |id: &NodeId| cluster.is_lost(*id) || astray == Some(*id);
+            let waits_in_vain = membership.joining().iter().any(never_comes);
+            return match waits_in_vain {
+                true => cluster.request_change(leader, MembershipChange::abort()),
+                false => Ok(()),
+            };
+        }
+        if let Some(id) = astray {
+            let address = cluster.address(id);
+            cluster.tell(Some(leader), Mark::Fault, || {
+                format!("is told where {id} is")
+            });
+            return cluster
+                .request_change(leader, MembershipChange::new().set_address(id, address));
+        }
+        if self.look_after_wiped(cluster, leader, &membership)? {
+            return Ok(());
+        }
+        let mut members = membership.members().keys();
+        let Some(lost) = members.find(|id| cluster.is_to_be_replaced(**id)).copied() else {
+            return Ok(());
+        };
+        let successor = self.successor_of(cluster, lost);
+        let reached = successor.map(|successor| (successor, cluster.address(successor)));
+        let change = replacement(&membership, lost, reached);
+        cluster.meet(Situation::LostNodeReplaced);
+        cluster.tell(Some(leader), Mark::Fault, || match successor {
+            Some(successor) => format!("is asked to replace {lost} by {successor}"),
+            None => format!("is asked to remove {lost}, for which nobody is left"),
+        });
+        cluster.request_change(leader, change)
+    }
+
+    /// The node that replaces `lost`. It is new, and has no data.
+    fn successor_of(&self, cluster: &mut Cluster, lost: NodeId) -> Option<NodeId> {
+        let known = self.successors.borrow().get(&lost).copied();
+        if let Some(successor) = known.filter(|successor| !cluster.is_to_be_replaced(*successor)) {
+            return Some(successor);
+        }
+        let successor = self.reserve.borrow_mut().pop()?;
+        self.successors.borrow_mut().insert(lost, successor);
+        let node = SimNode::new(successor, &cluster.plan, None);
+        cluster.nodes.insert(successor, node);
+        cluster.schedule(Duration::ZERO, Happening::Restart(successor));
+        Some(successor)
+    }
+
+    pub(crate) fn stop_and_reopen(
+        &self,
+        cluster: &mut Cluster,
+        id: NodeId,
+        what: &'static str,
+    ) -> Held {
+        cluster.stop(id, what)?;
+        let most = Duration::from_secs(2);
+        let after = self.chance.duration(Duration::ZERO, most);
+        cluster.schedule(after, Happening::Restart(id));
+        Ok(())
+    }
+
+    /// Whether there is a new node for the next one that never runs again.
+    pub(crate) fn has_spare_name(&self, cluster: &Cluster) -> bool {
+        let successors = self.successors.borrow();
+        let lost = cluster
+            .nodes
+            .keys()
+            .filter(|id| cluster.is_to_be_replaced(**id));
+        let waiting = lost.filter(|lost| {
+            let successor = successors.get(lost);
+            successor.is_none_or(|successor| cluster.is_to_be_replaced(*successor))
+        });
+        waiting.count() < self.reserve.borrow().len()
+    }
+}
+
+impl Fault for Operator {
+    fn begin(self: Rc<Self>, cluster: &mut Cluster) {
+        if self.is_on_duty {
+            self.look_after(cluster, Duration::ZERO);
+        }
+    }
+
+    fn explains(
+        &self,
+        cluster: &mut Cluster,
+        id: NodeId,
+        failure: Failure<'_>,
+    ) -> Result<bool, Broken> {
+        match failure {
+            Failure::CorruptAtStart(damaged) => self.on_damage_at_start(cluster, id, damaged)?,
+            // If the corruption is still there when the node is started again, the node does not start.
+            Failure::CorruptWhileRunning(damaged) => {
+                cluster.tell(Some(id), Mark::Fault, || {
+                    format!("{} is damaged", damaged.0)
+                });
+                cluster.meet(Situation::DamageFoundWhileRunning);
+                self.stop_and_reopen(cluster, id, "reads damage, and stops")?;
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// After the last fault, restarts the nodes with damage so that they notice it. Then the operator
+    /// continues until every lost node is replaced.
+    fn end(&self, cluster: &mut Cluster) -> Held {
+        let damaged = cluster
+            .nodes
+            .iter()
+            .filter(|(_, node)| node.disk.is_damaged());
+        for id in damaged.map(|(id, _)| *id).collect::<Vec<_>>() {
+            cluster.stop(id, "is stopped to be looked at")?;
+            cluster.schedule(Duration::ZERO, Happening::Restart(id));
+        }
+        Ok(())
+    }
+}
+
+/// Marks a node that never runs again, because it must not act without the data that it has lost.
+pub(crate) fn lose(cluster: &mut Cluster, id: NodeId) {
+    if let Some(node) = cluster
+        .nodes
+        .get_mut(&id)
+        .filter(|node| node.condition != Condition::Lost)
+    {
+        node.condition = Condition::Lost;
+        cluster.tell(Some(id), Mark::Fault, || "is lost for ever".to_owned());
+    }
+}
+
+/// A running member that has moved, and knows only nodes that have left the group since. No node could
+/// tell the leader where it is.
+fn cannot_be_found(cluster: &Cluster, leader: NodeId, membership: &Membership) -> Option<NodeId> {
+    let is_up = |id: &NodeId| {
+        cluster
+            .nodes
+            .get(id)
+            .is_some_and(|node| node.raft.is_some())
+    };
+    let mut members = membership.members().keys().copied();
+    let is_astray = |id: &NodeId| is_up(id) && !cluster.finds(leader, *id);
+    members.find(|id| !cluster.faults_go_on() && *id != leader && is_astray(id))
+}
+
+/// The change that removes `lost` from the group. Its successor, if there is one, gets the same role.
+fn replacement(
+    membership: &Membership,
+    lost: NodeId,
+    successor: Option<(NodeId, String)>,
+) -> MembershipChange {
+    let change = MembershipChange::new().remove(lost);
+    let Some((successor, address)) = successor else {
+        return change;
+    };
+    match (membership.is_voter(lost), membership.contains(successor)) {
+        (true, false) => change.add_voter(successor, address),
+        (false, false) => change.add_learner(successor, address),
+        (true, true) if !membership.is_voter(successor) => change.promote(successor),
+        (_, true) => change,
+    }
+}

@@ -1,0 +1,89 @@
+//! Members that move to other addresses, some of them while others are down.
+
+use raft_core::consensus::Raft;
+use raft_core::id::NodeId;
+
+use crate::check::Held;
+use crate::report::coverage::Situation;
+use crate::report::trace::Mark;
+use crate::rng::SharedChance;
+use crate::world::{Cluster, Fault, Occasion};
+
+/// Active in one run in four, with random numbers of its own.
+pub(crate) struct Moves {
+    chance: SharedChance,
+}
+
+/// The rate at which a node starts at a new address, in a million.
+const MOVES: u64 = 400_000;
+
+impl Moves {
+    pub(crate) fn new(seed: u64) -> Option<Self> {
+        let chance = SharedChance::new(seed, 60);
+        (chance.below(4) == 0).then_some(Self { chance })
+    }
+}
+
+impl Fault for Moves {
+    /// A node has started, perhaps at a new address.
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+        let Occasion::Started(id) = occasion else {
+            return Ok(());
+        };
+        let may_move = cluster.faults_go_on() && knows_all(cluster, id);
+        if may_move && self.chance.happens(MOVES) {
+            cluster.meet(Situation::MemberMoved);
+            let mut others = cluster.nodes.iter().filter(|(other, _)| **other != id);
+            let is_away = others.any(|(_, node)| node.raft.is_none());
+            cluster.meet_if(is_away, Situation::MovedWhileAnotherIsAway);
+            let address = format!("node-{id}.{}", cluster.now);
+            cluster.tell(Some(id), Mark::Fault, || format!("is reached at {address}"));
+            cluster.moved.insert(id, address);
+        }
+        return_to_known_place(cluster, id);
+        cluster.track_addresses(id);
+        Ok(())
+    }
+}
+
+/// A node without data knows no member that it could tell its address. So its operator starts it at an
+/// address that the others know.
+fn return_to_known_place(cluster: &mut Cluster, id: NodeId) {
+    let rafts = || cluster.nodes.values().filter_map(|node| node.raft.as_ref());
+    let own = cluster.raft(id);
+    if own.is_none_or(|raft| !raft.membership().members().is_empty()) {
+        return;
+    }
+    let newest = rafts().max_by_key(|raft| raft.membership_at());
+    let membership = newest.map(Raft::membership);
+    let member = membership.as_ref().and_then(|all| all.members().get(&id));
+    if let Some(address) = member.map(|member| member.address.clone()) {
+        cluster.moved.insert(id, address);
+    }
+}
+
+/// Whether a node may be moved. It must know all addresses, and so must the leader. Operators move one
+/// machine after the other, and none that has missed the moves of others.
+fn knows_all(cluster: &Cluster, id: NodeId) -> bool {
+    let knows = |raft: &Raft| {
+        let membership = raft.membership();
+        let mut members = membership.members().iter();
+        let is_settled = membership.goal().is_none()
+            && raft.membership_at().index <= raft.status_brief().committed;
+        is_settled
+            && membership.contains(id)
+            && members.all(|(id, member)| member.address == cluster.address(*id))
+    };
+    let own = cluster.raft(id);
+    let (Some(own), Some(leader)) = (own, cluster.newest_leader()) else {
+        return false;
+    };
+    knows(own) && knows(leader) && share_another_member(id, own, leader)
+}
+
+/// Whether this node knows a member that can tell the leader its address.
+fn share_another_member(id: NodeId, own: &Raft, leader: &Raft) -> bool {
+    let (known, in_force) = (own.membership(), leader.membership());
+    let mut members = known.members().keys();
+    members.any(|other| *other != id && in_force.contains(*other))
+}

@@ -1,0 +1,97 @@
+//! Damaged and lost disks. The nodes are rebuilt with the same ids and without an operator.
+
+use std::time::Duration;
+
+use raft_core::id::NodeId;
+
+use super::{Operator, lose};
+use crate::check::Held;
+use crate::node::damage::Damaged;
+use crate::report::coverage::Situation;
+use crate::report::trace::Mark;
+use crate::world::{Cluster, Happening};
+
+impl Operator {
+    /// A node loses its whole disk.
+    pub(crate) fn lose_disk(&self, cluster: &mut Cluster, victim: NodeId) {
+        self.count_harm();
+        cluster.count("lost disks");
+        cluster.meet_if_leads(victim, Situation::LeaderLostItsDisk);
+        cluster.go_down(victim, "loses its disk");
+        self.on_lost_disk(cluster, victim);
+    }
+
+    /// A node does not start with damaged stores. Either they are rebuilt, or the node waits for the
+    /// operator.
+    pub(super) fn on_damage_at_start(
+        &self,
+        cluster: &mut Cluster,
+        id: NodeId,
+        damaged: &Damaged,
+    ) -> Held {
+        cluster.meet(Situation::DamageFoundAtStart);
+        cluster.tell(Some(id), Mark::Fault, || {
+            format!("{} is damaged", damaged.0)
+        });
+        if !self.lets_rebuild(cluster) {
+            lose(cluster, id);
+            return Ok(());
+        }
+        self.rebuild(cluster, id, &damaged.0);
+        cluster.start(id)
+    }
+
+    /// The disk of a node is lost. Either it gets a new disk and keeps its id, or it waits for the
+    /// operator. The new disk may contain a record of the loss or not.
+    fn on_lost_disk(&self, cluster: &mut Cluster, id: NodeId) {
+        if !self.lets_rebuild(cluster) {
+            return match self.wipes_disks && self.wipes.below(4) > 0 {
+                true => {
+                    let is_added_again = self.repairs.coin() || !self.has_spare_name(cluster);
+                    self.come_back_empty(cluster, id, is_added_again);
+                }
+                false => lose(cluster, id),
+            };
+        }
+        if let Some(node) = cluster.nodes.get_mut(&id) {
+            node.rebuild(id, "the disk is lost", false, false);
+        }
+        cluster.tell(Some(id), Mark::Fault, || "gets another disk".to_owned());
+        let after = self.new_disk_takes();
+        cluster.schedule(after, Happening::Restart(id));
+    }
+
+    /// Whether the next damaged node is rebuilt. Otherwise it never runs again, and needs a successor.
+    fn lets_rebuild(&self, cluster: &Cluster) -> bool {
+        (self.rebuilds && self.repairs.below(5) > 0) || !self.has_spare_name(cluster)
+    }
+
+    /// The downtime of a node that gets a new disk. It is often so short that no other node notices.
+    pub(super) fn new_disk_takes(&self) -> Duration {
+        let chance = &self.repairs;
+        let most = Duration::from_millis(if chance.coin() { 20 } else { 2_000 });
+        chance.duration(Duration::ZERO, most)
+    }
+
+    fn rebuild(&self, cluster: &mut Cluster, id: NodeId, reason: &str) {
+        let chance = &self.repairs;
+        let (is_readable, keeps) = (chance.below(4) > 0, chance.coin());
+        let Some(node) = cluster.nodes.get_mut(&id) else {
+            return;
+        };
+        let again = node.is_repairing();
+        node.rebuild(id, reason, is_readable, keeps);
+        if again {
+            cluster.meet(Situation::DamagedDuringRepair);
+        }
+        cluster.count("stores rebuilt");
+        cluster.tell(Some(id), Mark::Fault, || {
+            let how = if is_readable {
+                ""
+            } else {
+                ", with nothing readable"
+            };
+            format!("is rebuilt{how}")
+        });
+    }
+}

@@ -1,0 +1,290 @@
+//! Restores backups in a running group, sometimes with mistakes.
+//!
+//! The results that callers were told are recorded. If a caller was told that a backup will never become
+//! the state, this must never happen, whichever leader continues the restoration.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::consensus::{Conditions, Raft, RoleName};
+use raft_core::entry::{Entry, Payload, Proposal};
+use raft_core::id::{LogId, NodeId, Term};
+use raft_core::restoration::Restoration;
+use raft_core::snapshot::{ContentDigest, SnapshotMeta};
+
+use crate::check::{Broken, Held, broken};
+use crate::node::calls::SentProposal;
+use crate::report::coverage::Situation;
+use crate::report::trace::Mark;
+use crate::rng::SharedChance;
+use crate::world::{Cluster, Fault, Occasion};
+
+/// The caller that restores backups.
+pub(crate) struct Restorer {
+    chance: SharedChance,
+    /// The restoration in progress.
+    attempt: Cell<Option<Attempt>>,
+    /// The content of each restoration that was begun.
+    begun: RefCell<BTreeMap<LogId, ContentDigest>>,
+    /// The restorations that will never take effect, as their callers were told.
+    refused: RefCell<BTreeSet<LogId>>,
+}
+
+#[derive(Clone, Debug)]
+struct Attempt {
+    begin: LogId,
+    backup: Bytes,
+    sent: usize,
+    /// Whether the caller was told that the restoration failed, although somebody continues it.
+    is_stale: bool,
+    /// Whether the restoration is to be aborted as soon as a leader accepts that.
+    is_given_up: bool,
+}
+
+/// The result of proposing a part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Proposed {
+    /// The part is this entry of the log.
+    Taken(LogId),
+    Refused,
+    /// The leader stopped, so the outcome is unknown.
+    Unknown,
+}
+
+/// One run in this many has restorations.
+const ONE_RUN_IN: u64 = 7;
+
+const PROPERTY: &str = "a restoration is whole, and what its caller was told";
+
+impl Restorer {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            chance: SharedChance::new(seed, 14),
+            attempt: Cell::new(None),
+            begun: RefCell::default(),
+            refused: RefCell::default(),
+        }
+    }
+
+    /// Proposes the next part, or begins the next backup.
+    fn restore_turn(self: Rc<Self>, cluster: &mut Cluster) -> Held {
+        if cluster.subject.is_some() {
+            return Ok(()); // A user's machine chooses its own states.
+        }
+        let chance = &self.chance;
+        let pause = chance.duration(Duration::from_millis(2), Duration::from_millis(60));
+        let begins = chance.below(20) == 0;
+        let goes_on = cluster.faults_go_on();
+        match self.attempt.take() {
+            None if !goes_on => return Ok(()),
+            None if begins => self.begin_restoration(cluster)?,
+            None => {}
+            Some(attempt) if !goes_on => self.attempt.set(self.give_up(cluster, attempt)?),
+            Some(attempt) => self.attempt.set(self.go_on(cluster, attempt)?),
+        }
+        cluster.after(pause, |cluster| self.restore_turn(cluster));
+        Ok(())
+    }
+
+    /// Begins to restore the state of any node at any time.
+    fn begin_restoration(&self, cluster: &mut Cluster) -> Held {
+        let nodes = cluster.ids();
+        let source = self.chance.pick(&nodes).copied();
+        let machine = source.and_then(|id| cluster.nodes.get(&id));
+        let Some(backup) = machine.map(|node| node.machine.encode()) else {
+            return Ok(());
+        };
+        let mut all = ContentDigest::NOTHING;
+        all.add(&backup);
+        let begin = Restoration::Begin {
+            size: all.size,
+            checksum: all.checksum,
+        };
+        let Proposed::Taken(begin) = propose_part(cluster, &begin, None)? else {
+            return Ok(());
+        };
+        self.begun.borrow_mut().insert(begin, all);
+        self.attempt.set(Some(Attempt {
+            begin,
+            backup,
+            sent: 0,
+            is_stale: false,
+            is_given_up: false,
+        }));
+        Ok(())
+    }
+
+    fn go_on(
+        &self,
+        cluster: &mut Cluster,
+        mut attempt: Attempt,
+    ) -> Result<Option<Attempt>, Broken> {
+        let leads = |term: Term| leader_of(cluster, term).is_some();
+        if !attempt.is_stale && !leads(attempt.begin.term) {
+            cluster.meet(Situation::LeaderLostInRestoration);
+            self.refused.borrow_mut().insert(attempt.begin);
+            attempt.is_stale = self.chance.coin();
+            if !attempt.is_stale {
+                return Ok(None);
+            }
+        }
+        let whim = self.chance.below(40);
+        if whim == 0 || attempt.is_given_up {
+            return self.give_up(cluster, attempt);
+        }
+        let term = (!attempt.is_stale).then_some(attempt.begin.term);
+        let begin = attempt.begin.index;
+        let left = attempt.backup.slice(attempt.sent..);
+        if left.is_empty() {
+            let time = cluster.nodes.values().map(|node| node.machine.time).max();
+            let time = time.unwrap_or_default();
+            let ended = propose_part(cluster, &Restoration::End { begin, time }, term)?;
+            return Ok((ended == Proposed::Refused).then_some(attempt));
+        }
+        let size = self.chance.between(1, 24);
+        let size = usize::try_from(size).unwrap_or(1).min(left.len());
+        let chunk = Restoration::Chunk {
+            begin,
+            offset: attempt.sent as u64,
+            data: left.slice(..size),
+        };
+        if whim == 1 {
+            // A part is lost, and the caller does not notice.
+            self.refused.borrow_mut().insert(attempt.begin);
+            attempt.sent += size;
+        } else if propose_part(cluster, &chunk, term)? != Proposed::Refused {
+            attempt.sent += size;
+        }
+        Ok(Some(attempt))
+    }
+
+    /// Aborts a restoration that has not ended, as soon as a leader accepts that.
+    fn give_up(
+        &self,
+        cluster: &mut Cluster,
+        mut attempt: Attempt,
+    ) -> Result<Option<Attempt>, Broken> {
+        attempt.is_given_up = true;
+        self.refused.borrow_mut().insert(attempt.begin);
+        let term = attempt.begin.term;
+        if leader_of(cluster, term).is_none() {
+            return Ok(None);
+        }
+        let begin = attempt.begin.index;
+        let told = propose_part(cluster, &Restoration::Abort { begin }, Some(term))?;
+        Ok((told == Proposed::Refused).then_some(attempt))
+    }
+
+    /// A backup has become the state. Checks that it is the one that this restoration has begun, and that
+    /// no caller was told that it had ended.
+    fn judge_replaced(
+        &self,
+        cluster: &mut Cluster,
+        id: NodeId,
+        meta: &SnapshotMeta,
+        applied: &[Entry],
+    ) -> Held {
+        let is_end = |entry: &&Entry| entry.id() == meta.id();
+        let end = applied.iter().find(is_end).map(Entry::payload);
+        let begin = match end.and_then(Payload::as_restoration) {
+            Some(Restoration::End { begin, .. }) => cluster.checks.canonical(*begin),
+            _ => None,
+        };
+        let Some(begin) = begin else {
+            let detail = format!("node {id} has replaced its state at {}", meta.id());
+            return broken(PROPERTY, detail);
+        };
+        let found = ContentDigest {
+            size: meta.size,
+            checksum: meta.checksum,
+        };
+        self.judge(id, begin.id, found)?;
+        cluster.meet(Situation::StateReplacedByBackup);
+        Ok(())
+    }
+
+    /// A backup has become the state by the restoration `begin`. Checks that it has the right content.
+    fn judge(&self, node: NodeId, begin: LogId, found: ContentDigest) -> Held {
+        if self.refused.borrow().contains(&begin) {
+            let detail = format!("node {node} ends restoration {begin}, which was said to be over");
+            return broken(PROPERTY, detail);
+        }
+        if self.begun.borrow().get(&begin) != Some(&found) {
+            let detail = format!("node {node} ends restoration {begin} with {found:?}");
+            return broken(PROPERTY, detail);
+        }
+        Ok(())
+    }
+}
+
+impl Fault for Restorer {
+    fn begin(self: Rc<Self>, cluster: &mut Cluster) {
+        if cluster.plan.seed % ONE_RUN_IN == 4 {
+            cluster.after(Duration::ZERO, |cluster| self.restore_turn(cluster));
+        }
+    }
+
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+        match occasion {
+            Occasion::RestoredBackup(id, meta, applied) => {
+                self.judge_replaced(cluster, id, meta, applied)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The leader of this term, if it is running.
+fn leader_of(cluster: &Cluster, term: Term) -> Option<NodeId> {
+    let leads = |id: &NodeId| {
+        let raft = cluster.nodes.get(id).and_then(|node| node.raft.as_ref());
+        raft.map(Raft::leadership)
+            .is_some_and(|now| now.role == RoleName::Leader && now.term == term)
+    };
+    cluster.nodes.keys().copied().find(leads)
+}
+
+fn propose_part(
+    cluster: &mut Cluster,
+    part: &Restoration,
+    term: Option<Term>,
+) -> Result<Proposed, Broken> {
+    let leader = match term {
+        Some(term) => leader_of(cluster, term),
+        None => cluster.any_leader(),
+    };
+    let Some(leader) = leader.filter(|id| cluster.is_up(*id)) else {
+        return Ok(Proposed::Refused);
+    };
+    let Some(before) = end_of_log(cluster, leader) else {
+        return Ok(Proposed::Refused);
+    };
+    cluster.tell(Some(leader), Mark::Fault, || format!("is asked: {part:?}"));
+    let conditions = Conditions {
+        expected_term: term,
+        forward: false,
+    };
+    let part = SentProposal {
+        client: None,
+        value: None,
+        sealed: Proposal::new(Payload::restoration(part)),
+    };
+    cluster.propose(leader, conditions, (vec![part], None))?;
+    Ok(match end_of_log(cluster, leader) {
+        // The same step may have appended more entries.
+        Some(after) if after.index > before.index => {
+            Proposed::Taken(LogId::new(before.term, before.index.next()))
+        }
+        Some(_) => Proposed::Refused,
+        None => Proposed::Unknown,
+    })
+}
+
+fn end_of_log(cluster: &Cluster, id: NodeId) -> Option<LogId> {
+    let raft = cluster.nodes.get(&id)?.raft.as_ref()?;
+    let (term, _) = raft.term_and_commit();
+    Some(LogId::new(term, raft.last_index()))
+}

@@ -1,0 +1,113 @@
+//! Nodes that lose their whole disks and restart empty with the same ids, as after a careless
+//! reinstallation (rules 25 and 26). They do not vote, because another incarnation has their vote, until an
+//! operator removes them. Some are added again later with the same id.
+//!
+//! A group can be bootstrapped only with the agreement of every initial member, so empty ones cannot bootstrap it a
+//! second time. Therefore disks may also be emptied during the bootstrap. Beyond the contract, this may even happen
+//! to a majority, if the operator replaces a machine before the last one is back.
+
+use std::collections::VecDeque;
+
+use raft_core::change::MembershipChange;
+use raft_core::id::NodeId;
+use raft_core::membership::Membership;
+
+use super::Operator;
+use crate::check::Broken;
+use crate::node::Condition;
+use crate::plan::Plan;
+use crate::report::coverage::Situation;
+use crate::report::trace::Mark;
+use crate::rng::Chance;
+use crate::world::{Cluster, Happening};
+
+impl Operator {
+    /// The node restarts empty. Either it is added again with the same id, or another node replaces it.
+    pub(super) fn come_back_empty(&self, cluster: &mut Cluster, id: NodeId, is_added_again: bool) {
+        let after = self.new_disk_takes();
+        // A founder that is started as before tries to found the group again. A single one would need no other vote.
+        let founds_again = self.wipes.coin() && cluster.plan.nodes > 1;
+        if let Some(node) = cluster.nodes.get_mut(&id) {
+            node.condition = Condition::Wiped { is_added_again };
+            node.forget_everything(founds_again);
+        }
+        cluster.count("disks wiped");
+        cluster.tell(Some(id), Mark::Fault, || "is set up again".to_owned());
+        cluster.schedule(after, Happening::Restart(id));
+    }
+
+    /// Lets the operator handle these nodes through the leader. Its membership must not be changing.
+    /// Returns whether there was something to do.
+    pub(super) fn look_after_wiped(
+        &self,
+        cluster: &mut Cluster,
+        leader: NodeId,
+        membership: &Membership,
+    ) -> Result<bool, Broken> {
+        for id in cluster.ids() {
+            let Some(node) = cluster.nodes.get_mut(&id) else {
+                continue;
+            };
+            let Condition::Wiped { is_added_again } = node.condition else {
+                continue;
+            };
+            if membership.admits(id, node.incarnation(id)) {
+                node.condition = Condition::Sound;
+                cluster.meet(Situation::WipedNodeBack);
+                return Ok(true);
+            }
+            if is_added_again && membership.contains(id) && !membership.is_voter(id) {
+                // A learner makes no promises that it could forget.
+                node.condition = Condition::Sound;
+                continue;
+            }
+            let change = MembershipChange::new();
+            let change = match (membership.contains(id), is_added_again) {
+                (false, true) => change.add_voter(id, cluster.address(id)),
+                (true, true) if self.lets_wiped_heal => continue,
+                // An incarnation that was not recorded before is recorded now.
+                (true, true) if membership.incarnation(id).is_none() => continue,
+                (true, true) => change.remove(id),
+                (_, false) => continue,
+            };
+            cluster.tell(Some(leader), Mark::Fault, || {
+                format!("is asked to add {id}, which is empty, again")
+            });
+            cluster.request_change(leader, change)?;
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// The order in which the machines are replaced by empty ones, until no disk remains with which the group
+    /// began. That happens in one run in three in which disks are lost, and in each run beyond the contract.
+    pub(super) fn rolling_order(plan: &Plan) -> VecDeque<NodeId> {
+        let (mut chance, founders) = (Chance::new(plan.seed, 54), plan.nodes);
+        let is_hasty = plan.mishaps.is_beyond_contract;
+        let happens = (chance.below(3) == 0 || is_hasty) && founders > 1;
+        let first = chance.below(founders);
+        let turns = 0..if happens { founders } else { 0 };
+        turns
+            .map(|turn| NodeId::new(1 + (first + turn) % founders))
+            .collect()
+    }
+
+    /// Replaces the next machine, if the group can spare it now.
+    pub(super) fn replace_next(&self, cluster: &mut Cluster) {
+        let Some(next) = self.rolling.borrow().front().copied() else {
+            return;
+        };
+        if !cluster.faults_go_on() || !self.may_lose(cluster, next) {
+            return;
+        }
+        self.rolling.borrow_mut().pop_front();
+        cluster.count("machines replaced");
+        cluster.tell(Some(next), Mark::Fault, || {
+            "gets another machine, with an empty disk".to_owned()
+        });
+        cluster.go_down(next, "is taken out of service");
+        self.come_back_empty(cluster, next, true);
+        let was_last = self.rolling.borrow().is_empty();
+        cluster.meet_if(was_last, Situation::EveryMachineReplaced);
+    }
+}

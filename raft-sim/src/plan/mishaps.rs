@@ -1,0 +1,58 @@
+//! The rates of faults of disks, clocks and links. They have random numbers of their own, so adding a fault
+//! does not change the runs of old seeds.
+
+use crate::rng::Chance;
+
+/// The rate of each of these faults in one run, in a million. All are zero in half of the runs.
+#[derive(Clone, Debug, Default)]
+pub struct Mishaps {
+    /// The rate at which disks have no space left for up to three seconds, for each millisecond.
+    pub full_disk: u64,
+    /// The rate of writes that return an error.
+    pub failing_write: u64,
+    /// The rate of syncs that return an error.
+    pub failing_sync: u64,
+    /// The rate at which disks are slow for up to two seconds, for each millisecond.
+    pub slow_disk: u64,
+    /// The rate at which stored data is damaged, for each millisecond.
+    pub rot: u64,
+    /// The rate at which whole disks are lost, for each millisecond.
+    pub loss: u64,
+    /// The rate at which clocks jump, for each millisecond. Zero if leases rely on the clocks.
+    pub clock_jump: u64,
+    /// The rate at which links become unstable, for each millisecond.
+    pub flapping: u64,
+    /// Whether more disks may be lost or damaged than a quorum can spare. Such a group need not continue,
+    /// but everything that it does must be correct.
+    pub is_beyond_contract: bool,
+}
+
+impl Mishaps {
+    pub(crate) fn from_seed(seed: u64, lease_reads: bool) -> Self {
+        let mut chance = Chance::new(seed, 10);
+        // One seed in ten is quiet, and half of the others have none of these faults.
+        if seed % 10 == 9 || chance.coin() {
+            return Self::default();
+        }
+        let (full_disk, failing_write) = (chance.rate(1_000), chance.rate(5_000));
+        let (failing_sync, slow_disk) = (chance.rate(5_000), chance.rate(1_000));
+        let (rot, loss) = (chance.rate(4_000), chance.rate(2_000));
+        let (clock_jump, flapping) = (chance.rate(1_000), chance.rate(500));
+        Self {
+            full_disk,
+            failing_write,
+            failing_sync,
+            slow_disk,
+            rot,
+            loss,
+            clock_jump: if lease_reads { 0 } else { clock_jump },
+            flapping,
+            is_beyond_contract: chance.happens(60_000),
+        }
+    }
+
+    /// Whether nodes may be lost for ever.
+    pub(crate) fn do_harm(&self) -> bool {
+        self.rot > 0 || self.loss > 0
+    }
+}

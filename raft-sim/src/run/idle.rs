@@ -1,0 +1,124 @@
+//! A group without writes. Its followers, and a node that restarts, learn that all entries are committed
+//! without a new entry. Every member answers reads.
+
+use std::time::Duration;
+
+use raft_core::consensus::Event;
+use raft_core::id::{LogIndex, NodeId};
+
+use crate::check::{Broken, Held, broken};
+use crate::rng::Chance;
+use crate::workload::Kind;
+use crate::world::{Cluster, Happening};
+
+const PROPERTY: &str = "an idle group knows what is committed";
+/// The number of election timeouts in which a member must learn of a commit, in addition to the time to
+/// apply it.
+const TIMEOUTS: u32 = 10;
+/// The number of the first client that reads at the end.
+const READERS: u64 = 1_000;
+
+/// At the end of the run the clients stop writing. Then one member, or every member, is restarted.
+pub(super) fn be_idle(cluster: &mut Cluster) -> Held {
+    if cluster.plan.mishaps.is_beyond_contract {
+        return Ok(());
+    }
+    cluster.clients.are_silent = true;
+    know_all(cluster, "the last write")?;
+    let mut chance = Chance::new(cluster.plan.seed, 51);
+    let members = members(cluster);
+    let restarts_all = chance.below(4) == 0;
+    let one = chance.pick(&members).copied();
+    let restarted = members
+        .iter()
+        .filter(|id| restarts_all || Some(**id) == one);
+    for id in restarted {
+        cluster.crash(*id);
+        cluster.schedule(Duration::ZERO, Happening::Restart(*id));
+    }
+    know_all(cluster, "a restart")?;
+    read_everywhere(cluster)
+}
+
+fn members(cluster: &Cluster) -> Vec<NodeId> {
+    let leader = cluster
+        .newest_leadership()
+        .and_then(|(_, id)| cluster.nodes.get(&id));
+    let membership = leader.and_then(|node| Some(node.raft.as_ref()?.membership()));
+    let members = membership.iter().flat_map(|known| known.members().keys());
+    members.copied().collect()
+}
+
+/// Checks that within a limited time all members have applied the whole log, and nothing remains to be
+/// committed.
+fn know_all(cluster: &mut Cluster, after: &str) -> Held {
+    let timeout = cluster.plan.config.election_timeout;
+    let backlog = u32::try_from(cluster.checks.committed().get()).unwrap_or(u32::MAX);
+    let apply = cluster.plan.sync.1 + 3 * cluster.plan.latency.1 + Duration::from_millis(1);
+    let catching_up = cluster
+        .network
+        .lanes
+        .time_to_catch_up(&cluster.plan.bandwidth);
+    let end = cluster.now + TIMEOUTS * timeout + backlog * apply + catching_up;
+    while cluster.now < end {
+        cluster.run_until(cluster.now + timeout)?;
+        if is_all_known(cluster) {
+            return Ok(());
+        }
+    }
+    let nodes = cluster.nodes.iter().map(|(id, node)| match &node.raft {
+        Some(raft) => format!(
+            "{id}, applied {}: {:?}",
+            node.machine.applied(),
+            raft.status()
+        ),
+        None => format!("{id}: down"),
+    });
+    let nodes: Vec<String> = nodes.collect();
+    let known = cluster.checks.committed();
+    let detail = format!(
+        "nobody writes after {after}, and not every member knows that {known} is committed:\n{}",
+        nodes.join("\n")
+    );
+    broken(PROPERTY, detail)
+}
+
+fn is_all_known(cluster: &Cluster) -> bool {
+    let leader = cluster
+        .newest_leadership()
+        .and_then(|(_, id)| cluster.nodes.get(&id));
+    let last = leader.and_then(|node| Some(node.raft.as_ref()?.last_index()));
+    last.is_some_and(|last: LogIndex| {
+        cluster.checks.committed() == last && cluster.is_applied_everywhere(last)
+    })
+}
+
+/// Checks that every member answers a read.
+fn read_everywhere(cluster: &mut Cluster) -> Held {
+    if cluster.subject.is_some() {
+        return Ok(()); // A user's clients choose their reads themselves.
+    }
+    // A leader may transfer its leadership to a node with a higher priority at this moment. In that
+    // case the clients read again.
+    if are_all_answered(cluster, READERS)? || are_all_answered(cluster, 2 * READERS)? {
+        return Ok(());
+    }
+    Err(Broken {
+        property: "an idle group serves reads",
+        detail: format!(
+            "not every member has answered a read: {:?}",
+            members(cluster)
+        ),
+    })
+}
+
+/// Whether each member answers its client. The clients are numbered from `first` on.
+fn are_all_answered(cluster: &mut Cluster, first: u64) -> Result<bool, Broken> {
+    let (members, before) = (members(cluster), cluster.report.reads);
+    for (id, client) in members.iter().zip(first..) {
+        cluster.begin(client, *id, Kind::Read, cluster.checks.floor());
+        cluster.read_at(*id, client, Event::ReadsRequested)?;
+    }
+    cluster.run_until(cluster.now + TIMEOUTS * cluster.plan.config.election_timeout)?;
+    Ok(cluster.report.reads - before == members.len() as u64)
+}

@@ -1,0 +1,117 @@
+//! When all faults have ended, the group stays stable. The leader keeps its leadership, and no node
+//! disturbs it.
+
+use raft_core::consensus::{Event, Raft};
+use raft_core::id::{LogIndex, NodeId, Term};
+use raft_core::internal::Applier;
+
+use crate::check::{Held, broken};
+use crate::world::Cluster;
+
+/// The number of election timeouts during which no node may campaign. A follower waits for at most two.
+const CALM_TIMEOUTS: u32 = 12;
+/// The largest number of election timeouts to wait for state machines that lack entries.
+const CATCH_UP_TIMEOUTS: u32 = 100;
+
+/// After the recovery, checks that no node campaigns. Then makes members campaign as if only they had
+/// lost the connection to the leader, and checks that they do not depose it. `healed` is the commit index when the
+/// last fault had ended.
+pub(super) fn stay_calm(cluster: &mut Cluster, healed: LogIndex) -> Held {
+    if cluster.plan.mishaps.is_beyond_contract {
+        return Ok(()); // Such a group may have no leader.
+    }
+    let timeout = cluster.plan.config.election_timeout;
+    cluster.run_until(cluster.now + 2 * timeout)?;
+    let committed = cluster.checks.committed();
+    state_machines_catch_up(cluster)?;
+    end_of_hand_over(cluster)?;
+    let leadership = cluster.newest_leadership();
+    let leader = leadership.and_then(|(_, leader)| cluster.nodes.get(&leader));
+    let raft = leader.and_then(|leader| leader.raft.as_ref());
+    let members = raft.map(|raft| raft.membership().members().keys().copied().collect());
+    cluster.calm = members.unwrap_or_default();
+    cluster.run_until(cluster.now + CALM_TIMEOUTS * timeout)?;
+    have_taken_snapshots(cluster, healed, committed)?;
+    cluster.calm.clear();
+    end_of_hand_over(cluster)?;
+    is_still_led_by(cluster, leadership)?;
+    let members = cluster.ids();
+    for member in members {
+        cluster.step(member, Event::CampaignRequested)?;
+        cluster.run_until(cluster.now + timeout / 2)?;
+    }
+    cluster.run_until(cluster.now + timeout)?;
+    end_of_hand_over(cluster)?;
+    is_still_led_by(cluster, leadership)
+}
+
+/// Checks that the members have taken the snapshots that fell due between these two commit indexes.
+fn have_taken_snapshots(cluster: &Cluster, healed: LogIndex, committed: LogIndex) -> Held {
+    for (id, node) in cluster
+        .nodes
+        .iter()
+        .filter(|(id, _)| cluster.calm.contains(id))
+    {
+        let Some(status) = node.raft.as_ref().map(Raft::status) else {
+            continue;
+        };
+        let newest = status
+            .snapshot
+            .map_or(healed, |last| last.index.max(healed));
+        let since = committed.min(status.applied).distance_from(newest);
+        // A slow state machine may still be taking it, which has a deadline of its own.
+        let is_held_up = node
+            .applier
+            .as_ref()
+            .is_some_and(Applier::holds_snapshots_up);
+        let is_taking = node.snapshotting.is_in_progress() && !is_held_up;
+        if since >= node.config.snapshot_entries && !is_taking {
+            let detail = format!("node {id} has applied {since} entries without a snapshot");
+            return broken("bounded log", detail);
+        }
+    }
+    Ok(())
+}
+
+/// Waits until all members have applied what is committed now. A new member may have received a long log
+/// shortly before. If it leads and its state machine needs too long, it transfers its leadership.
+fn state_machines_catch_up(cluster: &mut Cluster) -> Held {
+    let committed = cluster.checks.committed();
+    let end = cluster.now + CATCH_UP_TIMEOUTS * cluster.plan.config.election_timeout;
+    while cluster.now < end && !cluster.is_applied_everywhere(committed) {
+        cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
+    }
+    Ok(())
+}
+
+/// Waits for a transfer in progress. A leader with a lower priority may be transferring its leadership
+/// at this moment.
+fn end_of_hand_over(cluster: &mut Cluster) -> Held {
+    if cluster.newest_leadership().is_some() {
+        return Ok(());
+    }
+    cluster.run_until(cluster.now + 2 * cluster.plan.config.election_timeout)
+}
+
+/// Whether no voter has a higher priority than this leader.
+fn is_wanted_most(cluster: &Cluster, leader: NodeId) -> bool {
+    let node = cluster.nodes.get(&leader);
+    let raft = node.and_then(|node| node.raft.as_ref());
+    raft.is_none_or(|raft| {
+        let membership = raft.membership();
+        let own = membership.priority(leader);
+        let mut voters = membership.voters().iter();
+        voters.all(|voter| membership.priority(*voter) <= own)
+    })
+}
+
+fn is_still_led_by(cluster: &Cluster, leadership: Option<(Term, NodeId)>) -> Held {
+    let now = cluster.newest_leadership();
+    let was_wanted = leadership.is_some_and(|(_, leader)| is_wanted_most(cluster, leader));
+    // A leader with a lower priority may transfer its leadership at any time.
+    if leadership.is_some() && (now == leadership || (now.is_some() && !was_wanted)) {
+        return Ok(());
+    }
+    let detail = format!("nothing has gone wrong, and {leadership:?} is succeeded by {now:?}");
+    broken("stability", detail)
+}

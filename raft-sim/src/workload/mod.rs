@@ -1,0 +1,258 @@
+//! The clients. Each has one operation in progress, which is a write or a read.
+
+pub(crate) mod sessions;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::entry::Proposal;
+use raft_core::id::{LogIndex, NodeId, Term};
+use raft_core::time::Timestamp;
+
+use crate::node::calls::SentProposal;
+use crate::node::machine::Command;
+use crate::rng::Chance;
+
+/// All clients, and the operations that they wait for.
+#[derive(Clone, Debug)]
+pub(crate) struct Clients {
+    pub(crate) chance: Chance,
+    modes: Chance,
+    /// The random numbers for runs in which clients have further requirements.
+    wishes: Option<Chance>,
+    values: u64,
+    /// Whether the clients have stopped sending requests.
+    pub(crate) are_silent: bool,
+    /// The number of writes that leaders were asked for.
+    pub(crate) asked: u64,
+    /// The greatest index that any client was told, with the time of each change.
+    told: Vec<(Timestamp, LogIndex)>,
+    /// The greatest index that each client was told.
+    seen: BTreeMap<u64, LogIndex>,
+    /// The operations in progress.
+    pub(crate) waiting: BTreeMap<u64, Operation>,
+}
+
+/// An operation in progress.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Operation {
+    /// The node that was asked.
+    pub(crate) node: NodeId,
+    /// The index that the answer must at least reflect.
+    pub(crate) floor: LogIndex,
+    pub(crate) since: Timestamp,
+    /// The newest term of any leader when the operation began.
+    pub(crate) term: Term,
+    pub(crate) kind: Kind,
+    /// The entry for which a read waits, because its node had not applied it yet.
+    pub(crate) awaits: Option<LogIndex>,
+    /// Whether the read returns the group's time.
+    pub(crate) is_timed: bool,
+}
+
+impl Operation {
+    pub(crate) fn is_write(&self) -> bool {
+        self.kind == Kind::Write
+    }
+}
+
+/// The consistency of a read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Mode {
+    Linearizable,
+    Lease,
+    Bounded(Duration),
+    /// The answer reflects at least this entry.
+    AtLeast(LogIndex),
+    /// The answer reflects everything that the node has applied.
+    Local,
+}
+
+/// Whether the clients of this run have further requirements for their writes.
+fn has_wishes(seed: u64) -> bool {
+    matches!(seed % 17, 2 | 15)
+}
+
+/// More entries than any run has.
+const NEVER: u64 = 1_000_000;
+const LAG: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(300));
+
+/// The requirements of a client for its write.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Wishes {
+    /// The longest time that it waits.
+    pub(crate) deadline: Option<Duration>,
+    /// The number of other writes that are proposed together with it.
+    pub(crate) beside: u64,
+    /// The term in which it must be proposed: the present term of its node, or this many terms later.
+    pub(crate) term: Option<u64>,
+}
+
+/// The kind of an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Write,
+    Read,
+}
+
+/// The end of an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    /// A write was applied.
+    Write,
+    /// A read was answered.
+    Read,
+    /// A write was refused.
+    Refused,
+    /// Another entry has replaced the write.
+    Overwritten,
+    /// The leader was deposed. The write may have been applied.
+    Unknown,
+    /// The client has stopped waiting.
+    GivenUp,
+    /// The node has stopped.
+    Abandoned,
+    /// A read cannot be answered.
+    ReadFailed,
+}
+
+impl End {
+    /// The name in the figures.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Write => "writes",
+            Self::Read => "reads",
+            Self::Refused => "writes refused",
+            Self::Overwritten => "writes overwritten",
+            Self::Unknown => "writes unknown",
+            Self::GivenUp => "writes given up",
+            Self::Abandoned => "abandoned by a crash",
+            Self::ReadFailed => "reads failed",
+        }
+    }
+}
+
+impl Clients {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            chance: Chance::new(seed, 2),
+            modes: Chance::new(seed, 12),
+            wishes: has_wishes(seed).then(|| Chance::new(seed, 17)),
+            values: 0,
+            are_silent: false,
+            asked: 0,
+            told: Vec::new(),
+            seen: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+        }
+    }
+
+    /// A write with a value that was never written before.
+    pub(crate) fn command(&mut self) -> Command {
+        self.values += 1;
+        let key = u8::try_from(self.chance.below(8)).unwrap_or(0);
+        Command {
+            key,
+            value: self.values,
+        }
+    }
+
+    /// Some client knows everything through `index` from now on.
+    pub(crate) fn tell(&mut self, now: Timestamp, index: LogIndex) {
+        self.told.push((now, index));
+    }
+
+    /// The greatest index that any client knew at that time.
+    pub(crate) fn known_at(&self, time: Timestamp) -> LogIndex {
+        let later = self.told.partition_point(|(told, _)| *told <= time);
+        let last = later.checked_sub(1).and_then(|at| self.told.get(at));
+        last.map_or(LogIndex::ZERO, |(_, index)| *index)
+    }
+
+    /// This client was told everything through `index`.
+    pub(crate) fn sees(&mut self, client: u64, index: LogIndex) {
+        let seen = self.seen.entry(client).or_default();
+        *seen = index.max(*seen);
+    }
+
+    /// Chooses the consistency of a read that needs no other node; a quarter of all reads are such reads.
+    /// `known` is the greatest index that any client was told. During faults, some reads wait for a later
+    /// entry, which may never come.
+    pub(crate) fn own_mode(
+        &mut self,
+        client: u64,
+        known: LogIndex,
+        faults_go_on: bool,
+    ) -> Option<Mode> {
+        let seen = self.seen.get(&client).copied().unwrap_or_default();
+        let more = self.modes.between(1, 20);
+        Some(match self.modes.below(32) {
+            0..=3 => Mode::Local,
+            4 | 5 => Mode::AtLeast(seen),
+            6 if faults_go_on => Mode::AtLeast(known.plus(more)),
+            7 if faults_go_on && more == 1 => Mode::AtLeast(known.plus(NEVER)),
+            6 | 7 => Mode::AtLeast(known),
+            _ => return None,
+        })
+    }
+
+    /// Chooses the requirements of a write. Some deadlines pass before anything can be done.
+    pub(crate) fn wishes(&mut self) -> Wishes {
+        let Some(chance) = &mut self.wishes else {
+            return Wishes::default();
+        };
+        let deadline = chance.duration(Duration::from_millis(1), Duration::from_millis(400));
+        Wishes {
+            deadline: chance.coin().then_some(deadline),
+            beside: chance.below(4),
+            term: (chance.below(4) == 0).then(|| chance.below(2)),
+        }
+    }
+
+    /// Chooses the consistency of a read.
+    pub(crate) fn mode(&mut self) -> Mode {
+        match self.chance.below(3) {
+            0 => Mode::Linearizable,
+            1 => Mode::Lease,
+            _ => Mode::Bounded(self.chance.duration(LAG.0, LAG.1)),
+        }
+    }
+}
+
+/// A write of a client.
+#[derive(Clone, Debug)]
+pub(crate) struct Write {
+    command: Bytes,
+    /// The value, if it is a command of the simulator's own machine.
+    value: Option<u64>,
+    /// The version of the command.
+    pub(crate) version: u16,
+}
+
+impl Write {
+    pub(crate) fn of(command: Command, padding: usize) -> Self {
+        Self {
+            command: command.encode(padding),
+            value: Some(command.value),
+            version: 0,
+        }
+    }
+
+    /// A command of a user's machine.
+    pub(crate) fn of_bytes(command: Bytes) -> Self {
+        Self {
+            command,
+            value: None,
+            version: 0,
+        }
+    }
+
+    pub(crate) fn proposed_by(self, client: Option<u64>) -> SentProposal {
+        SentProposal {
+            client,
+            value: self.value,
+            sealed: Proposal::command(self.command).needing(self.version),
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Runs the node's own applier (`node::applier`) on each state machine, one job after the other, and checks the
+//! results.
+
+use raft_core::consensus::Event;
+use raft_core::entry::Entry;
+use raft_core::id::{LogId, NodeId};
+use raft_core::internal::{Applier, Frozen, Job, Progress, Replaced};
+use raft_core::node::{SnapshotError, StopReason};
+use raft_core::snapshot::SnapshotMeta;
+
+use super::{Cluster, Failure, Happening, Occasion, Own, Work};
+use crate::check::{Broken, Held};
+use crate::node::damage::Damaged;
+use crate::node::machine::Machine;
+use crate::report::coverage::Situation;
+
+impl Cluster {
+    /// Makes the state machine restore this snapshot.
+    pub(crate) fn restore(&mut self, id: NodeId, meta: SnapshotMeta) {
+        self.count("snapshots restored");
+        if let Some(node) = self.nodes.get_mut(&id) {
+            node.restores += 1;
+        }
+        self.give_to_machine(id, vec![Job::Restore(meta)]);
+    }
+
+    /// Adds jobs for the state machine, which does one after the other.
+    pub(crate) fn give_to_machine(&mut self, id: NodeId, jobs: Vec<Job>) {
+        let restores = jobs.iter().any(|job| matches!(job, Job::Restore(_)));
+        let mut after = self.latency();
+        if restores {
+            after = self.time_of(Work::Restore, after);
+        }
+        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.raft.is_some()) else {
+            return;
+        };
+        node.jobs.push_back(jobs);
+        node.busy_until = node.busy_until.max(self.now) + after;
+        let (at, process) = (node.busy_until, node.process);
+        self.schedule_at(at, Happening::Own(id, process, Own::Work));
+    }
+
+    /// The state machine begins its next jobs. In some runs it takes all waiting jobs together, like a
+    /// thread that was busy.
+    pub(crate) fn work(&mut self, id: NodeId) -> Held {
+        // A user's machine is checked after each job.
+        let takes_all = self.subject.is_none() && matches!(self.plan.seed % 19, 0 | 3 | 13 | 15);
+        let Some(node) = self.nodes.get_mut(&id) else {
+            return Ok(());
+        };
+        let parts = if takes_all { node.jobs.len() } else { 1 };
+        let parts = node.jobs.drain(..parts.min(node.jobs.len()));
+        let jobs: Vec<Job> = parts.flatten().collect();
+        if jobs.is_empty() {
+            return Ok(()); // It was done together with the jobs before.
+        }
+        let applier = node.applier.as_ref();
+        let is_within = applier.is_some_and(Applier::is_within_restoration);
+        let todo = Todo::of(&jobs);
+        if is_within && todo.restored.is_some() {
+            self.meet(Situation::RestorationLeftToSnapshot);
+        }
+        let Some(progress) = self.perform(id, jobs)? else {
+            return Ok(());
+        };
+        self.judge_work(id, &todo, &progress)?;
+        self.progressed(id, progress)
+    }
+
+    fn judge_work(&mut self, id: NodeId, todo: &Todo, progress: &Progress) -> Held {
+        let through = progress.through.map(|through| through.index);
+        let is_applied = |entry: &&Entry| Some(entry.index()) <= through;
+        let applied = todo.entries.iter().take_while(is_applied).count();
+        let (applied, _) = todo.entries.split_at(applied);
+        match (&mut self.subject, todo.restored) {
+            (Some(subject), Some(from)) => subject.restored(id, Some(from)),
+            (Some(subject), None) => subject.applied(id, applied, &progress.responses)?,
+            (None, _) => self.judge_commands(id)?,
+        }
+        for replaced in &progress.replaced {
+            self.announce(Occasion::RestoredBackup(id, &replaced.meta, applied))?;
+        }
+        Ok(())
+    }
+
+    /// Runs the applier. Returns `None` if it cannot continue for a valid reason.
+    fn perform(&mut self, id: NodeId, jobs: Vec<Job>) -> Result<Option<Progress>, Broken> {
+        let Some(node) = self.nodes.get_mut(&id) else {
+            return Ok(None);
+        };
+        let Some(mut applier) = node.applier.take() else {
+            return Ok(None);
+        };
+        let done = node.lent.during(&mut node.disk, || applier.perform(jobs));
+        node.look_at_machine(&applier, self.subject.is_some());
+        let told = node.replica.membership();
+        let in_force = applier.position.membership.as_ref().map(|(at, _)| *at);
+        node.applier = Some(applier);
+        match done {
+            Ok(_) if self.subject.is_none() && told != in_force => {
+                let detail = format!("node {id} told it of {told:?}, and {in_force:?} is in force");
+                Err(Broken {
+                    property: "the machine knows the membership in force",
+                    detail,
+                })
+            }
+            Ok(progress) => Ok(Some(progress)),
+            Err(StopReason::Store(error)) if error.is_damage() && node.disk.is_damaged() => {
+                self.stop_for_damage(id, &Damaged(error.to_string()))?;
+                Ok(None)
+            }
+            Err(reason) => {
+                self.fail(id, Failure::Stopped(&reason), cannot_go_on(id, &reason))?;
+                Ok(None)
+            }
+        }
+    }
+
+    /// Passes the progress of the state machine to the core, as the event loop does.
+    fn progressed(&mut self, id: NodeId, mut progress: Progress) -> Held {
+        let Some(node) = self.nodes.get_mut(&id) else {
+            return Ok(());
+        };
+        let process = node.process;
+        node.calls.own.progressed(&mut progress);
+        let owed = node.calls.own.owed.take_ready();
+        if let Some(through) = progress.through {
+            self.checks.applied_through(id, &node.machine)?;
+            if self.subject.is_none() {
+                self.checks.state_is(id, through.index, node.machine.hash)?;
+            }
+            self.step(id, Event::Applied(through.index))?;
+        }
+        for (to, responses) in owed {
+            self.step(id, Event::Responded { to, responses })?;
+        }
+        if let Some(node) = self.nodes.get_mut(&id).filter(|_| progress.restored > 0) {
+            node.restores = node.restores.saturating_sub(progress.restored);
+            node.retain_snapshots();
+        }
+        if progress.is_delayed {
+            self.meet(Situation::SnapshotDelayed);
+            self.snapshot_delayed(id)?;
+        }
+        for replaced in progress.replaced {
+            self.state_replaced(id, process, replaced)?;
+        }
+        for frozen in progress.frozen {
+            self.frozen(id, process, frozen)?;
+        }
+        self.follow_snapshot(id);
+        Ok(())
+    }
+
+    /// A backup has become the state, and so a snapshot.
+    fn state_replaced(&mut self, id: NodeId, process: u64, replaced: Replaced) -> Held {
+        if !self.is_running(id, process) {
+            return Ok(());
+        }
+        let Replaced { meta, ends_delay } = replaced;
+        if ends_delay {
+            return self.snapshot_ended(id, Ok(meta));
+        }
+        if let Some(node) = self.nodes.get_mut(&id) {
+            node.snapshotting.stored(&meta);
+            node.retain_snapshots();
+        }
+        self.step(id, Event::SnapshotTaken(meta))
+    }
+
+    /// The state machine has prepared a snapshot, which is now to be written, or has no state for one.
+    fn frozen(&mut self, id: NodeId, process: u64, frozen: Option<Frozen>) -> Held {
+        if !self.is_running(id, process) {
+            return Ok(());
+        }
+        let Some((header, view)) = frozen else {
+            return self.snapshot_ended(id, Err(SnapshotError::NothingApplied));
+        };
+        self.count("snapshots taken");
+        let mut bytes = Vec::new();
+        view.write(&mut bytes).map_err(|error| Broken {
+            property: "the machine goes on",
+            detail: format!("node {id}: its snapshot cannot be written: {error}"),
+        })?;
+        let snapshot = Box::new(Machine::saved(header, bytes.into()));
+        let after = 4 * self.latency();
+        self.schedule(
+            after,
+            Happening::Own(id, process, Own::SnapshotWritten(snapshot)),
+        );
+        Ok(())
+    }
+
+    /// Checks the commands that the simulator's own machine has executed.
+    fn judge_commands(&mut self, id: NodeId) -> Held {
+        let node = self.nodes.get(&id);
+        let executed = node.map(|node| node.replica.take_executed());
+        for one in executed.into_iter().flatten() {
+            self.checks.state_is(id, one.index, one.hash)?;
+            self.checks.applied(one.value, one.index)?;
+        }
+        Ok(())
+    }
+}
+
+/// The jobs to check after they are done.
+struct Todo {
+    entries: Vec<Entry>,
+    /// The snapshot from which the machine was restored.
+    restored: Option<LogId>,
+}
+
+impl Todo {
+    fn of(jobs: &[Job]) -> Self {
+        let mut todo = Self {
+            entries: Vec::new(),
+            restored: None,
+        };
+        for job in jobs {
+            match job {
+                Job::Apply(entries) => todo.entries.extend_from_slice(entries),
+                Job::End(entry) => todo.entries.push(entry.clone()),
+                Job::Restore(meta) => todo.restored = Some(meta.id()),
+                Job::TakeSnapshot => {}
+            }
+        }
+        todo
+    }
+}
+
+fn cannot_go_on(id: NodeId, reason: &StopReason) -> Broken {
+    let property = match reason {
+        StopReason::Fault(_) => "no fault among correct disks",
+        StopReason::Store(_) => "what was stored can be read",
+        _ => "the machine goes on",
+    };
+    Broken {
+        property,
+        detail: format!("node {id}: {reason}"),
+    }
+}

@@ -1,0 +1,73 @@
+//! The open connections on which snapshots travel.
+
+use std::collections::BTreeMap;
+
+use raft_core::id::{NodeId, Term};
+use raft_core::snapshot::{ContentDigest, SnapshotMeta};
+use raft_core::transport::{IncomingSnapshot, OutboundSnapshot, SnapshotPart, SnapshotParts};
+
+use crate::node::machine::Machine;
+use crate::rng::Chance;
+
+/// All streams.
+#[derive(Debug)]
+pub(crate) struct Streams {
+    pub(crate) chance: Chance,
+    pub(crate) open: BTreeMap<u64, Stream>,
+    pub(crate) begun: u64,
+    /// How many times longer than a message each part takes while there are faults.
+    pub(crate) pace: u32,
+}
+
+/// The next event of a stream, at one of its ends.
+#[derive(Clone, Debug)]
+pub(crate) enum Stage {
+    Offered,
+    /// The receiver tells which part it has.
+    Answered(ContentDigest),
+    Part(SnapshotPart),
+    AllSent,
+}
+
+/// One connection.
+#[derive(Debug)]
+pub(crate) struct Stream {
+    pub(crate) from: NodeId,
+    /// The process of the sender.
+    pub(crate) process: u64,
+    pub(crate) to: NodeId,
+    /// The process of the receiver, after it has answered.
+    pub(crate) to_process: Option<u64>,
+    pub(crate) term: Term,
+    pub(crate) meta: SnapshotMeta,
+    /// The state in the snapshot, without its bytes.
+    pub(crate) machine: Machine,
+    pub(crate) outbound: Option<OutboundSnapshot>,
+    pub(crate) parts: Option<SnapshotParts>,
+    pub(crate) incoming: Option<IncomingSnapshot>,
+    /// Whether any bytes have arrived.
+    pub(crate) has_moved: bool,
+}
+
+impl Streams {
+    pub(crate) fn new(seed: u64) -> Self {
+        let mut chance = Chance::new(seed, 15);
+        let is_throttled = chance.coin();
+        let pace = u32::try_from(chance.between(2, 30)).unwrap_or(1);
+        Self {
+            chance,
+            open: BTreeMap::new(),
+            begun: 0,
+            pace: if is_throttled { pace } else { 1 },
+        }
+    }
+
+    /// The node at which the next event happens.
+    pub(crate) fn at_whom(&self, number: u64, stage: &Stage) -> Option<NodeId> {
+        let stream = self.open.get(&number)?;
+        Some(match stage {
+            Stage::Answered(_) => stream.from,
+            Stage::Offered | Stage::Part(_) | Stage::AllSent => stream.to,
+        })
+    }
+}

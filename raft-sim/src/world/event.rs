@@ -1,0 +1,201 @@
+//! Executes events: finds the node that each concerns, and whether it still matters.
+
+use std::time::Duration;
+
+use raft_core::consensus::Event;
+use raft_core::id::{NodeId, Term};
+use raft_core::node::SnapshotError;
+use raft_core::snapshot::SnapshotMeta;
+
+use super::{Cluster, Happening, Occasion, Own, Way};
+use crate::check::Held;
+use crate::node::machine::Machine;
+use crate::report::coverage::Situation;
+use crate::report::trace::Mark;
+
+impl Cluster {
+    pub(crate) fn happen(&mut self, happening: Happening) -> Held {
+        if let Some(paused) = self.paused_by(&happening) {
+            self.held.entry(paused).or_default().push(happening);
+            return Ok(());
+        }
+        match happening {
+            Happening::Deliver(message) if self.is_down(message.to) => {
+                self.meet(Situation::MessageToTheDead);
+                Ok(())
+            }
+            Happening::Deliver(message) => {
+                let to = message.to;
+                self.is_called(message.from, to);
+                self.step(to, Event::Received(message))?;
+                self.write_places_down(to)
+            }
+            Happening::Own(id, process, own) if self.is_running(id, process) => {
+                self.own(id, process, own)
+            }
+            Happening::Own(..) => Ok(()), // The process of this event has ended.
+            Happening::SnapshotArrives(way, term, snapshot) => {
+                self.snapshot_arrives(way, term, *snapshot)
+            }
+            Happening::Stream(number, stage) => self.stream_goes_on(number, stage),
+            Happening::Restart(id) => {
+                if self.is_down(id) && !self.is_lost(id) {
+                    self.start(id)
+                } else {
+                    Ok(())
+                }
+            }
+            Happening::Resume(id) => {
+                self.tell(Some(id), Mark::Fault, || "goes on after a pause".to_owned());
+                if self.is_up(id) {
+                    self.announce(Occasion::Resumed(id))?;
+                }
+                self.release_held(id);
+                Ok(())
+            }
+            Happening::Tick => self.tick(),
+            Happening::ClientTurn(client) => self.client_turn(client),
+            Happening::Action(_, action) => action(self),
+        }
+    }
+
+    /// Executes an event that a node has caused in this process.
+    fn own(&mut self, id: NodeId, process: u64, own: Own) -> Held {
+        match own {
+            Own::Wake => self.step(id, Event::TimePassed),
+            Own::Expire => self.expire_calls(id),
+            Own::PeerLost(peer) => self.step(id, Event::Unreachable(peer)),
+            Own::DiskHasRoom => self.step(id, Event::DiskSpaceChanged { is_full: false }),
+            Own::Synced => self.synced(id, process),
+            Own::Work => self.work(id),
+            Own::SnapshotWritten(snapshot) => {
+                if self.has_no_room(id) {
+                    let no_room = SnapshotError::Failed("no room".to_owned());
+                    return self.snapshot_ended(id, Err(no_room));
+                }
+                let (meta, machine) = *snapshot;
+                if let Some(node) = self.nodes.get_mut(&id) {
+                    node.disk.keep_snapshot(meta.clone(), machine);
+                    node.retain_snapshots();
+                }
+                self.snapshot_ended(id, Ok(meta))
+            }
+            Own::Fetch(reader, range, bytes, later) => {
+                let from = range.start;
+                let node = self.nodes.get(&id);
+                let read = node.map_or(Ok(None), |node| node.disk.read(range, bytes));
+                let event = match read {
+                    Ok(Some(entries)) => Event::Fetched {
+                        reader,
+                        from,
+                        entries,
+                    },
+                    Ok(None) => Event::FetchPurged { reader },
+                    Err(damaged) => {
+                        return self.stop_for_damage(id, &damaged);
+                    }
+                };
+                if later.is_zero() {
+                    return self.step(id, event);
+                }
+                let read = Own::Read(Box::new(event));
+                self.schedule(later, Happening::Own(id, process, read));
+                Ok(())
+            }
+            Own::Read(event) => self.step(id, *event),
+            Own::SnapshotProgressed(to, term, confirmed) => {
+                let progressed = Event::SnapshotProgressed {
+                    to,
+                    term,
+                    confirmed,
+                };
+                self.step(id, progressed)
+            }
+            Own::SnapshotOutcome(to, term, Ok(last)) => {
+                self.step(id, Event::SnapshotSent { to, term, last })
+            }
+            Own::SnapshotOutcome(to, term, Err(last)) => {
+                self.step(id, Event::SnapshotNotSent { to, term, last })
+            }
+            Own::SnapshotUnreadable(to, term) => {
+                self.meet_if_leads(id, Situation::SnapshotUnreadable);
+                self.step(id, Event::SnapshotUnreadable { to, term })
+            }
+        }
+    }
+
+    fn snapshot_arrives(
+        &mut self,
+        way: Way,
+        term: Term,
+        (meta, machine): (SnapshotMeta, Machine),
+    ) -> Held {
+        let Way { from, process, to } = way;
+        if self.is_down(to) {
+            self.meet(Situation::SnapshotToTheDead);
+            let lost = Own::SnapshotOutcome(to, term, Err(meta.id()));
+            self.schedule(Duration::ZERO, Happening::Own(from, process, lost));
+            return Ok(());
+        }
+        if self.has_no_room(to) {
+            let rejected = Own::SnapshotOutcome(to, term, Err(meta.id()));
+            self.schedule(Duration::ZERO, Happening::Own(from, process, rejected));
+            return Ok(());
+        }
+        if let Some(node) = self.nodes.get_mut(&to) {
+            node.disk.keep_snapshot(meta.clone(), machine);
+            node.snapshotting.stored(&meta);
+        }
+        let last = Ok(meta.id());
+        self.step(to, Event::SnapshotReceived { from, term, meta })?;
+        let after = self.latency();
+        self.schedule(
+            after,
+            Happening::Own(from, process, Own::SnapshotOutcome(to, term, last)),
+        );
+        Ok(())
+    }
+
+    /// A paused process receives no events until it continues. Its disk continues to work.
+    fn paused_by(&self, happening: &Happening) -> Option<NodeId> {
+        let id = match happening {
+            Happening::Deliver(message) => message.to,
+            Happening::SnapshotArrives(way, ..) => way.to,
+            Happening::Stream(number, stage) => self.streams.at_whom(*number, stage)?,
+            Happening::Own(id, ..) => *id,
+            Happening::Action(id, _) => (*id)?,
+            Happening::Restart(_)
+            | Happening::Resume(_)
+            | Happening::Tick
+            | Happening::ClientTurn(_) => return None,
+        };
+        self.is_paused(id).then_some(id)
+    }
+
+    fn is_paused(&self, id: NodeId) -> bool {
+        self.nodes
+            .get(&id)
+            .is_some_and(|node| node.paused_until > self.now)
+    }
+
+    pub(crate) fn pause(&mut self, victim: NodeId, length: Duration) {
+        self.count("pauses");
+        self.tell(Some(victim), Mark::Fault, || "is paused".to_owned());
+        let until = self.now + length;
+        if let Some(node) = self.nodes.get_mut(&victim) {
+            node.paused_until = node.paused_until.max(until);
+        }
+        self.observe_pause(victim);
+        self.schedule_at(until, Happening::Resume(victim));
+    }
+
+    /// A pause has ended, or the process has. Executes the delayed events in order.
+    pub(crate) fn release_held(&mut self, id: NodeId) {
+        if self.is_paused(id) {
+            return;
+        }
+        for happening in self.held.remove(&id).into_iter().flatten() {
+            self.schedule(Duration::ZERO, happening);
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Consults the faults.
+
+use std::time::Duration;
+
+use raft_core::id::NodeId;
+
+use super::{Cluster, Failure, Fault, Happening, Occasion, Work};
+use crate::check::{Broken, Held};
+use crate::report::trace::Mark;
+
+impl Cluster {
+    pub(crate) fn faults_go_on(&self) -> bool {
+        !self.network.is_healed
+    }
+
+    pub(super) fn tick(&mut self) -> Held {
+        if !self.faults_go_on() {
+            return Ok(());
+        }
+        self.schedule(Duration::from_millis(1), Happening::Tick);
+        self.faults().iter().try_for_each(|fault| fault.tick(self))
+    }
+
+    pub(super) fn announce(&mut self, occasion: Occasion<'_>) -> Held {
+        self.faults()
+            .iter()
+            .try_for_each(|fault| fault.react(self, occasion))
+    }
+
+    pub(super) fn is_prevented(&mut self, work: Work<'_>) -> Result<bool, Broken> {
+        self.any_fault(|fault, cluster| fault.prevents(cluster, work))
+    }
+
+    /// The time that this work takes with all faults.
+    pub(super) fn time_of(&mut self, work: Work<'_>, usual: Duration) -> Duration {
+        self.faults()
+            .iter()
+            .fold(usual, |time, fault| fault.delays(self, work, time))
+    }
+
+    /// Lets the fault that has caused this failure handle it. Returns `violation` if there is no such fault.
+    pub(super) fn fail(&mut self, id: NodeId, failure: Failure<'_>, violation: Broken) -> Held {
+        match self.any_fault(|fault, cluster| fault.explains(cluster, id, failure))? {
+            true => Ok(()),
+            false => Err(violation),
+        }
+    }
+
+    fn any_fault(
+        &mut self,
+        ask: impl Fn(&dyn Fault, &mut Self) -> Result<bool, Broken>,
+    ) -> Result<bool, Broken> {
+        for fault in self.faults().iter() {
+            if ask(&**fault, self)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Ends the faults. Pauses that have begun end by themselves.
+    pub(crate) fn end_faults(&mut self) -> Held {
+        self.network.heal();
+        self.network.end_flapping();
+        self.network.is_healed = true;
+        self.faults().iter().try_for_each(|fault| fault.end(self))?;
+        self.plan.think = self.plan.think.max(Duration::from_millis(250));
+        let ids = self.ids();
+        for id in ids {
+            self.schedule(Duration::ZERO, Happening::Restart(id));
+        }
+        self.tell(None, Mark::Fault, || "faults end".to_owned());
+        Ok(())
+    }
+}

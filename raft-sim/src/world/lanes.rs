@@ -1,0 +1,68 @@
+//! The bandwidth of links. In some runs a link behaves like a connection: messages on one lane arrive in
+//! order, and take the time that their bytes need.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::id::NodeId;
+use raft_core::message::Message;
+use raft_core::time::Timestamp;
+
+use crate::plan::bandwidth::Bandwidth;
+
+/// One snapshot may be on its way when the faults end, and another may have to follow if the sender is
+/// replaced.
+const SNAPSHOTS: u32 = 3;
+
+/// The sender, the receiver, and whether it is the lane for control messages.
+type Lane = (NodeId, NodeId, bool);
+
+/// The lanes of all links with a bandwidth.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lanes {
+    busy_until: BTreeMap<Lane, Timestamp>,
+    newest: BTreeMap<Lane, Timestamp>,
+    /// The bytes that were sent on all lanes, except on those for control messages.
+    bytes: u64,
+}
+
+impl Lanes {
+    /// The arrival time of a message that is sent `now` and takes `delay` after it has left.
+    pub(crate) fn travel(
+        &mut self,
+        bandwidth: &Bandwidth,
+        message: &Message,
+        now: Timestamp,
+        delay: Duration,
+    ) -> Duration {
+        if bandwidth.entries.is_none() {
+            return delay;
+        }
+        let is_control = message.body.is_control();
+        let lane = (message.from, message.to, is_control);
+        let busy_until = self.busy_until.entry(lane).or_default();
+        let mut leaves = now.max(*busy_until);
+        if !is_control {
+            let bytes = message.bytes() as u64;
+            self.bytes = self.bytes.saturating_add(bytes);
+            leaves = leaves + bandwidth.time_of(bytes);
+        }
+        *busy_until = leaves;
+        let newest = self.newest.entry(lane).or_default();
+        *newest = (leaves + delay).max(*newest);
+        newest.since(now)
+    }
+
+    /// A time in which a link can carry everything that was ever sent, and some snapshots. After that, an
+    /// empty follower has caught up.
+    pub(crate) fn time_to_catch_up(&self, bandwidth: &Bandwidth) -> Duration {
+        bandwidth.time_of(self.bytes) + SNAPSHOTS * bandwidth.snapshot_time.unwrap_or_default()
+    }
+
+    /// Closes the connections of a node that has stopped. Later messages use new ones.
+    pub(crate) fn close(&mut self, node: NodeId) {
+        let is_open = |lane: &Lane| lane.0 != node && lane.1 != node;
+        self.busy_until.retain(|lane, _| is_open(lane));
+        self.newest.retain(|lane, _| is_open(lane));
+    }
+}

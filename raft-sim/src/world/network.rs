@@ -1,0 +1,162 @@
+//! The network between nodes. It loses, repeats and delays messages, and cuts links in one direction or
+//! both.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raft_core::id::NodeId;
+use raft_core::time::Timestamp;
+
+use super::lanes::Lanes;
+use crate::plan::Plan;
+use crate::rng::Chance;
+
+/// Decides whether and when each message arrives.
+#[derive(Clone, Debug)]
+pub(crate) struct Network {
+    chance: Chance,
+    cut: BTreeSet<(NodeId, NodeId)>,
+    /// The nodes that were cut off by a targeted fault.
+    victims: BTreeSet<NodeId>,
+    /// The unstable links, and whether they are broken now.
+    flapping: BTreeSet<(NodeId, NodeId)>,
+    is_flapped: bool,
+    pub(crate) lanes: Lanes,
+    /// The latest arrival time on each link so far.
+    newest: BTreeMap<(NodeId, NodeId), Timestamp>,
+    /// Whether the faults have ended.
+    pub(crate) is_healed: bool,
+    pub(crate) lost: u64,
+    pub(crate) repeated: u64,
+    pub(crate) delayed: u64,
+    pub(crate) reordered: u64,
+}
+
+impl Network {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            chance: Chance::new(seed, 1),
+            cut: BTreeSet::new(),
+            victims: BTreeSet::new(),
+            flapping: BTreeSet::new(),
+            is_flapped: false,
+            lanes: Lanes::default(),
+            newest: BTreeMap::new(),
+            is_healed: false,
+            lost: 0,
+            repeated: 0,
+            delayed: 0,
+            reordered: 0,
+        }
+    }
+
+    pub(crate) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+        let link = (from, to);
+        self.cut.contains(&link) || (self.is_flapped && self.flapping.contains(&link))
+    }
+
+    /// Records that a message sent now arrives at `arrives`, which may be before an earlier message.
+    pub(crate) fn note_order(&mut self, from: NodeId, to: NodeId, arrives: Timestamp) {
+        let newest = self.newest.entry((from, to)).or_insert(arrives);
+        if arrives < *newest {
+            self.reordered += 1;
+        }
+        *newest = arrives.max(*newest);
+    }
+
+    /// Makes the links between `node` and the others unstable, or, with `one_way`, only the direction to
+    /// `node`.
+    pub(crate) fn flap(&mut self, node: NodeId, others: &[NodeId], one_way: bool) {
+        for other in others.iter().filter(|other| **other != node) {
+            self.flapping.insert((*other, node));
+            if !one_way {
+                self.flapping.insert((node, *other));
+            }
+        }
+    }
+
+    /// Breaks or heals the unstable links.
+    pub(crate) fn turn_flapping(&mut self) {
+        self.is_flapped = !self.is_flapped;
+    }
+
+    pub(crate) fn end_flapping(&mut self) {
+        self.flapping.clear();
+        self.is_flapped = false;
+    }
+
+    /// The delays after which a message arrives. There are none, one or two of them.
+    pub(crate) fn delays(&mut self, plan: &Plan, from: NodeId, to: NodeId) -> Vec<Duration> {
+        if self.is_cut(from, to) || (!self.is_healed && self.chance.happens(plan.loss)) {
+            self.lost += 1;
+            return Vec::new();
+        }
+        let copies = if !self.is_healed && self.chance.happens(plan.duplication) {
+            self.repeated += 1;
+            2
+        } else {
+            1
+        };
+        (0..copies).map(|_| self.delay(plan)).collect()
+    }
+
+    /// The delay of one transmission.
+    pub(crate) fn delay(&mut self, plan: &Plan) -> Duration {
+        let (low, high) = plan.latency;
+        if !self.is_healed && self.chance.happens(plan.long_delay) {
+            self.delayed += 1;
+            return self
+                .chance
+                .duration(high, 10 * plan.config.election_timeout);
+        }
+        self.chance.duration(low, high)
+    }
+
+    /// Cuts the cluster in two, or cuts random links, in one direction or both. Returns whether it was only
+    /// one direction.
+    pub(crate) fn cut_some(&mut self, nodes: &[NodeId]) -> bool {
+        let is_split = self.chance.coin();
+        let one_way = self.chance.happens(300_000);
+        let left: BTreeSet<NodeId> = nodes
+            .iter()
+            .copied()
+            .filter(|_| self.chance.coin())
+            .collect();
+        for from in nodes {
+            for to in nodes {
+                let is_cut = if is_split {
+                    left.contains(from) && !left.contains(to)
+                } else {
+                    self.chance.happens(250_000)
+                };
+                if is_cut && from != to {
+                    self.cut.insert((*from, *to));
+                    if !one_way {
+                        self.cut.insert((*to, *from));
+                    }
+                }
+            }
+        }
+        one_way
+    }
+
+    /// Drops all messages from `from` to `to`.
+    pub(crate) fn cut_link(&mut self, from: NodeId, to: NodeId) {
+        self.cut.insert((from, to));
+    }
+
+    /// Cuts the links between a node and these others, in both directions.
+    pub(crate) fn cut_off(&mut self, victim: NodeId, others: impl Iterator<Item = NodeId>) {
+        self.victims.insert(victim);
+        for other in others.filter(|other| *other != victim) {
+            self.cut.insert((victim, other));
+            self.cut.insert((other, victim));
+        }
+    }
+
+    /// Restores all links. Returns the nodes that were cut off by a targeted fault.
+    pub(crate) fn heal(&mut self) -> BTreeSet<NodeId> {
+        self.cut.clear();
+        std::mem::take(&mut self.victims)
+    }
+}

@@ -1,0 +1,307 @@
+//! The operations of the clients: writes of values that were never used before, and reads of every kind.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::consensus::{Conditions, Event, Raft};
+use raft_core::id::{LogId, LogIndex, NodeId, Term};
+use raft_core::node::ReadPoint;
+
+use super::{Cluster, Happening};
+use crate::check::{Held, broken};
+use crate::report::coverage::Situation;
+use crate::user_machine::{Asked, Ending};
+use crate::workload::{End, Kind, Mode, Operation, Write};
+
+/// The greatest age of the time that a read returns.
+const TIME_WITHIN: Duration = Duration::from_millis(100);
+
+impl Cluster {
+    pub(crate) fn client_turn(&mut self, client: u64) -> Held {
+        let pause = self.plan.think;
+        let think = self.clients.chance.duration(Duration::ZERO, 2 * pause);
+        self.schedule(think, Happening::ClientTurn(client));
+        if let Some(operation) = self.clients.waiting.get(&client).copied() {
+            // Clients wait long, so an answer that never comes is noticed at the end of the run.
+            let waited = self.now.since(operation.since);
+            let is_write = operation.kind == Kind::Write;
+            if is_write && waited > 20 * self.plan.config.election_timeout {
+                if let Some(node) = self.nodes.get_mut(&operation.node) {
+                    node.calls.forget(client);
+                }
+                self.finish(client, End::GivenUp);
+            }
+            return Ok(());
+        }
+        if self.clients.are_silent {
+            return Ok(());
+        }
+        let ids = self.ids();
+        let leader = self.any_leader();
+        let anyone = self.clients.chance.pick(&ids).copied();
+        let to_leader = self.clients.chance.happens(800_000);
+        let Some(node) = (if to_leader { leader.or(anyone) } else { anyone }) else {
+            return Ok(());
+        };
+        let is_write = self.subject.is_none() && self.clients.chance.coin();
+        if !self.is_up(node) {
+            return Ok(());
+        }
+        if self.subject.is_some() {
+            self.own_turn(client, node)
+        } else if is_write && !self.leads(node) && self.clients.chance.coin() {
+            let command = self.clients.command();
+            self.write(client, node, Write::of(command, 0), true)
+        } else if is_write {
+            let command = self.clients.command();
+            let padding = usize::try_from(self.clients.chance.below(100)).unwrap_or(0);
+            self.write(client, node, Write::of(command, padding), false)
+        } else {
+            self.begin_read(client, node)
+        }
+    }
+
+    /// A client writes. If `forward` is set, a node that does not lead forwards the write to its leader.
+    pub(crate) fn write(
+        &mut self,
+        client: u64,
+        node: NodeId,
+        mut write: Write,
+        forward: bool,
+    ) -> Held {
+        if self.subject.is_none() {
+            for fault in self.faults().iter() {
+                fault.prepares(self, node, &mut write);
+            }
+        }
+        let leads = self.leads(node);
+        if leads {
+            self.clients.asked += 1;
+        }
+        self.begin(client, node, Kind::Write, self.checks.floor());
+        let wishes = self.clients.wishes();
+        let mut batch = vec![write.proposed_by(Some(client))];
+        // Only during the faults, because afterwards a follower that gets one entry in each round trip must
+        // catch up.
+        if self.subject.is_none() && self.faults_go_on() {
+            for _ in 0..wishes.beside {
+                let beside = Write::of(self.clients.command(), 0);
+                batch.push(beside.proposed_by(None));
+            }
+        }
+        let (now, term) = (self.now, wishes.term);
+        let Some(at) = self.nodes.get(&node) else {
+            return Ok(());
+        };
+        let raft = at.raft.as_ref();
+        let leadership = raft.map(Raft::leadership).zip(term);
+        let conditions = Conditions {
+            expected_term: leadership.map(|(at, later)| Term::new(at.term.get() + later)),
+            forward,
+        };
+        let deadline = wishes.deadline.map(|within| at.local(now) + within);
+        self.propose(node, conditions, (batch, deadline))
+    }
+
+    /// Records that an operation of a client has begun.
+    pub(crate) fn begin(&mut self, client: u64, node: NodeId, kind: Kind, floor: LogIndex) {
+        let operation = Operation {
+            node,
+            floor,
+            since: self.now,
+            term: self.checks.newest_term(),
+            kind,
+            awaits: None,
+            is_timed: false,
+        };
+        self.clients.waiting.insert(client, operation);
+    }
+
+    pub(crate) fn begin_read(&mut self, client: u64, node: NodeId) -> Held {
+        let mode = self.mode_of(client);
+        let floor = match mode {
+            Mode::Linearizable | Mode::Lease => self.checks.floor(),
+            // The node measures by its own clock, which may be a little fast or slow. When a clock jumps
+            // back, time stands still for its node, and the bound is measured by clocks.
+            Mode::Bounded(_) if self.plan.mishaps.clock_jump > 0 => LogIndex::ZERO,
+            Mode::Bounded(lag) => self.clients.known_at(self.now.before(lag + lag / 4)),
+            Mode::AtLeast(index) => index,
+            Mode::Local => return self.read_locally(client, node),
+        };
+        self.begin(client, node, Kind::Read, floor);
+        let applied = self.nodes.get(&node).map(|node| node.machine.applied());
+        if let Mode::AtLeast(index) = mode
+            && applied < Some(index)
+            && let Some(operation) = self.clients.waiting.get_mut(&client)
+        {
+            operation.awaits = Some(index);
+        }
+        // In some runs, linearizable reads also return the group's time.
+        let is_timed = matches!(mode, Mode::Linearizable) && self.plan.seed % 5 == 1;
+        if let Some(operation) = self.clients.waiting.get_mut(&client) {
+            operation.is_timed = is_timed;
+        }
+        self.read_at(node, client, |reads| match mode {
+            Mode::Linearizable if is_timed => Event::TimedReadsRequested(reads, TIME_WITHIN),
+            Mode::Linearizable => Event::ReadsRequested(reads),
+            Mode::Lease => Event::LeaseReadsRequested(reads),
+            Mode::Bounded(lag) => Event::BoundedReadsRequested(reads, lag),
+            // A local read was answered above.
+            Mode::AtLeast(index) => Event::AppliedAwaited(reads, index),
+            Mode::Local => Event::AppliedAwaited(reads, LogIndex::ZERO),
+        })
+    }
+
+    /// Checks the time that a read has returned. It is the time of an entry that was recent when the read
+    /// was requested.
+    pub(crate) fn judge_time(&mut self, node: NodeId, client: u64, point: ReadPoint) -> Held {
+        let (operation, node) = (self.clients.waiting.get(&client), self.nodes.get(&node));
+        let timed = operation.zip(node).filter(|(asked, _)| asked.is_timed);
+        let Some((operation, node)) = timed.filter(|_| self.plan.mishaps.clock_jump == 0) else {
+            return Ok(());
+        };
+        let asked_after = operation.since.before(2 * TIME_WITHIN);
+        let told = self
+            .group_time
+            .told(node.machine.last, point.time, asked_after);
+        self.meet(Situation::TimeRead);
+        told
+    }
+
+    fn mode_of(&mut self, client: u64) -> Mode {
+        let mode = self.clients.mode();
+        // A user's workload expects its reads to be linearizable.
+        if self.subject.is_some() {
+            return match mode {
+                Mode::Lease => Mode::Lease,
+                _ => Mode::Linearizable,
+            };
+        }
+        let (known, faults_go_on) = (self.checks.floor(), self.faults_go_on());
+        let own = self.clients.own_mode(client, known, faults_go_on);
+        own.unwrap_or(mode)
+    }
+
+    /// Answers at once with the state that the node has applied.
+    fn read_locally(&mut self, client: u64, at: NodeId) -> Held {
+        let known = self.checks.floor();
+        let Some(node) = self.nodes.get_mut(&at) else {
+            return Ok(());
+        };
+        let last = node.machine.last;
+        let earlier = std::mem::replace(&mut node.shown, last.id.index);
+        self.checks.read_locally(at, &node.machine, earlier)?;
+        let has_leader = node
+            .raft
+            .as_ref()
+            .is_some_and(|raft| raft.leadership().leader.is_some());
+        if last.id.index < known {
+            self.meet(Situation::LocalReadLags);
+        }
+        if !has_leader {
+            self.meet(Situation::LocalReadWithoutLeader);
+        }
+        self.report.reads += 1;
+        self.count(End::Read.name());
+        self.clients.sees(client, last.id.index);
+        self.clients.tell(self.now, self.checks.floor());
+        Ok(())
+    }
+
+    pub(crate) fn write_applied(&mut self, client: u64, entry: LogId, response: &Bytes) -> Held {
+        let Some(operation) = self.clients.waiting.get(&client).copied() else {
+            return Ok(());
+        };
+        self.report.writes += 1;
+        self.ended(client, End::Write, Some((entry, response)));
+        self.checks.wrote(entry, operation.floor)?;
+        self.clients.sees(client, entry.index);
+        self.clients.tell(self.now, self.checks.floor());
+        Ok(())
+    }
+
+    pub(crate) fn read_answered(&mut self, node: NodeId, client: u64) -> Held {
+        let index = self.nodes.get(&node).map(|node| node.machine.applied());
+        let operation = self.clients.waiting.get(&client).copied();
+        let Some((index, operation)) = index.zip(operation) else {
+            return Ok(());
+        };
+        self.report.reads += 1;
+        self.observe_read(node, operation.term);
+        self.finish(client, End::Read);
+        self.checks.read(index, operation.floor)?;
+        self.clients.sees(client, index);
+        if operation.awaits.is_some() {
+            self.meet(Situation::AwaitedEntryRead);
+        }
+        self.clients.tell(self.now, self.checks.floor());
+        self.own_read(client, node)
+    }
+
+    pub(crate) fn finish(&mut self, client: u64, end: End) {
+        self.ended(client, end, None);
+    }
+
+    fn ended(&mut self, client: u64, end: End, applied: Option<(LogId, &Bytes)>) {
+        self.clients.waiting.remove(&client);
+        self.count(end.name());
+        self.own_end(client, end, applied);
+    }
+
+    /// The clients that waited for an answer of this node stop waiting.
+    pub(crate) fn abandon(&mut self, id: NodeId) {
+        self.futures.down(id);
+        let waiting = &self.clients.waiting;
+        let gone: Vec<u64> = waiting
+            .iter()
+            .filter(|(_, op)| op.node == id)
+            .map(|(client, _)| *client)
+            .collect();
+        for client in gone {
+            self.finish(client, End::Abandoned);
+        }
+    }
+
+    /// A client of a user's workload does its next operation on a running node.
+    fn own_turn(&mut self, client: u64, node: NodeId) -> Held {
+        let Some(subject) = &mut self.subject else {
+            return Ok(());
+        };
+        match subject.next(client) {
+            Asked::Command(bytes) => self.write(client, node, Write::of_bytes(bytes), false),
+            Asked::Read(_) => self.begin_read(client, node),
+            Asked::Nothing => Ok(()),
+            Asked::Unencodable(why) => broken("the workload's commands can be encoded", why),
+        }
+    }
+
+    /// Answers a client's read from the state of a node.
+    fn own_read(&mut self, client: u64, node: NodeId) -> Held {
+        let Some(subject) = &mut self.subject else {
+            return Ok(());
+        };
+        let answer = subject.read(node, client)?;
+        subject.ended(client, &Ending::Read(&answer));
+        Ok(())
+    }
+
+    /// Tells the workload the result of a client's operation.
+    fn own_end(&mut self, client: u64, end: End, applied: Option<(LogId, &Bytes)>) {
+        let Some(subject) = &mut self.subject else {
+            return;
+        };
+        match (end, applied) {
+            (End::Write, Some((id, response))) => {
+                subject.ended(client, &Ending::Applied { id, response });
+            }
+            // The read was answered earlier.
+            (End::Read, _) => {}
+            (End::Refused | End::Overwritten | End::ReadFailed, _) => {
+                subject.ended(client, &Ending::NotApplied);
+            }
+            (End::Write | End::Unknown | End::GivenUp | End::Abandoned, _) => {
+                subject.ended(client, &Ending::Unknown);
+            }
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Questions about the current state of the cluster.
+
+use raft_core::consensus::{Raft, RoleName};
+use raft_core::id::{LogIndex, NodeId, Term};
+
+use super::Cluster;
+use crate::node::{Condition, SimNode};
+
+impl Cluster {
+    pub(crate) fn ids(&self) -> Vec<NodeId> {
+        self.nodes.keys().copied().collect()
+    }
+
+    /// The core of a node. `None` while the node is down.
+    pub(crate) fn raft(&self, id: NodeId) -> Option<&Raft> {
+        self.nodes.get(&id)?.raft.as_ref()
+    }
+
+    /// Whether this process of the node is still running.
+    pub(crate) fn is_running(&self, id: NodeId, process: u64) -> bool {
+        self.nodes
+            .get(&id)
+            .is_some_and(|node| node.raft.is_some() && node.process == process)
+    }
+
+    pub(crate) fn is_down(&self, id: NodeId) -> bool {
+        self.nodes.get(&id).is_some_and(|node| node.raft.is_none())
+    }
+
+    pub(crate) fn is_up(&self, id: NodeId) -> bool {
+        self.nodes
+            .get(&id)
+            .is_some_and(|node| node.raft.is_some() && node.paused_until <= self.now)
+    }
+
+    pub(crate) fn leads(&self, id: NodeId) -> bool {
+        let raft = self.raft(id);
+        raft.is_some_and(|raft| raft.leadership().role == RoleName::Leader)
+    }
+
+    pub(crate) fn any_leader(&self) -> Option<NodeId> {
+        self.nodes.keys().copied().find(|id| self.leads(*id))
+    }
+
+    /// The leader of the latest term, if it is running.
+    pub(crate) fn newest_leader(&self) -> Option<&Raft> {
+        let rafts = self.nodes.values().filter_map(|node| node.raft.as_ref());
+        let leaders = rafts.filter(|raft| raft.leadership().role == RoleName::Leader);
+        leaders.max_by_key(|raft| raft.leadership().term)
+    }
+
+    /// The newest term with a leader, and that leader.
+    pub(crate) fn newest_leadership(&self) -> Option<(Term, NodeId)> {
+        let nodes = self.nodes.iter();
+        let leadership =
+            nodes.filter_map(|(id, node)| Some((id, node.raft.as_ref()?.leadership())));
+        let leaders = leadership.filter(|(_, leadership)| leadership.role == RoleName::Leader);
+        leaders.map(|(id, leadership)| (leadership.term, *id)).max()
+    }
+
+    /// Whether the disk of this node is full.
+    pub(crate) fn is_full(&self, id: NodeId) -> bool {
+        let node = self.nodes.get(&id);
+        node.is_some_and(|node| self.faults_go_on() && node.hardware.full_until > self.now)
+    }
+
+    pub(crate) fn is_lost(&self, id: NodeId) -> bool {
+        self.condition(id) == Some(Condition::Lost)
+    }
+
+    /// Whether this node will be replaced by a different one.
+    pub(crate) fn is_to_be_replaced(&self, id: NodeId) -> bool {
+        matches!(
+            self.condition(id),
+            Some(
+                Condition::Lost
+                    | Condition::Wiped {
+                        is_added_again: false
+                    }
+            )
+        )
+    }
+
+    fn condition(&self, id: NodeId) -> Option<Condition> {
+        self.nodes.get(&id).map(|node| node.condition)
+    }
+
+    pub(crate) fn is_impaired(&self, id: NodeId) -> bool {
+        self.nodes.get(&id).is_some_and(SimNode::is_impaired)
+    }
+
+    /// Whether a member is still waiting until its vote counts again.
+    pub(crate) fn is_any_repairing(&self) -> bool {
+        let leader = self.any_leader().and_then(|id| self.nodes.get(&id));
+        let membership = leader.and_then(|node| Some(node.raft.as_ref()?.membership()));
+        membership.is_some_and(|membership| {
+            let mut members = membership.members().keys();
+            members.any(|id| {
+                let node = self.nodes.get(id);
+                node.is_some_and(SimNode::is_repairing)
+            })
+        })
+    }
+
+    /// Whether all members that the leader knows have applied the entry, and no change of the membership is
+    /// in progress.
+    pub(crate) fn is_applied_everywhere(&self, goal: LogIndex) -> bool {
+        let leader = self.any_leader().and_then(|id| self.nodes.get(&id));
+        let Some(raft) = leader.and_then(|node| node.raft.as_ref()) else {
+            return false;
+        };
+        let membership = raft.status().membership;
+        membership.goal().is_none()
+            && membership.members().keys().all(|id| {
+                let node = self.nodes.get(id);
+                node.is_some_and(|node| node.machine.applied() >= goal)
+                    && !self.is_to_be_replaced(*id)
+            })
+    }
+}
