@@ -2,7 +2,7 @@
 //! one seed.
 //!
 //! It drives the same [`Raft`](raft_core::consensus::Raft) as the node does, over a network that loses,
-//! repeats, delays and reorders, and over disks that keep only what was synced. After every step the
+//! repeats, delays and reorders, and over disks that keep only what was fsynced. After every step the
 //! checkers in `check` compare what happened with what Raft promises. The same seed always gives the same
 //! run, so a failure can be replayed.
 //!
@@ -69,8 +69,7 @@ use workload::sessions::{self, SessionClients};
 /// equal states and equal responses on every replica. A snapshot can be restored at any index, and a
 /// restored machine then behaves like one that was never restored. Every response equals the one of a new
 /// machine that applies the committed log. The workload can check more. Operations are linearizable, and
-/// each is answered unless its node is down. See [the chapter of the
-/// manual](crate::simulate_your_own_machine).
+/// each is answered unless its node is down. See `docs/simulation.md` in the repository.
 ///
 /// # Errors
 /// The first [`Violation`], with the violated property, the observation, and the call that repeats the run.

@@ -10,6 +10,7 @@ use rand_pcg::Pcg64Mcg;
 
 /// A stream of random choices. The same seed always gives the same stream.
 #[derive(Clone, Debug)]
+#[doc(alias = "Rng")]
 pub struct Chance(Pcg64Mcg);
 
 impl Chance {

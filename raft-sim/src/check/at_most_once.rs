@@ -14,7 +14,7 @@ impl Checks {
         self.refused.insert(value);
         match self.written.get(&value) {
             Some(index) => {
-                let detail = format!("write {value} is applied at {index}, and is refused");
+                let detail = format!("write {value} is applied at {index}, and is rejected");
                 broken(PROPERTY, detail)
             }
             None => Ok(()),
@@ -35,7 +35,7 @@ impl Checks {
     /// A node has applied a write. No two writes have the same value.
     pub(crate) fn applied(&mut self, value: u64, index: LogIndex) -> Held {
         if self.refused.contains(&value) {
-            let detail = format!("write {value} was refused, and is applied at {index}");
+            let detail = format!("write {value} was rejected, and is applied at {index}");
             return broken(PROPERTY, detail);
         }
         let first = *self.written.entry(value).or_insert(index);

@@ -65,7 +65,7 @@ impl Step<'_> {
         } else if restores {
             "while its snapshot is being restored"
         } else if is_stalled {
-            "while its disk stands still"
+            "while its disk is stalled"
         } else if overslept {
             "before it has read what came while it slept"
         } else if is_ordered_by_nobody {

@@ -74,8 +74,8 @@ impl Step<'_> {
             return Ok(());
         }
         let node = self.node;
-        let detail = format!("leader {node} strikes off {recorded:?} of {from}; over is {over}");
-        broken("who is struck off is over", detail)
+        let detail = format!("leader {node} removes {recorded:?} of {from}, but {over} has ended");
+        broken("only an ended incarnation is removed", detail)
     }
 }
 
@@ -87,7 +87,7 @@ impl Checks {
         }
         let (knows, stored) = (raft.remembers_damage(), disk.is_repairing());
         let detail =
-            format!("node {id} takes itself for damaged: {knows}; its disk says: {stored}");
+            format!("node {id} considers its stores rebuilt: {knows}; its disk says: {stored}");
         broken("a node knows that its stores were rebuilt", detail)
     }
 

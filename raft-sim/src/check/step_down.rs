@@ -47,7 +47,7 @@ impl Step<'_> {
         let has_looked = waits(watched.steady_since) > slack;
         let stall_max = self.config.disk_stall_timeout + slack;
         if has_looked && stalled.is_some_and(|stalled| stalled > stall_max) {
-            let detail = format!("node {node} leads, and its disk stands still for {stalled:?}");
+            let detail = format!("node {node} leads, and its disk has stalled for {stalled:?}");
             return broken(PROPERTY, detail);
         }
         let voteless = watched.voteless_since.map_or(Duration::ZERO, waits);

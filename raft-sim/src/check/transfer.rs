@@ -20,7 +20,7 @@ impl Step<'_> {
         let is_under_way = self.moment.before.is_transferring && self.after.is_transferring;
         let accepts = |effect: &Effect| matches!(effect, Effect::Accepted { .. });
         if is_under_way && self.effects.iter().any(accepts) {
-            let detail = format!("node {node} takes a proposal while it hands over");
+            let detail = format!("node {node} accepts a proposal during a leadership transfer");
             return broken(PROPERTY, detail);
         }
         let Some(since) = watched.transferring_since else {
@@ -28,7 +28,7 @@ impl Step<'_> {
         };
         let lasts = self.moment.local.since(since);
         if self.moment.took == Took::TimePassed && lasts > 2 * self.config.election_timeout {
-            let detail = format!("node {node} has been handing over for {lasts:?}");
+            let detail = format!("node {node} has been transferring its leadership for {lasts:?}");
             return broken(PROPERTY, detail);
         }
         Ok(())

@@ -76,7 +76,7 @@ impl HardwareFaults {
             Rot::Description(_) => "rotten descriptions",
         });
         cluster.tell(Some(id), Mark::Fault, || {
-            format!("its disk is damaged: {rot:?}")
+            format!("its disk is corrupted: {rot:?}")
         });
         match self.chance.coin() {
             true => self
@@ -125,7 +125,7 @@ impl HardwareFaults {
         cluster.count("failed syncs");
         cluster.meet_if_leads(id, Situation::LeaderStoppedByFailedSync);
         self.operator
-            .stop_and_reopen(cluster, id, "cannot sync, and stops")?;
+            .stop_and_reopen(cluster, id, "cannot fsync, and stops")?;
         Ok(true)
     }
 

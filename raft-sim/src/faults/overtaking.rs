@@ -53,9 +53,7 @@ impl Overtaking {
             .cut_off
             .set(Some((leader, cluster.now + heals)));
         cluster.count("disks stalled by aim");
-        cluster.tell(Some(friend), Mark::Fault, || {
-            "its disk stands still, just now".to_owned()
-        });
+        cluster.tell(Some(friend), Mark::Fault, || "its disk stalls".to_owned());
         on_hardware(cluster, friend, |hardware| {
             hardware.gathers_until = gathers_until;
             hardware.stands_until = stands_until;

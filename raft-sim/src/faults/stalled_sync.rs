@@ -111,7 +111,7 @@ impl Fault for StalledSync {
         let (gathers_until, until) = (cluster.now + 5 * timeout, cluster.now + 6 * timeout);
         cluster.count("disks stalled by aim");
         cluster.tell(Some(follower), Mark::Fault, || {
-            "its disk stands still for two elections".to_owned()
+            "its disk stalls for two elections".to_owned()
         });
         on_hardware(cluster, follower, |hardware| {
             hardware.gathers_until = gathers_until;

@@ -164,7 +164,7 @@ impl StableStore for Records {
             _ => {
                 return Err(StoreError::Misuse {
                     place: PLACE.to_owned(),
-                    detail: format!("nobody here sets {}", key.name()),
+                    detail: format!("the simulator does not store {}", key.name()),
                 });
             }
         }

@@ -143,7 +143,7 @@ impl Operator {
         cluster.meet(Situation::LostNodeReplaced);
         cluster.tell(Some(leader), Mark::Fault, || match successor {
             Some(successor) => format!("is asked to replace {lost} by {successor}"),
-            None => format!("is asked to remove {lost}, for which nobody is left"),
+            None => format!("is asked to remove {lost}, for which no successor is left"),
         });
         cluster.request_change(leader, change)
     }
@@ -208,10 +208,10 @@ impl Fault for Operator {
             // If the corruption is still there when the node is started again, the node does not start.
             Failure::CorruptWhileRunning(damaged) => {
                 cluster.tell(Some(id), Mark::Fault, || {
-                    format!("{} is damaged", damaged.0)
+                    format!("{} is corrupt", damaged.0)
                 });
                 cluster.meet(Situation::DamageFoundWhileRunning);
-                self.stop_and_reopen(cluster, id, "reads damage, and stops")?;
+                self.stop_and_reopen(cluster, id, "reads corrupt data, and stops")?;
             }
             _ => return Ok(false),
         }
@@ -226,7 +226,7 @@ impl Fault for Operator {
             .iter()
             .filter(|(_, node)| node.disk.is_damaged());
         for id in damaged.map(|(id, _)| *id).collect::<Vec<_>>() {
-            cluster.stop(id, "is stopped to be looked at")?;
+            cluster.stop(id, "is restarted to verify its disk")?;
             cluster.schedule(Duration::ZERO, Happening::Restart(id));
         }
         Ok(())
@@ -241,7 +241,7 @@ pub(crate) fn lose(cluster: &mut Cluster, id: NodeId) {
         .filter(|node| node.condition != Condition::Lost)
     {
         node.condition = Condition::Lost;
-        cluster.tell(Some(id), Mark::Fault, || "is lost for ever".to_owned());
+        cluster.tell(Some(id), Mark::Fault, || "is lost permanently".to_owned());
     }
 }
 

@@ -31,7 +31,7 @@ impl Operator {
     ) -> Held {
         cluster.meet(Situation::DamageFoundAtStart);
         cluster.tell(Some(id), Mark::Fault, || {
-            format!("{} is damaged", damaged.0)
+            format!("{} is corrupt", damaged.0)
         });
         if !self.lets_rebuild(cluster) {
             lose(cluster, id);

@@ -57,7 +57,7 @@ enum Proposed {
 /// One run in this many has restorations.
 const ONE_RUN_IN: u64 = 7;
 
-const PROPERTY: &str = "a restoration is whole, and what its caller was told";
+const PROPERTY: &str = "a restore is complete, and ends as its caller was told";
 
 impl Restorer {
     pub(crate) fn new(seed: u64) -> Self {
@@ -209,11 +209,12 @@ impl Restorer {
     /// A backup has become the state by the restoration `begin`. Checks that it has the right content.
     fn judge(&self, node: NodeId, begin: LogId, found: ContentDigest) -> Held {
         if self.refused.borrow().contains(&begin) {
-            let detail = format!("node {node} ends restoration {begin}, which was said to be over");
+            let detail =
+                format!("node {node} completes restore {begin}, which was reported as failed");
             return broken(PROPERTY, detail);
         }
         if self.begun.borrow().get(&begin) != Some(&found) {
-            let detail = format!("node {node} ends restoration {begin} with {found:?}");
+            let detail = format!("node {node} completes restore {begin} with {found:?}");
             return broken(PROPERTY, detail);
         }
         Ok(())

@@ -6,7 +6,7 @@ use crate::rng::Chance;
 /// The targeted faults of one run. Rates are per million. All of them are zero in every second run.
 #[derive(Clone, Debug, Default)]
 pub struct Adversary {
-    /// The rate of crashes right after a node has voted, won an election, or begun a sync.
+    /// The rate of crashes right after a node has voted, won an election, or begun an fsync.
     pub aimed_crash: u64,
     /// The rate of crashes right after the membership has changed.
     pub change_crash: u64,
@@ -36,7 +36,7 @@ pub struct Adversary {
     pub slow_restore: bool,
     /// Whether reading old entries from the disk takes up to seconds.
     pub slow_fetch: bool,
-    /// Whether all messages and syncs take the same time, no clock drifts, and nothing is lost. Then only
+    /// Whether all messages and fsyncs take the same time, no clock drifts, and nothing is lost. Then only
     /// the random numbers within the nodes differ.
     pub lockstep: bool,
 }

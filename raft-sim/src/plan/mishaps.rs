@@ -10,11 +10,11 @@ pub struct Mishaps {
     pub full_disk: u64,
     /// The rate of writes that return an error.
     pub failing_write: u64,
-    /// The rate of syncs that return an error.
+    /// The rate of fsyncs that return an error.
     pub failing_sync: u64,
     /// The rate at which disks are slow for up to two seconds, for each millisecond.
     pub slow_disk: u64,
-    /// The rate at which stored data is damaged, for each millisecond.
+    /// The rate at which stored data is corrupted, for each millisecond.
     pub rot: u64,
     /// The rate at which whole disks are lost, for each millisecond.
     pub loss: u64,
@@ -22,7 +22,7 @@ pub struct Mishaps {
     pub clock_jump: u64,
     /// The rate at which links become unstable, for each millisecond.
     pub flapping: u64,
-    /// Whether more disks may be lost or damaged than a quorum can spare. Such a group need not continue,
+    /// Whether more disks may be lost or corrupted than a quorum can spare. Such a group need not continue,
     /// but everything that it does must be correct.
     pub is_beyond_contract: bool,
 }
@@ -51,7 +51,7 @@ impl Mishaps {
         }
     }
 
-    /// Whether nodes may be lost for ever.
+    /// Whether nodes may be lost permanently.
     pub(crate) fn do_harm(&self) -> bool {
         self.rot > 0 || self.loss > 0
     }

@@ -47,13 +47,13 @@ pub struct Plan {
     pub latency: (Duration, Duration),
     /// The bandwidth of the links.
     pub bandwidth: Bandwidth,
-    /// The shortest and the longest usual duration of a sync.
+    /// The shortest and the longest usual duration of an fsync.
     pub sync: (Duration, Duration),
-    /// The rate of syncs that take up to four seconds.
+    /// The rate of fsyncs that take up to four seconds.
     pub disk_stall: u64,
     /// The rate of crashes, for each millisecond.
     pub crash: u64,
-    /// The rate of crashes right after a vote, an election, or the start of a sync.
+    /// The rate of crashes right after a vote, an election, or the start of an fsync.
     pub aimed_crash: u64,
     /// The rate of partitions, for each millisecond.
     pub partition: u64,

@@ -6,7 +6,7 @@ use std::fmt;
 
 macro_rules! situations {
     ($($name:ident = $text:literal,)*) => {
-        /// A situation that a long simulation should reach.
+        /// A coverage point: a rare situation that a long simulation should reach.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Situation {
             $(

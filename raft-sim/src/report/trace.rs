@@ -6,8 +6,9 @@ use std::fmt;
 use raft_core::id::NodeId;
 use raft_core::time::Timestamp;
 
-/// The recorded events of a run.
+/// The trace of a simulated run: its recorded events and messages.
 #[derive(Clone, Debug)]
+#[doc(alias = "Trace")]
 pub struct Story {
     /// All nodes, members and spares.
     pub nodes: Vec<NodeId>,

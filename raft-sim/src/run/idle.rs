@@ -77,7 +77,7 @@ fn know_all(cluster: &mut Cluster, after: &str) -> Held {
     let nodes: Vec<String> = nodes.collect();
     let known = cluster.checks.committed();
     let detail = format!(
-        "nobody writes after {after}, and not every member knows that {known} is committed:\n{}",
+        "there are no writes after {after}, and not every member knows that {known} is committed:\n{}",
         nodes.join("\n")
     );
     broken(PROPERTY, detail)

@@ -74,7 +74,7 @@ pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Held {
     }
     cluster.count("lasting partitions");
     cluster.tell(None, Mark::Fault, || {
-        format!("links are broken for good; {intact:?} hear each other")
+        format!("links are broken permanently; {intact:?} hear each other")
     });
     is_served(cluster, ELECTION_TIMEOUTS, ELECTION_TIMEOUTS)?;
     is_served(cluster, WATCHED_TIMEOUTS, PAUSE_TIMEOUTS)

@@ -80,7 +80,7 @@ pub(super) fn recover(cluster: &mut Cluster) -> Held {
     broken(
         "liveness",
         format!(
-            "{patience:?} after the last fault, entry {goal} is not applied everywhere, or somebody \
+            "{patience:?} after the last fault, entry {goal} is not applied everywhere, or a client \
              waits: {:?}\n{}",
             cluster.clients.waiting,
             states.join("\n")

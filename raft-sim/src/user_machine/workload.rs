@@ -11,8 +11,8 @@ use raft_core::codec;
 
 use crate::rng::Chance;
 
-/// The operations of the clients of a state machine `M`, and the checks of their results. See [the chapter of
-/// the manual](crate::simulate_your_own_machine) for an example.
+/// The operations of the clients of a state machine `M`, and the checks of their results. See `docs/simulation.md`
+/// in the repository for an example.
 ///
 /// A workload is cloned for every run. Like the state machine, it must not use a clock or random numbers of
 /// its own, so that a seed always gives the same run.

@@ -127,7 +127,7 @@ impl Cluster {
         node.calls.own.expire(local);
         let late = node.calls.own.deadline().filter(|due| *due <= local);
         if let Some(late) = late {
-            let detail = format!("somebody waits at node {id} until {late}, and it is {local}");
+            let detail = format!("a caller waits at node {id} until {late}, and it is {local}");
             return broken("a deadline is kept", detail);
         }
         self.hear_answers(id)

@@ -46,7 +46,7 @@ impl Cluster {
                 }
             }
             Happening::Resume(id) => {
-                self.tell(Some(id), Mark::Fault, || "goes on after a pause".to_owned());
+                self.tell(Some(id), Mark::Fault, || "resumes after a pause".to_owned());
                 if self.is_up(id) {
                     self.announce(Occasion::Resumed(id))?;
                 }

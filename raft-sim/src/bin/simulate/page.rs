@@ -53,7 +53,7 @@ pub(super) fn page(
         "arrows": arrows,
     });
     let data = serde_json::to_string(&data)
-        .map_err(|error| Failure::because("cannot write the page", error))?;
+        .map_err(|error| Failure::because("cannot encode the HTML trace", error))?;
     // No text in the data may end the script around it.
     let data = data.replace("</", "<\\/").replace("<!--", "<\\!--");
     Ok(TEMPLATE.replacen("{{DATA}}", &data, 1))

@@ -33,7 +33,7 @@ pub(super) fn run(options: &ReplayOptions) -> Result<(), Failure> {
         fs::write(file, text).map_err(|error| {
             Failure::because(&format!("cannot write {}", file.display()), error)
         })?;
-        complain(format_args!("the page is {}", file.display()));
+        complain(format_args!("wrote the HTML trace to {}", file.display()));
     }
     match replay.outcome {
         Ok(_) => {
@@ -64,6 +64,6 @@ pub(super) fn violated(violation: &Violation) -> Failure {
     let (property, detail) = (violation.property, &violation.detail);
     let again = replay_command(seed);
     Failure::new(format!(
-        "VIOLATION of {property} in seed {seed} after {at:?}: {detail}\nsee it again: {again}"
+        "VIOLATION of {property} in seed {seed} after {at:?}: {detail}\nreplay it: {again}"
     ))
 }

@@ -1,4 +1,4 @@
-//! The planted faults, and the format of their lists.
+//! The mutations, and the format of their lists.
 //!
 //! ```text
 //! VotesTwice: a node votes though it has voted for another
@@ -9,16 +9,16 @@
 //! + Some(candidate) => true,
 //! ```
 //!
-//! The lines below `in FILE` are consecutive lines of that file. The fault removes lines that begin with
+//! The lines below `in FILE` are consecutive lines of that file. The mutation removes lines that begin with
 //! `-` and adds lines that begin with `+`. The other lines only show the place. Together the lines must
-//! occur in the file exactly once; indentation and comments are ignored. A fault may have several edits in
+//! occur in the file exactly once; indentation and comments are ignored. A mutation may have several edits in
 //! any files of the copied crates.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// A fault.
+/// A mutation.
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
     /// Its name, which describes the wrong behaviour.
@@ -29,14 +29,14 @@ pub(crate) struct Fault {
     pub(crate) edits: Vec<Edit>,
 }
 
-/// A test that finds the fault.
+/// A test that finds the mutation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Finder {
     /// `found by N seeds`: the simulator finds it with one of the seeds below this number.
     Seeds(u64),
     /// `found by random stories`.
     RandomStories,
-    /// `found by story CHAPTER/NAME`: the fault changes the output of this story.
+    /// `found by story CHAPTER/NAME`: the mutation changes the output of this scenario test.
     Story(String),
     /// `found by model NAME`: this search of the model check fails.
     Model(String),
@@ -58,7 +58,7 @@ pub(crate) struct Edit {
 pub(crate) enum Mark {
     /// The line is unchanged.
     Context,
-    /// The fault removes the line.
+    /// The mutation removes the line.
     Removed,
     /// The fault adds the line.
     Added,
