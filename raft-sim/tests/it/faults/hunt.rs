@@ -90,13 +90,17 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
             let mut command = copy.test("raft-core", "it");
             command.args([
                 "--exact",
-                "scenarios::random::the_first_thousand_stories_break_nothing",
+                "scenarios::random::the_first_thousand_scenarios_break_nothing",
             ]);
             command
         }
         Finder::Story(name) => {
             let mut command = copy.test("raft-core", "it");
-            command.arg(format!("scenarios::stories::{}", name.replace('/', "::")));
+            command.args([
+                "--exact",
+                "scenarios::recorded::every_file_has_its_recorded_output",
+            ]);
+            command.env("SCENARIO", name);
             command
         }
         Finder::Model(name) => {

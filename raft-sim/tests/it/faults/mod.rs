@@ -24,7 +24,7 @@ mod tests {
 
     use super::copy::{Copy, workspace};
     use super::edit::with_faults;
-    use super::fault::{self, Fault};
+    use super::fault::{self, Fault, Finder};
     use super::hunt::hunt;
 
     #[test]
@@ -39,6 +39,15 @@ mod tests {
             let source = source.unwrap_or_else(|error| panic!("{file}: {error}"));
             if let Err(found) = with_faults(file, &source, &faults) {
                 problems.extend(found);
+            }
+        }
+        // A scenario test that does not exist would fail, and so seem to find its mutation.
+        for finder in faults.iter().flat_map(|fault| &fault.finders) {
+            if let Finder::Story(name) = finder {
+                let file = format!("raft-core/tests/testdata/{name}.txt");
+                if !workspace().join(&file).is_file() {
+                    problems.push(format!("{file} does not exist"));
+                }
             }
         }
         assert!(problems.is_empty(), "{}", problems.join("\n"));
