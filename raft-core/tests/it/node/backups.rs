@@ -10,7 +10,7 @@ use raft_core::node::{BackupMeta, NodeBuilder, Outcome, RestoreError, StartError
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, Stores};
 
-use crate::node::support::{Book, Cluster, Member, at_once, found_if_new, members, soon};
+use crate::node::support::{Book, Cluster, Member, found_if_new, members, soon};
 
 /// A backup of a group of three after `lines` lines.
 async fn backup_of(lines: usize) -> (BackupMeta, Vec<u8>) {
@@ -247,7 +247,7 @@ async fn a_running_group_takes_a_backup_of_another_cluster_only_if_that_is_meant
     let leader = cluster.leader().await;
     cluster.write(leader, 0..7).await;
     let data = || Cursor::new(bytes.clone());
-    let error = at_once(cluster.node(leader).restore(meta.clone(), data())).await;
+    let error = soon(cluster.node(leader).restore(meta.clone(), data())).await;
     let error = error.unwrap_err();
     let RestoreError::Foreign(foreign) = &error else {
         panic!("{error}");
@@ -258,7 +258,7 @@ async fn a_running_group_takes_a_backup_of_another_cluster_only_if_that_is_meant
     );
     assert_eq!(error.outcome(), Outcome::NeverApplied);
     assert_eq!(cluster.book(leader).lines(), lines(7));
-    at_once(cluster.node(leader).restore(meta.for_any_cluster(), data()))
+    soon(cluster.node(leader).restore(meta.for_any_cluster(), data()))
         .await
         .unwrap();
     for id in 1..=3 {

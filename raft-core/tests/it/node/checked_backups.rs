@@ -12,9 +12,7 @@ use raft_core::state_machine::{
     Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
 };
 
-use crate::node::support::{
-    Book, Cluster, Member, at_once, found_if_new, members, snapshot_of, soon,
-};
+use crate::node::support::{Book, Cluster, Member, found_if_new, members, snapshot_of, soon};
 
 /// A book that accepts only lines that begin with `line`, and can check a backup.
 struct Strict {
@@ -110,7 +108,7 @@ async fn restore(
 ) -> Result<Restored, RestoreError> {
     let leader = cluster.leader().await;
     let (meta, bytes) = backup.clone();
-    at_once(cluster.node(leader).restore(meta, Cursor::new(bytes))).await
+    soon(cluster.node(leader).restore(meta, Cursor::new(bytes))).await
 }
 
 async fn everybody_holds(cluster: &Cluster, expected: &[String]) {

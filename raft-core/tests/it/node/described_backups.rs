@@ -18,7 +18,7 @@ use raft_core::state_machine::{
 };
 use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, Stores};
 
-use crate::node::support::{Book, Cluster, Member, at_once, id, members, snapshot_of, soon};
+use crate::node::support::{Book, Cluster, Member, id, members, snapshot_of, soon};
 
 /// A book of a different type, whose commands have the latest version that it knows.
 struct Diary(Book, u16);
@@ -80,7 +80,7 @@ async fn backup_of(machine: impl StateMachine) -> (BackupDescription, Cursor<Vec
 async fn rejection(node: &Node, backup: &BackupDescription) -> BackupRejection {
     let last = async || node.status().await.unwrap().raft.last;
     let before = last().await;
-    let error = at_once(node.restore_backup(backup.clone(), io::empty())).await;
+    let error = soon(node.restore_backup(backup.clone(), io::empty())).await;
     let error = error.unwrap_err();
     assert_eq!(error.outcome(), Outcome::NeverApplied);
     assert_eq!(last().await, before);
@@ -177,7 +177,7 @@ async fn a_backup_is_rejected_while_one_member_is_too_old_for_it() {
     start(&mut cluster, 2, 1).await;
     let leader = cluster.node(cluster.leader().await).clone();
     // The leader has not heard the version of node 3.
-    let error = at_once(leader.restore_backup(backup.clone(), data)).await;
+    let error = soon(leader.restore_backup(backup.clone(), data)).await;
     let error = error.unwrap_err();
     let is_too_new = matches!(error, RestoreError::Refused(ProposeError::TooNew { .. }));
     assert!(is_too_new, "{error}");

@@ -1,5 +1,5 @@
 //! Tests of whole nodes, with stores in memory and a network within the process. Time passes only when all
-//! tasks wait, except in tests of threads that block.
+//! tasks and threads wait, except in tests of threads that block.
 
 #[cfg(test)]
 mod addresses;
@@ -7,6 +7,8 @@ mod addresses;
 mod backups;
 #[cfg(test)]
 mod checked_backups;
+#[cfg(test)]
+mod clock;
 #[cfg(test)]
 mod cluster;
 #[cfg(test)]

@@ -15,16 +15,13 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::node::on_disk::Ledger;
-use crate::node::support::{Book, Cluster, Member, at_once, event, id, snapshot_of, soon, time_of};
+use crate::node::support::{Book, Cluster, Member, event, id, snapshot_of, soon, time_of};
 
 /// A backup has many pieces, and the log is purged as soon as possible.
 fn in_pieces() -> Config {
     let mut config = Config::default();
     config.append_bytes_max = PIECE + 17;
     config.trailing_entries = 0;
-    // The paused clock runs while a thread writes the backup down. Meanwhile the leader must not hand over.
-    config.election_timeout *= 20;
-    config.disk_stall_timeout *= 20;
     config
 }
 
@@ -111,7 +108,7 @@ async fn everybody_holds(cluster: &Cluster, expected: &[String]) {
 }
 
 async fn restore(node: &Node, meta: &BackupMeta, bytes: &[u8]) -> Result<Restored, RestoreError> {
-    at_once(node.restore(meta.clone(), Cursor::new(bytes.to_vec()))).await
+    soon(node.restore(meta.clone(), Cursor::new(bytes.to_vec()))).await
 }
 
 async fn a_running_group_is_restored(book: fn() -> Book, config: Config) {
@@ -275,11 +272,11 @@ async fn a_member_that_was_cut_off_gets_the_backup_as_a_snapshot() {
     }
 }
 
-/// Waits until the node has applied everything through `index`. The paused clock may advance far while the
-/// thread of the state machine works, so one barrier may not be enough.
+/// Waits until the node has applied everything through `index`.
 async fn sees(node: &Node, index: LogIndex) {
-    let reads = async { while node.read_barrier(ReadMode::AtLeast(index)).await.is_err() {} };
-    soon(reads).await;
+    soon(node.read_barrier(ReadMode::AtLeast(index)))
+        .await
+        .unwrap();
 }
 
 /// The machine has stored the commands between beginning and end, so it does not get them again.

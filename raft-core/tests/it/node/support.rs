@@ -25,6 +25,8 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::clock;
+
 /// A state machine that keeps its commands as lines. Clones share the lines.
 ///
 /// It responds with the number of lines. The command `fail` returns an error, and `panic` panics.
@@ -136,13 +138,8 @@ impl Cluster {
         Self::start_with(size, Config::default(), Book::new).await
     }
 
-    pub(crate) async fn start_with(size: u64, mut config: Config, book: fn() -> Book) -> Self {
-        if book().may_block {
-            // While the thread of a machine works, the paused clock runs, and a leader whose machine seems to have
-            // stopped responding would hand over.
-            config.election_timeout *= 10;
-            config.disk_stall_timeout *= 10;
-        }
+    pub(crate) async fn start_with(size: u64, config: Config, book: fn() -> Book) -> Self {
+        clock::wait_for_threads();
         let mut cluster = Self {
             network: Network::new(),
             config,
@@ -316,23 +313,13 @@ pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {
     patiently(what).await.expect("it never happened")
 }
 
-/// As [`soon`], for work of a thread that needs no timer. The paused clock stands still meanwhile, for up to a real second.
-///
-/// The system may interrupt a thread while it wakes an event loop. If the clock ran on, that node would seem to pause for
-/// seconds, and lose its leadership.
-pub(crate) async fn at_once<T>(what: impl Future<Output = T>) -> T {
-    let (_waits, ended) = std::sync::mpsc::channel::<()>();
-    // The runtime does not advance its clock while a blocking task runs.
-    tokio::task::spawn_blocking(move || ended.recv_timeout(Duration::from_secs(1)));
-    soon(what).await
-}
-
 /// While time is paused, hours may pass on it within a real second.
 #[expect(
     clippy::disallowed_methods,
     reason = "threads know no other time, and nothing but the patience depends on it"
 )]
 async fn patiently<T>(what: impl Future<Output = T>) -> Option<T> {
+    clock::wait_for_threads();
     let began = Instant::now();
     let mut what = std::pin::pin!(what);
     while began.elapsed() < PATIENCE {
@@ -399,7 +386,7 @@ impl SnapshotStore for Spoilt {
 /// Takes a snapshot, after waiting for the end of a restoration if necessary.
 pub(crate) async fn snapshot_of(node: &Node) -> SnapshotMeta {
     loop {
-        match at_once(node.snapshot()).await {
+        match soon(node.snapshot()).await {
             Err(SnapshotError::Restoring) => {
                 let applied = node.status().await.unwrap().raft.applied;
                 // Tries again in either case.
