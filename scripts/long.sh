@@ -17,8 +17,8 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   platforms    the minimum Rust version, macOS and Windows
   versions     a group of the last release is upgraded node by node
   complete     every test with all features and without sampling: every disk fault, every flipped byte
-  seeds        random stories, property tests and kills, with the seeds of today
-  mutations    the tests find every planted fault
+  seeds        random scenarios, property tests and kills, with the seeds of today
+  mutations    the tests find every mutation
   simulation   1,000 simulated hours, with the seeds of today
   fuzz         ten minutes for each parser
 END
@@ -39,6 +39,7 @@ step_peers() {
 
 step_packages() {
   scripts/check-packages.sh
+  run_tests --run-ignored all -E 'test(the_guide_builds_and_runs_a_service_outside_the_checkout)'
 }
 
 step_platforms() {
@@ -65,7 +66,7 @@ step_complete() {
 step_seeds() {
   local day=$(($(date +%s) / 86400))
   local first=$((day * 1000000000))
-  local seeds=("STORY_SEEDS=$first..$((first + 100000))" "PROPTEST_RNG_SEED=$first" "RAFT_SEED=$first")
+  local seeds=("SCENARIO_SEEDS=$first..$((first + 100000))" "PROPTEST_RNG_SEED=$first" "RAFT_SEED=$first")
   echo "to repeat a failure, set: RAFT_LONG=1 ${seeds[*]}"
   export RAFT_LONG=1 "${seeds[@]}"
   run_tests -E 'package(raft-core) | test(/^kill_and_restart::/)'
