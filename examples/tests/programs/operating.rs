@@ -1,4 +1,9 @@
-//! The operators' manual: all its commands are run, in their order.
+//! The operator's pages in `docs`: their shell examples run, and their tables match the code.
+
+mod configuration;
+mod messages;
+mod routes;
+mod text;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,23 +11,14 @@ use std::process::Command;
 
 use raft_examples::local::LocalCluster;
 
-use super::common::{KV, PATIENCE, free_decades, running};
+use self::text::{page, section, shell_blocks};
+use super::common::{KV, PATIENCE, free_decades, running, texts};
 
-const MANUAL: &str = include_str!("../../../docs/operations.md");
-
-/// The commands, with free ports. Whatever they have started ends with them.
-fn script() -> String {
-    let blocks = MANUAL.split("\n```");
-    let commands = blocks.filter_map(|block| block.strip_prefix("sh\n"));
-    let commands: Vec<&str> = commands.collect();
-    assert!(commands.len() > 5, "the manual has commands");
-    let (nodes, clients) = free_decades();
-    let commands = commands
-        .join("\n")
-        .replace("127.0.0.1:700", &format!("127.0.0.1:{nodes}"))
-        .replace("127.0.0.1:800", &format!("127.0.0.1:{clients}"));
-    format!("trap 'kill -9 $(jobs -p) 2>/dev/null' EXIT\n{commands}\n")
-}
+/// Whatever the examples start ends with them. Their loops poll faster, and give up.
+const PRELUDE: &str = r#"
+trap 'kill -9 $(jobs -p) 2>/dev/null' EXIT
+sleep() { [ "$SECONDS" -lt 400 ] || exit 1; command sleep 0.2; }
+"#;
 
 /// The directory of the programs, with `raftctl`.
 fn programs() -> PathBuf {
@@ -34,22 +30,47 @@ fn programs() -> PathBuf {
     programs
 }
 
-#[test]
-fn a_group_is_run_by_the_manual_from_its_start_to_the_loss_of_all_machines() {
+/// Runs the shell examples of these texts in one shell, on free ports. Returns their output.
+fn run_examples(parts: &[&str]) -> String {
+    let (nodes, clients) = free_decades();
+    let commands: String = parts.iter().map(|part| shell_blocks(part)).collect();
+    let commands = commands
+        .replace("127.0.0.1:700", &format!("127.0.0.1:{nodes}"))
+        .replace("127.0.0.1:800", &format!("127.0.0.1:{clients}"));
     let place = tempfile::tempdir().unwrap();
     let path = std::env::var_os("PATH").unwrap();
     let path = [programs()].into_iter().chain(std::env::split_paths(&path));
     let output = Command::new("bash")
-        .args(["-exuc", &script()])
+        .args(["-exuc", &format!("{PRELUDE}{commands}")])
         .current_dir(place.path())
         .env("PATH", std::env::join_paths::<_, PathBuf>(path).unwrap())
         .output()
         .unwrap();
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let (said, steps) = (text(&output.stdout), text(&output.stderr));
+    let (said, steps) = texts(&output);
     assert!(output.status.success(), "{said}\n{steps}");
-    // The last command reads the value that was written before all machines were lost.
-    assert!(said.trim_end().ends_with("green"), "{said}");
+    said
+}
+
+#[test]
+fn the_examples_of_routine_operations_run() {
+    let check = "```sh\nkv get color --config 3.toml\n```";
+    let said = run_examples(&[&page("operations.md"), check]);
+    assert_eq!(said.lines().last(), Some("green"), "{said}");
+}
+
+#[test]
+fn the_examples_of_requests_restore_and_recovery_run() {
+    let operations = page("operations.md");
+    let said = run_examples(&[
+        section(&operations, "Bootstrap a cluster"),
+        &page("http-api.md"),
+        &page("backup-and-recovery.md"),
+    ]);
+    assert!(said.contains(r#"{"key":"country","value":"NL""#), "{said}");
+    // The key is read after the restore, and after each recovery.
+    let colors = said.lines().filter(|line| ["green", "blue"].contains(line));
+    let colors: Vec<&str> = colors.collect();
+    assert_eq!(colors, ["green", "green", "blue"], "{said}");
 }
 
 /// Runs `raftctl` on the cluster. It must succeed.

@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 
 const ALERTS: &str = include_str!("../../alerts.yml");
 const DASHBOARD: &str = include_str!("../../grafana/raft.json");
-const ADVICE: &str = include_str!("../../../docs/metrics.md");
+const PAGE: &str = include_str!("../../../docs/metrics.md");
 
 /// The metrics of a leader of three nodes, which has done everything once.
 async fn metrics() -> String {
@@ -85,6 +85,11 @@ async fn every_metric_that_is_used_exists_and_measures() {
             .filter(|name| **name != "raft_peer_connections");
         assert_eq!(missing.collect::<Vec<_>>(), [&""; 0]);
     }
+    let types = metrics.lines().filter_map(|it| it.strip_prefix("# TYPE "));
+    for (name, kind) in types.map(|line| line.split_once(' ').unwrap()) {
+        let row = format!("| `{name}` | {kind} |");
+        assert!(PAGE.contains(&row), "docs/metrics.md lacks {row}");
+    }
     for measured in ["log_sync", "commit", "apply", "round_trip", "snapshot"] {
         let count = value(&metrics, &format!("raft_{measured}_seconds_count"));
         assert!(count >= 1.0, "{measured}: {metrics}");
@@ -96,15 +101,16 @@ async fn every_metric_that_is_used_exists_and_measures() {
 }
 
 #[test]
-fn every_alert_has_its_advice() {
-    let alerts = ALERTS.lines().filter_map(|line| line.split_once("alert: "));
-    let alerts: Vec<&str> = alerts.map(|(_, name)| name).collect();
-    assert!(alerts.len() > 5, "{alerts:?}");
-    for alert in &alerts {
-        let row = ADVICE
-            .lines()
-            .find(|line| line.starts_with(&format!("| `{alert}` | ")));
-        assert!(row.is_some_and(|row| row.ends_with(". |")), "{alert}");
+fn the_page_has_every_alert_and_no_other_with_its_severity_and_advice() {
+    let rules: Vec<&str> = ALERTS.split("- alert: ").skip(1).collect();
+    assert!(rules.len() > 5, "{rules:?}");
+    for rule in &rules {
+        let name = rule.lines().next().unwrap();
+        let (_, labels) = rule.split_once("severity: ").unwrap();
+        let severity = labels.split_whitespace().next().unwrap();
+        let start = format!("| `{name}` | {severity} | ");
+        let row = PAGE.lines().find(|line| line.starts_with(&start));
+        assert!(row.is_some_and(|row| row.ends_with(". |")), "{start}");
     }
-    assert_eq!(ADVICE.matches("| `Raft").count(), alerts.len());
+    assert_eq!(PAGE.matches("| `Raft").count(), rules.len());
 }

@@ -242,7 +242,11 @@ fn the_newest_intact_snapshot_of_any_node_replaces_the_entries_before_it() {
         "entry 12.2, from",
     );
     assert_eq!(Some(&group.recovered(1)[..]), group.entries.get(12..));
-    says(&group.run("inspect @1 --verify"), 0, "every checksum matches");
+    says(
+        &group.run("inspect @1 --verify"),
+        0,
+        "every checksum matches",
+    );
 }
 
 #[test]

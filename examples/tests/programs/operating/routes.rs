@@ -1,0 +1,82 @@
+//! `docs/http-api.md` has every route and no other, with its methods and its permission.
+
+use std::collections::BTreeSet;
+
+use axum::body::Body;
+use axum::extract::Request;
+use raft_admin::http::HttpClient;
+use raft_examples::config::ServerConfig;
+
+use super::text::{code, page, quoted, rows};
+use crate::common::{running, unhurried};
+
+const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "PATCH"];
+/// In ascending order. Each but the first is also the token that grants it.
+const PERMISSIONS: [&str; 4] = ["none", "read", "write", "operate"];
+
+/// The method, the path and the second cell of each request in a table.
+fn documented(page: &str) -> BTreeSet<(&str, &str, &str)> {
+    let requests = rows(page).flat_map(|row| {
+        let requests = quoted(row[0]).filter_map(|request| request.split_once(' '));
+        requests.map(move |(method, path)| (method, path, row[1]))
+    });
+    let requests = requests.filter(|(method, ..)| METHODS.contains(method));
+    requests.collect()
+}
+
+/// An axum router cannot list its routes, so they are read from the sources.
+#[test]
+fn the_paths_match() {
+    let (page, code) = (page("http-api.md"), code("."));
+    let routes = code.split(".route(").skip(1);
+    let paths = routes.filter_map(|route| route.trim_start().strip_prefix('"')?.split_once('"'));
+    let paths: BTreeSet<String> = paths.map(|(path, _)| path.replace('*', "")).collect();
+    let below_mount = |path: &str| match path {
+        "/raft" => "/".to_owned(),
+        _ => path.trim_start_matches("/raft").to_owned(),
+    };
+    let documented = documented(&page).into_iter();
+    let documented = documented.map(|(_, path, _)| below_mount(path));
+    assert_eq!(documented.collect::<BTreeSet<_>>(), paths);
+}
+
+#[tokio::test]
+async fn the_methods_and_permissions_of_kv_match() {
+    let place = tempfile::tempdir().unwrap();
+    let mut cluster = running(place.path(), 1, |config| {
+        unhurried(config);
+        config.https = true;
+        config.access.read_token = "read".into();
+        config.access.write_token = "write".into();
+        config.access.operate_token = "operate".into();
+    })
+    .await;
+    let config = ServerConfig::read(&cluster.config_path(1)).unwrap();
+    let client = HttpClient::trusting(&config.raft.tls.unwrap().authorities, None).unwrap();
+    let status = async |method: &str, path: &str, token: &str| {
+        let url = cluster.url(1) + &path.replace(['{', '}'], "");
+        let request = Request::builder().method(method).uri(url);
+        let request = request.header("authorization", format!("Bearer {token}"));
+        let response = client.send(request.body(Body::empty()).unwrap()).await;
+        response.unwrap().status().as_u16()
+    };
+
+    let page = page("http-api.md");
+    let mut documented = documented(&page);
+    documented.retain(|(_, path, _)| !path.starts_with("/locks"));
+    let paths: BTreeSet<&str> = documented.iter().map(|(_, path, _)| *path).collect();
+    let mut served = BTreeSet::new();
+    for (path, method) in paths.iter().flat_map(|path| METHODS.map(|it| (*path, it))) {
+        for permission in PERMISSIONS {
+            match status(method, path, permission).await {
+                401 | 403 => continue,
+                405 => {}
+                404 if !path.contains('{') => {}
+                _ => drop(served.insert((method, path, permission))),
+            }
+            break;
+        }
+    }
+    assert_eq!(documented, served);
+    cluster.stop_all().await.unwrap();
+}
