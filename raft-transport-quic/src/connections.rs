@@ -13,10 +13,9 @@ use raft_transport_stream::{CredentialExpiry, Established, hedged};
 use rustls::pki_types::CertificateDer;
 use tokio::net::lookup_host;
 
-use crate::close_frame;
 use crate::endpoint::Settings;
-use crate::errors::{UNUSED, explain};
-use crate::stream::QuicStream;
+use crate::errors::explain;
+use crate::stream::{Lease, QuicStream};
 
 /// Dials.
 #[derive(Debug)]
@@ -28,13 +27,6 @@ pub(crate) struct Connections {
 
 /// The connection to a peer at one address. Locked while it is dialed, so that all lanes share it.
 type Place = Arc<tokio::sync::Mutex<Weak<Lease>>>;
-
-/// An outgoing connection. Its streams hold it, and it closes with the last of them.
-#[derive(Debug)]
-pub(crate) struct Lease {
-    connection: Connection,
-    renewals: CredentialExpiry,
-}
 
 impl Connections {
     pub(crate) fn new(settings: Settings, credentials: Arc<Credentials>) -> Self {
@@ -131,19 +123,6 @@ impl Connections {
             }
         }
         Err(failure)
-    }
-}
-
-impl Lease {
-    /// Whether the connection accepts new streams.
-    fn serves(&self) -> bool {
-        self.connection.close_reason().is_none() && !self.renewals.is_old()
-    }
-}
-
-impl Drop for Lease {
-    fn drop(&mut self) {
-        close_frame::close(&self.connection, UNUSED);
     }
 }
 

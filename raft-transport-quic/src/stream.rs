@@ -5,11 +5,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use quinn::{ReadError, RecvStream, SendStream, WriteError};
+use quinn::{Connection, ReadError, RecvStream, SendStream, WriteError};
+use raft_transport_stream::CredentialExpiry;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::connections::Lease;
-use crate::errors::{GIVEN_UP, explain};
+use crate::close_frame;
+use crate::errors::{GIVEN_UP, UNUSED, explain};
 
 /// Both directions of a stream. If it is dropped before it was shut down, the stream is reset, and no more
 /// of its data is sent.
@@ -20,6 +21,13 @@ pub(crate) struct QuicStream {
     is_shut_down: bool,
     /// Keeps the outgoing connection open. Dropped last.
     _lease: Option<Arc<Lease>>,
+}
+
+/// An outgoing connection. Its streams hold it, and it closes with the last of them.
+#[derive(Debug)]
+pub(crate) struct Lease {
+    pub(crate) connection: Connection,
+    pub(crate) renewals: CredentialExpiry,
 }
 
 impl QuicStream {
@@ -79,5 +87,18 @@ impl Drop for QuicStream {
             let _ = self.send.reset(GIVEN_UP);
         }
         let _ = self.recv.stop(GIVEN_UP);
+    }
+}
+
+impl Lease {
+    /// Whether the connection accepts new streams.
+    pub(crate) fn serves(&self) -> bool {
+        self.connection.close_reason().is_none() && !self.renewals.is_old()
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        close_frame::close(&self.connection, UNUSED);
     }
 }

@@ -14,12 +14,12 @@ use tokio::time::{sleep, timeout};
 
 use crate::auth_failure::HandshakeFailed;
 use crate::config::SNAPSHOT_CHUNK_BYTES_LIMIT;
+use crate::connection::handshake;
 use crate::connection::{Connection, LinkError};
-use crate::connection_limit::{ConnectionLimit, ConnectionPermit, LimitReached};
 use crate::context::Context;
-use crate::handshake;
-use crate::renewal::PATIENCE;
-use crate::snapshot_receive;
+use crate::snapshot;
+use crate::streams::connection_limit::{ConnectionLimit, ConnectionPermit, LimitReached};
+use crate::streams::renewal::PATIENCE;
 use crate::streams::{Established, IncomingStream};
 
 /// Accepts a bounded number of connections, one for each peer and lane.
@@ -123,7 +123,7 @@ impl IncomingStreams {
             Ok(None) => return link.finish().await,
             Err(error) => {
                 self.log(&from, None, &error);
-                return context.conclude(&mut link, &error).await;
+                return link.conclude(&error).await;
             }
         };
         context.counters.accepted.add(1);
@@ -155,7 +155,7 @@ impl IncomingStreams {
         };
         if let Err(error) = ended {
             self.log(&from, Some(&hello), &error);
-            context.conclude(&mut link, &error).await;
+            link.conclude(&error).await;
         }
     }
 
@@ -181,7 +181,7 @@ impl IncomingStreams {
         link.set_limits(FrameLimits::of_tail(tail_bytes_max));
         if hello.lane == Lane::Snapshot {
             return tokio::select! {
-                received = snapshot_receive::receive(&self.context, link, hello.from.node) => received,
+                received = snapshot::receive(&self.context, link, hello.from.node) => received,
                 () = &mut due => Err(LinkError::Refused(renewed())),
             };
         }
@@ -227,7 +227,7 @@ impl IncomingStreams {
                 link.flush().await
             }
             FrameKind::Refusal => Err(LinkError::RefusedByPeer(frame.refusal()?)),
-            kind => Err(unexpected(kind)),
+            kind => Err(LinkError::unexpected(kind)),
         }
     }
 
@@ -293,10 +293,4 @@ impl IncomingStreams {
 fn renewed() -> Refusal {
     let text = "certificates were read anew here: call again";
     Refusal::new(RefusalReason::Renewed, text)
-}
-
-/// The error for a frame that may not come now.
-pub(crate) fn unexpected(kind: FrameKind) -> LinkError {
-    let text = format!("a frame of kind {kind:?} is not expected here");
-    LinkError::refused(RefusalReason::Malformed, &text)
 }

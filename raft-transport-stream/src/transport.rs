@@ -14,17 +14,17 @@ use raft_core::wire::Lane;
 use tokio::runtime::Handle;
 
 use crate::config::TransportConfig;
-use crate::contacts::Contacts;
 use crate::context::Context;
-use crate::dialer::Dialer;
-use crate::epoch_warnings::EpochWarnings;
+use crate::context::EpochWarnings;
+use crate::context::contacts::Contacts;
+use crate::context::snapshot_rate::SnapshotStreams;
 use crate::listener::IncomingStreams;
-use crate::queue::Queue;
-use crate::snapshot_rate::SnapshotStreams;
-use crate::snapshot_send;
+use crate::sender::Sender;
+use crate::sender::queue::Queue;
+use crate::snapshot;
 use crate::stats::{Counters, TransportStats};
 use crate::streams::Streams;
-use crate::tasks::Tasks;
+use crate::streams::tasks::Tasks;
 
 /// Carries messages between nodes over byte streams. See the crate's documentation.
 ///
@@ -156,7 +156,7 @@ impl Transport for StreamTransport {
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
         if let State::Running(running) = &*self.state() {
             let context = Arc::clone(&running.context);
-            let sending = snapshot_send::send(context, to.clone(), snapshot);
+            let sending = snapshot::send(context, to.clone(), snapshot);
             running.context.tasks.spawn(sending);
         }
     }
@@ -234,8 +234,8 @@ impl Running {
             let (messages_max, bytes_max) =
                 (config.queue_messages_max, config.queue_max.in_memory());
             let queue = Arc::new(Queue::new(&address, messages_max, bytes_max));
-            let dialer = Dialer::new(Arc::clone(context), to.id, lane, Arc::clone(&queue));
-            context.tasks.spawn(dialer.run());
+            let sender = Sender::new(Arc::clone(context), to.id, lane, Arc::clone(&queue));
+            context.tasks.spawn(sender.run());
             queue
         });
         Some((queue, address))

@@ -22,13 +22,12 @@ use webpki::EndEntityCert;
 use super::config::TlsConfig;
 use super::error::TlsError;
 use super::files::Stamps;
-use super::material::Material;
+use super::material::{Material, provider};
 use super::names::NamePattern;
-use super::provider::provider;
-use crate::renewal::CredentialExpiry;
 use crate::stats::TransportStats;
 use crate::streams::PeerIdentity;
-use crate::tasks::Tasks;
+use crate::streams::renewal::CredentialExpiry;
+use crate::streams::tasks::Tasks;
 
 /// The certificates for handshakes. Handshakes that begin after a [reload](Self::reload) use the new files.
 /// Streams from before it are [due](CredentialExpiry) soon after.

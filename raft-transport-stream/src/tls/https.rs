@@ -7,7 +7,6 @@ use raft_core::id::ClusterId;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::{ClientCertVerifierBuilder, VerifierBuilderError};
 use rustls::version::TLS13;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, ServerConfig, SignatureScheme,
@@ -17,12 +16,8 @@ use webpki::EndEntityCert;
 use super::credentials::Credentials;
 use super::error::TlsError;
 use super::files::{all, private_key};
-use super::material::{roots, unusable};
+use super::material::{HTTP, provider, roots, unusable};
 use super::names::{NamePattern, NodeName};
-use super::provider::provider;
-
-/// The protocol that follows the handshake.
-const HTTP: &[u8] = b"http/1.1";
 
 /// The proven names of a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -110,22 +105,6 @@ pub fn https_client(
     client.alpn_protocols = vec![HTTP.to_vec()];
     client.resumption = Resumption::disabled();
     Ok(client)
-}
-
-/// Derives the settings of an HTTPS server from those for nodes.
-pub(super) fn server(
-    nodes: &ServerConfig,
-    clients: ClientCertVerifierBuilder,
-) -> Result<ServerConfig, VerifierBuilderError> {
-    let verifier = clients.allow_unauthenticated().build()?;
-    let provider = Arc::clone(nodes.crypto_provider());
-    let mut server = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13])
-        .expect("the provider has suites of TLS 1.3")
-        .with_client_cert_verifier(verifier)
-        .with_cert_resolver(Arc::clone(&nodes.cert_resolver));
-    server.alpn_protocols = vec![HTTP.to_vec()];
-    Ok(server)
 }
 
 fn names_in(certificate: &CertificateDer<'_>) -> Vec<String> {

@@ -17,7 +17,9 @@ use super::ALPN;
 use super::config::TlsConfig;
 use super::error::TlsError;
 use super::files::Files;
-use super::https;
+
+/// The protocol that follows the handshake of HTTPS.
+pub(super) const HTTP: &[u8] = b"http/1.1";
 
 /// One state of the files, ready for handshakes.
 pub struct Material {
@@ -63,7 +65,7 @@ impl Material {
             .allow_unknown_revocation_status();
         let client = client(config, &files, Arc::clone(&verifier), provider)?;
         let server = server(config, files, dialers.clone(), provider)?;
-        let https = https::server(&server, dialers).map_err(verifier_error(config))?;
+        let https = https_server(&server, dialers).map_err(verifier_error(config))?;
         Ok(Self {
             client: Arc::new(client),
             server: Arc::new(server),
@@ -73,6 +75,15 @@ impl Material {
             secret,
         })
     }
+}
+
+/// The provider on *ring*. It has no post-quantum key exchange.
+#[expect(
+    deprecated,
+    reason = "rustls deprecates ring only for its lack of post-quantum algorithms, and quinn and rcgen use ring here too"
+)]
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 pub(super) fn roots(
@@ -139,6 +150,22 @@ fn server(
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
     server.max_early_data_size = 0;
+    Ok(server)
+}
+
+/// Derives the settings of an HTTPS server from those for nodes.
+fn https_server(
+    nodes: &ServerConfig,
+    clients: ClientCertVerifierBuilder,
+) -> Result<ServerConfig, VerifierBuilderError> {
+    let verifier = clients.allow_unauthenticated().build()?;
+    let provider = Arc::clone(nodes.crypto_provider());
+    let mut server = ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&TLS13])
+        .expect("the provider has suites of TLS 1.3")
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(Arc::clone(&nodes.cert_resolver));
+    server.alpn_protocols = vec![HTTP.to_vec()];
     Ok(server)
 }
 

@@ -55,7 +55,6 @@ mod files;
 mod https;
 mod material;
 mod names;
-mod provider;
 
 pub use config::TlsConfig;
 pub use credentials::Credentials;

@@ -1,6 +1,7 @@
-//! Repeats attempts to connect, for the case that a packet was lost.
+//! The timing of retries: hedged connection attempts, and jitter.
 
 use std::future::{Future, poll_fn};
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::task::Poll;
 use std::time::Duration;
@@ -35,6 +36,14 @@ where
         }
         attempts.push(Box::pin(attempt()));
     }
+}
+
+/// A random duration between a half and the whole of `pause`, so that many nodes do not act at the same moment.
+pub(crate) fn jittered(pause: Duration) -> Duration {
+    // The hasher is seeded at random, and nothing more is needed here.
+    let chance = RandomState::new().hash_one(pause);
+    let half = pause / 2;
+    half + half.mul_f64(f64::from(u32::try_from(chance >> 32).unwrap_or(0)) / f64::from(u32::MAX))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::jitter::jittered;
+use crate::streams::retry::jittered;
 
 /// Tells the holder of a stream that certificates, authorities or revocations were read again since the
 /// stream was made. The stream is then replaced, so that withdrawn trust ends.

@@ -6,12 +6,12 @@ use raft_core::id::NodeId;
 use raft_core::wire::{Hello, Lane};
 use tokio::time::{sleep, timeout};
 
+use crate::connection::handshake;
 use crate::connection::{Connection, LinkError};
-use crate::contacts::Contact;
 use crate::context::Context;
-use crate::handshake;
-use crate::hedge::HEDGE_AFTER;
+use crate::context::contacts::Contact;
 use crate::streams::Established;
+use crate::streams::retry::HEDGE_AFTER;
 
 /// A stream, and the address at which it was made.
 type Reached = (Established, String);
@@ -128,7 +128,7 @@ impl Context {
                 Ok(link)
             }
             Err(error) => {
-                self.conclude(&mut link, &error).await;
+                link.conclude(&error).await;
                 Err(error)
             }
         }

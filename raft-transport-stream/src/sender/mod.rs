@@ -1,6 +1,9 @@
 //! One lane to one peer: connects when there is something to send, writes the waiting messages, and
 //! reconnects.
 
+pub(crate) mod queue;
+mod silence;
+
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,14 +14,14 @@ use raft_core::wire::{Frame, FrameKind, Lane, RefusalReason};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout, timeout_at};
 
 use crate::connection::{Connection, LinkError};
-use crate::contacts::Contact;
 use crate::context::Context;
-use crate::jitter::jittered;
-use crate::queue::{Address, Queue};
-use crate::silence::{Dial, Silence, Successor};
+use crate::context::contacts::Contact;
+use crate::sender::queue::{Address, Queue};
+use crate::sender::silence::{Dial, Silence, Successor};
+use crate::streams::retry::jittered;
 
 /// A lane of messages to one peer.
-pub(crate) struct Dialer {
+pub(crate) struct Sender {
     context: Arc<Context>,
     peer: NodeId,
     lane: Lane,
@@ -32,7 +35,7 @@ const WRITE_BYTES: usize = 1 << 20;
 /// The number of signs of life after which an unused connection is closed.
 const UNUSED_TICKS_MAX: u32 = 60;
 
-impl Dialer {
+impl Sender {
     pub(crate) fn new(context: Arc<Context>, peer: NodeId, lane: Lane, queue: Arc<Queue>) -> Self {
         Self {
             pause: context.config.backoff_min.0,
@@ -94,7 +97,7 @@ impl Dialer {
                     return Ok(());
                 }
                 Err(error) => {
-                    self.context.conclude(&mut link, &error).await;
+                    link.conclude(&error).await;
                     return Err(error);
                 }
             }

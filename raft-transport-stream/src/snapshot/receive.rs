@@ -14,7 +14,6 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::connection::{Connection, LinkError};
 use crate::context::Context;
-use crate::listener::unexpected;
 
 /// The largest number of chunks that wait for the disk.
 const CHUNKS_AHEAD: usize = 4;
@@ -127,7 +126,7 @@ impl Receiving<'_, '_> {
                 FrameKind::SnapshotEnd => Part::End,
                 FrameKind::Ping => continue,
                 FrameKind::Refusal => return Err(LinkError::RefusedByPeer(frame.refusal()?)),
-                kind => return Err(unexpected(kind)),
+                kind => return Err(LinkError::unexpected(kind)),
             };
             let over = matches!(part, Part::End);
             let busy = self.link.progress.busy();

@@ -10,8 +10,6 @@ use raft_core::wire::FrameKind;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::duplicates::Dispute;
-
 /// One [`Contact`] for each peer that was dialed, or has dialed. Bounded.
 #[derive(Debug, Default)]
 pub(crate) struct Contacts {
@@ -27,6 +25,17 @@ pub(crate) struct Contact {
     heard: Mutex<Heard>,
     /// Locked while a new address of the peer is checked.
     pub(crate) dispute: tokio::sync::Mutex<Option<Dispute>>,
+}
+
+/// A member that has answered while a different process claimed its identity.
+#[derive(Debug)]
+pub(crate) struct Dispute {
+    /// The address at which the member has answered.
+    pub(crate) address: String,
+    /// The last time that it did.
+    pub(crate) answered: Instant,
+    /// The last time that the node was told.
+    pub(crate) reported: Instant,
 }
 
 /// The last frames on the control lane from a peer to this node.

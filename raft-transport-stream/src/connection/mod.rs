@@ -1,5 +1,10 @@
 //! One connection: reads and writes frames, with deadlines.
 
+mod dial;
+mod duplicates;
+mod error;
+pub(crate) mod handshake;
+
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,14 +15,14 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use raft_core::id::GroupId;
 use raft_core::wire::{
-    Frame, FrameError, FrameKind, FrameLimits, HANDSHAKE_LIMITS, OutBuffer, Refusal, RefusalReason,
+    Frame, FrameKind, FrameLimits, HANDSHAKE_LIMITS, OutBuffer, Refusal, RefusalReason,
 };
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use crate::auth_failure::{HandshakeFailed, PeerStopped};
+pub(crate) use self::error::LinkError;
 use crate::context::Context;
-use crate::renewal::CredentialExpiry;
+use crate::streams::renewal::CredentialExpiry;
 use crate::streams::{ByteStream, Established, PeerIdentity};
 
 /// A stream of frames over any byte stream.
@@ -50,35 +55,6 @@ struct Moves {
 /// A guard. See [`Progress::busy`].
 #[derive(Debug)]
 pub(crate) struct Busy(Arc<Moves>);
-
-/// The reason why a connection ended.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum LinkError {
-    #[error("{0}")]
-    Io(#[from] io::Error),
-    #[error("the other end closed the connection")]
-    Closed,
-    #[error("the other end refused us ({0})")]
-    RefusedByPeer(Refusal),
-    /// The refusal to tell the other end.
-    #[error("refused ({0})")]
-    Refused(Refusal),
-    #[error("{0} timed out")]
-    TimedOut(&'static str),
-    #[error("another connection took its place")]
-    Replaced,
-    #[error("only newer connections are answered")]
-    Stale,
-    /// The connection is silent, and another one cannot be made.
-    #[error("{0}")]
-    Silent(Box<LinkError>),
-    #[error("certificates were read anew")]
-    Renewed,
-    #[error("this node has stopped")]
-    Stopped,
-    #[error("{0}")]
-    Snapshot(String),
-}
 
 /// The room for the next read, unless a frame announces more.
 const READ_BYTES: usize = 64 << 10;
@@ -188,6 +164,27 @@ impl<'a> Connection<'a> {
         }
     }
 
+    /// Tells the other end why the connection ends, if it is responsible, and counts refusals.
+    pub(crate) async fn conclude(&mut self, error: &LinkError) {
+        let context = self.context;
+        if let Some(text) = error.other_epoch()
+            && context.epoch_warnings.is_first(text)
+        {
+            tracing::warn!(node = %context.local.node, "another recovery epoch: {text}");
+        }
+        if let LinkError::RefusedByPeer(refusal) = error
+            && !error.is_stop()
+        {
+            context.counters.refused_by_peer(refusal);
+        }
+        if let LinkError::Io(error) = error {
+            context.counters.auth_failure(error);
+        }
+        if let Some(refusal) = error.refusal() {
+            self.refuse(context.local.group, refusal).await;
+        }
+    }
+
     /// Sends the reason and gives the other end a moment to read it. If the connection were closed with
     /// unread bytes in the receive buffer, the system would discard the reason.
     pub(crate) async fn refuse(&mut self, group: GroupId, refusal: &Refusal) {
@@ -245,79 +242,6 @@ impl Drop for Busy {
     }
 }
 
-impl LinkError {
-    /// The refusal to tell the other end, if there is one.
-    pub(crate) fn refusal(&self) -> Option<&Refusal> {
-        match self {
-            Self::Refused(refusal) => Some(refusal),
-            Self::Io(_)
-            | Self::Closed
-            | Self::RefusedByPeer(_)
-            | Self::TimedOut(_)
-            | Self::Replaced
-            | Self::Stale
-            | Self::Silent(_)
-            | Self::Renewed
-            | Self::Stopped
-            | Self::Snapshot(_) => None,
-        }
-    }
-
-    /// The text that either end gives if their recovery epochs differ.
-    pub(crate) fn other_epoch(&self) -> Option<&str> {
-        match self {
-            Self::Refused(refusal) | Self::RefusedByPeer(refusal) => {
-                (refusal.reason == RefusalReason::WrongEpoch).then_some(&refusal.text)
-            }
-            Self::Silent(error) => error.other_epoch(),
-            _ => None,
-        }
-    }
-
-    /// Whether the connection ends without a fault, only to be replaced.
-    pub(crate) fn is_renewal(&self) -> bool {
-        match self {
-            Self::RefusedByPeer(refusal) => refusal.reason == RefusalReason::Renewed,
-            other => matches!(other, Self::Renewed),
-        }
-    }
-
-    /// Whether the other end has stopped in order, and said so.
-    pub(crate) fn is_stop(&self) -> bool {
-        match self {
-            Self::RefusedByPeer(refusal) => refusal.reason == RefusalReason::Stopped,
-            Self::Io(error) => PeerStopped::is_within(error),
-            _ => false,
-        }
-    }
-
-    /// Whether the answer seems to come from another node than the one that was dialed.
-    pub(crate) fn is_of_other_node(&self) -> bool {
-        use RefusalReason::{SameNode, TimedOut, WrongCluster, WrongGroup, WrongMagic, WrongNode};
-        match self {
-            Self::Refused(refusal) | Self::RefusedByPeer(refusal) => matches!(
-                refusal.reason,
-                SameNode | TimedOut | WrongCluster | WrongGroup | WrongMagic | WrongNode
-            ),
-            other => other.is_absence(),
-        }
-    }
-
-    /// Whether the peer does not answer, in contrast to an answer that was refused.
-    pub(crate) fn is_absence(&self) -> bool {
-        match self {
-            Self::Io(error) => HandshakeFailed::within(error).is_none(),
-            Self::Closed | Self::TimedOut(_) => true,
-            Self::Silent(error) => error.is_absence(),
-            other => other.is_stop(),
-        }
-    }
-
-    pub(crate) fn refused(reason: RefusalReason, text: &str) -> Self {
-        Self::Refused(Refusal::new(reason, text))
-    }
-}
-
 impl Drop for Connection<'_> {
     /// Tells the other end that this node stops, if that is possible without waiting.
     fn drop(&mut self) {
@@ -339,21 +263,4 @@ impl Drop for Connection<'_> {
         // enough.
         let _ = stream.as_mut().poll_shutdown(&mut nobody);
     }
-}
-
-impl From<FrameError> for LinkError {
-    fn from(error: FrameError) -> Self {
-        match error {
-            FrameError::Magic { found } if is_tls(found) => {
-                let text = "the other end speaks TLS, this node speaks plain text";
-                Self::refused(RefusalReason::WrongMagic, text)
-            }
-            other => Self::Refused(Refusal::of_frame(&other)),
-        }
-    }
-}
-
-/// Whether bytes begin a TLS record: its kind (20 to 23), then its version.
-fn is_tls(bytes: [u8; 4]) -> bool {
-    matches!(bytes, [20..=23, 3, ..])
 }

@@ -7,7 +7,7 @@ use raft_core::id::GroupId;
 use tokio::time::{Instant, sleep_until};
 
 use crate::connection::{Connection, LinkError};
-use crate::contacts::Contact;
+use crate::context::contacts::Contact;
 
 /// Asks for signs of life while there are messages to send, and makes a new connection if none comes.
 ///

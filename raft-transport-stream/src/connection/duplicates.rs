@@ -8,20 +8,10 @@ use raft_core::id::NodeId;
 use raft_core::wire::{Hello, Lane, RefusalReason};
 use tokio::time::{Instant, timeout};
 
+use crate::connection::handshake;
 use crate::connection::{Connection, LinkError};
 use crate::context::Context;
-use crate::handshake;
-
-/// A member that has answered while a different process claimed its identity.
-#[derive(Debug)]
-pub(crate) struct Dispute {
-    /// The address at which the member has answered.
-    address: String,
-    /// The last time that it did.
-    answered: Instant,
-    /// The last time that the node was told.
-    reported: Instant,
-}
+use crate::context::contacts::Dispute;
 
 impl Context {
     /// Checks the address that a dialer states.

@@ -13,7 +13,6 @@ use tokio::time::timeout;
 
 use crate::connection::{Connection, LinkError};
 use crate::context::Context;
-use crate::listener::unexpected;
 
 /// The number of parts that are read ahead of the connection.
 const PARTS_AHEAD: usize = 4;
@@ -87,7 +86,7 @@ async fn stream(context: &Context, to: &Peer, snapshot: OutboundSnapshot) -> Res
         other => other,
     };
     if let Err(error) = &sent {
-        context.conclude(&mut link, error).await;
+        link.conclude(error).await;
     }
     sent
 }
@@ -239,6 +238,6 @@ fn answer_in(frame: &Frame) -> Result<Option<Answer>, LinkError> {
             let refusal = LinkError::RefusedByPeer(frame.refusal()?);
             Some(Answer::Ended(Err(refusal)))
         }
-        kind => return Err(unexpected(kind)),
+        kind => return Err(LinkError::unexpected(kind)),
     })
 }

@@ -1,5 +1,10 @@
 //! The interface between the common part of all transports and one kind of network.
 
+pub(crate) mod connection_limit;
+pub(crate) mod renewal;
+pub(crate) mod retry;
+pub(crate) mod tasks;
+
 use std::fmt;
 use std::future::Future;
 use std::io;
@@ -12,9 +17,9 @@ use raft_core::id::NodeId;
 use raft_core::wire::Lane;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::renewal::CredentialExpiry;
 use crate::stats::TransportStats;
-use crate::tasks::Tasks;
+use crate::streams::renewal::CredentialExpiry;
+use crate::streams::tasks::Tasks;
 
 /// Makes byte streams. A new kind of network needs only this.
 ///

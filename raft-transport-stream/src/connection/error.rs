@@ -1,0 +1,132 @@
+//! The reasons why a connection ends.
+
+use std::io;
+
+use raft_core::wire::{FrameError, FrameKind, Refusal, RefusalReason};
+
+use crate::auth_failure::{HandshakeFailed, PeerStopped};
+
+/// The reason why a connection ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LinkError {
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("the other end closed the connection")]
+    Closed,
+    #[error("the other end refused us ({0})")]
+    RefusedByPeer(Refusal),
+    /// The refusal to tell the other end.
+    #[error("refused ({0})")]
+    Refused(Refusal),
+    #[error("{0} timed out")]
+    TimedOut(&'static str),
+    #[error("another connection took its place")]
+    Replaced,
+    #[error("only newer connections are answered")]
+    Stale,
+    /// The connection is silent, and another one cannot be made.
+    #[error("{0}")]
+    Silent(Box<LinkError>),
+    #[error("certificates were read anew")]
+    Renewed,
+    #[error("this node has stopped")]
+    Stopped,
+    #[error("{0}")]
+    Snapshot(String),
+}
+
+impl LinkError {
+    /// The refusal to tell the other end, if there is one.
+    pub(crate) fn refusal(&self) -> Option<&Refusal> {
+        match self {
+            Self::Refused(refusal) => Some(refusal),
+            Self::Io(_)
+            | Self::Closed
+            | Self::RefusedByPeer(_)
+            | Self::TimedOut(_)
+            | Self::Replaced
+            | Self::Stale
+            | Self::Silent(_)
+            | Self::Renewed
+            | Self::Stopped
+            | Self::Snapshot(_) => None,
+        }
+    }
+
+    /// The text that either end gives if their recovery epochs differ.
+    pub(crate) fn other_epoch(&self) -> Option<&str> {
+        match self {
+            Self::Refused(refusal) | Self::RefusedByPeer(refusal) => {
+                (refusal.reason == RefusalReason::WrongEpoch).then_some(&refusal.text)
+            }
+            Self::Silent(error) => error.other_epoch(),
+            _ => None,
+        }
+    }
+
+    /// Whether the connection ends without a fault, only to be replaced.
+    pub(crate) fn is_renewal(&self) -> bool {
+        match self {
+            Self::RefusedByPeer(refusal) => refusal.reason == RefusalReason::Renewed,
+            other => matches!(other, Self::Renewed),
+        }
+    }
+
+    /// Whether the other end has stopped in order, and said so.
+    pub(crate) fn is_stop(&self) -> bool {
+        match self {
+            Self::RefusedByPeer(refusal) => refusal.reason == RefusalReason::Stopped,
+            Self::Io(error) => PeerStopped::is_within(error),
+            _ => false,
+        }
+    }
+
+    /// Whether the answer seems to come from another node than the one that was dialed.
+    pub(crate) fn is_of_other_node(&self) -> bool {
+        use RefusalReason::{SameNode, TimedOut, WrongCluster, WrongGroup, WrongMagic, WrongNode};
+        match self {
+            Self::Refused(refusal) | Self::RefusedByPeer(refusal) => matches!(
+                refusal.reason,
+                SameNode | TimedOut | WrongCluster | WrongGroup | WrongMagic | WrongNode
+            ),
+            other => other.is_absence(),
+        }
+    }
+
+    /// Whether the peer does not answer, in contrast to an answer that was refused.
+    pub(crate) fn is_absence(&self) -> bool {
+        match self {
+            Self::Io(error) => HandshakeFailed::within(error).is_none(),
+            Self::Closed | Self::TimedOut(_) => true,
+            Self::Silent(error) => error.is_absence(),
+            other => other.is_stop(),
+        }
+    }
+
+    /// The error for a frame that may not come now.
+    pub(crate) fn unexpected(kind: FrameKind) -> Self {
+        let text = format!("a frame of kind {kind:?} is not expected here");
+        Self::refused(RefusalReason::Malformed, &text)
+    }
+
+    pub(crate) fn refused(reason: RefusalReason, text: &str) -> Self {
+        Self::Refused(Refusal::new(reason, text))
+    }
+}
+
+impl From<FrameError> for LinkError {
+    fn from(error: FrameError) -> Self {
+        match error {
+            FrameError::Magic { found } if is_tls(found) => {
+                let text = "the other end speaks TLS, this node speaks plain text";
+                Self::refused(RefusalReason::WrongMagic, text)
+            }
+            other => Self::Refused(Refusal::of_frame(&other)),
+        }
+    }
+}
+
+/// Whether bytes begin a TLS record: its kind (20 to 23), then its version.
+fn is_tls(bytes: [u8; 4]) -> bool {
+    matches!(bytes, [20..=23, 3, ..])
+}

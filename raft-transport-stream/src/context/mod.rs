@@ -1,0 +1,73 @@
+//! The state that all tasks of a started transport share.
+
+pub(crate) mod contacts;
+pub(crate) mod snapshot_rate;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use raft_core::Identity;
+use raft_core::membership::Peer;
+use raft_core::transport::Inbox;
+
+use crate::config::TransportConfig;
+use crate::context::contacts::Contacts;
+use crate::context::snapshot_rate::SnapshotStreams;
+use crate::stats::Counters;
+use crate::streams::Streams;
+use crate::streams::tasks::Tasks;
+
+/// Settings, identity, streams, inbox and counters.
+#[derive(Debug)]
+pub(crate) struct Context {
+    pub(crate) config: TransportConfig,
+    pub(crate) local: Identity,
+    /// The source of connections.
+    pub(crate) streams: Arc<dyn Streams>,
+    pub(crate) contacts: Contacts,
+    pub(crate) inbox: Inbox,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) tasks: Tasks,
+    pub(crate) snapshots: SnapshotStreams,
+    pub(crate) epoch_warnings: EpochWarnings,
+}
+
+impl Context {
+    /// The address of `peer` in the membership, or else the one that it has stated itself.
+    pub(crate) fn address_of(&self, peer: &Peer) -> Option<String> {
+        if peer.address.is_empty() {
+            self.contacts.address(peer.id)
+        } else {
+            Some(peer.address.clone())
+        }
+    }
+}
+
+/// The warnings about nodes of a different recovery epoch. Each is logged once, although those nodes keep dialing.
+#[derive(Debug, Default)]
+pub(crate) struct EpochWarnings(Mutex<BTreeSet<String>>);
+
+/// The texts may come from the other end, so their number is limited. Further ones are not logged.
+const WARNINGS_MAX: usize = 64;
+
+impl EpochWarnings {
+    /// Whether this text is new. Both ends use the same text about the same two nodes.
+    pub(crate) fn is_first(&self, text: &str) -> bool {
+        let mut given = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        given.len() < WARNINGS_MAX && given.insert(text.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_warning_is_given_once_and_a_stranger_cannot_fill_the_log() {
+        let warnings = EpochWarnings::default();
+        assert!(warnings.is_first("0"));
+        assert!(!warnings.is_first("0"));
+        let given = (1..1000).filter(|number| warnings.is_first(&number.to_string()));
+        assert_eq!(given.count(), WARNINGS_MAX - 1);
+    }
+}
