@@ -14,10 +14,10 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::address::Address;
+use crate::kinds::{StoreKind, TransportKind};
 use crate::sections::{RedbSection, RocksdbSection, TlsSection, WalSection};
 use crate::store::{OpenError, StoreConfig};
-use crate::transport::{BindError, bind};
-use crate::words::{StoreKind, TransportKind};
+use crate::transport::{BindError, TransportSettings, bind};
 
 /// The backends of one node, and how they and the node behave.
 ///
@@ -104,7 +104,12 @@ impl BackendConfig {
     /// # Errors
     /// [`BindError`] if the address or a certificate cannot be used.
     pub fn bind_transport(&self) -> Result<Box<dyn Transport>, BindError> {
-        bind(self)
+        bind(&TransportSettings {
+            transport: self.transport,
+            listen: &self.listen,
+            network: &self.network,
+            tls: self.tls.as_ref(),
+        })
     }
 
     /// The node's certificate, for other servers of the same program, such as one for HTTPS. `None` if there is no

@@ -43,14 +43,6 @@ impl Address {
     }
 }
 
-/// The present word for a transport that may be named by its former word.
-pub(crate) fn transport_word(word: &str) -> &str {
-    match word {
-        "tcp+tls" => TransportKind::Tls.as_str(),
-        other => other,
-    }
-}
-
 #[cfg(test)]
 #[expect(deprecated, reason = "the former names are tested")]
 mod tests {

@@ -58,20 +58,20 @@
 mod address;
 mod config;
 mod deprecated;
+mod kinds;
 mod sections;
 mod store;
 #[cfg(feature = "toml")]
 mod toml_file;
 mod transport;
-mod words;
 
 pub use address::{Address, InvalidAddress};
 pub use config::BackendConfig;
+pub use kinds::{NotCompiled, StoreKind, TransportKind, UnknownWord};
 pub use sections::{RedbSection, RocksdbSection, TlsSection, WalSection};
 pub use store::{OpenError, StoreConfig};
 #[cfg(feature = "toml")]
 pub use toml_file::{TomlError, from_toml, read_toml};
 pub use transport::BindError;
-pub use words::{NotCompiled, StoreKind, TransportKind, UnknownWord};
 
 pub use raft_transport_stream::TransportConfig;

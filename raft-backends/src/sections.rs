@@ -40,7 +40,7 @@ mod absent {
     use serde::de::{Deserialize, Deserializer, Error as _};
     use serde::{Serialize, Serializer};
 
-    use crate::words::NotCompiled;
+    use crate::kinds::NotCompiled;
 
     macro_rules! absent {
         ($($(#[$condition:meta])* $name:ident, $word:literal;)*) => {$(

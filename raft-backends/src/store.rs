@@ -6,8 +6,8 @@ use raft_core::id::GroupId;
 use raft_core::memory::MemoryStores;
 use raft_core::store::{ReadOnlyStores, StoreError, Stores};
 
+use crate::kinds::{NotCompiled, StoreKind};
 use crate::sections::{RedbSection, RocksdbSection, WalSection};
-use crate::words::{NotCompiled, StoreKind};
 
 /// The kind of a node's store, and its directory. For tools that work on the directory of a stopped node; a
 /// node itself opens its stores by [`BackendConfig::open_stores`](crate::BackendConfig::open_stores).

@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
 use raft_core::transport::Transport;
+use raft_transport_stream::TransportConfig;
 #[cfg(any(feature = "tls", feature = "quic"))]
 use raft_transport_stream::tls::Credentials;
 
 use crate::address::Address;
-use crate::config::BackendConfig;
-use crate::words::{NotCompiled, TransportKind};
+use crate::kinds::{NotCompiled, TransportKind};
+use crate::sections::TlsSection;
 
 /// The reason why a transport was not bound.
 #[derive(Debug, thiserror::Error)]
@@ -47,8 +48,20 @@ pub enum BindError {
     NotCompiled(#[from] NotCompiled),
 }
 
-/// See [`BackendConfig::bind_transport`].
-pub(crate) fn bind(config: &BackendConfig) -> Result<Box<dyn Transport>, BindError> {
+/// The part of a configuration that concerns the transport.
+#[cfg_attr(
+    not(any(feature = "tls", feature = "quic")),
+    expect(dead_code, reason = "no secure transport is compiled")
+)]
+pub(crate) struct TransportSettings<'a> {
+    pub(crate) transport: TransportKind,
+    pub(crate) listen: &'a Address,
+    pub(crate) network: &'a TransportConfig,
+    pub(crate) tls: Option<&'a TlsSection>,
+}
+
+/// Binds the address where the node listens for the others.
+pub(crate) fn bind(config: &TransportSettings<'_>) -> Result<Box<dyn Transport>, BindError> {
     match config.transport {
         #[cfg(feature = "tls")]
         TransportKind::Tls => {
@@ -72,9 +85,9 @@ pub(crate) fn bind(config: &BackendConfig) -> Result<Box<dyn Transport>, BindErr
 }
 
 #[cfg(any(feature = "tls", feature = "quic"))]
-fn certificates(config: &BackendConfig) -> Result<crate::TlsSection, BindError> {
+fn certificates(config: &TransportSettings<'_>) -> Result<TlsSection, BindError> {
     let missing = BindError::NoCertificates(config.transport);
-    let tls = config.tls.clone().ok_or(missing)?;
+    let tls = config.tls.cloned().ok_or(missing)?;
     // The transport reads the files again, and names one that cannot be used.
     let validity = Credentials::load(tls.clone()).ok();
     let validity = validity.and_then(|credentials| credentials.validity());
@@ -93,8 +106,8 @@ const DAY_SECONDS: u64 = 24 * 60 * 60;
 
 #[cfg(any(feature = "tcp", feature = "quic"))]
 fn boxed<T: Transport>(
-    config: &BackendConfig,
-    bind: impl FnOnce(&str, crate::TransportConfig) -> io::Result<T>,
+    config: &TransportSettings<'_>,
+    bind: impl FnOnce(&str, TransportConfig) -> io::Result<T>,
 ) -> Result<Box<dyn Transport>, BindError> {
     match bind(config.listen.as_str(), config.network.clone()) {
         Ok(transport) => Ok(Box::new(transport)),

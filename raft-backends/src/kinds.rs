@@ -177,7 +177,8 @@ impl FromStr for TransportKind {
     type Err = UnknownWord;
 
     fn from_str(word: &str) -> Result<Self, UnknownWord> {
-        let word = crate::deprecated::transport_word(word);
+        // `tcp+tls` is the former name of `tls`.
+        let word = if word == "tcp+tls" { "tls" } else { word };
         Ok(find(&Self::ALL, "transport", word)?.compiled()?)
     }
 }
