@@ -17,7 +17,6 @@ use tokio::time::timeout;
 use super::backend::Endpoint;
 use super::make;
 use super::receiving::Shelf;
-use super::running::Patience;
 use super::sending::Source;
 
 /// The settings of a node that is to be started.
@@ -525,4 +524,19 @@ fn brief(message: &Message) -> String {
     let (kind, bytes) = (message.body.name(), message.bytes());
     let (from, to, term) = (message.from, message.to, message.term);
     format!("{kind} of {bytes} bytes from node {from} to node {to} in term {term}")
+}
+
+/// The time limit for each expected event.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Patience(pub(super) Duration);
+
+impl Patience {
+    /// Waits for `event`. Panics if it takes too long.
+    #[expect(clippy::panic, reason = "a property that fails panics")]
+    pub(super) async fn wait<T>(self, event: impl Future<Output = T>, what: &str) -> T {
+        match timeout(self.0, event).await {
+            Ok(value) => value,
+            Err(_) => panic!("waited for {:?}, in vain: {what}", self.0),
+        }
+    }
 }

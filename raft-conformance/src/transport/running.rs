@@ -1,24 +1,16 @@
 //! Runs a property, with a runtime, a backend, and a time limit.
 
-use std::future::Future;
-use std::time::Duration;
-
 use raft_core::id::NodeId;
 use tokio::runtime::{Builder, Runtime};
-use tokio::time::timeout;
 
 use super::backend::{Delivery, Heal, TransportBackend, Verdict};
-use super::endpoint::{End, Ledger, Setup};
+use super::endpoint::{End, Ledger, Patience, Setup};
 
 /// The nodes and the backend of a property.
 pub(super) struct Net<'a> {
     backend: &'a mut dyn TransportBackend,
     ledger: Ledger,
 }
-
-/// The time limit for each expected event.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Patience(Duration);
 
 /// A runtime whose drop does not wait for threads that a failed property has left behind.
 struct Running(Option<Runtime>);
@@ -112,17 +104,6 @@ impl Net<'_> {
     /// Creates a transport without starting it.
     pub(super) fn unstarted(&mut self, node: u64) -> super::Endpoint {
         self.backend.open(super::make::identity(node), None)
-    }
-}
-
-impl Patience {
-    /// Waits for `event`. Panics if it takes too long.
-    #[expect(clippy::panic, reason = "a property that fails panics")]
-    pub(super) async fn wait<T>(self, event: impl Future<Output = T>, what: &str) -> T {
-        match timeout(self.0, event).await {
-            Ok(value) => value,
-            Err(_) => panic!("waited for {:?}, in vain: {what}", self.0),
-        }
     }
 }
 

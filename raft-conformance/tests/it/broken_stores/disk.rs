@@ -59,8 +59,8 @@ found! {
 #[test]
 fn every_property_of_the_disk_has_its_broken_store() {
     let suites = [
-        include_str!("../../../src/disk/failing.rs"),
-        include_str!("../../../src/disk/power.rs"),
+        include_str!("../../../src/store/disk/failing.rs"),
+        include_str!("../../../src/store/disk/power.rs"),
     ];
     let properties: BTreeSet<&str> = suites
         .iter()

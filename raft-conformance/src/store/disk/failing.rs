@@ -5,10 +5,10 @@ use std::path::Path;
 use rand_core::SeedableRng;
 use rand_pcg::Pcg64;
 
-use super::super::history::below;
-use super::super::kill::Order;
 use super::Open;
 use super::child::{Bench, Errno, Failure, Fault, Run, Way, work};
+use crate::store::history::below;
+use crate::store::kill::Order;
 
 /// One call fails with an input/output error, and all others succeed.
 pub fn a_disk_that_fails_once_loses_nothing<D: AsRef<Path>>(

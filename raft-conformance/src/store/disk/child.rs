@@ -11,13 +11,13 @@ use std::{panic, thread};
 
 use raft_core::store::{StableKey, StoreError, Stores};
 
-use super::super::entries_after;
-use super::super::history::{Call, History, State};
-use super::super::kill::Order;
 use super::Open;
 use super::image::Disk;
 use super::script::{Script, Told};
 use super::trace::{Record, parse};
+use crate::store::entries_after;
+use crate::store::history::{Call, History, State};
+use crate::store::kill::Order;
 
 /// Starts the children.
 pub(super) struct Bench {

@@ -3,7 +3,7 @@
 use rand_core::SeedableRng;
 use rand_pcg::Pcg64;
 
-use super::super::history::{Call, History, State, Step};
+use crate::store::history::{Call, History, State, Step};
 
 /// Calls on new stores that follow from a seed.
 pub(super) struct Script {

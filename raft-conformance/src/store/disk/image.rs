@@ -5,9 +5,9 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use super::super::medium::{Crash, Files, Medium, MediumFile, SECTOR_BYTES};
 use super::script::Told;
 use super::trace::Record;
+use crate::store::medium::{Crash, Files, Medium, MediumFile, SECTOR_BYTES};
 
 /// Files and folders on a [`Medium`]. Each has a file there, named after its number. The file of a folder
 /// stores the changes of its names, one in each sector, and is synced when the folder is. So a loss of

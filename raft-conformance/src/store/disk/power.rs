@@ -3,13 +3,13 @@
 use std::fmt;
 use std::path::Path;
 
-use super::super::history::History;
-use super::super::kill::Order;
-use super::super::medium::Crash;
 use super::child::{Bench, work};
 use super::failing::assert_healthy;
 use super::image::Disk;
 use super::{EVERY_CALL, Open};
+use crate::store::history::History;
+use crate::store::kill::Order;
+use crate::store::medium::Crash;
 
 /// Bytes and names that were not synced are lost, kept, torn, or kept in part.
 pub fn a_loss_of_power_at_any_call_leaves_what_was_acknowledged<D: AsRef<Path>>(

@@ -1,0 +1,52 @@
+//! The suites for stores. The crate's root exports each of them.
+
+mod calls;
+#[cfg(target_os = "linux")]
+pub mod cost;
+pub mod crash;
+#[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+pub mod disk;
+pub mod faults;
+pub mod files;
+mod history;
+pub mod kill;
+pub mod kill_snapshots;
+pub mod log;
+mod make;
+pub mod medium;
+pub mod model;
+pub mod reading;
+pub mod snapshot;
+pub mod snapshot_files;
+pub mod stable;
+
+pub use make::{command, directory, entries_after, sized, store_snapshot};
+
+use raft_core::store::Stores;
+
+/// The stores to test.
+pub trait Backend {
+    /// Opens the stores. They are empty at the first opening, and later contain everything that was made
+    /// durable. All stores of an earlier opening are dropped before this is called.
+    fn open(&mut self) -> Stores;
+
+    /// The number of entries in the test of a long log, at least ten. A fast store needs a few seconds for
+    /// the default of a million; return less for a slow one.
+    fn long_log_entries(&self) -> usize {
+        1_000_000
+    }
+}
+
+/// Makes one `#[test]` for each property.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! conformance_tests {
+    ($suite:ident, $backend:expr, [$($property:ident,)*]) => {
+        $(
+            #[test]
+            fn $property() {
+                $crate::$suite::$property(&mut $backend);
+            }
+        )*
+    };
+}
