@@ -1,23 +1,23 @@
 //! The open database, which the log store, the stable store and the readers share.
 
 use std::fmt;
+use std::ops::Range;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
+use raft_core::entry::{Entry, LogOutline};
+use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     DirectoryLock, LogBounds, StoreError, SyncCounter, SyncMark, Watermark, WatermarkRecord,
-    check_ends,
+    WriteBuffer,
 };
-use redb::{
-    Durability, ReadTransaction, ReadableDatabase, ReadableTableMetadata, StorageBackend,
-    WriteTransaction,
-};
+use raft_storage_common::{Engine, StableUpdate};
+use redb::{Durability, ReadTransaction, ReadableDatabase, StorageBackend};
 
 use crate::config::RedbConfig;
 use crate::error::{Failure, guarded};
-use crate::layout::{ENTRIES, GROUP, RECORDS, RecordsTable, VERSION};
-use crate::reader::read_entry;
+use crate::tables::{self, ENTRIES, GROUP, RECORDS, VERSION};
 use crate::verified::Verified;
 
 /// An open, verified database.
@@ -26,8 +26,6 @@ pub(crate) struct Database {
     redb: redb::Database,
     /// Used only by the thread that commits.
     commits: Mutex<SyncCounter>,
-    /// New stable records in their encoded form, which the next commit writes.
-    with_log: Mutex<Option<Vec<u8>>>,
     _lock: DirectoryLock,
 }
 
@@ -77,7 +75,6 @@ impl Database {
             place,
             redb,
             commits: Mutex::new(commits),
-            with_log: Mutex::default(),
             _lock: lock,
         })
     }
@@ -88,68 +85,14 @@ impl Database {
         commits.watch(path)
     }
 
-    /// The database's file, for errors.
-    pub(crate) fn place(&self) -> &str {
-        &self.place
-    }
-
     /// Reads from one consistent state, the latest commit.
-    pub(crate) fn read<T>(
+    fn view<T>(
         &self,
         operation: &'static str,
         read: impl FnOnce(&ReadTransaction, &str) -> Result<T, Failure>,
     ) -> Result<T, StoreError> {
         guarded(&self.place, operation, || {
             read(&self.redb.begin_read()?, &self.place)
-        })
-    }
-
-    /// Makes new stable records durable with the next commit.
-    pub(crate) fn set_with_log(&self, sealed: Vec<u8>) {
-        *self.with_log() = Some(sealed);
-    }
-
-    /// Commits the new stable records, if there are any.
-    pub(crate) fn commit_with_log(&self, operation: &'static str) -> Result<(), StoreError> {
-        if self.with_log().is_none() {
-            return Ok(());
-        }
-        let change = Change {
-            apply: &|_, _| Ok(()),
-            mark: SyncMark::default(),
-        };
-        self.commit(operation, &change)
-    }
-
-    fn with_log(&self) -> MutexGuard<'_, Option<Vec<u8>>> {
-        self.with_log.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Commits a change durably, by one transaction with one sync, then raises the watermark.
-    pub(crate) fn commit(
-        &self,
-        operation: &'static str,
-        change: &Change<'_>,
-    ) -> Result<(), StoreError> {
-        // A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing
-        // more.
-        let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
-        let with_log = self.with_log().take();
-        commits.commit(operation, change.mark, |number| {
-            guarded(&self.place, operation, || {
-                let mut transaction = self.redb.begin_write()?;
-                transaction.set_durability(Durability::Immediate)?;
-                let mut table = transaction.open_table(RECORDS)?;
-                (change.apply)(&transaction, &mut table)?;
-                if let Some(stable) = &with_log {
-                    table.insert(records::stable_name(GROUP).as_str(), stable.as_slice())?;
-                }
-                let store = records::encode_store(VERSION, number);
-                table.insert(records::STORE, store.as_slice())?;
-                drop(table);
-                transaction.commit()?;
-                Ok(())
-            })
         })
     }
 
@@ -169,21 +112,75 @@ pub(crate) fn open_checked(
     guarded(place, "open", || {
         let redb = open_verified(place, backend, config)?;
         let transaction = redb.begin_read()?;
-        let store = record(&transaction, place, records::STORE)?;
+        let store = tables::record(&transaction, place, records::STORE)?;
         let commits = records::decode_store(place, VERSION, &store)?;
-        let bounds = bounds(&transaction, place)?;
-        cross_check(&transaction, place, bounds)?;
+        let bounds = tables::bounds(&transaction, place)?;
+        tables::cross_check(&transaction, place, bounds)?;
         drop(transaction);
         Ok((redb, commits, bounds))
     })
 }
 
-/// The content of one commit.
-pub(crate) struct Change<'a> {
-    /// Writes to the tables. That of the records is open.
-    pub(crate) apply: &'a dyn Fn(&WriteTransaction, &mut RecordsTable<'_>) -> Result<(), Failure>,
-    /// The mark for the watermark.
-    pub(crate) mark: SyncMark,
+impl Engine for Database {
+    fn place(&self) -> &str {
+        &self.place
+    }
+
+    fn group(&self) -> GroupId {
+        GROUP
+    }
+
+    fn load(&self) -> Result<(LogBounds, StableRecords), StoreError> {
+        let bounds = self.view("read the bounds", tables::bounds)?;
+        Ok((
+            bounds,
+            self.view("read the stable records", tables::stable_records)?,
+        ))
+    }
+
+    /// Commits one transaction, then raises the watermark.
+    fn commit(
+        &self,
+        operation: &'static str,
+        log: Option<&WriteBuffer>,
+        stable: Option<StableUpdate>,
+    ) -> Result<(), StoreError> {
+        let mark = SyncMark {
+            last: log.map(|log| log.bounds().last),
+            sync_floor: log.is_some_and(WriteBuffer::purges),
+        };
+        // A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing
+        // more.
+        let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+        commits.commit(operation, mark, |number| {
+            guarded(&self.place, operation, || {
+                let mut transaction = self.redb.begin_write()?;
+                transaction.set_durability(Durability::Immediate)?;
+                let mut table = transaction.open_table(RECORDS)?;
+                if let Some(log) = log {
+                    tables::write_log(&transaction, &mut table, log)?;
+                }
+                if let Some((_, stable)) = &stable {
+                    table.insert(records::stable_name(GROUP).as_str(), stable.as_slice())?;
+                }
+                let store = records::encode_store(VERSION, number);
+                table.insert(records::STORE, store.as_slice())?;
+                drop(table);
+                transaction.commit()?;
+                Ok(())
+            })
+        })
+    }
+
+    fn read(&self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
+        self.view("read entries", |transaction, place| {
+            tables::read_range(transaction, place, range, bytes_max)
+        })
+    }
+
+    fn outline(&self) -> Result<LogOutline, StoreError> {
+        self.view("read entries", tables::outline)
+    }
 }
 
 impl fmt::Debug for Database {
@@ -192,28 +189,6 @@ impl fmt::Debug for Database {
             .field("place", &self.place)
             .finish_non_exhaustive()
     }
-}
-
-/// The value of a record, with its checksum. Every record is written when the database is created.
-fn record(transaction: &ReadTransaction, place: &str, name: &str) -> Result<Vec<u8>, Failure> {
-    let table = transaction.open_table(RECORDS)?;
-    let value = records::present(place, name, table.get(name)?)?;
-    Ok(value.value().to_vec())
-}
-
-/// The bounds of the log.
-pub(crate) fn bounds(transaction: &ReadTransaction, place: &str) -> Result<LogBounds, Failure> {
-    let sealed = record(transaction, place, &records::log_name(GROUP))?;
-    Ok(records::decode_log(place, GROUP, &sealed)?)
-}
-
-/// The stable records.
-pub(crate) fn stable_records(
-    transaction: &ReadTransaction,
-    place: &str,
-) -> Result<StableRecords, Failure> {
-    let sealed = record(transaction, place, &records::stable_name(GROUP))?;
-    Ok(records::decode_stable(place, GROUP, &sealed)?)
 }
 
 pub(crate) fn builder(config: &RedbConfig) -> redb::Builder {
@@ -235,29 +210,4 @@ fn open_verified(
     Ok(builder(config)
         .set_check_integrity_on_open(true)
         .create_with_backend(Verified::new(backend))?)
-}
-
-/// Checks that the table holds exactly the entries between the bounds. Only the first and the last one are
-/// read here; the node reads the others when it starts.
-fn cross_check(
-    transaction: &ReadTransaction,
-    place: &str,
-    bounds: LogBounds,
-) -> Result<(), Failure> {
-    let entries = transaction.open_table(ENTRIES)?;
-    let range = bounds.range();
-    let expected = bounds.last.id.index.distance_from(bounds.purged.id.index);
-    let name = records::log_name(GROUP);
-    if entries.len()? != expected || range.start > bounds.last.id.index.next() {
-        let detail = format!(
-            "the log lies after {} and through {}, the table has {} entries",
-            bounds.purged,
-            bounds.last,
-            entries.len()?
-        );
-        return Err(StoreError::damaged(place, name, &detail).into());
-    }
-    check_ends(place, &name, &bounds, |index| {
-        read_entry(&entries, place, index)
-    })
 }

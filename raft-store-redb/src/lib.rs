@@ -95,13 +95,9 @@ mod config;
 mod database;
 mod deprecated;
 mod error;
-mod layout;
-mod log;
 mod open;
-mod read_only;
-mod reader;
-mod rebuild;
-mod stable;
+mod overlay;
+mod tables;
 mod verified;
 
 #[cfg(test)]
@@ -109,6 +105,4 @@ mod tests;
 
 pub use config::RedbConfig;
 pub use deprecated::*;
-pub use open::{compact, open, open_with};
-pub use read_only::open_read_only;
-pub use rebuild::{open_or_rebuild, rebuild};
+pub use open::{compact, open, open_or_rebuild, open_read_only, open_with, rebuild};

@@ -1,14 +1,18 @@
-//! One group's part of the log, which its log store and its stable store share.
+//! One group's part of the log, on which its log store and its stable store run.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use raft_core::entry::Entry;
-use raft_core::id::{ChainLink, GroupId, LogIndex};
-use raft_core::store::records::{self, StableRecords};
+use arc_swap::ArcSwap;
+use raft_core::entry::{Entry, LogOutline};
+use raft_core::id::{GroupId, LogIndex};
+use raft_core::store::records::StableRecords;
 use raft_core::store::{LogBounds, LogReader, StoreError, WriteBuffer};
+use raft_storage_common::{Engine, StableUpdate, upgrade};
 
 use crate::draft::Draft;
-use crate::reader::WalReader;
+use crate::reader::{SpanReader, read_changing};
+use crate::state::GroupLog;
 use crate::wal::Wal;
 
 /// A group of an open log.
@@ -16,77 +20,91 @@ use crate::wal::Wal;
 pub(crate) struct Group {
     wal: Arc<Wal>,
     id: GroupId,
-    /// New stable records and their encoded form, which the next commit makes durable.
-    with_log: Mutex<Option<(StableRecords, Vec<u8>)>>,
+    /// The outline that the opening has made. Empty once it was taken, or the log has changed.
+    outline: Mutex<LogOutline>,
+}
+
+/// Takes no lock. Between two calls it keeps the open file and the frames that it has read last.
+#[derive(Debug)]
+struct GroupReader {
+    wal: Weak<Wal>,
+    log: Arc<ArcSwap<GroupLog>>,
+    spans: SpanReader,
 }
 
 impl Group {
+    /// The group `id`, which is in the log.
     pub(crate) fn new(wal: Arc<Wal>, id: GroupId) -> Self {
-        let with_log = Mutex::default();
-        Self { wal, id, with_log }
+        let outline = Mutex::new(wal.take_outline(id));
+        Self { wal, id, outline }
     }
 
-    /// The log's directory, for errors.
-    pub(crate) fn place(&self) -> &str {
+    fn take_outline(&self) -> LogOutline {
+        std::mem::take(&mut self.outline.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn group_reader(&self) -> GroupReader {
+        GroupReader {
+            wal: Arc::downgrade(&self.wal),
+            log: self.wal.look(self.id, |group| Arc::clone(&group.published)),
+            spans: SpanReader::new(self.id),
+        }
+    }
+}
+
+impl Engine for Group {
+    fn place(&self) -> &str {
         self.wal.place()
     }
 
-    /// The bounds of the log.
-    pub(crate) fn bounds(&self) -> LogBounds {
-        self.wal.look(self.id, |group| group.log.bounds)
+    fn group(&self) -> GroupId {
+        self.id
     }
 
-    /// The stable records.
-    pub(crate) fn stable(&self) -> StableRecords {
-        self.wal.look(self.id, |group| group.stable.clone())
+    fn load(&self) -> Result<(LogBounds, StableRecords), StoreError> {
+        Ok(self
+            .wal
+            .look(self.id, |group| (group.log.bounds, group.stable.clone())))
     }
 
-    /// Makes the calls of a log store durable, and the stable records that were set with them.
-    pub(crate) fn commit_log(&self, unsynced: &WriteBuffer) -> Result<(), StoreError> {
-        const OPERATION: &str = "sync the log";
-        if unsynced.is_empty() {
-            return self.commit_stable(OPERATION);
-        }
+    fn commit(
+        &self,
+        operation: &'static str,
+        log: Option<&WriteBuffer>,
+        stable: Option<StableUpdate>,
+    ) -> Result<(), StoreError> {
         let mut draft = Draft::new(self.id);
-        if let Some(stable) = self.with_log().take() {
+        if let Some(stable) = stable {
             draft.set_stable(self.place(), stable)?;
         }
-        let entries: Vec<&Entry> = unsynced.entries().collect();
-        draft.set_log(self.place(), unsynced.bounds(), &entries)?;
-        draft.purges = unsynced.purges();
-        self.wal.commit(OPERATION, draft)
-    }
-
-    /// Makes new stable records durable with the next commit.
-    pub(crate) fn set_with_log(&self, stable: StableRecords) -> Result<(), StoreError> {
-        let sealed = records::encode_stable(self.place(), self.id, &stable)?;
-        *self.with_log() = Some((stable, sealed));
-        Ok(())
-    }
-
-    /// Commits the new stable records, if there are any.
-    pub(crate) fn commit_stable(&self, operation: &'static str) -> Result<(), StoreError> {
-        let Some(stable) = self.with_log().take() else {
-            return Ok(());
-        };
-        let mut draft = Draft::new(self.id);
-        draft.set_stable(self.place(), stable)?;
+        if let Some(log) = log {
+            drop(self.take_outline());
+            let entries: Vec<&Entry> = log.entries().collect();
+            draft.set_log(self.place(), log.bounds(), &entries)?;
+            draft.purges = log.purges();
+        }
         self.wal.commit(operation, draft)
     }
 
-    /// The link of a durable entry.
-    pub(crate) fn link(&self, index: LogIndex) -> Result<ChainLink, StoreError> {
-        let found = self.reader().read(index..index.next(), 1)?;
-        let missing = || self.bounds().missing(index, self.place());
-        found.first().map(Entry::link).ok_or_else(missing)
+    fn read(&self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
+        self.group_reader().read(range, bytes_max)
     }
 
-    /// A reader for another thread.
-    pub(crate) fn reader(&self) -> WalReader {
-        WalReader::new(&self.wal, self.id)
+    fn outline(&self) -> Result<LogOutline, StoreError> {
+        Ok(self.take_outline())
     }
 
-    fn with_log(&self) -> MutexGuard<'_, Option<(StableRecords, Vec<u8>)>> {
-        self.with_log.lock().unwrap_or_else(PoisonError::into_inner)
+    fn reader(self: &Arc<Self>) -> Box<dyn LogReader> {
+        Box::new(self.group_reader())
+    }
+}
+
+impl LogReader for GroupReader {
+    fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
+        let wal = upgrade(&self.wal)?;
+        let log = || self.log.load_full();
+        let read = read_changing(wal.directory(), &mut self.spans, log, range, bytes_max);
+        self.spans.rest();
+        read
     }
 }

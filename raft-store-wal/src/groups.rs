@@ -7,17 +7,16 @@ use std::{fmt, fs};
 
 use raft_core::id::GroupId;
 use raft_core::internal::{WriteSize, with_reserve};
-use raft_core::store::records::StableRecords;
+use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     DirectoryLock, FileSnapshotStore, SnapshotStore, StoreError, Stores, sync_directory,
 };
+use raft_storage_common::{exists, stores};
 
 use crate::config::WalConfig;
+use crate::directory::{open_log, snapshots_of};
 use crate::draft::Draft;
 use crate::group::Group;
-use crate::log::WalLog;
-use crate::open::{self, Paths, exists};
-use crate::stable::WalStable;
 use crate::state::FIRST_GROUP;
 use crate::wal::Wal;
 
@@ -56,7 +55,7 @@ pub fn open_groups(
     config: &WalConfig,
 ) -> Result<WalGroups, StoreError> {
     let directory = directory.as_ref();
-    let open = || open::open_log(directory, config);
+    let open = || open_log(directory, config);
     Ok(WalGroups {
         wal: Arc::new(with_reserve(directory, WriteSize::Small, open)?),
         directory: directory.to_path_buf(),
@@ -73,7 +72,7 @@ impl WalGroups {
     pub fn open(&self, group: GroupId) -> Result<Stores, StoreError> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         self.check_closed(&open, group)?;
-        let snapshots = Paths::new(&self.directory).snapshots_of(group);
+        let snapshots = snapshots_of(&self.directory, group);
         let snapshots = FileSnapshotStore::open(&snapshots)?.within(&self.directory);
         let is_new = !self.wal.holds(group);
         if is_new && !snapshots.list()?.is_empty() {
@@ -82,19 +81,17 @@ impl WalGroups {
             let record = format!("group {group}");
             return Err(StoreError::damaged(self.wal.place(), record, &detail));
         }
-        let shared = Arc::new(Group::new(Arc::clone(&self.wal), group));
         if is_new {
             // From now on it is known that the group was here.
-            shared.set_with_log(StableRecords::new())?;
-            shared.commit_stable("create a group")?;
+            let (place, stable) = (self.wal.place(), StableRecords::new());
+            let encoded = records::encode_stable(place, group, &stable)?;
+            let mut draft = Draft::new(group);
+            draft.set_stable(place, (stable, encoded))?;
+            self.wal.commit("create a group", draft)?;
         }
-        open.insert(group, Arc::downgrade(&shared));
-        let outline = self.wal.take_outline(group);
-        Ok(Stores {
-            log: Box::new(WalLog::new(Arc::clone(&shared), outline)),
-            stable: Box::new(WalStable::new(shared)),
-            snapshots: Arc::new(snapshots),
-        })
+        let engine = Arc::new(Group::new(Arc::clone(&self.wal), group));
+        open.insert(group, Arc::downgrade(&engine));
+        stores(engine, Arc::new(snapshots))
     }
 
     /// Removes a group with all its data. The other members of the group must not count this node any more.
@@ -113,7 +110,7 @@ impl WalGroups {
             let place = place.to_owned();
             return Err(StoreError::Misuse { place, detail });
         }
-        let snapshots = Paths::new(&self.directory).snapshots_of(group);
+        let snapshots = snapshots_of(&self.directory, group);
         // A handle to the group's node may still read the snapshots.
         let lock = exists(&snapshots)?.then(|| DirectoryLock::acquire(&snapshots));
         let lock = lock.transpose()?;
@@ -145,35 +142,6 @@ impl WalGroups {
     /// The groups that were opened here before, and group zero.
     pub fn groups(&self) -> Vec<GroupId> {
         self.wal.groups()
-    }
-}
-
-/// The directories of other groups' snapshots have names that begin with this.
-const PREFIX: &str = "snapshots-";
-
-impl Paths {
-    /// The directory of a group's snapshots.
-    pub(crate) fn snapshots_of(&self, group: GroupId) -> PathBuf {
-        match group {
-            FIRST_GROUP => self.snapshots.clone(),
-            other => self.snapshots.with_file_name(format!("{PREFIX}{other}")),
-        }
-    }
-
-    /// Whether other groups than the first were opened here, even if the log cannot be read.
-    pub(crate) fn have_other_groups(&self) -> Result<bool, StoreError> {
-        let Some(directory) = self.snapshots.parent() else {
-            return Ok(false);
-        };
-        let place = directory.display().to_string();
-        let names = fs::read_dir(directory).map_err(StoreError::io(&place, "list"))?;
-        for name in names {
-            let name = name.map_err(StoreError::io(&place, "list"))?.file_name();
-            if name.to_string_lossy().starts_with(PREFIX) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 }
 

@@ -15,20 +15,18 @@
 
 mod blocks;
 mod config;
+mod directory;
 mod draft;
 mod frame;
 mod group;
 mod groups;
 mod index;
-mod log;
 mod open;
 mod read_only;
 mod reader;
-mod rebuild;
 mod replay;
 mod segment;
 mod spares;
-mod stable;
 mod state;
 mod synced_file;
 mod wal;
@@ -36,6 +34,5 @@ mod writer;
 
 pub use config::WalConfig;
 pub use groups::{WalGroups, open_groups};
-pub use open::{open, open_with};
+pub use open::{open, open_or_rebuild, open_with, rebuild};
 pub use read_only::{open_group_read_only, open_read_only};
-pub use rebuild::{open_or_rebuild, rebuild};

@@ -6,12 +6,10 @@ use std::sync::Arc;
 
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
-use raft_core::store::{
-    DirectoryLock, LogReader, ReadOnlySnapshots, ReadOnlyStores, StableKey, StoreError,
-    WatermarkRecord,
-};
+use raft_core::store::{DirectoryLock, LogReader, ReadOnlySnapshots, ReadOnlyStores, StoreError};
+use raft_storage_common::{Paths, by_key};
 
-use crate::open::{Paths, exists, missing_watermark};
+use crate::directory::{Segments, snapshots_of};
 use crate::reader::{SpanReader, read_range};
 use crate::replay::replay;
 use crate::state::{FIRST_GROUP, GroupLog};
@@ -39,20 +37,10 @@ pub fn open_group_read_only(
 ) -> Result<ReadOnlyStores, StoreError> {
     let directory = directory.as_ref();
     let lock = DirectoryLock::share(directory)?;
-    let paths = Paths::new(directory);
-    let found = replay(&paths.log)?;
-    check(&paths.log, &found.state)?;
-    let mark = mark_of(&found);
-    match exists(&paths.watermark)? {
-        true => {
-            WatermarkRecord::read(&paths.watermark)?
-                .check(&paths.log.display().to_string(), mark)?;
-        }
-        false if found.commits > 0 => {
-            return Err(missing_watermark(&paths.watermark, found.commits));
-        }
-        false => {}
-    }
+    let paths = Paths::new::<Segments>(directory);
+    let found = replay(&paths.main)?;
+    check(&paths.main, &found.state)?;
+    paths.check_watermark(mark_of(&found))?;
     if !found.state.holds(group) {
         let groups: Vec<String> = found
             .state
@@ -60,40 +48,37 @@ pub fn open_group_read_only(
             .map(|(group, _)| group.to_string())
             .collect();
         return Err(StoreError::Misuse {
-            place: paths.log.display().to_string(),
+            place: paths.place(),
             detail: format!("group {group} is not here, but {}", groups.join(", ")),
         });
     }
     let log = found.state.of(group, |group| group.log.clone());
-    let mut named = found.state.of(group, |group| group.stable.clone());
-    let known = StableKey::ALL.into_iter();
-    let records = known.filter_map(|key| Some((key, named.remove(key.name())?)));
-    let records = records.collect();
-    let snapshots = Arc::new(ReadOnlySnapshots::open(paths.snapshots_of(group))?);
+    let records = by_key(found.state.of(group, |group| group.stable.clone()));
+    let snapshots = Arc::new(ReadOnlySnapshots::open(snapshots_of(directory, group))?);
     let bounds = log.bounds;
-    let looking = Looking {
-        directory: paths.log,
+    let reader = ReadOnlyLog {
+        directory: paths.main,
         log,
         spans: SpanReader::new(group),
         _lock: lock,
     };
     Ok(ReadOnlyStores::new(
         bounds,
-        Box::new(looking),
+        Box::new(reader),
         records,
         snapshots,
     ))
 }
 
 /// The log as it was found. It is never written.
-struct Looking {
+struct ReadOnlyLog {
     directory: PathBuf,
     log: GroupLog,
     spans: SpanReader,
     _lock: DirectoryLock,
 }
 
-impl LogReader for Looking {
+impl LogReader for ReadOnlyLog {
     fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
         read_range(
             &self.directory,

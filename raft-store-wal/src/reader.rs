@@ -4,26 +4,16 @@ use std::fs::File;
 use std::io::{ErrorKind, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use raft_core::entry::{self, Entry};
 use raft_core::id::{GroupId, LogIndex};
-use raft_core::store::{LogReader, StoreError, StoredRange};
+use raft_core::store::{StoreError, StoredRange};
 
 use crate::frame::{self, HEADER_BYTES, Kind};
 use crate::index::Span;
 use crate::segment::{self, Head};
 use crate::state::{GroupLog, split_first_index};
-use crate::wal::Wal;
-
-/// Takes no lock. Between two calls it keeps the open file and the frames that it has read last.
-#[derive(Debug)]
-pub(crate) struct WalReader {
-    wal: Weak<Wal>,
-    log: Arc<ArcSwap<GroupLog>>,
-    spans: SpanReader,
-}
 
 /// Reads frames from segments and keeps the last ones, because the next call usually continues there.
 #[derive(Debug)]
@@ -54,33 +44,8 @@ struct Frames {
 /// Frames that take more memory than this are not kept.
 const KEPT_BYTES: usize = 256 << 10;
 
-impl WalReader {
-    pub(crate) fn new(wal: &Arc<Wal>, group: GroupId) -> Self {
-        Self {
-            wal: Arc::downgrade(wal),
-            log: wal.look(group, |group| Arc::clone(&group.published)),
-            spans: SpanReader::new(group),
-        }
-    }
-}
-
-impl LogReader for WalReader {
-    fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
-        let Some(wal) = self.wal.upgrade() else {
-            return Err(StoreError::Misuse {
-                place: "log reader".to_owned(),
-                detail: "the store was closed".to_owned(),
-            });
-        };
-        let log = || self.log.load_full();
-        let read = read_changing(wal.directory(), &mut self.spans, log, range, bytes_max);
-        self.spans.rest();
-        read
-    }
-}
-
 /// Reads entries of a log that may change meanwhile. `latest` returns its latest state.
-fn read_changing(
+pub(crate) fn read_changing(
     directory: &Path,
     spans: &mut SpanReader,
     latest: impl Fn() -> Arc<GroupLog>,
@@ -102,7 +67,7 @@ fn read_changing(
     }
 }
 
-/// Reads entries of `log`, as [`LogReader::read`].
+/// Reads entries of `log`, as [`raft_core::store::LogReader::read`].
 pub(crate) fn read_range(
     directory: &Path,
     spans: &mut SpanReader,
@@ -164,7 +129,7 @@ impl SpanReader {
     }
 
     /// Releases the memory if it is too large to be kept.
-    fn rest(&mut self) {
+    pub(crate) fn rest(&mut self) {
         let is_small = |frames: &Frames| frames.bytes.len() <= KEPT_BYTES;
         self.span = self.span.take().filter(is_small);
     }

@@ -11,7 +11,6 @@ use raft_core::internal::is_reserve_in_use;
 use raft_core::store::{StoreError, file_bytes, free_bytes};
 
 use crate::config::WalConfig;
-use crate::open::data_directory;
 use crate::segment;
 use crate::synced_file::SyncedFile;
 
@@ -111,6 +110,11 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, StoreError> {
         let is_spare = rest.is_empty() || rest.strip_prefix('-').is_some_and(is_number);
         is_spare.then(|| directory.join(name))
     })
+}
+
+/// The node's directory, which contains the directory `log`.
+pub(crate) fn data_directory(log: &Path) -> &Path {
+    log.parent().unwrap_or(log)
 }
 
 #[cfg(test)]

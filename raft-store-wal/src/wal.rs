@@ -378,21 +378,23 @@ mod tests {
     use std::sync::Arc;
     use std::thread;
 
-    use raft_core::store::StableKey;
+    use raft_core::memory::MemoryStores;
+    use raft_core::store::{StableKey, Stores};
 
     use super::*;
+    use crate::directory::open_log;
     use crate::group::Group;
-    use crate::log::WalLog;
-    use crate::open::open_log;
-    use crate::stable::WalStable;
+
+    fn stores(wal: &Arc<Wal>, id: GroupId) -> Stores {
+        let group = Arc::new(Group::new(Arc::clone(wal), id));
+        raft_storage_common::stores(group, MemoryStores::new().open().snapshots).unwrap()
+    }
 
     #[test]
     fn a_reader_needs_none_of_the_locks() {
-        use raft_core::store::LogStore;
         let directory = tempfile::tempdir().unwrap();
         let wal = Arc::new(open_log(directory.path(), &WalConfig::default()).unwrap());
-        let group = Arc::new(Group::new(Arc::clone(&wal), FIRST_GROUP));
-        let mut log = WalLog::new(group, LogOutline::default());
+        let mut log = stores(&wal, FIRST_GROUP).log;
         let mut reader = log.reader().unwrap();
         let entries = raft_conformance::entries_after(log.bounds().unwrap().last, 1, 3);
         log.append(&entries).unwrap();
@@ -410,7 +412,6 @@ mod tests {
     /// Six groups write while a commit is in progress. The next commit serves all that wait.
     #[test]
     fn groups_that_write_at_the_same_time_share_a_sync() {
-        use raft_core::store::StableStore;
         let directory = tempfile::tempdir().unwrap();
         let wal = Arc::new(open_log(directory.path(), &WalConfig::default()).unwrap());
         let commits = || {
@@ -418,11 +419,10 @@ mod tests {
             WatermarkRecord::read(&floor).unwrap().commits
         };
         let before = commits();
+        let groups = [1, 2, 3, 4, 5, 6].map(|id| stores(&wal, GroupId::new(id)).stable);
         let busy = wal.committer();
         thread::scope(|scope| {
-            for id in 1..=6 {
-                let group = Arc::new(Group::new(Arc::clone(&wal), GroupId::new(id)));
-                let mut stable = WalStable::new(group);
+            for mut stable in groups {
                 scope.spawn(move || stable.set(StableKey::HardState, b"vote").unwrap());
             }
             while wal.queue().drafts.len() < 5 {

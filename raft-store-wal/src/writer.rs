@@ -13,10 +13,9 @@ use crate::blocks::{BLOCK_BYTES, Blocks};
 use crate::config::WalConfig;
 use crate::draft::{Draft, Part};
 use crate::frame::{self, Mark};
-use crate::open::data_directory;
 use crate::replay::Replayed;
 use crate::segment::{self, Head};
-use crate::spares;
+use crate::spares::{self, data_directory};
 use crate::state::{Place, State};
 use crate::synced_file::SyncedFile;
 

@@ -16,16 +16,12 @@ use tempfile::TempDir;
 use self::medium::OnMedium;
 use crate::config::RedbConfig;
 use crate::database::Database;
-use crate::log::RedbLog;
-use crate::reader::RedbReader;
-use crate::stable::RedbStable;
 
 /// A store whose database is on a [`Medium`]. Its watermark is a file that loses nothing. This is the
 /// strictest case, because the watermark counts every acknowledged commit.
 struct Store {
-    log: RedbLog,
-    stable: RedbStable,
-    database: Arc<Database>,
+    log: Box<dyn LogStore>,
+    stable: Box<dyn StableStore>,
 }
 
 fn open(medium: &Medium, directory: &TempDir) -> Result<Store, StoreError> {
@@ -41,10 +37,13 @@ fn open(medium: &Medium, directory: &TempDir) -> Result<Store, StoreError> {
     let place = "medium".to_owned();
     let backend = OnMedium::of(medium);
     let database = Arc::new(Database::open(place, backend, &config, lock, watermark)?);
-    Ok(Store {
-        log: RedbLog::new(Arc::clone(&database))?,
-        stable: RedbStable::new(Arc::clone(&database))?,
+    let stores = raft_storage_common::stores(
         database,
+        raft_core::memory::MemoryStores::new().open().snapshots,
+    )?;
+    Ok(Store {
+        log: stores.log,
+        stable: stores.stable,
     })
 }
 
@@ -58,11 +57,10 @@ struct State {
 
 impl Store {
     fn state(&self) -> Result<State, StoreError> {
-        use raft_core::store::LogReader;
         let bounds = self.log.bounds()?;
         let entries = match bounds.is_empty() {
             true => Vec::new(),
-            false => RedbReader::new(&self.database).read(bounds.range(), usize::MAX)?,
+            false => self.log.reader()?.read(bounds.range(), usize::MAX)?,
         };
         Ok(State {
             purged: bounds.purged,
@@ -222,7 +220,7 @@ mod suites {
                 medium: disk.file(FLOOR),
             };
             watermark.copy()?;
-            let (log, stable) = (Box::new(store.log), Box::new(store.stable));
+            let (log, stable) = (store.log, store.stable);
             Ok(Stores {
                 log: Box::new(WithFloor(log, watermark.clone())),
                 stable: Box::new(WithFloor(stable, watermark)),
@@ -240,8 +238,8 @@ mod suites {
             create_if_new(&self.medium).unwrap();
             let store = open(&self.medium, &self.watermark).unwrap();
             Stores {
-                log: Box::new(store.log),
-                stable: Box::new(store.stable),
+                log: store.log,
+                stable: store.stable,
                 snapshots: MemoryStores::new().open().snapshots,
             }
         }
@@ -273,7 +271,7 @@ mod suites {
 
     struct WithFloor<S>(S, FloorOnMedium);
 
-    impl LogStore for WithFloor<Box<RedbLog>> {
+    impl LogStore for WithFloor<Box<dyn LogStore>> {
         fn bounds(&self) -> Result<LogBounds, StoreError> {
             self.0.bounds()
         }
@@ -300,7 +298,7 @@ mod suites {
         }
     }
 
-    impl StableStore for WithFloor<Box<RedbStable>> {
+    impl StableStore for WithFloor<Box<dyn StableStore>> {
         fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
             self.0.get(key)
         }

@@ -1,0 +1,194 @@
+//! Opens and rebuilds a node's data directory.
+
+use std::path::{Path, PathBuf};
+
+use raft_core::internal::record_format;
+use raft_core::store::records::StableRecords;
+use raft_core::store::{
+    DirectoryLock, FileSnapshotStore, Rebuild, SnapshotStore, StoreError, Watermark,
+    WatermarkRecord, create_directory, publish,
+};
+
+/// The name of the watermark's file.
+pub const WATERMARK: &str = "floor";
+
+/// The files of one kind of store. A store implements the first two functions, and calls the last two.
+pub trait Format: Sized {
+    /// The name of the file or directory with the log and the stable records.
+    const NAME: &'static str;
+    /// The word for that file or directory in errors.
+    const NOUN: &'static str;
+    /// The other names that a rebuild moves aside.
+    const COMPANIONS: &'static [&'static str] = &[WATERMARK];
+
+    /// Creates an empty log with these stable records at `path`, where an earlier attempt may have left files.
+    ///
+    /// # Errors
+    /// [`StoreError::Io`].
+    fn create(&self, path: &Path, stable: &StableRecords) -> Result<(), StoreError>;
+
+    /// Reads the stable records that are still readable in a corrupt store, without changing it.
+    ///
+    /// # Errors
+    /// [`StoreError`] if they are unreadable.
+    fn salvage(&self, paths: &Paths) -> Result<StableRecords, StoreError>;
+
+    /// Whether groups other than group zero were opened in the directory, even if the log is unreadable.
+    ///
+    /// # Errors
+    /// [`StoreError::Io`].
+    fn has_other_groups(_directory: &Path) -> Result<bool, StoreError> {
+        Ok(false)
+    }
+
+    /// Locks the directory, completes an interrupted rebuild, and creates the store if the directory is new.
+    ///
+    /// # Errors
+    /// [`StoreError::InUse`], [`StoreError::Damaged`] if the store is missing from a used directory, [`StoreError::Io`].
+    fn prepare(&self, directory: &Path) -> Result<(Paths, DirectoryLock), StoreError> {
+        create_directory(directory)?;
+        let lock = DirectoryLock::acquire(directory)?;
+        record_format(directory)?;
+        let paths = Paths::new::<Self>(directory);
+        let rebuild = Rebuild::new(directory, &lock, Self::NAME, Self::COMPANIONS);
+        rebuild.finish(|stable| create_atomically(self, &paths, stable))?;
+        if !exists(&paths.main)? {
+            reject_if_used::<Self>(directory, &paths)?;
+            create_atomically(self, &paths, &StableRecords::new())?;
+        }
+        Ok((paths, lock))
+    }
+
+    /// Moves the store aside, and creates an empty one that records the node's former incarnations.
+    ///
+    /// # Errors
+    /// Those of [`Rebuild`], and [`StoreError::Misuse`] if other groups share the store.
+    fn rebuild(&self, directory: &Path, reason: &str) -> Result<(), StoreError> {
+        create_directory(directory)?;
+        let lock = DirectoryLock::acquire(directory)?;
+        let paths = Paths::new::<Self>(directory);
+        if Self::has_other_groups(directory)? {
+            return Err(StoreError::Misuse {
+                place: paths.place(),
+                detail: "other groups than group zero share this log, and would forget their votes. Remove the node \
+                         from all groups, and add it again with an empty directory. Keep this one until the node has caught up"
+                    .to_owned(),
+            });
+        }
+        let rebuild = Rebuild::new(directory, &lock, Self::NAME, Self::COMPANIONS);
+        rebuild.begin(reason, || self.salvage(&paths))?;
+        rebuild.finish(|stable| create_atomically(self, &paths, stable))
+    }
+}
+
+/// The files of a store.
+#[derive(Debug)]
+pub struct Paths {
+    /// The file or directory with the log and the stable records.
+    pub main: PathBuf,
+    /// The watermark's file.
+    pub watermark: PathBuf,
+    /// The directory of group zero's snapshots.
+    pub snapshots: PathBuf,
+    noun: &'static str,
+}
+
+impl Paths {
+    /// The files of a store of the format `F` in `directory`.
+    pub fn new<F: Format>(directory: &Path) -> Self {
+        Self {
+            main: directory.join(F::NAME),
+            watermark: directory.join(WATERMARK),
+            snapshots: directory.join("snapshots"),
+            noun: F::NOUN,
+        }
+    }
+
+    /// The store's name in errors.
+    pub fn place(&self) -> String {
+        self.main.display().to_string()
+    }
+
+    /// Opens the watermark of a store with this many commits, and creates it for a new store.
+    ///
+    /// # Errors
+    /// [`StoreError::Damaged`] if the watermark is corrupt, or missing from a used store; [`StoreError::Io`].
+    pub fn open_watermark(
+        &self,
+        commits: u64,
+        lock: &DirectoryLock,
+    ) -> Result<Watermark, StoreError> {
+        match self.has_watermark(commits)? {
+            true => Watermark::open(&self.watermark),
+            false => Watermark::create(&self.watermark, lock),
+        }
+    }
+
+    /// Compares the state that was found in the store with the watermark, without writing.
+    ///
+    /// # Errors
+    /// As [`Self::open_watermark`], also if the store is behind its watermark.
+    pub fn check_watermark(&self, found: WatermarkRecord) -> Result<(), StoreError> {
+        match self.has_watermark(found.commits)? {
+            true => WatermarkRecord::read(&self.watermark)?.check(&self.place(), found),
+            false => Ok(()),
+        }
+    }
+
+    /// The watermark is created right after the store, so only a store without commits may lack it.
+    fn has_watermark(&self, commits: u64) -> Result<bool, StoreError> {
+        let exists = exists(&self.watermark)?;
+        if exists || commits == 0 {
+            return Ok(exists);
+        }
+        let place = self.watermark.display().to_string();
+        let detail = format!(
+            "the file is missing, but the {} has {commits} commits",
+            self.noun
+        );
+        Err(StoreError::damaged(place, "the floor", &detail))
+    }
+}
+
+/// Whether something is at `path`.
+///
+/// # Errors
+/// [`StoreError::Io`] if the system cannot tell.
+pub fn exists(path: &Path) -> Result<bool, StoreError> {
+    let place = path.display().to_string();
+    path.try_exists().map_err(StoreError::io(place, "look for"))
+}
+
+/// Creates the store under a temporary name, because a crash meanwhile could leave files that never open.
+fn create_atomically<F: Format>(
+    format: &F,
+    paths: &Paths,
+    stable: &StableRecords,
+) -> Result<(), StoreError> {
+    let temporary = paths.main.with_file_name(format!("{}.tmp", F::NAME));
+    format.create(&temporary, stable)?;
+    publish(&temporary, &paths.main)
+}
+
+/// Fails if a store was used in the directory before. With an empty log, the node would vote and acknowledge as if it had
+/// never promised anything.
+fn reject_if_used<F: Format>(directory: &Path, paths: &Paths) -> Result<(), StoreError> {
+    let trace = if exists(&paths.watermark)? {
+        "its floor"
+    } else if !FileSnapshotStore::open(&paths.snapshots)?
+        .list()?
+        .is_empty()
+    {
+        "a snapshot"
+    } else if F::has_other_groups(directory)? {
+        "another group"
+    } else {
+        return Ok(());
+    };
+    let detail = format!("it is missing, but {trace} is there");
+    Err(StoreError::damaged(
+        paths.place(),
+        format!("the whole {}", F::NOUN),
+        &detail,
+    ))
+}

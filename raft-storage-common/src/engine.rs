@@ -1,0 +1,208 @@
+//! The log store and the stable store on top of a storage engine.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use raft_core::entry::{Entries, Entry, LogOutline};
+use raft_core::id::{ChainLink, GroupId, LogIndex};
+use raft_core::store::records::{self, StableRecords};
+use raft_core::store::{
+    LogBounds, LogReader, LogStore, SnapshotStore, StableKey, StableStore, StoreError, Stores,
+    WriteBuffer,
+};
+
+/// All stable records, and their encoded form. They are one value, so that none can be lost alone: a missing record was
+/// never set.
+pub type StableUpdate = (StableRecords, Vec<u8>);
+
+/// The durable log and stable records of one group.
+#[expect(
+    clippy::missing_errors_doc,
+    reason = "the errors are those of `LogStore`"
+)]
+pub trait Engine: fmt::Debug + Send + Sync + Sized + 'static {
+    /// The store's name in errors.
+    fn place(&self) -> &str;
+
+    /// The group whose data these are.
+    fn group(&self) -> GroupId;
+
+    /// The bounds of the log and the stable records.
+    fn load(&self) -> Result<(LogBounds, StableRecords), StoreError>;
+
+    /// Makes the changes of the log and of the stable records durable, atomically and with one fsync. At least one of them
+    /// is given. `operation` names the commit in errors. After an error, every later commit fails.
+    fn commit(
+        &self,
+        operation: &'static str,
+        log: Option<&WriteBuffer>,
+        stable: Option<StableUpdate>,
+    ) -> Result<(), StoreError>;
+
+    /// As [`LogReader::read`], from the latest commit.
+    fn read(&self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError>;
+
+    /// As [`LogStore::outline`].
+    fn outline(&self) -> Result<LogOutline, StoreError> {
+        Ok(LogOutline::default())
+    }
+
+    /// As [`LogStore::reader`]. The default calls [`Self::read`], and holds nothing between two reads.
+    fn reader(self: &Arc<Self>) -> Box<dyn LogReader> {
+        Box::new(Reader(Arc::downgrade(self)))
+    }
+}
+
+/// The stores on `engine`.
+///
+/// # Errors
+/// Those of [`Engine::load`].
+pub fn stores<E: Engine>(
+    engine: Arc<E>,
+    snapshots: Arc<dyn SnapshotStore>,
+) -> Result<Stores, StoreError> {
+    let (bounds, records) = engine.load()?;
+    let pending = Mutex::default();
+    let shared = Arc::new(Shared { engine, pending });
+    let log = Log {
+        shared: Arc::clone(&shared),
+        unsynced: WriteBuffer::new(bounds),
+    };
+    Ok(Stores {
+        log: Box::new(log),
+        stable: Box::new(Stable { shared, records }),
+        snapshots,
+    })
+}
+
+/// The stable records that this build knows, for [`raft_core::store::ReadOnlyStores`].
+pub fn by_key(mut records: StableRecords) -> BTreeMap<StableKey, Vec<u8>> {
+    let keys = StableKey::ALL.into_iter();
+    keys.filter_map(|key| Some((key, records.remove(key.name())?)))
+        .collect()
+}
+
+/// The store of a reader. An idle reader does not keep its store open.
+///
+/// # Errors
+/// [`StoreError::Misuse`] if the store was closed.
+pub fn upgrade<T>(store: &Weak<T>) -> Result<Arc<T>, StoreError> {
+    store.upgrade().ok_or_else(|| StoreError::Misuse {
+        place: "log reader".to_owned(),
+        detail: "the store was closed".to_owned(),
+    })
+}
+
+#[derive(Debug)]
+struct Shared<E> {
+    engine: Arc<E>,
+    /// New stable records, which the next commit makes durable.
+    pending: Mutex<Option<StableUpdate>>,
+}
+
+impl<E: Engine> Shared<E> {
+    /// Commits the changes of the log and the pending stable records, if there are any.
+    fn commit(&self, operation: &'static str, log: Option<&WriteBuffer>) -> Result<(), StoreError> {
+        // Locked during the commit, so that older records never overtake newer ones.
+        let mut pending = self.pending();
+        match (log, pending.take()) {
+            (None, None) => Ok(()),
+            (log, stable) => self.engine.commit(operation, log, stable),
+        }
+    }
+
+    /// The link of a durable entry.
+    fn link(&self, index: LogIndex) -> Result<ChainLink, StoreError> {
+        match self.engine.read(index..index.next(), 1)?.first() {
+            Some(entry) => Ok(entry.link()),
+            None => Err(self.engine.load()?.0.missing(index, self.engine.place())),
+        }
+    }
+
+    /// A panic inside a commit leaves the engine marked as failed, so a poisoned lock says nothing more.
+    fn pending(&self) -> MutexGuard<'_, Option<StableUpdate>> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Keeps calls in memory until the sync, which is one commit.
+#[derive(Debug)]
+struct Log<E> {
+    shared: Arc<Shared<E>>,
+    unsynced: WriteBuffer,
+}
+
+impl<E: Engine> LogStore for Log<E> {
+    fn bounds(&self) -> Result<LogBounds, StoreError> {
+        Ok(self.unsynced.bounds())
+    }
+
+    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
+        self.unsynced.append(entries, self.shared.engine.place())
+    }
+
+    fn append_shared(&mut self, entries: &Entries) -> Result<(), StoreError> {
+        self.unsynced
+            .append_shared(entries, self.shared.engine.place())
+    }
+
+    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
+        self.unsynced
+            .truncate(from, |index| self.shared.link(index))
+    }
+
+    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
+        self.unsynced
+            .purge(through, |index| self.shared.link(index))
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        let changes = Some(&self.unsynced).filter(|changes| !changes.is_empty());
+        self.shared.commit("sync the log", changes)?;
+        self.unsynced.committed();
+        Ok(())
+    }
+
+    fn outline(&mut self) -> Result<LogOutline, StoreError> {
+        self.shared.engine.outline()
+    }
+
+    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
+        Ok(self.shared.engine.reader())
+    }
+}
+
+#[derive(Debug)]
+struct Stable<E> {
+    shared: Arc<Shared<E>>,
+    records: StableRecords,
+}
+
+impl<E: Engine> StableStore for Stable<E> {
+    fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.records.get(key.name()).cloned())
+    }
+
+    fn set(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
+        self.set_with_log(key, value)?;
+        self.shared.commit("write a stable record", None)
+    }
+
+    fn set_with_log(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
+        self.records.insert(key.name().to_owned(), value.to_vec());
+        let engine = &self.shared.engine;
+        let encoded = records::encode_stable(engine.place(), engine.group(), &self.records)?;
+        *self.shared.pending() = Some((self.records.clone(), encoded));
+        Ok(())
+    }
+}
+
+struct Reader<E>(Weak<E>);
+
+impl<E: Engine> LogReader for Reader<E> {
+    fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
+        upgrade(&self.0)?.read(range, bytes_max)
+    }
+}
