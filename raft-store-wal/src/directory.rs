@@ -11,12 +11,12 @@ use raft_core::store::records::StableRecords;
 use raft_storage_common::{Format, Paths};
 
 use crate::config::WalConfig;
-use crate::replay::{replay, salvage_stable};
-use crate::segment;
+use crate::format::segment;
 use crate::state::FIRST_GROUP;
-use crate::synced_file::sync_and_evict;
+use crate::state::replay::{replay, salvage_stable};
 use crate::wal::Wal;
 use crate::writer;
+use crate::writer::synced_file::sync_and_evict;
 
 /// The directories of other groups' snapshots have names that begin with this.
 const PREFIX: &str = "snapshots-";

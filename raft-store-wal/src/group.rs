@@ -10,10 +10,10 @@ use raft_core::store::records::StableRecords;
 use raft_core::store::{LogBounds, LogReader, StoreError, WriteBuffer};
 use raft_storage_common::{Engine, StableUpdate, upgrade};
 
-use crate::draft::Draft;
 use crate::reader::{SpanReader, read_changing};
 use crate::state::GroupLog;
 use crate::wal::Wal;
+use crate::writer::draft::Draft;
 
 /// A group of an open log.
 #[derive(Debug)]

@@ -15,10 +15,10 @@ use raft_storage_common::{exists, stores};
 
 use crate::config::WalConfig;
 use crate::directory::{open_log, snapshots_of};
-use crate::draft::Draft;
 use crate::group::Group;
 use crate::state::FIRST_GROUP;
 use crate::wal::Wal;
+use crate::writer::draft::Draft;
 
 /// An open directory, in which several groups share one log.
 ///

@@ -13,22 +13,15 @@
 //! The manual's chapter [`append_only_log`](raft_core::manual::append_only_log) describes the files and their format, the state
 //! after each crash, and the assumptions about the medium.
 
-mod blocks;
 mod config;
 mod directory;
-mod draft;
-mod frame;
+mod format;
 mod group;
 mod groups;
-mod index;
 mod open;
 mod read_only;
 mod reader;
-mod replay;
-mod segment;
-mod spares;
 mod state;
-mod synced_file;
 mod wal;
 mod writer;
 

@@ -11,7 +11,7 @@ use raft_storage_common::{Paths, by_key};
 
 use crate::directory::{Segments, snapshots_of};
 use crate::reader::{SpanReader, read_range};
-use crate::replay::replay;
+use crate::state::replay::replay;
 use crate::state::{FIRST_GROUP, GroupLog};
 use crate::wal::{check, mark_of};
 

@@ -10,9 +10,9 @@ use raft_core::entry::{self, Entry};
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::{StoreError, StoredRange};
 
-use crate::frame::{self, HEADER_BYTES, Kind};
-use crate::index::Span;
-use crate::segment::{self, Head};
+use crate::format::frame::{self, HEADER_BYTES, Kind};
+use crate::format::segment::{self, Head};
+use crate::state::index::Span;
 use crate::state::{GroupLog, split_first_index};
 
 /// Reads frames from segments and keeps the last ones, because the next call usually continues there.
@@ -247,8 +247,8 @@ mod tests {
 
     use super::*;
     use crate::config::WalConfig;
-    use crate::replay::replay;
     use crate::state::FIRST_GROUP;
+    use crate::state::replay::replay;
 
     fn with_a_segment_for_each_commit() -> (TempDir, Stores) {
         let directory = TempDir::new().unwrap();

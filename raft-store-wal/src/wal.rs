@@ -13,11 +13,11 @@ use raft_core::store::{
 };
 
 use crate::config::WalConfig;
-use crate::draft::Draft;
 use crate::reader::{self, SpanReader};
-use crate::replay::Replayed;
+use crate::state::replay::Replayed;
 use crate::state::{FIRST_GROUP, GroupLog, GroupState, State};
 use crate::writer::Writer;
+use crate::writer::draft::Draft;
 
 /// An open, verified log.
 pub(crate) struct Wal {

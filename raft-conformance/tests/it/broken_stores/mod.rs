@@ -239,15 +239,15 @@ mod table {
     #[test]
     fn every_property_has_its_broken_store() {
         let suites = [
-            include_str!("../../../src/crash.rs"),
-            include_str!("../../../src/faults.rs"),
-            include_str!("../../../src/files.rs"),
-            include_str!("../../../src/log.rs"),
-            include_str!("../../../src/model.rs"),
-            include_str!("../../../src/reading.rs"),
-            include_str!("../../../src/snapshot.rs"),
-            include_str!("../../../src/snapshot_files.rs"),
-            include_str!("../../../src/stable.rs"),
+            include_str!("../../../src/store/crash.rs"),
+            include_str!("../../../src/store/faults.rs"),
+            include_str!("../../../src/store/files.rs"),
+            include_str!("../../../src/store/log.rs"),
+            include_str!("../../../src/store/model.rs"),
+            include_str!("../../../src/store/reading.rs"),
+            include_str!("../../../src/store/snapshot.rs"),
+            include_str!("../../../src/store/snapshot_files.rs"),
+            include_str!("../../../src/store/stable.rs"),
         ];
         let properties: BTreeSet<&str> = suites
             .iter()

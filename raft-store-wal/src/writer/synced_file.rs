@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use crate::blocks::{BLOCK_BYTES, Blocks};
+use crate::format::blocks::{BLOCK_BYTES, Blocks};
 
 /// An open file. Only one thread writes.
 #[derive(Debug)]
@@ -79,7 +79,7 @@ mod system {
     };
     use rustix::io::Errno;
 
-    use super::SyncedFile;
+    use crate::writer::synced_file::SyncedFile;
 
     /// The type of a file system in memory (`man 2 statfs`).
     const TMPFS: FsWord = 0x0102_1994;
@@ -130,7 +130,7 @@ mod system {
     use std::io::{self, Seek as _, SeekFrom, Write as _};
     use std::path::Path;
 
-    use super::SyncedFile;
+    use crate::writer::synced_file::SyncedFile;
 
     pub(super) fn open(options: &mut OpenOptions, path: &Path) -> io::Result<SyncedFile> {
         let file = options.open(path)?;

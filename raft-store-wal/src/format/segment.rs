@@ -17,8 +17,8 @@ use std::path::{Path, PathBuf};
 
 use raft_core::store::StoreError;
 
-use crate::blocks::BLOCK_BYTES;
-use crate::frame::{ALIGNMENT, Fields, Header};
+use crate::format::blocks::BLOCK_BYTES;
+use crate::format::frame::{ALIGNMENT, Fields, Header};
 
 /// The first bytes of a segment's file. The last character is the version.
 const MAGIC: &[u8; 8] = b"raftwal3";

@@ -1,6 +1,9 @@
 //! The state that results from the frames. It is kept in memory, and computed from the segments when the
 //! store is opened.
 
+pub(crate) mod index;
+pub(crate) mod replay;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -10,8 +13,8 @@ use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{LogBounds, StoreError};
 
-use crate::frame::{self, Kind, Record};
-use crate::index::{Index, Span};
+use crate::format::frame::{self, Kind, Record};
+use crate::state::index::{Index, Span};
 
 /// The group whose stores [`crate::open`] gives. It is in every log, also if others are.
 pub(crate) const FIRST_GROUP: GroupId = GroupId::new(0);

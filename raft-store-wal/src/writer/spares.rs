@@ -11,8 +11,8 @@ use raft_core::internal::is_reserve_in_use;
 use raft_core::store::{StoreError, file_bytes, free_bytes};
 
 use crate::config::WalConfig;
-use crate::segment;
-use crate::synced_file::SyncedFile;
+use crate::format::segment;
+use crate::writer::synced_file::SyncedFile;
 
 /// The name of the file that is used first. Further ones have a hyphen and their former number after it.
 const FIRST: &str = "spare";

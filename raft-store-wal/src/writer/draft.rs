@@ -5,8 +5,8 @@ use raft_core::id::{ChainLink, GroupId, LogIndex};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{LogBounds, StoreError};
 
-use crate::blocks::Blocks;
-use crate::frame::{self, Kind};
+use crate::format::blocks::Blocks;
+use crate::format::frame::{self, Kind};
 
 /// The changes of one group as frames that are not sealed yet. Its own thread makes them, while another group
 /// may be writing.

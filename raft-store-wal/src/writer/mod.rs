@@ -1,5 +1,9 @@
 //! Writes commits to the newest segment, begins new segments, and uses old files again.
 
+pub(crate) mod draft;
+mod spares;
+pub(crate) mod synced_file;
+
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,15 +13,15 @@ use raft_core::internal::{WriteSize, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{StoreError, free_bytes, sync_directory};
 
-use crate::blocks::{BLOCK_BYTES, Blocks};
 use crate::config::WalConfig;
-use crate::draft::{Draft, Part};
-use crate::frame::{self, Mark};
-use crate::replay::Replayed;
-use crate::segment::{self, Head};
-use crate::spares::{self, data_directory};
+use crate::format::blocks::{BLOCK_BYTES, Blocks};
+use crate::format::frame::{self, Mark};
+use crate::format::segment::{self, Head};
+use crate::state::replay::Replayed;
 use crate::state::{Place, State};
-use crate::synced_file::SyncedFile;
+use crate::writer::draft::{Draft, Part};
+use crate::writer::spares::data_directory;
+use crate::writer::synced_file::SyncedFile;
 
 /// The end of the log, and its file. Only one thread writes.
 #[derive(Debug)]

@@ -6,8 +6,8 @@ use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::StoreError;
 use raft_core::store::records::{self, StableRecords};
 
-use crate::frame::{self, Kind};
-use crate::segment::{self, HEAD_BYTES, Head, Segment};
+use crate::format::frame::{self, Kind};
+use crate::format::segment::{self, HEAD_BYTES, Head, Segment};
 use crate::state::{FIRST_GROUP, GroupState, Place, State};
 
 /// The state of the log as it was found.
