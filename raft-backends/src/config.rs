@@ -22,7 +22,7 @@ use crate::transport::{BindError, TransportSettings, bind};
 /// The backends of one node, and how they and the node behave.
 ///
 /// A configuration from a file is checked as a whole: unknown keys, settings that contradict each other and
-/// backends that this build lacks are refused, with what to write instead.
+/// backends that this build lacks are rejected, with what to write instead.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self", deny_unknown_fields)]
 #[non_exhaustive]
@@ -38,7 +38,7 @@ pub struct BackendConfig {
     pub transport: TransportKind,
     /// The address where the node listens for the other nodes.
     pub listen: Address,
-    /// The node's certificate, and the authorities that it trusts. Required by `"tls"` and `"quic"`.
+    /// The node's certificate, and the CAs that it trusts. Required by `"tls"` and `"quic"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsSection>,
     /// The settings of the protocol.
@@ -94,7 +94,7 @@ impl BackendConfig {
     /// Opens the node's stores, and creates them if the directory is empty.
     ///
     /// # Errors
-    /// [`OpenError`] if they are in use, damaged or of another kind.
+    /// [`OpenError`] if they are in use, corrupt or of a different kind.
     pub fn open_stores(&self) -> Result<Stores, OpenError> {
         self.store_config().open()
     }
@@ -138,7 +138,7 @@ impl BackendConfig {
     /// A sentence that says what is wrong, and what to write.
     pub fn validate(&self) -> Result<(), String> {
         if self.directory.as_os_str().is_empty() {
-            return Err("directory is empty: say where this node keeps its data".into());
+            return Err("directory is empty: set it to this node's data directory".into());
         }
         if self.transport.is_secure() && self.tls.is_none() {
             return Err(BindError::NoCertificates(self.transport).to_string());

@@ -1,4 +1,4 @@
-//! The two words that choose the backends, in configuration files and on command lines.
+//! The names that select the backends, in configuration files and on command lines.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +9,7 @@ use serde::ser::{Serialize, Serializer};
 /// A store: it keeps a node's log, votes and snapshots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StoreKind {
-    /// `wal`: an append-only log in segments and a directory of snapshots; durable.
+    /// `wal`: a write-ahead log in segments and a directory of snapshots; durable.
     #[default]
     Wal,
     /// `redb`: one redb file and a directory of snapshots; durable.
@@ -28,11 +28,12 @@ pub enum TransportKind {
     Tls,
     /// `quic`: QUIC, with mutual TLS 1.3.
     Quic,
-    /// `tcp`: plain TCP. Nothing is encrypted, and no node proves its identity, so it is never a default.
+    /// `tcp`: plain TCP. Nothing is encrypted, and no node is authenticated, so it is never a default.
     Tcp,
 }
 
-/// A word that names no backend.
+/// A name that selects no backend of this build.
+#[doc(alias = "UnknownBackend")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnknownWord {
     /// No build has such a backend.
@@ -41,9 +42,9 @@ pub enum UnknownWord {
     Unknown {
         /// `store` or `transport`.
         what: &'static str,
-        /// The word.
+        /// The unknown name.
         word: String,
-        /// All valid words, each in backquotes.
+        /// All valid names, each in backquotes.
         known: String,
     },
     /// This build lacks the backend.
@@ -60,7 +61,7 @@ pub enum UnknownWord {
 pub struct NotCompiled(&'static str);
 
 impl NotCompiled {
-    /// Each feature has the name of the word that needs it.
+    /// Each feature has the name of its backend.
     pub(crate) const fn new(word: &'static str) -> Self {
         Self(word)
     }
@@ -70,7 +71,7 @@ impl StoreKind {
     /// Every store.
     pub const ALL: [Self; 4] = [Self::Wal, Self::Redb, Self::Rocksdb, Self::Memory];
 
-    /// The word.
+    /// The backend name, as it is written in a configuration file.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Redb => "redb",
@@ -112,7 +113,7 @@ impl TransportKind {
     /// Every transport, those that are secure first.
     pub const ALL: [Self; 3] = [Self::Tls, Self::Quic, Self::Tcp];
 
-    /// The word.
+    /// The backend name, as it is written in a configuration file.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Tls => "tls",
@@ -142,7 +143,7 @@ impl TransportKind {
         Self::ALL.into_iter().filter(|kind| kind.compiled().is_ok())
     }
 
-    /// Whether nodes prove their identity to each other, and their messages are encrypted.
+    /// Whether nodes authenticate each other, and their messages are encrypted.
     pub const fn is_secure(self) -> bool {
         !matches!(self, Self::Tcp)
     }

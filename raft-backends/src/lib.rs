@@ -36,14 +36,14 @@
 //!
 //! async fn start(
 //!     settings: &Settings,
-//!     founders: Membership,
+//!     initial_members: Membership,
 //!     machine: Box<dyn StateMachine>,
 //! ) -> Result<Node, Box<dyn std::error::Error>> {
 //!     let stores = settings.raft.open_stores()?;
 //!     let transport = settings.raft.bind_transport()?;
 //!     let node = Node::builder_boxed(settings.id, stores, transport, machine)
 //!         .config(settings.raft.tuning.clone())
-//!         .initial_membership(founders);
+//!         .initial_membership(initial_members);
 //!     Ok(node.start().await?)
 //! }
 //! ```
@@ -51,7 +51,7 @@
 //! # Features
 //!
 //! Each backend is compiled by the feature of its name: `wal`, `redb` and `rocksdb`; `tls`, `quic` and
-//! `tcp`. The default is `wal` and `tls`. A configuration that names another backend is refused, and the
+//! `tcp`. The default is `wal` and `tls`. A configuration that names any other backend is rejected, and the
 //! error names the feature. The feature `toml` adds [`from_toml`] and [`read_toml`], whose errors name the
 //! line and the key that was probably meant.
 

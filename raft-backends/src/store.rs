@@ -30,7 +30,7 @@ pub struct StoreConfig {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The store is in use, damaged, or cannot be read or written.
+    /// The store is in use, corrupt, or cannot be read or written.
     #[error("cannot open the store in {}: {source}", .directory.display())]
     Store {
         /// The directory of the store.
@@ -38,7 +38,7 @@ pub enum OpenError {
         /// The store's error.
         source: StoreError,
     },
-    /// The directory holds another kind of store. A second store beside it would not know the node's votes
+    /// The directory holds a different kind of store. A second store beside it would not know the node's votes
     /// and acknowledgements, and could contradict them.
     #[error(
         "{} holds a {found} store: write store = \"{found}\", or move the data first \
@@ -52,7 +52,7 @@ pub enum OpenError {
         found: StoreKind,
     },
     /// Stores in memory cannot be read after their process has ended.
-    #[error("a store in memory ends with its process: there is nothing to read")]
+    #[error("an in-memory store does not outlive its process: there is nothing to read")]
     NothingKept,
     /// This build lacks the store.
     #[error(transparent)]
@@ -101,9 +101,9 @@ impl StoreConfig {
         opened.map_err(|source| OpenError::of(directory, source))
     }
 
-    /// Replaces damaged stores by empty ones, for `reason`, and opens those. The damaged files are kept in
+    /// Replaces corrupt stores by empty ones, for `reason`, and opens those. The corrupt files are kept in
     /// `damaged-1` (then `-2`, `-3`) of the directory. The node gets its data from the others, and then its
-    /// vote back. Only for a node whose group has a majority without it. Stop the node first.
+    /// vote back. Only for a node whose group has a quorum without it. Stop the node first.
     ///
     /// # Errors
     /// [`OpenError`], also if the stores were rebuilt three times already.
@@ -111,6 +111,7 @@ impl StoreConfig {
         not(any(feature = "redb", feature = "wal", feature = "rocksdb")),
         expect(unused_variables, reason = "no durable store is compiled")
     )]
+    #[doc(alias = "repair")]
     pub fn rebuild(&self, reason: &str) -> Result<Stores, OpenError> {
         let directory = &self.directory;
         let rebuilt = match self.kind {
@@ -178,7 +179,8 @@ impl StoreConfig {
 }
 
 impl OpenError {
-    /// Whether stored data is damaged, so that [`StoreConfig::rebuild`] may help.
+    /// Whether stored data is corrupt, so that [`StoreConfig::rebuild`] may help.
+    #[doc(alias = "is_corruption")]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Store { source, .. } if source.is_damage())
     }

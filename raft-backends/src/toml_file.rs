@@ -26,7 +26,7 @@ enum Problem {
 /// Reads a program's configuration from a file.
 ///
 /// # Errors
-/// [`TomlError`] names the file, the line, and the key or word that was probably meant.
+/// [`TomlError`] names the file, the line, and the key or value that was probably meant.
 pub fn read_toml<T: DeserializeOwned>(path: impl AsRef<Path>) -> Result<T, TomlError> {
     let path = path.as_ref();
     let read = match std::fs::read_to_string(path) {

@@ -32,9 +32,9 @@ pub enum BindError {
          makes them)"
     )]
     NoCertificates(TransportKind),
-    /// The node's certificate is over, so every other node would refuse this one.
+    /// The node's certificate has expired, so every other node would refuse this one.
     #[error(
-        "the certificate {path:?} has expired {days} days ago, and no other node accepts it: issue a new one \
+        "the certificate {path:?} expired {days} days ago, and no other node accepts it: issue a new one \
          (`raftctl certs --renew`), and start again"
     )]
     Expired {

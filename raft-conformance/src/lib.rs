@@ -116,11 +116,11 @@
 //!
 //! A log on files calls `file_conformance!` and `kill_conformance!` in the same way.
 //!
-//! # A loss of power
+//! # A power failure
 //!
 //! Some engines let a test replace their files, for example by a storage backend or an environment. Such an
 //! engine runs on a [`medium::Medium`], which records every write. The suite then opens the store on
-//! everything that a loss of power could have left at each moment.
+//! everything that a power failure could have left at each moment.
 //!
 //! ```
 //! use raft_conformance::CrashBackend;
@@ -151,8 +151,8 @@
 //!
 //! # A disk that fails
 //!
-//! For an engine whose files cannot be replaced, `disk_conformance!` intercepts its calls to the system. It
-//! makes each of them fail, and reconstructs what a loss of power would leave. See the module `disk`, which
+//! For an engine whose files cannot be replaced, `disk_conformance!` intercepts its system calls. It
+//! makes each of them fail, and reconstructs what a power failure would leave. See the module `disk`, which
 //! exists only on Linux.
 //!
 //! The module `cost` measures how much a store writes, and how much memory it uses (only on Linux).

@@ -70,8 +70,8 @@ pub trait Format: Sized {
         if Self::has_other_groups(directory)? {
             return Err(StoreError::Misuse {
                 place: paths.place(),
-                detail: "other groups than group zero share this log, and would forget their votes. Remove the node \
-                         from all groups, and add it again with an empty directory. Keep this one until the node has caught up"
+                detail: "cannot rebuild a log that other groups share, because they would lose their votes. Remove the node \
+                         from all groups, and add it again with an empty directory. Keep this directory until the node has caught up"
                     .to_owned(),
             });
         }
@@ -146,7 +146,7 @@ impl Paths {
             "the file is missing, but the {} has {commits} commits",
             self.noun
         );
-        Err(StoreError::damaged(place, "the floor", &detail))
+        Err(StoreError::damaged(place, "the watermark", &detail))
     }
 }
 
@@ -174,7 +174,7 @@ fn create_atomically<F: Format>(
 /// never promised anything.
 fn reject_if_used<F: Format>(directory: &Path, paths: &Paths) -> Result<(), StoreError> {
     let trace = if exists(&paths.watermark)? {
-        "its floor"
+        "its watermark (`floor`)"
     } else if !FileSnapshotStore::open(&paths.snapshots)?
         .list()?
         .is_empty()
@@ -185,7 +185,7 @@ fn reject_if_used<F: Format>(directory: &Path, paths: &Paths) -> Result<(), Stor
     } else {
         return Ok(());
     };
-    let detail = format!("it is missing, but {trace} is there");
+    let detail = format!("it is missing, but {trace} exists");
     Err(StoreError::damaged(
         paths.place(),
         format!("the whole {}", F::NOUN),

@@ -1,5 +1,5 @@
 //! [`LogStore`](raft_core::store::LogStore) and [`StableStore`](raft_core::store::StableStore) of raft-core
-//! on redb, a database in pure Rust: nothing to install, one file, one sync for each commit.
+//! on redb, a database in pure Rust: nothing to install, one file, one fsync for each commit.
 //!
 //! ```no_run
 //! let stores = raft_store_redb::open("data/node-1")?;
@@ -15,7 +15,7 @@
 //!   raft.redb     the log, term and vote, identity
 //!   floor         the watermark: how far the database had got, see raft_core::store::Watermark
 //!   snapshots/    see raft_core::store::FileSnapshotStore
-//!   damaged-1/    the damaged files, if these stores were rebuilt, see [`rebuild`]
+//!   damaged-1/    the corrupt files, if these stores were rebuilt, see [`rebuild`]
 //! ```
 //!
 //! # The database
@@ -28,8 +28,8 @@
 //! | | `stable/GROUP` | all stable records |
 //!
 //! The values of `records` have checksums, see [`raft_core::store::records`], and so has the record of each
-//! entry. So every read notices a value that was altered, or stored under another key. All three records
-//! exist from the creation of the database on, so a missing one is damage and never "not yet set". Keys
+//! entry. So every read notices a value that was altered, or stored under a different key. All three records
+//! exist from the creation of the database on, so a missing one is corruption and never "not yet set". Keys
 //! contain the group; so far there is only group 0.
 //!
 //! Calls of the log store are kept in memory until the sync. The sync is one transaction with one
@@ -54,7 +54,7 @@
 //! memory. So it shows what a start would find, also after a crash, and not a byte of the directory
 //! changes.
 //!
-//! # Damage
+//! # Corruption
 //!
 //! redb has three gaps. It does not verify pages when it reads them, and may panic on one that was altered.
 //! It copies data from such a page and gives them new checksums. And if the pages of a commit do not match
@@ -62,28 +62,28 @@
 //!
 //! - every opening verifies the whole file (about a second per GiB);
 //! - a page that is read again later is compared with a checksum kept in memory;
-//! - every record is verified on every read, and a panic of redb is damage;
-//! - a database with fewer commits than its watermark is damaged;
-//! - a directory with a watermark or a snapshot but without a database is damaged, and never gets a new
+//! - every record is verified on every read, and a panic of redb is corruption;
+//! - a database with fewer commits than its watermark is corrupt;
+//! - a directory with a watermark or a snapshot but without a database is corrupt, and never gets a new
 //!   log.
 //!
-//! Damaged stores do not open, and are left as they are. [`rebuild`] moves them aside and creates new
+//! Corrupt stores do not open, and are left as they are. [`rebuild`] moves them aside and creates new
 //! stores, which record that the node is not a new one. A node that is started on them gets its data from
-//! the other members and is then a voter again. [`open_or_rebuild`] does so whenever it finds damage. The
+//! the other members and is then a voter again. [`open_or_rebuild`] does so whenever it finds corruption. The
 //! source of [`raft_core::store::Rebuild`] lists the steps, and what a crash between them leaves.
 //!
-//! One gap remains. After a loss of power, the watermark on the disk may not count the newest commits yet.
+//! One gap remains. After a power failure, the watermark on the disk may not count the newest commits yet.
 //! If the disk has lost them although it had synced them, the loss is not noticed.
 //!
 //! The store assumes that the medium keeps what it has synced, and that writing a sector of one slot does
-//! not damage the other slot. redb overwrites its header in place, so it needs a disk that writes a sector completely or
+//! not corrupt the other slot. redb overwrites its header in place, so it needs a disk that writes a sector completely or
 //! not at all.
 //!
 //! # Disk and memory
 //!
 //! Purged entries leave free pages, which later commits use again; the file does not shrink by itself. Its
 //! size is that of the largest log so far, plus the pages that a commit in progress needs. A test appends
-//! and purges 4 MiB at a time, and the file stays below 12 MiB for ever. [`compact`] gives free space back.
+//! and purges 4 MiB at a time, and the file stays below 12 MiB indefinitely. [`compact`] gives free space back.
 //! The store takes memory for the cache, and 8 bytes for each page of the file.
 //!
 //! For 100 bytes of entries, 180 bytes are written, if the entries have 1 KiB and each commit has 64 of

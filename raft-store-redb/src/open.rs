@@ -80,7 +80,7 @@ pub fn open_read_only(
     ))
 }
 
-/// As [`open_with`], but rebuilds the stores if they are damaged: see [`rebuild`].
+/// As [`open_with`], but rebuilds the stores if they are corrupt: see [`rebuild`].
 ///
 /// # Errors
 /// As [`rebuild`], and [`StoreError::InUse`].
@@ -96,12 +96,12 @@ pub fn open_or_rebuild(
 }
 
 /// Replaces the stores in `directory` by new ones, for `reason`, and opens them. Use this if the stores
-/// were found damaged, here or by their node, or if their disk was lost.
+/// were found corrupt, here or by their node, or if their disk was lost.
 ///
 /// The old files are moved into `damaged-1` (then `-2`, `-3`), and none is deleted. The new stores are
 /// empty, apart from intact snapshots, and record that every former incarnation of the node is over. A node
 /// that is started on them abstains from elections, gets the lost data from the leader, and becomes a voter
-/// again without an operator, provided that the others are a majority without it. It never founds a group:
+/// again without an operator, provided that the others form a quorum without it. It never bootstraps a group:
 /// an initial membership is ignored. So do not call this if no other node has the data.
 ///
 /// Stop the node and drop every handle to it first, because a handle keeps the snapshots open.
@@ -112,6 +112,7 @@ pub fn open_or_rebuild(
 /// [`StoreError::Moved`] or [`StoreError::Unfinished`] for stores whose data was moved away, or did not
 /// arrive completely; [`StoreError::KeepsFailing`] for a directory that was rebuilt three times already;
 /// [`StoreError::InUse`], [`StoreError::Io`].
+#[doc(alias = "repair")]
 pub fn rebuild(
     directory: impl AsRef<Path>,
     config: &RedbConfig,

@@ -118,7 +118,7 @@ pub(crate) fn cross_check(
     let name = records::log_name(GROUP);
     if entries.len()? != expected || range.start > bounds.last.id.index.next() {
         let detail = format!(
-            "the log lies after {} and through {}, the table has {} entries",
+            "the log starts after {} and ends at {}, but the table has {} entries",
             bounds.purged,
             bounds.last,
             entries.len()?

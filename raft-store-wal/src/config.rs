@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct WalConfig {
-    /// The size at which a new file is begun, approximately. Purged entries are given back one file at a
-    /// time, and opening the store reads one file at a time into memory. A file into which a quiet group was copied
+    /// The approximate size of a segment file. The space of purged entries is reclaimed one file at a
+    /// time, and opening the store reads one file at a time into memory. A file into which an idle group was copied
     /// can be six times as large. Default: 16 MiB.
     pub segment: ByteSize,
-    /// The largest number of purged files that are kept to be used again. A used file needs half the writes of a new one.
+    /// The largest number of purged files that are kept for recycling. A recycled file needs half the writes of a new one.
     /// A file is created only if none is kept, so the log takes at most two segments more than it has needed before.
     /// Default: 32, which holds the entries between two snapshots with the default settings of a node.
     ///

@@ -24,7 +24,7 @@ use crate::writer::draft::Draft;
 ///
 /// Each group has stores of its own, for a node of its own
 /// ([`NodeBuilder::group`](raft_core::node::NodeBuilder::group)). Groups that write at the same time share
-/// one sync, so a hundred groups on one disk are not a hundred times slower than one.
+/// one fsync (group commit), so a hundred groups on one disk are not a hundred times slower than one.
 ///
 /// ```no_run
 /// use raft_core::id::GroupId;
@@ -37,7 +37,8 @@ use crate::writer::draft::Draft;
 /// ```
 ///
 /// The directory is in use as long as this value or any of the stores exists. A failed write ends the use of
-/// all groups. A damaged log is not rebuilt if it holds more than the group zero.
+/// all groups. A corrupt log is not rebuilt if it holds more than the group zero.
+#[doc(alias = "multi-raft")]
 pub struct WalGroups {
     wal: Arc<Wal>,
     directory: PathBuf,

@@ -1,16 +1,16 @@
 //! [`LogStore`](raft_core::store::LogStore) and [`StableStore`](raft_core::store::StableStore) of raft-core
-//! on an append-only log: pure Rust, and one synced write for each commit.
+//! on a write-ahead log (WAL): pure Rust, and one fsync for each commit.
 //!
 //! ```no_run
 //! let stores = raft_store_wal::open("data/node-1")?;
 //! # Ok::<(), raft_core::store::StoreError>(())
 //! ```
 //!
-//! Several groups can share one log and its syncs ([`open_groups`]). Every opening verifies the whole log; if it is damaged,
+//! Several groups can share one log, with group commit ([`open_groups`]). Every opening verifies the whole log; if it is corrupt,
 //! [`rebuild`] puts new stores in its place. On Linux even a new log takes 33 MiB of disk space, so that it can go on when the
 //! disk is full.
 //!
-//! The manual's chapter [`append_only_log`](raft_core::manual::append_only_log) describes the files and their format, the state
+//! `docs/internals/wal.md` describes the files and their format, the state
 //! after each crash, and the assumptions about the medium.
 
 mod config;

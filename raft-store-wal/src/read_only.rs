@@ -49,7 +49,10 @@ pub fn open_group_read_only(
             .collect();
         return Err(StoreError::Misuse {
             place: paths.place(),
-            detail: format!("group {group} is not here, but {}", groups.join(", ")),
+            detail: format!(
+                "group {group} is not in this log, which holds the groups {}",
+                groups.join(", ")
+            ),
         });
     }
     let log = found.state.of(group, |group| group.log.clone());

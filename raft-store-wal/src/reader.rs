@@ -148,7 +148,8 @@ impl SpanReader {
             Some(open) => open,
             None => {
                 let head = Head::at(directory, number)?;
-                let damaged = || StoreError::damaged(&place, "the header", &"it is not intact");
+                let damaged =
+                    || StoreError::damaged(&place, "the header", &"it fails its integrity check");
                 OpenSegment {
                     head: head.ok_or_else(damaged)?,
                     file: File::open(&path).map_err(StoreError::reading(&place))?,
@@ -163,7 +164,7 @@ impl SpanReader {
             && error.kind() == ErrorKind::UnexpectedEof
         {
             let frame = format!("the frame at byte {offset}");
-            return Err(StoreError::damaged(place, frame, &"the file is cut short"));
+            return Err(StoreError::damaged(place, frame, &"the file is truncated"));
         }
         read.map_err(StoreError::reading(&place))?;
         let head = segment.head;
@@ -189,7 +190,11 @@ impl Frames {
                 let place = segment::path_of(directory, self.segment);
                 let place = place.display().to_string();
                 let frame = format!("the frame at byte {}", self.offset + at as u64);
-                return Err(StoreError::damaged(place, frame, &"it is not intact"));
+                return Err(StoreError::damaged(
+                    place,
+                    frame,
+                    &"it fails its integrity check",
+                ));
             };
             let body_at = at + HEADER_BYTES;
             for (index, Range { start, end }) in entries_in(body, group) {

@@ -91,7 +91,7 @@ impl Wal {
             place,
             commits = found.commits,
             index_bytes,
-            "the log is verified"
+            "verified the write-ahead log"
         );
         let mut commits = SyncCounter::open(&place, watermark, mark)?;
         commits.watch(&writer.newest_path())?;
@@ -281,7 +281,7 @@ impl Wal {
         }
         match drafts.is_empty() {
             true => Ok(()),
-            false => self.write(committer, "write idle groups again", drafts),
+            false => self.write(committer, "rewrite idle groups", drafts),
         }
     }
 
@@ -293,7 +293,7 @@ impl Wal {
                 place = self.place,
                 %group,
                 segments,
-                "a quiet group with a long log keeps the segments of all groups: set its snapshots_retained to 1, \
+                "an idle group with a long log prevents segments from being reclaimed: set its snapshots_retained to 1, \
                  and take a snapshot of it or set its snapshot_interval"
             );
         }

@@ -58,7 +58,7 @@ impl Accepting {
         let crowded = self.half_open.load(Ordering::Relaxed) >= HALF_OPEN_UNPROVEN_MAX;
         if crowded && !incoming.remote_address_validated() && incoming.may_retry() {
             if let Err(error) = incoming.retry() {
-                tracing::debug!(%error, "a caller was not asked to prove its address");
+                tracing::debug!(%error, "failed to send a Retry packet");
             }
             return;
         }
@@ -71,7 +71,7 @@ impl Accepting {
                 self.tasks.spawn(served);
             }
             Err(full) => {
-                tracing::warn!(%from, setting = full.0, "a caller was turned away: no room");
+                tracing::warn!(%from, setting = full.0, "refused an incoming connection: the connection limit is reached");
                 incoming.refuse();
             }
         }
@@ -111,7 +111,7 @@ impl Accepting {
                 Ok(stream) => stream,
                 Err(error) => {
                     let from = connection.remote_address();
-                    tracing::debug!(%from, "a connection has ended: {}", explain(&error));
+                    tracing::debug!(%from, "an incoming connection closed: {}", explain(&error));
                     return;
                 }
             };

@@ -105,7 +105,7 @@ impl Connections {
         let renewals = self.credentials.renewals();
         let client = self.settings.client(&self.credentials.current())?;
         let name = self.credentials.server_name(peer)?;
-        let mut failure = io::Error::other("the name has no address");
+        let mut failure = io::Error::other("the host name resolves to no address");
         for remote in lookup_host(address).await? {
             let connected = hedged(|| async {
                 let connecting = endpoint.connect_with(client.clone(), remote, &name.to_str());

@@ -44,7 +44,7 @@ impl QuicTransport {
         })
     }
 
-    /// Reads certificate, key, authorities and revocations again, at once. New connections use them; open
+    /// Reloads the certificate, key, CAs and revocation lists. New connections use them; open
     /// ones are replaced within [`renew_within`](TlsConfig::renew_within). If one of the files cannot be
     /// used, nothing changes. This reads files, so call it where blocking is allowed.
     ///

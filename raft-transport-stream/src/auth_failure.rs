@@ -4,23 +4,27 @@ use std::error::Error;
 use std::fmt;
 use std::io;
 
-/// The reason why one end of a stream does not trust the other.
+/// The reason why the authentication of one end of a stream has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum AuthFailure {
-    /// The other end has shown no certificate.
+    /// The peer has presented no certificate.
     NoCertificate,
-    /// No trusted authority has issued the certificate.
+    /// No trusted CA has issued the certificate.
+    #[doc(alias = "UnknownCA", alias = "UnknownIssuer")]
     UnknownAuthority,
     /// The certificate is no longer valid, or not yet.
+    #[doc(alias = "Expired", alias = "NotValidYet")]
     OutOfDate,
     /// The certificate was revoked.
     Revoked,
-    /// The certificate does not name the expected node, or is damaged.
+    /// The certificate does not name the expected node, or is corrupt.
+    #[doc(alias = "NotValidForName")]
     Misnamed,
     /// The ends have no common version of TLS, or use different protocols on top of it.
     NoCommonProtocol,
     /// The other end speaks no TLS at all.
+    #[doc(alias = "Plaintext")]
     NotSecured,
     /// Anything else that breaks a handshake.
     Other,
@@ -40,7 +44,7 @@ pub(crate) struct HandshakeFailed {
 pub struct PeerStopped;
 
 impl AuthFailure {
-    /// A short name, for logs and metrics.
+    /// A short, stable name, for logs and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::NoCertificate => "no certificate",
@@ -87,9 +91,9 @@ impl HandshakeFailed {
 impl fmt::Display for HandshakeFailed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let who = if self.by_peer {
-            "the other end does not trust us"
+            "the peer rejected this node's certificate or handshake"
         } else {
-            "the other end is not trusted"
+            "the peer failed authentication"
         };
         write!(f, "{who} ({}): {}", self.reason.name(), self.text)
     }

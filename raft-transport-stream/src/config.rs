@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
+#[doc(alias = "NetworkConfig")]
 pub struct TransportConfig {
     /// The address at which others reach this node (`host:port`), at most 255 bytes. The node tells it to
     /// every node that it dials, and the leader records it in the membership. So a node that moves needs no
@@ -17,24 +18,24 @@ pub struct TransportConfig {
     /// Default empty: the address in the membership counts. A node that lacks that address, or cannot reach
     /// this node there, uses the one that this node seems to listen at.
     pub advertise: String,
-    /// The time limit for making a connection, including the handshake of the network (TLS). Default 2 s:
-    /// longer than the system waits before it repeats a lost SYN.
+    /// The timeout for making a connection, including the handshake of the network (TLS). Default 2 s:
+    /// longer than the kernel waits before it retransmits a lost SYN.
     pub connect_timeout: HumanDuration,
-    /// The time limit for the handshake of an incoming connection, and again for its hello. Default 5 s.
+    /// The timeout for the handshake of an incoming connection, and again for its hello. Default 5 s.
     pub handshake_timeout: HumanDuration,
-    /// The first pause after a failed dial. It doubles up to [`backoff_max`](Self::backoff_max). A random
-    /// part of each pause is left out, so that a restarted node is not dialed by all others at once.
+    /// The initial backoff after a failed connection attempt. It doubles up to [`backoff_max`](Self::backoff_max). Each
+    /// delay has random jitter, so that a restarted node is not dialed by all others at once.
     /// Default 20 ms.
     pub backoff_min: HumanDuration,
-    /// The longest pause after a failed dial. Default 500 ms: about an election timeout, so that a node
+    /// The maximum backoff after a failed connection attempt. Default 500 ms: about an election timeout, so that a node
     /// that comes back is heard soon.
     pub backoff_max: HumanDuration,
     /// A peer that has not answered for this long, although there are messages for it, is dialed again. So
-    /// after a failure of the network nothing waits until the system repeats lost packets. If the old
+    /// after a failure of the network nothing waits for the kernel to retransmit. If the old
     /// connection is answered before the new one is ready, it stays. If only one direction fails, it can take twice as
     /// long to notice that. Default 500 ms.
     pub answer_timeout: HumanDuration,
-    /// The interval at which an idle connection shows that it is alive. Default 10 s.
+    /// The interval between keepalives on an idle connection. Default 10 s.
     pub keepalive: HumanDuration,
     /// A connection on which nothing was received for this long is closed. Default 30 s, at least twice
     /// `keepalive`.
@@ -53,7 +54,7 @@ pub struct TransportConfig {
     /// The size of the chunks in which snapshots are sent. Default 256 KiB, at most 16 MiB: large enough to
     /// be cheap, and small enough not to delay heartbeats on the same thread.
     pub snapshot_chunk: ByteSize,
-    /// The largest amount of snapshot data that is sent per second, to all receivers together. At least 1
+    /// The rate limit for snapshots, in bytes per second, to all receivers together. At least 1
     /// KiB. Default none: as fast as the network permits. Heartbeats and entries have streams of their own
     /// and do not count, but they share the network. Set this if snapshots would fill it.
     pub snapshot_rate: Option<ByteSize>,
@@ -124,7 +125,7 @@ impl TransportConfig {
         }
         if self.idle_timeout.0 < self.keepalive.0.saturating_mul(2) {
             return Err(format!(
-                "idle_timeout ({}) must be at least twice keepalive ({}), or one late sign of life \
+                "idle_timeout ({}) must be at least twice keepalive ({}), or one late keepalive \
                  closes a connection",
                 self.idle_timeout, self.keepalive
             ));
@@ -169,7 +170,7 @@ impl TransportConfig {
             ),
         ];
         match is_zero.iter().find(|(_, is_zero)| *is_zero) {
-            Some((name, _)) => Err(format!("{name} must be above zero")),
+            Some((name, _)) => Err(format!("{name} must be greater than zero")),
             None => Ok(()),
         }
     }
@@ -255,7 +256,7 @@ mod tests {
         };
         assert_eq!(
             config.validate(),
-            Err("keepalive must be above zero".into())
+            Err("keepalive must be greater than zero".into())
         );
     }
 

@@ -7,12 +7,12 @@
 //! entries, and one for each snapshot, so that large messages do not delay urgent ones. [`raft_core::wire`]
 //! encodes the messages.
 //!
-//! **Strangers.** Both ends introduce themselves. A connection is refused if the other end belongs to
-//! another cluster or group, is not the expected node, is not named by its certificate ([`PeerIdentity`]),
-//! or speaks another protocol. The other end is told the reason, and both ends log it through `tracing` and
+//! **Handshake.** Both ends introduce themselves. A connection is refused if the other end belongs to
+//! a different cluster or group, is not the expected node, is not named by its certificate ([`PeerIdentity`]),
+//! or speaks a different protocol. The other end is told the reason, and both ends log it through `tracing` and
 //! count it ([`TransportStats`]).
 //!
-//! **Trust.** TCP and QUIC use certificates in the same way: see `tls` (the feature of that name).
+//! **Authentication.** TCP and QUIC use mutual TLS (mTLS) in the same way: see `tls` (the feature of that name).
 //! Certificates can be replaced while a node runs. Streams that were made with the old ones are then
 //! [replaced](CredentialExpiry), without losing messages.
 //!
@@ -27,13 +27,13 @@
 //! node, the new one is a copy. It is rejected until that process has been silent for
 //! [`idle_timeout`](TransportConfig::idle_timeout), and the node is told both addresses.
 //!
-//! **Silence.** A connection that is not answered although there are messages to send is replaced by a new
-//! one ([`TransportConfig::answer_timeout`]). So after a failure of the network nothing waits until the
-//! system repeats lost packets. If the old connection is answered before the new one is ready, it stays.
+//! **Dead connections.** A connection that is not answered although there are messages to send is replaced by a new
+//! one ([`TransportConfig::answer_timeout`]). So after a failure of the network nothing waits for the
+//! kernel to retransmit. If the old connection is answered before the new one is ready, it stays.
 //!
-//! **Loss.** Queues are bounded, in messages and bytes. Messages that do not fit are dropped and counted.
-//! When a stream breaks, the node is told, and the next message dials again, after a pause that grows with
-//! every failure.
+//! **Backpressure and loss.** Queues are bounded, in messages and bytes. Messages that do not fit are dropped and counted.
+//! When a stream breaks, the node is told, and the next message dials again, with exponential backoff and
+//! jitter.
 //!
 //! **Order.** A message arrives at most once, and the messages of a lane arrive in the order in which they
 //! were sent: nothing is sent twice, and the receiver closes the old stream of a lane before it reads from

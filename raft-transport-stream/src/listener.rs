@@ -55,7 +55,7 @@ impl IncomingStreams {
             match self.context.streams.accept().await {
                 Ok(caller) => self.admit(caller),
                 Err(error) => {
-                    tracing::warn!(node = %self.context.local.node, %error, "cannot accept");
+                    tracing::warn!(node = %self.context.local.node, %error, "failed to accept a connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -150,7 +150,7 @@ impl IncomingStreams {
             _ = replaced => Err(LinkError::Replaced),
             ended = self.listen(&mut link, &hello) => ended,
             () = progress.idle(context.config.idle_timeout.0) => {
-                Err(LinkError::TimedOut("a sign of life"))
+                Err(LinkError::TimedOut("a keepalive"))
             }
         };
         if let Err(error) = ended {
@@ -210,7 +210,7 @@ impl IncomingStreams {
             FrameKind::Message => {
                 let message = match frame.message() {
                     Err(FrameError::Control(error)) => {
-                        tracing::debug!(from = %hello.from.node, %error, "a message of a later build");
+                        tracing::debug!(from = %hello.from.node, %error, "ignored a message from a newer version");
                         self.context.counters.unknown.add(1);
                         return Ok(());
                     }
@@ -278,9 +278,9 @@ impl IncomingStreams {
             .refusal()
             .is_some_and(|refusal| refusal.reason == RefusalReason::DuplicateNode);
         if (refused && error.other_epoch().is_none() && !is_duplicate) || auth_failure {
-            tracing::warn!(%node, peer, %from, ?lane, "a caller was turned away: {error}");
+            tracing::warn!(%node, peer, %from, ?lane, "refused an incoming connection: {error}");
         } else {
-            tracing::debug!(%node, peer, %from, ?lane, "a caller is gone: {error}");
+            tracing::debug!(%node, peer, %from, ?lane, "an incoming connection closed: {error}");
         }
     }
 

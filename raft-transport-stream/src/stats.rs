@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use crate::auth_failure::{AuthFailure, HandshakeFailed};
 use raft_core::wire::{Refusal, RefusalReason};
 
-/// The numbers of events since a [`crate::StreamTransport`] was made, and of connections that are open now.
+/// The metrics of a [`crate::StreamTransport`]: counters since its creation, and gauges of open connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TransportStats {
@@ -42,25 +42,26 @@ pub struct TransportStats {
     pub dropped_unreachable: u64,
     /// Messages dropped because they are over `frame_max`.
     pub dropped_too_large: u64,
-    /// Snapshots that their receiver has durably.
+    /// Snapshots that were sent, and are durable at their receiver.
     pub snapshots_sent: u64,
     /// Snapshots that were received, and are durable.
     pub snapshots_received: u64,
-    /// Snapshots, sent or received, that were continued after the bytes that their receiver had kept.
+    /// Snapshots, sent or received, whose transfer resumed after the bytes that the receiver had kept.
     pub snapshots_resumed: u64,
-    /// Frames and messages that a later build has added, and that this one has ignored.
+    /// Frames and messages that a newer version has added, and that this one has ignored.
     pub unknown: u64,
     /// Connections that this node has refused, by reason.
     pub refused: BTreeMap<RefusalReason, u64>,
     /// Connections that other nodes have refused, by reason.
     pub refused_by_peers: BTreeMap<RefusalReason, u64>,
-    /// Secure streams that failed because this node did not trust the other end, by reason.
+    /// TLS handshakes in which this node rejected the peer, by reason.
+    #[doc(alias = "auth_failures")]
     pub distrusted: BTreeMap<AuthFailure, u64>,
-    /// Secure streams that failed because the other end did not trust this node, by reason.
+    /// TLS handshakes in which the peer rejected this node, by reason.
     pub distrusted_by_peers: BTreeMap<AuthFailure, u64>,
-    /// The number of times that certificates, authorities and revocations were read again.
+    /// Successful reloads of the certificates, CAs and revocation lists.
     pub reloads: u64,
-    /// The number of times that reading them failed, and the old ones stayed.
+    /// Failed reloads of the certificates, after which the current ones stayed in use.
     pub reloads_failed: u64,
 }
 

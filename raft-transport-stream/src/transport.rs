@@ -97,7 +97,7 @@ impl Transport for StreamTransport {
         let runtime = Handle::try_current().map_err(|error| misuse(error.to_string()))?;
         let mut state = self.state();
         if !matches!(*state, State::New) {
-            return Err(misuse("a transport can be started once".into()));
+            return Err(misuse("a transport can be started only once".into()));
         }
         let tasks = Tasks::new(runtime);
         if let Err(error) = self.streams.start(local, &tasks) {
@@ -217,7 +217,7 @@ impl Running {
         }
         let Some((queue, address)) = self.queue(to, lane) else {
             self.context.counters.dropped_unreachable.add(1);
-            tracing::debug!(peer = %to.id, "dropped a message: nobody has said where to send it");
+            tracing::debug!(peer = %to.id, "dropped a message: the peer has no known address");
             return;
         };
         if !queue.push(&address, message) {

@@ -21,7 +21,7 @@
 //!
 //! **Sockets.** Each lane to each peer has a connection of its own, so a full one does not block the
 //! others. The loss of a machine is noticed after [`write_timeout`](TransportConfig::write_timeout) if data
-//! was sent (`TCP_USER_TIMEOUT`, on Linux), and on an idle connection by missing signs of life.
+//! was sent (`TCP_USER_TIMEOUT`, on Linux), and on an idle connection by missing keepalives.
 
 mod deprecated;
 mod plain;

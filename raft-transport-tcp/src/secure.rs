@@ -109,7 +109,7 @@ async fn answer(
     let begins_handshake = stream.peek(&mut first).await? == 0 || first == [HANDSHAKE];
     if !begins_handshake {
         say_that_tls_is_spoken(&mut stream, group).await;
-        return Err(AuthFailure::NotSecured.of_ours("the caller does not begin a handshake of TLS"));
+        return Err(AuthFailure::NotSecured.of_ours("the peer did not start a TLS handshake"));
     }
     let renewals = credentials.renewals();
     let server = Arc::clone(&credentials.current().server);
@@ -159,7 +159,8 @@ fn established(
     let (tcp, session) = stream.get_ref();
     // A dialer that offers no protocol at all passes the handshake.
     if session.alpn_protocol() != Some(ALPN) {
-        return Err(AuthFailure::NoCommonProtocol.of_ours("the other end does not offer raft/1"));
+        return Err(AuthFailure::NoCommonProtocol
+            .of_ours("the peer does not offer the ALPN protocol raft/1"));
     }
     let proof = credentials.proof(session.peer_certificates());
     Ok(Established {

@@ -33,7 +33,7 @@ pub struct TcpTransport {
 impl TcpTransport {
     /// Binds the address to listen at (`host:port`; port 0 lets the system choose). Connections use mutual
     /// TLS: they are encrypted, and both ends prove their identity. Incoming connections wait until the
-    /// node has started. The start fails if the certificate belongs to another node.
+    /// node has started. The start fails if the certificate belongs to a different node.
     ///
     /// # Errors
     /// `InvalidInput` for settings that contradict each other, and for certificates that cannot be used;
@@ -52,7 +52,7 @@ impl TcpTransport {
         })
     }
 
-    /// Reads certificate, key, authorities and revocations again, at once. New connections use them; open
+    /// Reloads the certificate, key, CAs and revocation lists. New connections use them; open
     /// ones are replaced within [`renew_within`](TlsConfig::renew_within). If one of the files cannot be
     /// used, nothing changes. This reads files, so call it where blocking is allowed.
     ///

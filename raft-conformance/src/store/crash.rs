@@ -114,7 +114,7 @@ pub fn a_crash_while_opening_after_a_crash_leaves_what_was_synced(backend: &mut 
     }
     assert!(
         again > 0,
-        "no crash, no repair: the store writes nothing to the medium"
+        "the store wrote nothing to the medium during recovery"
     );
 }
 
@@ -149,7 +149,7 @@ impl Recording {
         let operations = disk.operations();
         assert!(
             crashes.len() > steps.len(),
-            "{operations} operations in {} steps: the store lies elsewhere",
+            "{operations} operations in {} steps: the store does not use the medium",
             steps.len()
         );
         Self { timeline, crashes }

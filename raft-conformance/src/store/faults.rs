@@ -41,7 +41,7 @@ pub fn a_failed_sync_is_final_until_the_store_is_opened_again(backend: &mut dyn 
         }
     }
     for _ in 0..2 {
-        assert!(stores.log.sync().is_err(), "a second sync says all is well");
+        assert!(stores.log.sync().is_err(), "a retried sync reports success");
     }
     let calls = step.calls(&history.now());
     let done: Result<(), StoreError> = calls.iter().try_for_each(|call| {
@@ -61,7 +61,7 @@ pub fn a_failed_record_is_final_until_the_store_is_opened_again(backend: &mut dy
     assert_io(&vote.make(&mut stores));
     for _ in 0..2 {
         let again = vote.make(&mut stores);
-        assert!(again.is_err(), "a second attempt says all is well");
+        assert!(again.is_err(), "a retry reports success");
     }
     assert_goes_on(backend, stores, &history);
 }
@@ -75,7 +75,7 @@ pub fn a_failure_names_the_place_and_the_operation(backend: &mut dyn FaultyBacke
         place, operation, ..
     }) = failed
     else {
-        unreachable!("{failed:?} is no failure of the device");
+        unreachable!("{failed:?} is not an I/O error");
     };
     assert!(!place.is_empty(), "no place");
     assert!(!operation.is_empty(), "no operation");

@@ -1,4 +1,4 @@
-//! Properties of logs and stable records on files that are copied, damaged or cut short.
+//! Properties of logs and stable records on files that are copied, corrupt or truncated.
 
 use std::fmt;
 use std::fs;
@@ -179,7 +179,7 @@ pub fn the_files_of_an_open_store_hold_what_was_acknowledged(backend: &mut dyn F
     }
 }
 
-/// The damage must be reported, or do no harm. The store must never return another entry or record, never
+/// The corruption must be reported, or do no harm. The store must never return a different entry or record, never
 /// lose one silently, and never panic. Tries a sample of the bytes of each file, or all bytes of a small
 /// one.
 pub fn a_flipped_byte_is_noticed_before_it_is_used(backend: &mut dyn FileBackend) {
@@ -198,10 +198,10 @@ pub fn a_file_cut_short_is_noticed_before_it_is_used(backend: &mut dyn FileBacke
     for damaged in cuts(&files, 40) {
         noticed += usize::from(examine(backend, &damaged, &expected).is_some());
     }
-    assert!(noticed > 0, "no cut was noticed");
+    assert!(noticed > 0, "no truncation was noticed");
 }
 
-/// The error names the place and the cause, and a damaged entry by its index, because an operator has no
+/// The error names the place and the cause, and a corrupt entry by its index, because an operator has no
 /// other information.
 pub fn damage_is_named_by_place_and_record(backend: &mut dyn FileBackend) {
     let (files, expected) = filled(backend);
@@ -231,7 +231,7 @@ pub fn damage_is_named_by_place_and_record(backend: &mut dyn FileBackend) {
         }
         named += 1;
     }
-    assert!(named > 0, "no damage was reported as such");
+    assert!(named > 0, "no corruption was reported as such");
 }
 
 const STEPS: [Step; 8] = [
@@ -296,10 +296,7 @@ fn noticed(damaged: &Damaged, error: StoreError, entry: Option<u64>) -> Noticed 
         error,
         StoreError::Damaged { .. } | StoreError::Format { .. }
     );
-    assert!(
-        is_honest,
-        "{damaged}: `{error}` does not say that it is damaged"
-    );
+    assert!(is_honest, "{damaged}: `{error}` does not report corruption");
     assert!(
         !error.to_string().contains("panicked"),
         "{damaged}: {error}"

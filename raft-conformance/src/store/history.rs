@@ -260,7 +260,7 @@ impl History {
     pub(super) fn check(&self, found: &State, moment: &dyn fmt::Display) {
         assert!(
             self.explains(found),
-            "{moment}: found is {found:?}, expected {:?}, with at most {} calls more: {:?}",
+            "{moment}: found {found:?}, expected {:?}, with at most {} calls more: {:?}",
             self.durable,
             self.unsynced.len() + self.new_records().count(),
             self.now(),

@@ -10,7 +10,7 @@
 //!
 //! Bytes that the process had passed to the system survive a kill, synced or not. So this suite finds bytes
 //! that a store keeps in its own memory, locks that are never released, and wrong repairs. Use
-//! [`super::crash`] to test a loss of power.
+//! [`super::crash`] to test a power failure.
 
 use std::env;
 use std::fmt;

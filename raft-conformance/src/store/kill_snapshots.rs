@@ -44,7 +44,7 @@ pub fn finished_snapshots_outlive_a_kill<D: AsRef<Path>>(
         let possible = &before | &BTreeSet::from([last.index]);
         assert!(
             found.is_superset(&certain) && found.is_subset(&possible),
-            "cycle {cycle}, killed {moment}: found are {found:?}, expected {before:?} or {after:?}"
+            "cycle {cycle}, killed {moment}: found {found:?}, expected {before:?} or {after:?}"
         );
         finished += steps_done;
     }
@@ -130,7 +130,10 @@ fn data(index: u64) -> Vec<u8> {
 
 /// Returns the indexes of the listed snapshots. Panics if one of them is incomplete or damaged.
 fn check_listed(stores: &Stores) -> BTreeSet<u64> {
-    let damaged = stores.snapshots.damaged().expect("what is damaged");
+    let damaged = stores
+        .snapshots
+        .damaged()
+        .expect("the list of corrupt snapshots");
     assert!(damaged.is_empty(), "{damaged:?}");
     let listed = list(stores).into_iter();
     let checked = listed.map(|meta| {
@@ -138,7 +141,7 @@ fn check_listed(stores: &Stores) -> BTreeSet<u64> {
         assert_eq!(meta, announced(index, &data(index)));
         assert!(
             read(stores, &meta) == data(index),
-            "snapshot {index} has other bytes"
+            "snapshot {index} has different bytes"
         );
         index
     });

@@ -17,7 +17,7 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 ///
 /// A backend uses this in place of its engine's files, and runs
 /// [`crash_conformance!`](crate::crash_conformance) on it. The content of a file is durable once the file
-/// was synced. A loss of power may keep any part of what was written after that. Names are durable
+/// was synced. A power failure may keep any part of what was written after that. Names are durable
 /// immediately, because the tests on real files cover how a store creates, renames and removes them
 /// ([`super::files`], [`super::kill`]).
 ///
@@ -130,7 +130,7 @@ impl Medium {
         disk.base = disk.current.clone();
     }
 
-    /// Returns what a loss of power at any moment since [`Medium::start_recording`] could have left. This
+    /// Returns what a power failure at any moment since [`Medium::start_recording`] could have left. This
     /// is everything that was synced by then, with one of these selections of the rest:
     ///
     /// - nothing, each prefix, and everything;
@@ -338,7 +338,7 @@ impl Operation {
     }
 }
 
-/// The results that a loss of power could have had. See [`Medium::crashes`].
+/// The results that a power failure could have had. See [`Medium::crashes`].
 #[derive(Debug)]
 pub struct Crashes {
     files: Files,
@@ -353,7 +353,7 @@ pub struct Crashes {
     chance: Pcg64,
 }
 
-/// The files after a loss of power.
+/// The files after a power failure.
 #[derive(Clone, Debug)]
 pub struct Crash {
     /// The number of operations at the latest moment at which this could be left. Everything that was

@@ -168,7 +168,7 @@ pub fn a_received_snapshot_that_was_cut_off_is_gone_on_with(backend: &mut dyn Ba
     assert_eq!(read(&stores, &meta), data);
 }
 
-/// The stored part is not used for a snapshot that ends with another entry or has other bytes.
+/// The stored part is not used for a snapshot that ends with a different entry or has other bytes.
 pub fn what_was_kept_of_another_snapshot_is_not_gone_on_with(backend: &mut dyn Backend) {
     let stores = backend.open();
     let data = pattern(3_000_000);
@@ -238,7 +238,7 @@ pub fn a_reader_that_starts_later_gives_the_rest(backend: &mut dyn Backend) {
     }
 }
 
-/// Reading a snapshot that is not listed is misuse, not damage.
+/// Reading a snapshot that is not listed is misuse, not corruption.
 pub fn a_snapshot_that_is_not_there_is_misuse(backend: &mut dyn Backend) {
     let stores = backend.open();
     write(&stores, 3, b"x");

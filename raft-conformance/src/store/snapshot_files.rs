@@ -1,4 +1,4 @@
-//! Properties of snapshots on files that are copied, damaged or cut short.
+//! Properties of snapshots on files that are copied, corrupt or truncated.
 
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{StoreError, Stores};
@@ -62,7 +62,7 @@ pub fn a_copy_taken_while_a_snapshot_is_received_goes_on_with_it(backend: &mut d
     assert_shows(backend, &[(&meta, part(&data, 0..data.len()))]);
 }
 
-/// Tries flipped bytes in the description and in the data. The damage must be reported, or do no harm. The
+/// Tries flipped bytes in the description and in the data. The corruption must be reported, or do no harm. The
 /// store must never return other bytes or fewer bytes, and never lose a snapshot silently.
 pub fn a_flipped_byte_of_a_snapshot_is_noticed_before_it_is_used(backend: &mut dyn FileBackend) {
     let two = Two::written(backend);
@@ -113,7 +113,7 @@ impl Two {
             damaged.files.extend(self.others.clone());
             noticed += usize::from(!is_harmless(backend, &damaged, &self.metas));
         }
-        assert!(noticed > 0, "no damage was noticed");
+        assert!(noticed > 0, "no corruption was noticed");
     }
 }
 
@@ -130,14 +130,17 @@ fn is_harmless(
         }
     };
     let listed = list(&stores);
-    let spoilt = stores.snapshots.damaged().expect("what is damaged");
+    let spoilt = stores
+        .snapshots
+        .damaged()
+        .expect("the list of corrupt snapshots");
     for error in &spoilt {
         assert_honest(damaged, error);
     }
     assert_eq!(
         listed.len() + spoilt.len(),
         2,
-        "{damaged}: one is silently gone"
+        "{damaged}: a snapshot is silently missing"
     );
     let mut is_harmless = spoilt.is_empty();
     for (meta, data) in metas.iter().zip(DATA) {
@@ -174,7 +177,7 @@ fn assert_honest(damaged: &Damaged, error: &StoreError) {
     };
     assert!(
         is_honest,
-        "{damaged}: `{error}` does not say what is damaged"
+        "{damaged}: `{error}` does not name the corrupt file"
     );
 }
 

@@ -24,6 +24,7 @@ pub trait TransportBackend {
 
     /// How long a property waits for an expected event before it fails. The default of a minute is enough
     /// for loaded machines.
+    #[doc(alias = "timeout")]
     fn patience(&self) -> Duration {
         Duration::from_secs(60)
     }
@@ -47,13 +48,14 @@ pub trait TransportBackend {
 
     /// Cuts the link between two nodes in both directions until it is healed, and ends their connections.
     /// Other links are unaffected. Returns `None`, the default, if the network cannot be cut.
+    #[doc(alias = "partition")]
     fn cut(&mut self, one: NodeId, other: NodeId) -> Option<Heal> {
         let _ = (one, other);
         None
     }
 
     /// Makes the whole network as unreliable as its kind can be, until it is healed. It loses, repeats,
-    /// delays, reorders and damages data, or breaks connections in the middle of a message. The choices are
+    /// delays, reorders and corrupts data, or breaks connections in the middle of a message. The choices are
     /// random, starting from `seed`. Some data must arrive intact, so that a node that keeps trying is
     /// heard. Returns `None`, the default, if the network cannot be disturbed.
     fn disturb(&mut self, seed: u64) -> Option<Heal> {
@@ -74,7 +76,7 @@ pub trait TransportBackend {
     }
 }
 
-/// Repairs a network that was cut or disturbed.
+/// Restores a network that was cut or disturbed.
 pub type Heal = Box<dyn FnOnce() + Send>;
 
 /// A transport's guarantees about repeated and reordered messages. The contract requires none.

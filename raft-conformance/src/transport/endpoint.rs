@@ -481,18 +481,18 @@ impl Ledger {
         let found = line.is_some();
         assert!(
             found,
-            "node {node} received what nobody sent: {}",
+            "node {node} received a message that was never sent: {}",
             brief(arrived)
         );
         let line = line.expect("it was found");
         let (meant, from) = (line.meant_for, line.from);
         assert_eq!(
             meant, node,
-            "node {node} received what was sent to node {meant}"
+            "node {node} received a message for node {meant}"
         );
         assert!(
             family(&from) == family(at),
-            "{at} received a message of a stranger, {from}, epoch {}",
+            "{at} received a message from a foreign node, {from}, epoch {}",
             from.epoch
         );
         assert!(
@@ -536,7 +536,7 @@ impl Patience {
     pub(super) async fn wait<T>(self, event: impl Future<Output = T>, what: &str) -> T {
         match timeout(self.0, event).await {
             Ok(value) => value,
-            Err(_) => panic!("waited for {:?}, in vain: {what}", self.0),
+            Err(_) => panic!("timed out after {:?} waiting until: {what}", self.0),
         }
     }
 }

@@ -68,7 +68,7 @@ pub fn a_snapshot_over_a_cut_link_fails_and_goes_on_after_healing(
         let began_at = read.began_at();
         assert!(
             began_at >= half,
-            "went on after {began_at} bytes, {half} had arrived"
+            "resumed after {began_at} bytes, {half} had arrived"
         );
         Verdict::Held
     })

@@ -47,7 +47,7 @@
 //!
 //! **Time.** The suite runs on a runtime with one thread, like a node. No property sleeps for a fixed time.
 //! It waits for an expected event, and fails if the event has not happened within the backend's
-//! [patience](TransportBackend::patience). Messages that may be lost are sent again until they arrive, so a
+//! [timeout](TransportBackend::patience). Messages that may be lost are sent again until they arrive, so a
 //! transport may lose and repeat messages as the contract permits. A property that fails panics with the
 //! expected and the actual result.
 

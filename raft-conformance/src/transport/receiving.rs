@@ -102,7 +102,10 @@ impl Shelf {
         let mut expected = vec![0; bytes.len()];
         state.fill(0, &mut expected);
         assert_eq!(bytes.len() as u64, state.size, "{meta} has another size");
-        assert!(bytes == expected, "{meta} has other bytes than were sent");
+        assert!(
+            bytes == expected,
+            "{meta} differs from the bytes that were sent"
+        );
     }
 
     fn sink(&self, header: &SnapshotHeader, kept: Option<Box<dyn SnapshotSink>>) -> Box<Sink> {

@@ -200,7 +200,7 @@ impl Held {
                 break;
             }
         }
-        let text = left.map(|(more, what)| format!("{more} {what} are left"));
+        let text = left.map(|(more, what)| format!("{more} {what} leaked"));
         assert!(
             text.is_none(),
             "{} after {reconnects} reconnects",

@@ -48,10 +48,7 @@ pub fn the_sender_is_told_that_the_receiver_moves_on(
         let id = one.voice.send_snapshot(&two.peer(), source);
         assert_eq!(one.outcome(&two.peer(), id).await, Ok(()));
         let told = one.times_progressed(&two.peer(), SENT_IN);
-        assert!(
-            told > 0,
-            "16 MiB arrived, and nobody said that they move on"
-        );
+        assert!(told > 0, "16 MiB arrived, and no progress was reported");
         Verdict::Held
     })
 }
@@ -64,7 +61,10 @@ pub fn a_snapshot_of_an_earlier_term_is_refused(backend: &mut dyn TransportBacke
         let (source, ..) = Source::of(State::of(5 << 20));
         let id = one.voice.send_snapshot(&two.peer(), source);
         let outcome = one.outcome(&two.peer(), id).await;
-        assert!(outcome.is_err(), "a snapshot of an earlier term was taken");
+        assert!(
+            outcome.is_err(),
+            "a snapshot of an earlier term was accepted"
+        );
         assert_eq!(two.shelf.finished(), []);
         one.voice.tell(&mut two, heartbeat()).await;
         Verdict::Held
@@ -112,7 +112,7 @@ pub fn a_snapshot_that_becomes_stale_on_its_way_ends(
             assert_eq!(
                 shelf.finished(),
                 [],
-                "what became stale was taken all the same"
+                "a snapshot that became stale was accepted"
             );
         }
         Verdict::Held

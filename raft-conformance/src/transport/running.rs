@@ -34,7 +34,7 @@ pub(super) fn run(
     if let Verdict::Skipped(want) = verdict {
         assert!(
             !lacks_nothing,
-            "skipped, for there is no {want}, though the backend says that it lacks nothing"
+            "skipped because there is no {want}, although the backend claims to lack nothing"
         );
     }
     verdict

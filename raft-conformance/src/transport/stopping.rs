@@ -134,7 +134,7 @@ pub fn a_stopped_transport_gives_back_the_inbox(backend: &mut dyn TransportBacke
                     while receiver.control.recv().await.is_some() {}
                     while receiver.bulk.recv().await.is_some() {}
                 };
-                let what = "nobody holds the inbox of a transport that was stopped and dropped";
+                let what = "a transport that was stopped and dropped releases the inbox";
                 net.patience().wait(given_back, what).await;
             }
         }
@@ -175,13 +175,13 @@ pub fn the_reader_of_a_snapshot_is_given_back_on_a_stop(
             // An error means that the other end was dropped, as expected.
             let _ = net.patience().wait(given_back, what).await;
         }
-        let what = "nobody writes a snapshot whose sender has stopped";
+        let what = "the receiver stops writing a snapshot whose sender has stopped";
         net.patience().wait(shelf.at_rest(), what).await;
         let finished = shelf.finished();
         assert_eq!(
             finished,
             [],
-            "a snapshot whose sender has stopped was sent all the same"
+            "a snapshot was sent although its sender had stopped"
         );
         Verdict::Held
     })

@@ -27,7 +27,7 @@ pub fn the_time_before_a_recovery_is_not_heard(backend: &mut dyn TransportBacken
     is_not_heard(backend, |local| local.epoch = RecoveryEpoch::new(1))
 }
 
-/// The address belongs to another node than the sender believes, because the machine was given to another
+/// The address belongs to a different node than the sender believes, because the machine was given to another
 /// node.
 pub fn a_message_for_another_node_is_not_delivered(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
@@ -51,7 +51,7 @@ pub fn a_message_for_another_node_is_not_delivered(backend: &mut dyn TransportBa
         assert_eq!(
             two.shelf.finished(),
             [],
-            "node 2 took a snapshot for node 3"
+            "node 2 accepted a snapshot for node 3"
         );
         Verdict::Held
     })
@@ -68,10 +68,14 @@ pub fn a_snapshot_of_a_stranger_is_refused(backend: &mut dyn TransportBackend) -
             let (source, ..) = Source::of(State::of(1 << 20));
             let id = from.voice.send_snapshot(&to, source);
             let outcome = from.outcome(&to, id).await;
-            assert!(outcome.is_err(), "a stranger took a snapshot");
+            assert!(outcome.is_err(), "a foreign node accepted a snapshot");
         }
         for end in [&one, &stranger] {
-            assert_eq!(end.shelf.finished(), [], "a snapshot of a stranger arrived");
+            assert_eq!(
+                end.shelf.finished(),
+                [],
+                "a snapshot from a foreign node arrived"
+            );
         }
         Verdict::Held
     })

@@ -83,7 +83,7 @@ fn a_missing_database_beside_a_snapshot_is_damage() {
     for name in ["raft.redb", "floor"] {
         fs::remove_file(directory.path().join(name)).expect("remove");
     }
-    assert_damaged(directory.path(), "a snapshot is there");
+    assert_damaged(directory.path(), "a snapshot exists");
 }
 
 #[test]

@@ -44,14 +44,14 @@ pub(crate) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
     }
     let place = directory.display().to_string();
     let found =
-        found.ok_or_else(|| StoreError::damaged(&place, "the log", &"no segment is there"))?;
+        found.ok_or_else(|| StoreError::damaged(&place, "the log", &"it has no segments"))?;
     let gaps =
         |(_, group): (GroupId, &GroupState)| group.log.index.first_gap(group.log.bounds.range());
     let Some(gap) = found.state.groups().find_map(gaps) else {
         return Ok(found);
     };
     let detail = format!(
-        "the segment with the entries {} to {} is missing, or its header is not intact",
+        "the segment with the entries {} to {} is missing, or its header is corrupt",
         gap.start,
         gap.end.previous()
     );
@@ -85,7 +85,8 @@ fn stored_and_lost(place: &str, offset: u64, found: &Replayed, later: &[u8]) -> 
             false => String::new(),
         }
     });
-    let detail = format!("it is not intact, and later frames are: commit {lost} is lost{entries}");
+    let detail =
+        format!("it is corrupt, and later frames are intact: commit {lost} is lost{entries}");
     StoreError::damaged(place, format!("the frame at byte {offset}"), &detail)
 }
 
@@ -115,7 +116,7 @@ fn chain(directory: &Path) -> Result<Vec<u64>, StoreError> {
 fn read(directory: &Path, number: u64, memory: Vec<u8>) -> Result<Segment, StoreError> {
     let damaged = || {
         let place = segment::path_of(directory, number).display().to_string();
-        StoreError::damaged(place, "the header", &"it is not that of this segment")
+        StoreError::damaged(place, "the header", &"it belongs to a different segment")
     };
     Segment::read(directory, number, memory)?.ok_or_else(damaged)
 }
@@ -125,7 +126,7 @@ fn read(directory: &Path, number: u64, memory: Vec<u8>) -> Result<Segment, Store
 fn begin(segment: &Segment, before: Option<Replayed>, place: &str) -> Result<Replayed, StoreError> {
     let damaged = |detail: &str| StoreError::damaged(place, "the first frame", &detail);
     let Some((header, body)) = segment.frame(HEAD_BYTES) else {
-        return Err(damaged("it is not intact"));
+        return Err(damaged("it fails its integrity check"));
     };
     // Readers skip the gap before the next commit only after a last frame.
     if !header.is_last {
@@ -143,9 +144,7 @@ fn begin(segment: &Segment, before: Option<Replayed>, place: &str) -> Result<Rep
         let is_next = before.check == header.previous && before.commits == header.commit;
         let is_same = is_next && before.head.store == segment.head.store;
         if !is_same || !before.state.agrees_with(&state) {
-            return Err(damaged(
-                "it does not go on where the segment before it ends",
-            ));
+            return Err(damaged("it does not continue the previous segment"));
         }
         state = before.state;
     }

@@ -71,7 +71,7 @@ impl Writer {
         spares::trim(directory, config)?;
         sync_directory(directory)?;
         let file = SyncedFile::open(&path, false).map_err(StoreError::io(&place, "open"))?;
-        let room = file.len().map_err(StoreError::io(&place, "look at"))?;
+        let room = file.len().map_err(StoreError::io(&place, "stat"))?;
         let writer = Self {
             directory: directory.to_path_buf(),
             config: config.clone(),
@@ -94,7 +94,7 @@ impl Writer {
         let allocate = |path: PathBuf| spares::allocate(&path, self.full_bytes());
         let newest = allocate(self.newest_path());
         if let Err(error) = newest.and_then(|()| allocate(spares::next(&self.directory)?)) {
-            tracing::warn!(%error, "the log cannot take space for its next segment in advance");
+            tracing::warn!(%error, "cannot preallocate the next segment of the write-ahead log");
         }
     }
 
@@ -161,7 +161,7 @@ impl Writer {
         let start = content.len();
         let put = frame::put(&mut content, |out| out.extend(records));
         if put.is_none() {
-            let detail = "the stable records of all groups have 4 GiB".to_owned();
+            let detail = "the stable records of all groups exceed 4 GiB".to_owned();
             return Err(StoreError::Misuse { place, detail });
         }
         self.previous = frame::seal(content.get_mut(start..).unwrap_or_default(), known);
@@ -299,7 +299,7 @@ impl Writer {
         let opened = with_reserve(data_directory(&self.directory), WriteSize::Small, open);
         self.file = opened.map_err(StoreError::io(&place, "open"))?;
         let room = self.file.len();
-        self.room = room.map_err(StoreError::io(&place, "look at"))?;
+        self.room = room.map_err(StoreError::io(&place, "stat"))?;
         (self.limit, self.has_begun) = (self.config.segment.0, true);
         self.append(content, self.reserve())?;
         let rename = || fs::rename(&spare, self.newest_path());
@@ -317,7 +317,7 @@ impl Writer {
     fn next_number(&self) -> Result<u64, StoreError> {
         self.head.number.checked_add(1).ok_or_else(|| {
             let path = segment::path_of(&self.directory, self.head.number);
-            let detail = "no log has had so many segments";
+            let detail = "the segment number overflows";
             StoreError::damaged(path.display().to_string(), "the header", &detail)
         })
     }

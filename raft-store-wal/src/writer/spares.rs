@@ -30,7 +30,7 @@ pub(crate) fn next(directory: &Path) -> Result<PathBuf, StoreError> {
 pub(crate) fn allocate(path: &Path, bytes: u64) -> Result<(), StoreError> {
     let place = path.display().to_string();
     let file = SyncedFile::open(path, true).map_err(StoreError::io(&place, "open"))?;
-    let metadata = fs::metadata(path).map_err(StoreError::io(&place, "look at"))?;
+    let metadata = fs::metadata(path).map_err(StoreError::io(&place, "stat"))?;
     let missing = bytes.saturating_sub(file_bytes(&metadata));
     if missing == 0 {
         return Ok(());
@@ -84,7 +84,7 @@ fn limit(config: &WalConfig, free: Option<u64>) -> usize {
 fn keep_one(directory: &Path, number: u64, config: &WalConfig) -> Result<(), StoreError> {
     let path = segment::path_of(directory, number);
     let place = path.display().to_string();
-    let metadata = fs::metadata(&path).map_err(StoreError::io(&place, "look at"))?;
+    let metadata = fs::metadata(&path).map_err(StoreError::io(&place, "stat"))?;
     // A commit larger than a segment makes a file that is too large to be kept.
     if metadata.len() > config.segment.0.saturating_mul(2) {
         return fs::remove_file(&path).map_err(StoreError::io(&place, "remove"));

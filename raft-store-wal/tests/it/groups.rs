@@ -54,7 +54,7 @@ fn each_group_finds_its_own_data_again() {
     }
     let missing = open_group_read_only(directory.path(), GroupId::new(9)).map(drop);
     let error = missing.expect_err("it is not there").to_string();
-    assert!(error.contains("but 0, 1, 2, 3"), "{error}");
+    assert!(error.contains("the groups 0, 1, 2, 3"), "{error}");
     // The first group is also that of a directory that is opened for one group.
     let stores = open_small(directory.path()).expect("open");
     assert_holds(&stores, ChainLink::ORIGIN, &entries[0]).expect("intact");

@@ -52,7 +52,7 @@ fn a_missing_log_beside_a_snapshot_is_damage() {
     drop(stores);
     fs::remove_dir_all(used.path().join("raft.wal")).expect("remove");
     fs::remove_file(used.watermark()).expect("remove");
-    assert_damaged(&used, "a snapshot is there");
+    assert_damaged(&used, "a snapshot exists");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn what_is_no_log_is_damage() {
     assert_damaged(&used, "raft.wal: damaged at the whole log");
     fs::remove_file(&log).expect("remove");
     fs::create_dir(&log).expect("create");
-    assert_damaged(&used, "no segment is there");
+    assert_damaged(&used, "it has no segments");
 }
 
 #[test]

@@ -57,7 +57,7 @@ impl Context {
         let reached = self.reach_anywhere(to, contact, lane);
         match timeout(self.config.connect_timeout.0, reached).await {
             Ok(reached) => Ok(reached.inspect_err(|error| self.counters.auth_failure(error))?),
-            Err(_) => Err(LinkError::TimedOut("the dial")),
+            Err(_) => Err(LinkError::TimedOut("the connection attempt")),
         }
     }
 

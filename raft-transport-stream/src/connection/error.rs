@@ -11,23 +11,23 @@ use crate::auth_failure::{HandshakeFailed, PeerStopped};
 pub(crate) enum LinkError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("the other end closed the connection")]
+    #[error("the peer closed the connection")]
     Closed,
-    #[error("the other end refused us ({0})")]
+    #[error("the peer refused the connection ({0})")]
     RefusedByPeer(Refusal),
     /// The refusal to tell the other end.
     #[error("refused ({0})")]
     Refused(Refusal),
     #[error("{0} timed out")]
     TimedOut(&'static str),
-    #[error("another connection took its place")]
+    #[error("replaced by a newer connection")]
     Replaced,
-    #[error("only newer connections are answered")]
+    #[error("the connection is stale: the peer answers only newer ones")]
     Stale,
     /// The connection is silent, and another one cannot be made.
     #[error("{0}")]
     Silent(Box<LinkError>),
-    #[error("certificates were read anew")]
+    #[error("certificates were reloaded")]
     Renewed,
     #[error("this node has stopped")]
     Stopped,

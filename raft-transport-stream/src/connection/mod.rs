@@ -170,7 +170,7 @@ impl<'a> Connection<'a> {
         if let Some(text) = error.other_epoch()
             && context.epoch_warnings.is_first(text)
         {
-            tracing::warn!(node = %context.local.node, "another recovery epoch: {text}");
+            tracing::warn!(node = %context.local.node, "a peer is in a different recovery epoch: {text}");
         }
         if let LinkError::RefusedByPeer(refusal) = error
             && !error.is_stop()

@@ -76,7 +76,7 @@ impl Sender {
                 Ok(None) => return Ok(()),
                 Ok(Some((successor, since))) => {
                     self.contact.was_silent_since(since);
-                    tracing::debug!(peer = %self.peer, "a silent connection was given up");
+                    tracing::debug!(peer = %self.peer, "replaced an unresponsive connection");
                     self.context.inbox.unreachable(self.peer);
                     link = successor;
                 }
@@ -183,7 +183,7 @@ impl Sender {
                     link.out.put_ping(self.context.local.group);
                     link.flush().await?;
                 }
-                () = &mut idle => return Err(LinkError::TimedOut("a sign of life")),
+                () = &mut idle => return Err(LinkError::TimedOut("a keepalive")),
             }
         }
     }
@@ -195,7 +195,7 @@ impl Sender {
             // If it breaks again at once, nothing has changed.
             sleep(self.context.config.backoff_max.0).await;
             if self.contact.is_reached() {
-                tracing::info!(node = %self.context.local.node, peer = %self.peer, "reached again");
+                tracing::info!(node = %self.context.local.node, peer = %self.peer, "reconnected to the peer");
             }
             pending::<()>().await;
         };
@@ -242,11 +242,11 @@ impl Sender {
         };
         // The context has logged a different recovery epoch already, once for all lanes.
         if error.other_epoch().is_some() || !self.contact.is_news(trouble) {
-            tracing::debug!(%node, %peer, address, ?lane, "no connection: {text}");
+            tracing::debug!(%node, %peer, address, ?lane, "peer unreachable: {text}");
         } else if error.is_stop() {
             tracing::info!(%node, %peer, "the peer has stopped");
         } else {
-            tracing::warn!(%node, %peer, address, ?lane, "no connection: {text}");
+            tracing::warn!(%node, %peer, address, ?lane, "peer unreachable: {text}");
         }
     }
 

@@ -72,7 +72,7 @@ pub(crate) async fn receive(
             tracing::info!(%node, %peer, "received {description}");
         }
         Ok(Received::Unneeded) => tracing::info!(%node, %peer, "{description} is not needed"),
-        Err(reason) => tracing::warn!(%node, %peer, "{description} not received: {reason}"),
+        Err(reason) => tracing::warn!(%node, %peer, "failed to receive {description}: {reason}"),
     }
     link.out.put_snapshot_outcome(group, &outcome.map(|_| ()))?;
     link.finish().await;

@@ -45,7 +45,7 @@ pub(crate) async fn send(context: Arc<Context>, to: Peer, snapshot: OutboundSnap
         }
         Err(error) => {
             let (node, peer) = (context.local.node, to.id);
-            tracing::warn!(%node, %peer, address = to.address, "snapshot {last} not sent: {error}");
+            tracing::warn!(%node, %peer, address = to.address, "failed to send snapshot {last}: {error}");
             Err(error.to_string())
         }
     };
@@ -150,7 +150,7 @@ impl Sending<'_, '_> {
         if kept.size > 0 {
             self.context.counters.snapshots_resumed.add(1);
             let (node, peer) = (self.context.local.node, self.to.id);
-            tracing::info!(%node, %peer, "{} goes on after {} bytes", offer.meta, kept.size);
+            tracing::info!(%node, %peer, "resuming {} at byte {}", offer.meta, kept.size);
         }
     }
 

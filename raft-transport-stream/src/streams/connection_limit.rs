@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::config::TransportConfig;
 
-/// The free places for incoming connections, according to [`TransportConfig`].
+/// The limits of [`TransportConfig`] on incoming connections, in total and for each IP address.
 #[derive(Debug)]
 pub struct ConnectionLimit {
     room: Arc<Semaphore>,
@@ -18,7 +18,7 @@ pub struct ConnectionLimit {
     taken: Mutex<BTreeMap<IpAddr, usize>>,
 }
 
-/// The place of one incoming connection. It becomes free when this is dropped.
+/// The permit for one incoming connection. Dropping it releases it.
 #[derive(Debug)]
 pub struct ConnectionPermit {
     permits: Arc<ConnectionLimit>,
@@ -31,7 +31,7 @@ pub struct ConnectionPermit {
 pub struct LimitReached(pub &'static str);
 
 impl ConnectionLimit {
-    /// All places, free.
+    /// The limits of `config`, with no permit taken.
     pub fn new(config: &TransportConfig) -> Self {
         Self {
             room: Arc::new(Semaphore::new(config.inbound_connections_max)),
@@ -40,7 +40,7 @@ impl ConnectionLimit {
         }
     }
 
-    /// Takes a place for a connection from `address`, if that is known.
+    /// Takes a permit for a connection from `address`, if that is known.
     ///
     /// # Errors
     /// [`LimitReached`].

@@ -23,7 +23,7 @@ use crate::streams::tasks::Tasks;
 
 /// Makes byte streams. A new kind of network needs only this.
 ///
-/// **Promise.** A stream delivers bytes in order and unaltered, or fails. Streams do not block each other:
+/// **Contract.** A stream delivers bytes in order and unaltered, or fails. Streams do not block each other:
 /// if one is full, the others must stay free, or separate lanes are useless.
 ///
 /// **Thread.** `start` is called once, on the node's runtime. The futures may be dropped at any time.
@@ -73,7 +73,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 
 /// An incoming stream.
 pub struct IncomingStream {
-    /// The origin, for people.
+    /// The remote address, for log messages.
     pub from: String,
     /// The IP address that it comes from. Its streams are counted by it.
     pub address: Option<IpAddr>,
@@ -97,7 +97,7 @@ pub struct Established {
 /// The identity that the other end of a stream has proved before it has introduced itself.
 #[derive(Clone)]
 pub enum PeerIdentity {
-    /// Nothing. Every node that reaches the address is believed.
+    /// No authentication: every peer is taken for the node that it claims to be.
     None,
     /// Returns an error if the other end may not be this node, for instance because its certificate does
     /// not name it.
@@ -120,15 +120,15 @@ impl PeerIdentity {
 impl fmt::Debug for PeerIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::None => "Proof::None",
-            Self::Checked(_) => "Proof::Checked",
+            Self::None => "PeerIdentity::None",
+            Self::Checked(_) => "PeerIdentity::Checked",
         })
     }
 }
 
 impl fmt::Debug for IncomingStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Caller")
+        f.debug_struct("IncomingStream")
             .field("from", &self.from)
             .finish_non_exhaustive()
     }

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::streams::retry::jittered;
 
-/// Tells the holder of a stream that certificates, authorities or revocations were read again since the
+/// Tells the holder of a stream that certificates, CAs or revocations were read again since the
 /// stream was made. The stream is then replaced, so that withdrawn trust ends.
 ///
 /// A clone is in the same state as the original: if the original is due, so is the clone.
@@ -41,7 +41,7 @@ impl CredentialExpiry {
     }
 
     /// Waits until the stream has to be replaced. Streams are due at different times. Call this once for
-    /// each stream: if the future is dropped, another call may wait for ever.
+    /// each stream: if the future is dropped, another call may wait indefinitely.
     pub async fn due(mut self) {
         self.changed().await;
         sleep(jittered(self.within)).await;

@@ -11,9 +11,9 @@ use tokio::time::sleep;
 /// The time after which another attempt begins.
 pub(crate) const HEDGE_AFTER: Duration = Duration::from_millis(250);
 
-/// Begins another attempt after each such time until one has ended, and returns the first outcome.
+/// Hedges a connection attempt: starts another one every 250 ms until one has ended, and returns the first outcome.
 ///
-/// The system repeats the first packet of a connection after a second, and with growing pauses after that.
+/// The kernel retransmits the first packet of a connection after a second, and with exponential backoff after that.
 /// Without this function, a peer that is reachable again would have to wait for it. The caller adds a
 /// timeout.
 ///

@@ -1,4 +1,4 @@
-//! The files with a node's certificate and the authorities that it trusts.
+//! The files with a node's certificate and the CAs that it trusts.
 
 use std::path::PathBuf;
 
@@ -7,26 +7,29 @@ use serde::{Deserialize, Serialize};
 
 use super::names::NamePattern;
 
-/// The files for TLS. All of them are PEM. Unknown names are refused.
+/// The files for TLS. All of them are PEM. Unknown names are rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
+#[doc(alias = "mTLS")]
 pub struct TlsConfig {
-    /// This node's certificate, followed by those that link it to an authority, if there are any.
+    /// This node's certificate, followed by its intermediate certificates, if any.
     pub certificate: PathBuf,
     /// The private key of the certificate (PKCS#8, PKCS#1 or SEC1).
     pub key: PathBuf,
-    /// The certificates of the trusted authorities. To change the authority, list the old and the new one
+    /// The certificates of the trusted CAs. To rotate the CA, list the old and the new one
     /// until every node has a certificate of the new.
+    #[doc(alias = "ca", alias = "ca_file")]
     pub authorities: PathBuf,
-    /// Lists of revoked certificates (CRL), signed by their authorities. Default none. An authority without
+    /// Certificate revocation lists (CRLs), signed by their CAs. Default none. A CA without
     /// a list in the file has revoked nothing. A list stays valid after its date.
     #[serde(default)]
+    #[doc(alias = "crl")]
     pub revocations: Option<PathBuf>,
     /// The names of nodes in certificates. Default `node-{node}.{cluster}.raft.internal`.
     #[serde(default)]
     pub names: NamePattern,
-    /// The interval at which the files are checked. They are read again if they have changed. Default 60 s:
+    /// The interval at which the files are checked. They are reloaded if they have changed. Default 60 s:
     /// soon enough for certificates that are valid for days. Zero: only when the program asks for it.
     #[serde(default = "poll")]
     pub poll: HumanDuration,

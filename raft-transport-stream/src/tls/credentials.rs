@@ -78,8 +78,9 @@ impl Credentials {
         Ok(())
     }
 
-    /// Reads the files again whenever they have changed, until it is dropped. A transport does this by
+    /// Reloads the files whenever they have changed, until it is dropped. A transport does this by
     /// itself; other users of the certificates run it beside their own work.
+    #[doc(alias = "watch")]
     pub async fn follow_files(self: Arc<Self>) {
         let every = self.config.poll.0;
         if every.is_zero() {
@@ -95,7 +96,7 @@ impl Credentials {
         }
     }
 
-    /// Reads all files again. If one of them cannot be used, nothing changes. May block.
+    /// Reloads all files. If one of them cannot be used, nothing changes. May block.
     ///
     /// # Errors
     /// [`TlsError`], which is also logged and counted.
@@ -126,12 +127,12 @@ impl Credentials {
                 self.generation.send_modify(|generation| *generation += 1);
                 *stamps = now;
                 self.reloads.fetch_add(1, Ordering::Relaxed);
-                tracing::info!(node, certificate = ?self.config.certificate, "certificates read anew");
+                tracing::info!(node, certificate = ?self.config.certificate, "reloaded certificates");
                 Ok(())
             }
             Err(error) => {
                 self.reloads_failed.fetch_add(1, Ordering::Relaxed);
-                tracing::error!(node, %error, "certificates not read anew, the former ones stay");
+                tracing::error!(node, %error, "failed to reload certificates; keeping the current ones");
                 Err(error)
             }
         }
@@ -184,7 +185,7 @@ impl Credentials {
         tag.as_ref().to_vec()
     }
 
-    /// The time for which this node's certificate is valid, in seconds since 1970. `None` if it cannot be read.
+    /// The time for which this node's certificate is valid, in seconds since the Unix epoch. `None` if it cannot be read.
     pub fn validity(&self) -> Option<Range<u64>> {
         use CertificateError::{ExpiredContext, NotValidYetContext};
         let material = self.current();

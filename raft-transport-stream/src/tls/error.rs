@@ -9,7 +9,7 @@ use rustls::pki_types::pem;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A file cannot be read, or is no PEM.
+    /// A file cannot be read, or is not PEM.
     #[error("cannot read {what} from {path:?}: {source}")]
     Unreadable {
         /// The expected content.
@@ -20,14 +20,14 @@ pub enum TlsError {
         source: pem::Error,
     },
     /// A file lacks its expected content.
-    #[error("{path:?} holds no {what}")]
+    #[error("{path:?} contains no {what}")]
     Missing {
         /// The expected content.
         what: &'static str,
         /// The file.
         path: PathBuf,
     },
-    /// The content of a file is damaged, or does not fit the other files.
+    /// The content of a file is corrupt, or does not fit the other files.
     #[error("{path:?} cannot be used: {source}")]
     Unusable {
         /// The file.
@@ -35,7 +35,7 @@ pub enum TlsError {
         /// The error of TLS.
         source: rustls::Error,
     },
-    /// The certificate belongs to another node, so every other node would refuse this one.
+    /// The certificate belongs to a different node, so every other node would refuse this one.
     #[error("{path:?} is not the certificate of this node: {reason}")]
     AnotherNode {
         /// The file.

@@ -27,9 +27,9 @@ impl Files {
         Ok(Self {
             certificates: all("certificate", &config.certificate)?,
             key: private_key(&config.key)?,
-            authorities: all("certificate of an authority", &config.authorities)?,
+            authorities: all("CA certificate", &config.authorities)?,
             revocations: match &config.revocations {
-                Some(path) => all("list of revoked certificates", path)?,
+                Some(path) => all("certificate revocation list", path)?,
                 None => Vec::new(),
             },
         })

@@ -31,7 +31,7 @@ pub struct ClientCertificate {
 
 impl Credentials {
     /// The settings of an HTTPS server. A client with a certificate must have it from one of the
-    /// authorities. A client without one is accepted, too.
+    /// CAs. A client without one is accepted, too.
     pub fn https_server(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current().https)
     }
@@ -65,7 +65,7 @@ impl Credentials {
     }
 }
 
-/// The settings of an HTTPS client that is no node, for example a command line. `own` are the files with its
+/// The settings of an HTTPS client that is not a node, for example a command line. `own` are the files with its
 /// certificate and its key, if it has any. The server's certificate must come from `authorities`, and name the
 /// host of the URL or any node.
 ///
@@ -76,7 +76,7 @@ pub fn https_client(
     own: Option<(&Path, &Path)>,
 ) -> Result<ClientConfig, TlsError> {
     let provider = provider();
-    let trusted = all("certificate of an authority", authorities)?;
+    let trusted = all("CA certificate", authorities)?;
     let roots = Arc::new(roots(&trusted, authorities)?);
     let verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
     let verifier = verifier.build().map_err(|error| TlsError::Unusable {

@@ -1,14 +1,14 @@
-//! Mutual TLS for TCP and QUIC: how nodes prove their identity, which files they need, and how certificates
-//! are replaced while a node runs.
+//! Mutual TLS (mTLS) for TCP and QUIC: how nodes authenticate each other, which files they need, and how certificates
+//! are rotated while a node runs.
 //!
-//! **Identity.** Both ends always show a certificate. It must come from one of the configured authorities,
+//! **Identity.** Both ends always present a certificate. It must come from one of the configured CAs,
 //! be valid and not revoked, and name its node. The name is a DNS name among the subject alternative names,
 //! `node-<id>.<cluster>.raft.internal`, where the cluster is written as 32 hexadecimal digits
 //! ([`NamePattern::name_of`] returns it). TLS itself verifies DNS names, so the dialer has proof that it
 //! has reached the right node before it sends any data. The listener reads the dialer's hello, of 1 KiB at
 //! most, and checks that the certificate names the node that the hello claims. It reads nothing more from
 //! any other dialer, and checks the sender of every later message against that name. So a node's key cannot
-//! be used in the name of another node, and a certificate for another cluster of the same authority is
+//! be used in the name of a different node, and a certificate for a different cluster of the same CA is
 //! useless here.
 //!
 //! **Protocol.** Only TLS 1.3 is used, with the protocol `raft/1` ([`ALPN`]) on top. No session is resumed
@@ -16,7 +16,7 @@
 //! certificates that are trusted when it is made. The cryptography comes from `ring`. It is configured for
 //! this library alone, and the default provider of the process is neither used nor set.
 //!
-//! **Certificates** can be issued by any authority. With `openssl`, for node 1 of a cluster whose name in
+//! **Certificates** can be issued by any CA. With `openssl`, for node 1 of a cluster whose name in
 //! certificates [`NamePattern::name_of`] gives:
 //!
 //! ```sh
@@ -27,20 +27,20 @@
 //! openssl x509 -req -in node-1.csr -CA authorities.pem -CAkey ca.key -days 90 -extfile node-1.ext -out node-1.pem
 //! ```
 //!
-//! **Renewal.** The files are read again when the program asks for it (`reload` of the transport), and when
+//! **Rotation.** The files are reloaded when the program asks for it (`reload` of the transport), and when
 //! they have changed ([`TlsConfig::poll`]). If a file cannot be used, nothing changes; the error names the
 //! file, and is logged, counted and returned. New connections use the new files at once. Open connections,
 //! in both directions, are replaced within [`TlsConfig::renew_within`]. All data sent over the old one is
-//! read first, so nothing is lost. Withdrawn trust ends even if the other end does nothing. A new authority
-//! is introduced in three steps, each on all nodes: trust both authorities, replace the certificates, trust
-//! only the new authority.
+//! read first, so nothing is lost. Withdrawn trust ends even if the other end does nothing. A new CA
+//! is introduced in three steps, each on all nodes: trust both CAs, replace the certificates, trust
+//! only the new CA.
 //!
 //! **Limits of this protection.**
 //! - A trusted node can lie. Raft tolerates crashes, not malicious members: anybody with a member's key can
 //!   vote in that member's name, though in no other. Input from such a node is still treated as hostile:
 //!   sizes, lengths and names are checked, and it can neither make this node panic nor use unbounded
 //!   memory.
-//! - An authority can name any node. A certificate with a wildcard stands for all nodes that it matches, so
+//! - A CA can name any node. A certificate with a wildcard stands for all nodes that it matches, so
 //!   do not issue one.
 //! - A stolen key works until its certificate is revoked or expires, so issue certificates for a short
 //!   time. Revocations are read from a file and never requested over the network.
@@ -64,6 +64,6 @@ pub use https::{ClientCertificate, https_client};
 pub use material::Material;
 pub use names::{NamePattern, NodeName};
 
-/// The protocol on top of TLS, named in its handshake (ALPN). The handshake fails with another program, or
+/// The protocol on top of TLS, named in its handshake (ALPN). The handshake fails with a different program, or
 /// with an incompatible later protocol.
 pub const ALPN: &[u8] = b"raft/1";

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 /// The pattern of the DNS name in a node's certificate (a subject alternative name). `{node}` stands for
 /// the node's id, and `{cluster}` for the cluster's id as 32 hexadecimal digits.
 ///
-/// The default distinguishes clusters with the same authority. A pattern without `{cluster}` is enough if
-/// the cluster has an authority of its own. The names are only compared; no DNS server needs to know them.
+/// The default distinguishes clusters with the same CA. A pattern without `{cluster}` is enough if
+/// the cluster has a CA of its own. The names are only compared; no DNS server needs to know them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct NamePattern(String);
@@ -22,15 +22,15 @@ pub struct NamePattern(String);
 pub struct NodeName {
     /// The node.
     pub node: NodeId,
-    /// The node's cluster. `None` if the pattern has no clusters, because each has an authority of its own.
+    /// The node's cluster. `None` if the pattern has no clusters, because each has a CA of its own.
     pub cluster: Option<ClusterId>,
 }
 
 /// The pattern is not valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is no pattern of names: write a DNS name with {{node}} in it, and {{cluster}} if clusters \
-     share an authority, for example {DEFAULT:?}"
+    "{0:?} is not a valid name pattern: write a DNS name with {{node}} in it, and {{cluster}} if clusters \
+     share a CA, for example {DEFAULT:?}"
 )]
 pub struct NamePatternError(String);
 

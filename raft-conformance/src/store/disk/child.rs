@@ -266,7 +266,7 @@ impl Run {
                     failure.is_final = false;
                 }
             }
-            _ => unreachable!("nobody tells `{line}`"),
+            _ => unreachable!("unknown report `{line}`"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Properties of a store when a call to the system fails.
+//! Properties of a store when a system call fails.
 
 use std::path::Path;
 
@@ -117,7 +117,7 @@ fn assert_honest(failure: &Failure, moment: &str) {
         operation,
         text,
     } = failure;
-    assert!(is_io, "{moment}: `{text}` is no failure of the disk");
+    assert!(is_io, "{moment}: `{text}` is not an I/O error");
     assert!(!place.is_empty(), "{moment}: no place in `{text}`");
     assert!(!operation.is_empty(), "{moment}: no operation in `{text}`");
     assert!(

@@ -202,7 +202,8 @@ impl Disk {
                 return (folder, name.to_owned());
             }
             let found = self.look_up(folder, name);
-            folder = found.unwrap_or_else(|| unreachable!("nobody has made the folder of {path}"));
+            folder =
+                found.unwrap_or_else(|| unreachable!("the directory of {path} was never created"));
         }
         unreachable!("a path has a name")
     }
@@ -226,7 +227,11 @@ impl Disk {
                     Some(node) if self.synced.contains(&node) => {
                         let found = fs::read(&path).expect("the file is read");
                         let same = files.get(&node.to_string()) == Some(&found);
-                        assert!(same, "{} was written past the shim", path.display());
+                        assert!(
+                            same,
+                            "{} was written without the shim seeing it",
+                            path.display()
+                        );
                         seen += 1;
                     }
                     Some(_) | None => {}

@@ -1,4 +1,4 @@
-//! Properties of stores when any call to the system fails, the disk fills up, or the power fails.
+//! Properties of stores when any system call fails, the disk fills up, or the power fails.
 //!
 //! [`super::faults`] and [`super::crash`] test the same for a backend whose files can be replaced by a
 //! medium in memory. This suite is for engines that do not allow that, such as a library in another
@@ -11,16 +11,16 @@
 //! works through a script that follows from a seed, on stores in a directory that the shim watches. It
 //! reports each call on the stores when it begins and when it has returned.
 //!
-//! - The shim can make a call to the system fail: to create, write, sync, set a length, allocate, rename or
+//! - The shim can make a system call fail: to create, write, sync, set a length, allocate, rename or
 //!   remove. The store must then return an error that names the place and the operation, and must accept
 //!   nothing more. When it is opened again, it must have everything that it had acknowledged, and nothing
 //!   that was never stored.
 //! - The shim records every call in order, with its bytes, and the reports of the child in between. From
-//!   this the parent reconstructs what a loss of power at any call would leave. Bytes and names that were
+//!   this the parent reconstructs what a power failure at any call would leave. Bytes and names that were
 //!   not synced are lost, kept, torn at the border of a sector, or kept in part, as [`super::medium`]
 //!   describes. Names are durable once their folder was synced. A failed sync has given up what it should
 //!   have made durable. A write to a file that was opened with `O_DSYNC` is followed by its sync.
-//! - With `torn_sectors`, a loss of power also destroys a whole physical sector of 4 KiB that is being written,
+//! - With `torn_sectors`, a power failure also destroys a whole physical sector of 4 KiB that is being written,
 //!   including the bytes of it that the write did not touch.
 //!
 //! The shim does not see writes through mapped memory or kernel rings, nor what the C library does

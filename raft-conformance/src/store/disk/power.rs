@@ -1,4 +1,4 @@
-//! Properties of stores when the power fails at any call to the system.
+//! Properties of stores when the power fails at any system call.
 
 use std::fmt;
 use std::path::Path;
@@ -141,7 +141,7 @@ fn assert_few(damaged: &[bool]) {
     let (count, all) = (damaged.iter().filter(|is| **is).count(), damaged.len());
     assert!(
         count * 20 <= all,
-        "{count} of {all} crashes are called damage"
+        "{count} of {all} crashes are reported as corruption"
     );
 }
 

@@ -49,7 +49,7 @@ mod table {
         rows! {
             AltersPayloads => messages::every_kind_of_message_arrives_as_it_was_sent: "was altered",
             LosesEmptyAppends => messages::every_kind_of_message_arrives_as_it_was_sent: "append of",
-            TellsEverybody => messages::nothing_arrives_that_was_not_sent: "what was sent to node",
+            TellsEverybody => messages::nothing_arrives_that_was_not_sent: "a message for node",
             GoesOneWay => messages::messages_pass_both_ways_at_once: "arrives at node 1",
             GivesAWrongAddress => messages::the_local_address_can_be_dialed: "arrives at node 2",
             HasTenPeers => messages::many_peers_are_reached_and_answer: "arrives at node 12",
@@ -94,7 +94,7 @@ mod table {
                 reconnecting::an_absent_peer_holds_up_no_other_and_is_reached_when_it_comes:
                 "arrives at node 2",
             LeaksTasks =>
-                reconnecting::thousands_of_reconnects_leave_nothing_behind: "tasks are left",
+                reconnecting::thousands_of_reconnects_leave_nothing_behind: "tasks leaked",
             CutsNothing =>
                 links::a_cut_link_carries_nothing_and_a_healed_one_carries_again: "a link that is cut",
             NeverHeals =>
@@ -102,7 +102,7 @@ mod table {
             CutsNothing =>
                 links::a_snapshot_over_a_cut_link_fails_and_goes_on_after_healing: "that is cut",
             StartsOver =>
-                links::a_snapshot_over_a_cut_link_fails_and_goes_on_after_healing: "went on after 0",
+                links::a_snapshot_over_a_cut_link_fails_and_goes_on_after_healing: "resumed after 0",
         }
     }
 
@@ -131,12 +131,12 @@ mod table {
 
     fn of_strangers() -> Vec<Row> {
         rows! {
-            HearsStrangers => strangers::another_cluster_is_not_heard: "a message of a stranger",
-            HearsStrangers => strangers::another_group_is_not_heard: "a message of a stranger",
-            HearsStrangers => strangers::the_time_before_a_recovery_is_not_heard: "of a stranger",
+            HearsStrangers => strangers::another_cluster_is_not_heard: "from a foreign node",
+            HearsStrangers => strangers::another_group_is_not_heard: "from a foreign node",
+            HearsStrangers => strangers::the_time_before_a_recovery_is_not_heard: "from a foreign node",
             LooksAtAddressesOnly =>
-                strangers::a_message_for_another_node_is_not_delivered: "what was sent to node 3",
-            HearsStrangers => strangers::a_snapshot_of_a_stranger_is_refused: "a stranger took",
+                strangers::a_message_for_another_node_is_not_delivered: "a message for node 3",
+            HearsStrangers => strangers::a_snapshot_of_a_stranger_is_refused: "a foreign node accepted",
         }
     }
 
@@ -149,11 +149,11 @@ mod table {
             StopsItsSuccessor =>
                 stopping::stopping_twice_or_unstarted_is_harmless: "arrives at node 2",
             KeepsTheInbox =>
-                stopping::a_stopped_transport_gives_back_the_inbox: "nobody holds the inbox",
+                stopping::a_stopped_transport_gives_back_the_inbox: "releases the inbox",
             KeepsReaders =>
                 stopping::the_reader_of_a_snapshot_is_given_back_on_a_stop: "the reader of",
             GoesOnAfterItsStop =>
-                stopping::the_reader_of_a_snapshot_is_given_back_on_a_stop: "has stopped was sent",
+                stopping::the_reader_of_a_snapshot_is_given_back_on_a_stop: "although its sender had",
             IgnoresTheReceiversStop =>
                 stopping::a_receiver_that_stops_half_way_is_told_to_the_sender: "was sent to a node",
         }
@@ -181,13 +181,13 @@ mod table {
             NeverStartsOver =>
                 resuming::a_reader_that_cannot_go_on_in_the_middle_starts_over: "cannot go on",
             TellsNoProgress =>
-                resuming::the_sender_is_told_that_the_receiver_moves_on: "nobody said",
+                resuming::the_sender_is_told_that_the_receiver_moves_on: "no progress was reported",
             AlwaysTellsSuccess =>
-                resuming::a_snapshot_of_an_earlier_term_is_refused: "an earlier term was taken",
+                resuming::a_snapshot_of_an_earlier_term_is_refused: "an earlier term was accepted",
             ReadsEverythingFirst =>
                 resuming::a_snapshot_that_is_not_needed_is_not_sent: "of a snapshot were read",
             IgnoresStaleness =>
-                resuming::a_snapshot_that_becomes_stale_on_its_way_ends: "was taken all the same",
+                resuming::a_snapshot_that_becomes_stale_on_its_way_ends: "stale was accepted",
         }
     }
 
@@ -266,7 +266,7 @@ mod table {
         let property = transport::links::a_cut_link_carries_nothing_and_a_healed_one_carries_again;
         let verdict = quietly(|| property(&mut Boasting(Broken::healthy())));
         let panicked = verdict.expect_err("it was skipped");
-        assert!(panicked.starts_with("skipped, for there is no network that can be cut"));
+        assert!(panicked.starts_with("skipped because there is no network that can be cut"));
     }
 
     #[test]

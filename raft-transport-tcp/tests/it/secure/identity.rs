@@ -289,13 +289,9 @@ async fn a_node_does_not_start_with_the_certificate_of_another() {
 fn a_file_that_cannot_be_used_is_named_when_it_is_bound() {
     let authority = Authority::new("ours");
     let spoil: [(&str, &str, &str); 5] = [
-        ("node.pem", "", "holds no certificate"),
+        ("node.pem", "", "contains no certificate"),
         ("node.key", "nothing", "cannot read a private key"),
-        (
-            "authorities.pem",
-            "",
-            "holds no certificate of an authority",
-        ),
+        ("authorities.pem", "", "contains no CA certificate"),
         (
             "node.pem",
             &authority.issue(&[&name(1)]).certificate,

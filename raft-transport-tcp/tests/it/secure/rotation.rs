@@ -192,7 +192,7 @@ async fn a_snapshot_under_way_is_broken_off_and_gone_on_with() {
         // The reader may have ended already.
         let _ = go_on.send(());
         let reason = outcome(&mut one).await.unwrap_err();
-        assert!(reason.contains("read anew"), "{reason}");
+        assert!(reason.contains("certificates were"), "{reason}");
         one.transport
             .send_snapshot(&two.peer(), whole(meta(&bytes), &bytes));
         assert_eq!(outcome(&mut one).await, Ok(()));
