@@ -4,32 +4,32 @@
 
 use std::io;
 
-pub use crate::consensus::checker_view::{Belief, Brief};
-pub use crate::node::applier::{Applier, Position};
-pub use crate::node::jobs::{Frozen, Job, Progress, Replaced};
-pub use crate::node::log_writer::{LogWriter, Persisted};
-pub use crate::node::peers::Peers;
-pub use crate::node::pending_changes::{ChangeResult, TransferResult};
-pub use crate::node::pending_proposals::Responder;
-pub use crate::node::pending_requests::PendingRequests;
-pub use crate::node::results::{ProposeResult, ReadResult};
-pub use crate::node::snapshotting::{SnapshotResult, Snapshotting};
-pub use crate::node::stated_addresses::{StatedAddresses, change_of};
-pub use crate::node::stores::{Recovered, Who};
-pub use crate::sessions::reply::Reply;
-pub use crate::sessions::request::{Call, Once, Request, Sequence};
-pub use crate::store::directory_format::record_format;
-pub use crate::store::error::unreadable_as_invalid;
-pub use crate::store::marks::{Found, MARK_BYTES, encode_mark, marks_head};
-pub use crate::store::reserve::{LackOfSpace, WriteSize, is_reserve_in_use, with_reserve};
-
 use crate::config::Config;
 use crate::node::StartError;
-use crate::node::stores;
+use crate::node::startup::stores;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::StateMachine;
 use crate::store::Stores;
 use crate::transport::IncomingSnapshot;
+
+pub use crate::consensus::checker_view::{Belief, Brief};
+pub use crate::node::event_loop::peers::Peers;
+pub use crate::node::event_loop::stated_addresses::{StatedAddresses, change_of};
+pub use crate::node::requests::PendingRequests;
+pub use crate::node::requests::pending_changes::{ChangeResult, TransferResult};
+pub use crate::node::requests::pending_proposals::Responder;
+pub use crate::node::requests::pending_snapshots::{SnapshotResult, Snapshotting};
+pub use crate::node::results::{ProposeResult, ReadResult};
+pub use crate::node::startup::stores::{Recovered, Who};
+pub use crate::node::workers::applier::{Applier, Position};
+pub use crate::node::workers::jobs::{Frozen, Job, Progress, Replaced};
+pub use crate::node::workers::log_writer::{LogWriter, Persisted};
+pub use crate::sessions::reply::Reply;
+pub use crate::sessions::request::{Call, Once, Request, Sequence};
+pub use crate::store::error::unreadable_as_invalid;
+pub use crate::store::marks::{Found, MARK_BYTES, encode_mark, marks_head};
+pub use crate::store::support::directory_format::record_format;
+pub use crate::store::support::reserve::{LackOfSpace, WriteSize, is_reserve_in_use, with_reserve};
 
 /// Recovers stores as the start of a node does.
 ///

@@ -14,23 +14,23 @@
 //! 2. The event loop takes all waiting commands, and passes them to the core as one batch
 //!    (`node/event_loop/sources.rs::wait`, `node/event_loop/requests.rs::on_requests`).
 //! 3. The leader's core assigns an index in the log to each command
-//!    (`consensus/step.rs::on_proposed`, `consensus/leader.rs::on_proposed`).
+//!    (`consensus/step.rs::on_proposed`, `consensus/replication/leader.rs::on_proposed`).
 //! 4. The same step requests a write and messages to the followers, so disk and network work at the same
-//!    time (`consensus/all_roles.rs::issue_write`, `consensus/replication.rs::replicate_to_all`).
+//!    time (`consensus/all_roles.rs::issue_write`, `consensus/replication/mod.rs::replicate_to_all`).
 //! 5. The event loop passes the write to the log thread, and the messages to the transport
 //!    (`node/event_loop/execute.rs::execute`).
 //! 6. A follower's core compares the entries with its own log, and also requests a write. Its
-//!    acknowledgement waits for that write (`consensus/follower.rs::on_append`,
-//!    `consensus/pending.rs::defer`).
+//!    acknowledgement waits for that write (`consensus/replication/follower.rs::on_append`,
+//!    `consensus/state/pending.rs::defer`).
 //! 7. The log thread makes all queued writes durable with one sync. The core then sends the messages that
-//!    were waiting for them (`node/log_writer.rs::perform`, `consensus/step.rs::on_persisted`).
+//!    were waiting for them (`node/workers/log_writer.rs::perform`, `consensus/step.rs::on_persisted`).
 //! 8. The leader counts the durable copies, including its own, and advances the commit index
-//!    (`consensus/leader.rs::advance_commit`).
-//! 9. The state machine applies the committed entries (`consensus/apply.rs::pump_apply`,
-//!    `node/applier.rs::perform`).
+//!    (`consensus/replication/commit.rs::advance_commit`).
+//! 9. The state machine applies the committed entries (`consensus/replication/apply.rs::pump_apply`,
+//!    `node/workers/applier.rs::perform`).
 //! 10. The response goes to the caller of the command with that index and term. If the leadership was lost,
 //!     the caller gets an error that says whether the command may still be applied
-//!     (`node/pending_requests.rs::progressed`, `node/pending_proposals.rs::applied`).
+//!     (`node/requests/mod.rs::progressed`, `node/requests/pending_proposals.rs::applied`).
 //!
 //! # Where to read on
 //!

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::deprecated::snapshot::*;
 use crate::id::{ChainLink, LogId, Term};
 use crate::membership::Membership;
 use crate::time::ClusterTime;
+
+pub use crate::deprecated::snapshot::*;
 
 /// The part of the description that is known before the first byte is written.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

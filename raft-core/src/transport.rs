@@ -7,10 +7,9 @@ pub use crate::deprecated::transport::*;
 pub use incoming::{IncomingSnapshot, SnapshotReceiver};
 pub use outgoing::{OutboundSnapshot, SnapshotPart, SnapshotParts};
 
-use std::fmt;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::{fmt, io};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::effect::{Effect, Effects, Fault, InvalidMessage};
-use super::pending::Deferred;
-use super::removal::REMOVED_TIMEOUTS;
+use super::membership::removal::REMOVED_TIMEOUTS;
 use super::state::NodeState;
-use super::timer::Timer;
+use super::state::pending::Deferred;
+use super::state::timer::Timer;
 use crate::entry::{Entries, Payload};
 use crate::hard_state::HardState;
-use crate::id::{LogId, LogIndex, NodeId, Term};
+use crate::id::{LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::message::{Body, Message};
 
@@ -48,7 +48,7 @@ impl NodeState {
     /// Whether nothing on this node itself prevents it from leading. Its data must not have been lost, its
     /// disk must work (rule 7), its newest snapshot must be readable (rule 67), and its state machine must
     /// not be restoring a snapshot (rule 104). It also must not found a group that may exist already
-    /// (`founding`).
+    /// (`bootstrap`).
     fn is_able_to_lead(&self) -> bool {
         !self.must_abstain()
             && !self.waits_to_found_alone()
@@ -145,25 +145,6 @@ impl NodeState {
             at: self.memberships.current_at(),
             membership: Arc::clone(self.membership()),
         });
-    }
-
-    /// Commits everything through `index`. Does nothing if that is committed already.
-    pub(super) fn commit_through(&mut self, index: LogIndex, out: &mut Effects) {
-        assert!(
-            index <= self.log.last().id.index,
-            "commit {index} is past the last entry {}",
-            self.log.last()
-        );
-        if index > self.committed {
-            self.committed = index;
-            self.pump_apply(out);
-        }
-    }
-
-    /// Whether the log of a candidate, which ends with `last`, is at least as up-to-date as this node's log
-    /// (thesis §3.6.1). It must also contain the entries on which the last leader relied.
-    pub(super) fn is_up_to_date(&self, last: LogId) -> bool {
-        self.covers_relied_on(last) && last >= self.log.last().id
     }
 
     /// Called at the start. The only voter campaigns at once, because no other node can lead or hold a lease.

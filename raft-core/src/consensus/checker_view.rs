@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::Raft;
 use super::effect::RoleName;
-use super::role::{Leader, Role};
 use super::state::Repair;
-use super::timer::Timer;
+use super::state::role::{Leader, Role};
+use super::state::timer::Timer;
 use crate::id::{ChainLink, Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::time::Timestamp;

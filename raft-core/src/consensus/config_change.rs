@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::Raft;
 use super::effect::Effects;
-use super::role::Role;
 use super::state::NodeState;
-use super::timer::Timer;
+use super::state::role::Role;
+use super::state::timer::Timer;
 use crate::config::Config;
 
 impl Raft {

@@ -6,8 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::event::{IndexRange, Reader, Sequence};
-use super::leadership::LeadershipReason;
-use super::obstacle::Obstacle;
+use super::reasons::{LeadershipReason, Obstacle};
 use crate::change::ChangeError;
 use crate::entry::Entries;
 use crate::hard_state::HardState;

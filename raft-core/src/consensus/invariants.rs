@@ -3,7 +3,7 @@
 //! and runs in production too.
 
 use super::Raft;
-use super::role::Role;
+use super::state::role::Role;
 use crate::hard_state::HardState;
 use crate::id::{ChainLink, LogId, LogIndex};
 

@@ -1,94 +1,49 @@
 //! The protocol as a pure function: state, time and event in, state and effects out.
 //!
-//! It uses no clock, thread, IO, async code, hash order or random numbers without a seed. The node, the
-//! stories, the simulator and the model check all call [`Raft::step`], and the same inputs always give the
-//! same outputs.
+//! It uses no clock, thread, IO, async code, hash order or unseeded random numbers. The node, the scenario
+//! tests, the simulator and the model check all call [`Raft::step`], and the same inputs always give the same
+//! outputs. Applications use [`Node`](crate::node::Node), and need this module only for the types in its status.
 //!
-//! # The files
+//! # Source layout
 //!
-//! Read the first three groups in this order. After them, each of the others can be read alone. No two files
-//! import each other.
+//! Begin with `step.rs`, which dispatches each `event` and returns the `effect`s. `state/` has the data, and
+//! `all_roles.rs` and `transitions.rs` what every role does with it. Each other folder can be read alone.
 //!
-//! | group | files |
-//! |---|---|
-//! | inputs, outputs and data | `event` and `effect`; `state`: the data of a node in every role; `role`: the data of a single role |
-//! | one step | `step`: the function for each event and message; `transitions`: the changes of role; `pending`: the messages that wait for the disk |
-//! | figure 2 of the Raft paper | `all_roles`, `election`, `follower`, `leader`; `quorum`: what a majority has reached |
-//! | replication | `replication`: what to send to a follower next; `progress`: what a leader knows of a follower; `log_view`: the log in memory; `apply`: from the log to the state machine |
-//! | snapshots | `compaction`: when to take one; `snapshot_attempts`, `unreadable_snapshot`: sending one |
-//! | membership | `reconfigure`: the steps of a change; `memberships`: the one in force; `removal`: how a removed node learns of it |
-//! | disks | `full_disk`: a group without room for commands; `incarnations`: whose votes and acknowledgements count; `founding`: the first election of a group; `repair`: how a rebuilt node gets its vote back; `lost_entries`: a disk that is an old copy |
-//! | reads | `read`, `read_quorum`, `lease`; `group_time`: the time in the log |
-//! | proposals | `forward`: from a follower to its leader; `dedup`; `command_versions`; `restore`: a backup in the log |
-//! | the choice of a leader | `transfer`, `priority`; `lost_leader`, `leadership`, `obstacle`: the reasons that people are told |
-//! | start, time and checks | `recovery`: the contents of the disk; `config_change`: settings that change while the node runs; `timer`; `term_jump`: terms that no election has reached; `invariants`: the conditions that hold in every state and across every step; `status`, `checker_view` |
+//! | decision | file | function |
+//! |---|---|---|
+//! | an entry is committed | `replication/commit.rs` | `advance_commit`, `commit_verified` |
+//! | a node grants its vote | `election/vote.rs` | `on_vote`, `is_up_to_date` |
+//! | a candidate has won | `election/mod.rs` | `outcome` |
+//! | an entry is truncated | `replication/follower.rs` | `on_append` |
+//! | a membership may change | `membership/mod.rs` | `may_step`, `check_quorum` |
+//! | a read may be served | `read/mod.rs` | `await_round`, `release_reads` |
+//! | the log is purged | `snapshot/mod.rs` | `purge_unneeded` |
 //!
-//! # The decisions
+//! # Conventions
 //!
-//! | decision | function |
-//! |---|---|
-//! | an entry is committed | `Leader::advance_commit` in `leader`, and on a follower `Follower::commit_verified` in `follower` |
-//! | a node grants its vote | `Raft::on_vote` in `election`, with `NodeState::is_up_to_date` in `all_roles` |
-//! | a candidate has won | `VoteTally::outcome` in `election` |
-//! | an entry is removed | `Follower::on_append` in `follower` |
-//! | a membership may change | `Leader::may_step` and `Leader::check_quorum` in `reconfigure` |
-//! | a read may be served | `Leader::await_round` in `leader`, and `NodeState::release_reads` in `read` |
-//!
-//! # How to read the code
-//!
-//! - "Rule 12" in a comment is a number in the manual's [list of rules](crate::manual::rules), which also
-//!   names the tests of each rule. "The thesis" is Diego Ongaro's *Consensus: Bridging Theory and Practice*.
+//! - "Rule 12" in a comment is a number in `docs/internals/rules.md`, which also names the tests of each rule.
+//!   "The thesis" is Diego Ongaro's *Consensus: Bridging Theory and Practice*.
 //! - [`Raft`] has two parts, `NodeState` and `Role`. So a function of a role gets the other part as an
 //!   argument, `state`. All functions add their effects to `out`.
 //! - Functions are named `on_` if they handle an event or a message, and `note_` if they record something.
 
 mod all_roles;
-mod apply;
 pub(crate) mod checker_view;
-mod command_versions;
-mod compaction;
 mod config_change;
-mod dedup;
 mod effect;
 mod election;
 mod event;
-mod follower;
-mod forward;
-mod founding;
-mod full_disk;
-mod group_time;
-mod incarnations;
 mod invariants;
-mod leader;
-mod leadership;
-mod lease;
-mod log_view;
-mod lost_entries;
-mod lost_leader;
-mod memberships;
-mod obstacle;
-mod pending;
-mod priority;
-mod progress;
-mod quorum;
+mod membership;
 mod read;
-mod read_quorum;
-mod reconfigure;
-mod recovery;
-mod removal;
-mod repair;
+mod reasons;
 mod replication;
-mod restore;
-mod role;
-mod snapshot_attempts;
+mod snapshot;
 mod state;
 mod status;
 mod step;
-mod term_jump;
-mod timer;
-mod transfer;
+mod stored_state;
 mod transitions;
-mod unreadable_snapshot;
 
 pub use crate::deprecated::consensus::*;
 pub use effect::{
@@ -96,21 +51,19 @@ pub use effect::{
     TransferError, Write,
 };
 pub use event::{Conditions, Event, IndexRange, Reader, Sequence, TransferTarget};
-pub use leadership::LeadershipReason;
-pub use obstacle::Obstacle;
-pub use recovery::{Recovery, RecoveryError};
-pub use restore::{Backup, Gathered, Gathering};
+pub use reasons::{LeadershipReason, Obstacle};
+pub use snapshot::restore::{Backup, Gathered, Gathering};
 pub use status::{PeerStatus, RaftStatus};
+pub use stored_state::{Recovery, RecoveryError};
 
 use std::collections::BTreeMap;
 
-use pending::Pending;
-use role::{Follower, Role};
-use state::{
+use self::state::pending::Pending;
+use self::state::role::{Follower, Role};
+use self::state::timer::Timers;
+use self::state::{
     ApplyQueue, Compaction, Forwards, LostLeader, NodeState, PriorityBackoff, Reads, Repair,
 };
-use timer::Timers;
-
 use crate::config::Config;
 use crate::id::{GroupId, Incarnation, LogId, LogIndex, NodeId};
 use crate::message::ReadId;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::Raft;
 use super::effect::Leadership;
-use super::obstacle::Obstacle;
-use super::role::Role;
+use super::reasons::Obstacle;
 use super::state::Repair;
+use super::state::role::Role;
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
 use crate::id::{Incarnation, LogId, LogIndex, NodeId, Term};

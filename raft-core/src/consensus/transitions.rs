@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::Raft;
 use super::effect::{Effects, Leadership};
-use super::role::{Follower, Leader, Role, VoteTally};
-use super::timer::Timer;
+use super::state::role::{Follower, Leader, Role, VoteTally};
+use super::state::timer::Timer;
 use crate::id::{NodeId, Term};
 
 impl Raft {

@@ -1,12 +1,13 @@
 //! The errors of a node's methods, and the reasons why a node stops.
 
+use std::any::Any;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::backup::{BackupRejection, ForeignBackup};
 use crate::config::ConfigError;
-use crate::consensus::{ChangeRefusal, Fault, RecoveryError, TransferError};
+use crate::consensus::{ChangeRefusal, Fault, RecoveryError, Refusal, TransferError};
 use crate::hard_state::Identity;
 use crate::id::{LogId, NodeId, Term};
 use crate::state_machine::StateMachineError;
@@ -509,6 +510,28 @@ impl ProposeError {
             Self::TooLarge { .. } | Self::TermChanged { .. } | Self::UnknownCommand
         )
     }
+
+    pub(super) fn refused(reason: &Refusal) -> Self {
+        match *reason {
+            Refusal::NotLeader(leader) => Self::NotLeader { leader },
+            Refusal::Overloaded => Self::Overloaded,
+            Refusal::TooLarge { bytes, bytes_max } => Self::TooLarge { bytes, bytes_max },
+            // Only a read can be too stale.
+            Refusal::TimedOut | Refusal::TooStale { .. } => Self::TimedOut { appended: None },
+            Refusal::Transferring(to) => Self::Transferring { to },
+            Refusal::DiskFull(node) => Self::DiskFull { node },
+            Refusal::TermChanged { expected, current } => Self::TermChanged { expected, current },
+            Refusal::TooNew {
+                version,
+                member,
+                known,
+            } => Self::TooNew {
+                version,
+                member,
+                known,
+            },
+        }
+    }
 }
 
 impl RestoreError {
@@ -574,5 +597,32 @@ fn at(address: &Option<String>) -> String {
     match address {
         Some(address) => format!(" on {address}"),
         None => String::new(),
+    }
+}
+
+impl ReadError {
+    pub(super) fn refused(reason: &Refusal) -> Self {
+        match *reason {
+            Refusal::NotLeader(leader) => Self::NotLeader { leader },
+            Refusal::Overloaded | Refusal::TooLarge { .. } => Self::Overloaded,
+            // Only proposals require a term or room on a disk, or have a version.
+            Refusal::TimedOut
+            | Refusal::TermChanged { .. }
+            | Refusal::TooNew { .. }
+            | Refusal::DiskFull(_) => Self::TimedOut,
+            Refusal::TooStale { lag, behind } => Self::TooStale { lag, behind },
+            Refusal::Transferring(to) => Self::NotLeader { leader: Some(to) },
+        }
+    }
+}
+
+/// The message of a panic.
+pub(super) fn panic_message(panic: &(dyn Any + Send)) -> String {
+    if let Some(text) = panic.downcast_ref::<&str>() {
+        (*text).to_owned()
+    } else if let Some(text) = panic.downcast_ref::<String>() {
+        text.clone()
+    } else {
+        "no message".to_owned()
     }
 }

@@ -3,22 +3,24 @@
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
-use super::backup::BackupMeta;
+use super::backup::{BackupDescription, BackupMeta};
+use super::check_config::SetConfigError;
 use super::clock::Clock;
 use super::error::{
     ChangeMembershipError, FoundError, ReadError, SnapshotError, StopReason,
     TransferLeadershipError,
 };
 use super::events::{EventStream, NodeEvent};
-use super::reply_queue::ReplyQueues;
-use super::request::{ProposalLimit, Request};
-use super::session_usage::SessionMeter;
-use super::status::{ReadMode, ReadPoint, Status};
+use super::requests::reply_queue::ReplyQueues;
+use super::requests::request::{ProposalLimit, Request};
+use super::results::{ReadMode, ReadPoint};
+use super::status::{SessionMeter, Status};
 use crate::change::MembershipChange;
-use crate::config::Config;
+use crate::config::{Config, SettingChange};
 use crate::consensus::{Leadership, TransferTarget};
 use crate::hard_state::Identity;
 use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
@@ -321,6 +323,63 @@ impl Node {
             Err(_) => Err(self.stopped().await),
         }
     }
+
+    /// The settings with which the node runs now.
+    pub fn config(&self) -> Config {
+        self.shared.config.borrow().clone()
+    }
+
+    /// Changes the settings of the running node, and returns those that have changed. Most take effect at once;
+    /// [`Config`] lists the exceptions. The node does not store its settings, so the next start needs them
+    /// again.
+    ///
+    /// Begin with the present ones:
+    ///
+    /// ```
+    /// # async fn example(node: raft_core::node::Node) -> Result<(), raft_core::node::SetConfigError> {
+    /// let mut config = node.config();
+    /// config.snapshot_entries = 1_000_000;
+    /// node.set_config(config).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`SetConfigError`]. Then no setting has changed.
+    pub async fn set_config(&self, config: Config) -> Result<Vec<SettingChange>, SetConfigError> {
+        let (reply, answer) = oneshot::channel();
+        self.ask(Request::SetConfig(Box::new(config), reply), answer)
+            .await
+            .unwrap_or_else(|reason| Err(SetConfigError::Stopped(reason)))
+    }
+
+    /// Limits the snapshot data that this node sends per second, to all receivers together. `None` removes the
+    /// limit. Depends on the transport
+    /// ([`Transport::set_snapshot_rate`](crate::transport::Transport::set_snapshot_rate)).
+    pub fn set_snapshot_rate(&self, bytes_per_second: Option<u64>) {
+        // A node that has stopped sends nothing.
+        if let Some(transport) = self.shared.transport.upgrade() {
+            transport.set_snapshot_rate(bytes_per_second);
+        }
+    }
+
+    /// Makes a backup as [`Node::backup`], and also records the date and the
+    /// [kind](crate::state_machine::StateMachine::backup_kind) of the state machine. [`Node::restore_backup`]
+    /// restores it.
+    ///
+    /// # Errors
+    /// As [`Node::backup`].
+    pub async fn create_backup(
+        &self,
+    ) -> Result<(BackupDescription, Box<dyn SnapshotRead>), SnapshotError> {
+        let (meta, data) = self.backup().await?;
+        let description = BackupDescription {
+            kind: Some(self.shared.command_versions.kind().to_owned()),
+            created_at: date(),
+            ..meta.into()
+        };
+        Ok((description, data))
+    }
 }
 
 impl fmt::Debug for Node {
@@ -330,4 +389,16 @@ impl fmt::Debug for Node {
             .field("leadership", &*self.leadership.borrow())
             .finish_non_exhaustive()
     }
+}
+
+/// The current date; `None` if the clock is outside the years 1970 to 9999.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the date of a backup is for people, and nothing depends on it"
+)]
+fn date() -> Option<String> {
+    const YEAR_10000: Duration = Duration::from_secs(253_402_300_800);
+    let now = SystemTime::now();
+    let is_printable = now.duration_since(UNIX_EPOCH).ok()? < YEAR_10000;
+    is_printable.then(|| humantime::format_rfc3339_seconds(now).to_string())
 }

@@ -1,19 +1,20 @@
 //! The node around the core. It has the channels, tasks, threads and the clock, and makes no decision of
 //! the protocol.
 //!
-//! A node [starts](NodeBuilder::start) in `node/start.rs`, which reads from top to bottom. Then its event
-//! loop runs (`node/event_loop`). The [crate's documentation](crate) follows a command on its way through
-//! both.
+//! In the source, a node [starts](NodeBuilder::start) in `startup/`. Then `event_loop/` passes every input to the
+//! core and executes its effects. `requests/` has the callers that wait for an answer, `workers/` the work that
+//! may block, and `restore/` the restore of a backup. `docs/architecture.md` follows a write through them.
 //!
 //! # Threads
 //!
 //! | thread | task | exists |
 //! |---|---|---|
-//! | `raft-1` | the event loop, and the transport's tasks | unless [`NodeBuilder::runtime`] is given |
-//! | `raft-1-log` | owns the log store and the stable store | they [may block](crate::store::LogStore::may_block) |
+//! | `raft-1` | opens the stores, runs the event loop and the transport's tasks, joins the other threads | always. With [`NodeBuilder::runtime`] it ends after it has opened the stores |
+//! | `raft-1-log` | owns the log store and the stable store | the log store [may block](crate::store::LogStore::may_block) |
 //! | `raft-1-reader` | reads old entries for followers that lag | as `log` |
-//! | `raft-1-apply` | owns the state machine | it [may block](crate::state_machine::StateMachine::may_block) |
+//! | `raft-1-apply` | owns the state machine | the state machine [may block](crate::state_machine::StateMachine::may_block) |
 //! | `raft-1-snapshots` | writes, opens and removes snapshots | always |
+//! | `raft-1-disk` | checks the free disk space | the snapshot store [reports it](crate::store::SnapshotStore::free_bytes) |
 //! | `raft-1-restore` | reads a backup | during [`Node::restore`] |
 //!
 //! Calls that never block are made on the event loop itself, so a write to stores in memory needs no other
@@ -24,9 +25,8 @@
 //! # The simulated part
 //!
 //! The work of a node is separate from the threads that do it. The simulator (`raft-sim`) runs the same code beside the
-//! core: the preparation of the stores (`stores`), the writer of the log (`log_writer`), the applier with
-//! its restorations (`applier`, `restore`), the callers that wait for a snapshot (`snapshotting`), and
-//! those that wait for any other answer (`pending_requests`). The event loop, the threads and their
+//! core: the preparation of the stores (`stores`), the writer of the log (`log_writer`), the applier
+//! (`applier`), and the callers that wait for an answer (`requests`). The event loop, the threads and their
 //! channels run only in the tests of the node.
 //!
 //! # Shutdown
@@ -37,49 +37,22 @@
 //! log closed, and then [`Node::stopped`] resolves. The last handle closes the snapshots. If the handles were
 //! dropped, all this happens in the background.
 
-pub(crate) mod applier;
 mod backup;
-mod blocking_sync;
 mod builder;
 mod check_config;
 mod clock;
-mod completion;
-mod create_backup;
-mod disk_space;
-mod empty_stores;
 mod error;
-mod event_loop;
+pub(crate) mod event_loop;
 mod events;
-mod forwarding;
 mod handle;
-pub(crate) mod jobs;
 mod latency;
-mod log_reader;
-pub(crate) mod log_writer;
-pub(crate) mod owed;
-mod panic;
-pub(crate) mod peers;
-pub(crate) mod pending_changes;
-pub(crate) mod pending_proposals;
-pub(crate) mod pending_requests;
 mod propose;
-mod refusals;
-pub(crate) mod reply_queue;
-mod request;
+pub(crate) mod requests;
 mod restore;
 pub(crate) mod results;
-mod scan;
-mod session_usage;
-mod settings;
-mod snapshots;
-pub(crate) mod snapshotting;
-mod start;
-pub(crate) mod stated_addresses;
+pub(crate) mod startup;
 mod status;
-pub(crate) mod stores;
-mod threads;
-mod versions;
-mod workers;
+pub(crate) mod workers;
 
 pub use backup::{BackupDescription, BackupMeta, BackupRejection, ForeignBackup};
 pub use builder::NodeBuilder;
@@ -93,6 +66,5 @@ pub use handle::Node;
 pub use latency::{Histogram, Latencies};
 pub use propose::ProposeOptions;
 pub use restore::Restored;
-pub use results::Applied;
-pub use session_usage::{SessionMeter, SessionUsage};
-pub use status::{Counters, ReadMode, ReadPoint, Status};
+pub use results::{Applied, ReadMode, ReadPoint};
+pub use status::{Counters, SessionMeter, SessionUsage, Status};

@@ -8,8 +8,8 @@ use tokio::sync::oneshot;
 
 use super::error::{Outcome, ProposeError};
 use super::handle::Node;
-use super::pending_proposals::Responder;
-use super::request::Request;
+use super::requests::pending_proposals::Responder;
+use super::requests::request::Request;
 use super::results::{Applied, ProposeResult};
 use crate::consensus::Conditions;
 use crate::entry::Proposal;

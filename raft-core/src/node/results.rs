@@ -1,10 +1,12 @@
-//! The results of proposals and reads.
+//! The read modes, and the results of proposals and reads.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::error::{ProposeError, ReadError};
-use super::status::ReadPoint;
-use crate::id::LogId;
+use crate::id::{LogId, LogIndex};
+use crate::time::ClusterTime;
 
 /// A command that was committed and applied, by this node's state machine, or by the leader's if the
 /// command was [forwarded](super::ProposeOptions::forward). To read its effect on this node, use
@@ -21,3 +23,53 @@ pub struct Applied {
 pub type ProposeResult = Result<Applied, ProposeError>;
 /// The result of a read.
 pub type ReadResult = Result<ReadPoint, ReadError>;
+
+/// The required freshness of a read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReadMode {
+    /// Sees every write that was acknowledged before the read began, by any node (read index, thesis §6.4).
+    /// Costs one round of messages, which all waiting reads share. While reads are frequent, the leader asks only
+    /// the majority that answers first. If one of those voters stalls, reads wait a tenth of
+    /// [`heartbeat_interval`](crate::config::Config::heartbeat_interval) before the others are asked.
+    #[default]
+    Linearizable,
+    /// As [`ReadMode::Linearizable`], and returns the group's time
+    /// ([`Node::read_point`](super::Node::read_point)), which is at most `within` old. Use it to judge
+    /// whether something has expired, such as a lease or an entry of a cache, without a command. If nothing
+    /// was written for `within`, the leader appends an empty entry, one for all such reads.
+    Timed {
+        /// The largest permitted age of the time. The smaller it is, the more entries an idle group writes
+        /// because of reads.
+        within: Duration,
+    },
+    /// As [`ReadMode::Linearizable`], but without a round of messages if
+    /// [`crate::config::Config::lease_reads`] is on and a quorum has answered the leader recently. The
+    /// leader then answers at once, and any other member after it has asked the leader. This relies on the
+    /// clocks of the group: they may not drift more than configured, and must continue while the machine
+    /// sleeps (thesis §6.4.1). Without a lease this is a linearizable read.
+    Lease,
+    /// Sees every write that was acknowledged at least `lag` before the read began, by any node. It costs
+    /// nothing if this node has begun a linearizable read, or a bounded one with a question to the leader,
+    /// less than `lag` ago. So each member asks once for all its reads within `lag`. It relies only on this
+    /// node's own clock. If no leader answers for two election timeouts, it fails, and says how old the
+    /// node's state may be.
+    Bounded {
+        /// The largest permitted age. Must be more than zero.
+        lag: Duration,
+    },
+    /// Sees everything through this index, for instance that of an acknowledged write. Costs no message,
+    /// and may have to wait.
+    AtLeast(LogIndex),
+    /// Sees the entries that this node has applied, however old its state is. Costs nothing.
+    Local,
+}
+
+/// The state that a node's state machine has when it may be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReadPoint {
+    /// The index through which the machine has applied the log, at least.
+    pub index: LogIndex,
+    /// The time of the last applied entry. Later entries never have an earlier time, under any leader.
+    pub time: ClusterTime,
+}

@@ -14,7 +14,8 @@ use crate::entry::{Entry, HEADER_BYTES};
 use crate::hard_state::{HardState, Identity};
 use crate::id::GroupId;
 use crate::store::error::is_unreadable;
-use crate::store::{LogBounds, StableRecord, StoreError, records};
+use crate::store::support::records;
+use crate::store::{LogBounds, StableRecord, StoreError};
 
 /// The intact records of a store.
 #[derive(Debug, Default)]

@@ -1,33 +1,21 @@
 //! The storage contracts, and the snapshot store on files.
 
-pub(crate) mod contents;
-mod directory;
-pub(crate) mod directory_format;
 pub(crate) mod error;
 mod file_snapshot;
 mod log;
 mod migration_marker;
 mod new_incarnation;
-mod open_file;
 mod protective_stop;
 mod read_only;
 mod rebuild;
-pub mod records;
-pub(crate) mod reserve;
 pub(crate) mod rng;
 mod snapshot;
 mod stable;
 mod stable_record;
-mod stored;
-mod sync_counter;
+pub(crate) mod support;
 pub(crate) mod walk;
-mod watermark;
-mod write_buffer;
 
 pub use crate::deprecated::store::*;
-pub use directory::{
-    DirectoryLock, create_directory, file_bytes, free_bytes, publish, sync_directory,
-};
 pub use error::StoreError;
 pub(crate) use file_snapshot::marks;
 pub use file_snapshot::{FileSnapshotStore, ReadOnlySnapshots};
@@ -41,13 +29,22 @@ pub use rebuild::Rebuild;
 pub use snapshot::{SnapshotRead, SnapshotSink, SnapshotStore};
 pub use stable::{StableKey, StableStore};
 pub use stable_record::StableRecord;
-pub use stored::{StoredRange, check_ends, stored_entry};
-pub use sync_counter::{SyncCounter, SyncMark};
-pub use watermark::{Watermark, WatermarkRecord};
-pub use write_buffer::WriteBuffer;
+pub use support::directory::{
+    DirectoryLock, create_directory, file_bytes, free_bytes, publish, sync_directory,
+};
+pub use support::records;
+pub use support::stored::{StoredRange, check_ends, stored_entry};
+pub use support::sync_counter::{SyncCounter, SyncMark};
+pub use support::watermark::{Watermark, WatermarkRecord};
+pub use support::write_buffer::WriteBuffer;
 
 use std::fmt;
 use std::sync::Arc;
+
+use crate::former_incarnations::FormerIncarnations;
+use crate::hard_state::HardState;
+use crate::id::ChainLink;
+use crate::snapshot::SnapshotMeta;
 
 /// Everything that a node stores. The parts are values, so a configuration file can choose each.
 ///
@@ -64,5 +61,42 @@ pub struct Stores {
 impl fmt::Debug for Stores {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Stores").finish_non_exhaustive()
+    }
+}
+
+impl Stores {
+    /// Whether a node that starts on these stores continues with their state. If so, an initial membership
+    /// or an initial state would be ignored. Stores that hold only an identity have no state: their node
+    /// waits to be added to a group.
+    ///
+    /// # Errors
+    /// [`StoreError`] of the medium, or of damage. Damage never passes for absence.
+    pub fn has_state(&self) -> Result<bool, StoreError> {
+        let former = FormerIncarnations::load(self.stable.as_ref())?;
+        let was_rebuilt = former.is_some_and(|former| !former.stores_were_empty);
+        let hard_state = HardState::load(self.stable.as_ref())?;
+        let (snapshots, damaged) = (self.snapshots.list()?, self.snapshots.damaged()?);
+        let last = self.log.bounds()?.last;
+        let contents = contents(last, hard_state, &snapshots, damaged.first());
+        Ok(was_rebuilt || contents.is_some())
+    }
+}
+
+/// The contents of stores besides an identity, in words; `None` if there are none.
+pub(crate) fn contents(
+    last: ChainLink,
+    hard_state: Option<HardState>,
+    snapshots: &[SnapshotMeta],
+    damaged: Option<&StoreError>,
+) -> Option<String> {
+    if let Some(newest) = snapshots.first() {
+        Some(newest.to_string())
+    } else if last != ChainLink::ORIGIN {
+        Some(format!("a log through entry {}", last.id))
+    } else if let Some(hard_state) = hard_state {
+        Some(hard_state.to_string())
+    } else {
+        // Damaged records never pass for empty stores.
+        damaged.map(ToString::to_string)
     }
 }

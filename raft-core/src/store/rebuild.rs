@@ -27,10 +27,10 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::directory::{DirectoryLock, create_directory, publish, sync_directory};
 use super::file_snapshot::{FileSnapshotStore, ReadOnlySnapshots};
-use super::records::StableRecords;
-use super::reserve::{WriteSize, with_reserve};
+use super::support::directory::{DirectoryLock, create_directory, publish, sync_directory};
+use super::support::records::StableRecords;
+use super::support::reserve::{WriteSize, with_reserve};
 use super::{MigrationMarker, SnapshotStore, StableKey, StableRecord, StoreError};
 use crate::codec::{self, CodecError};
 use crate::former_incarnations::FormerIncarnations;

@@ -1,11 +1,11 @@
 //! Checks new addresses, and acts on what the transport learns about the nodes that dial it.
 
 use super::EventLoop;
+use super::stated_addresses::change_of;
 use crate::change::{ChangeError, MembershipChange};
 use crate::consensus::{Event, RoleName};
 use crate::id::{LogIndex, NodeId, RecoveryEpoch};
 use crate::node::events::NodeEvent;
-use crate::node::stated_addresses::change_of;
 use crate::time::Timestamp;
 
 impl EventLoop {

@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use super::EventLoop;
 use crate::consensus::{
-    Effect, Event, InvalidMessage, Leadership, LeadershipReason, Obstacle, RoleName, Write,
+    Effect, InvalidMessage, Leadership, LeadershipReason, Obstacle, RoleName, Write,
 };
 use crate::entry::Entries;
 use crate::id::{Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::message::{Body, Message};
-use crate::node::completion::Completion;
 use crate::node::error::StopReason;
 use crate::node::events::NodeEvent;
-use crate::node::jobs::{Job, Progress};
-use crate::node::log_reader::{self, Fetch};
-use crate::node::snapshots::SnapshotJob;
+use crate::node::workers::completion::Completion;
+use crate::node::workers::jobs::Job;
+use crate::node::workers::log_reader::{self, Fetch};
+use crate::node::workers::snapshot_worker::SnapshotJob;
 use crate::queue::pop_front_if;
 
 impl EventLoop {
@@ -133,33 +133,6 @@ impl EventLoop {
         }
         self.lend_if_blocking();
         true
-    }
-
-    /// Handles the progress of the state machine: first answers callers, then tells the core, which may
-    /// release reads.
-    pub(super) fn on_progress(&mut self, mut progress: Progress) {
-        self.pending.progressed(&mut progress);
-        for (to, responses) in self.pending.owed.take_ready() {
-            self.step(Event::Responded { to, responses });
-        }
-        if let Some(through) = progress.through {
-            self.applied = through.index;
-            self.latency.applied(through.index, self.now);
-            self.step(Event::Applied(through.index));
-        }
-        if progress.restored > 0 {
-            self.restores = self.restores.saturating_sub(progress.restored);
-            self.retain_snapshots();
-        }
-        if progress.is_delayed {
-            self.snapshotting.delayed();
-        }
-        for replaced in progress.replaced {
-            self.on_replaced(replaced);
-        }
-        for frozen in progress.frozen {
-            self.on_frozen(frozen);
-        }
     }
 
     /// If the next job needs the stores, which may block, sends the machine from the event loop to the

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use super::EventLoop;
 use crate::consensus::Event;
 use crate::message::Body;
-use crate::node::completion::Completion;
 use crate::node::error::{SnapshotError, StopReason};
 use crate::node::events::NodeEvent;
-use crate::node::jobs::{Frozen, Replaced};
-use crate::node::snapshots::SnapshotJob;
-use crate::node::snapshotting::SnapshotResult;
+use crate::node::requests::pending_snapshots::SnapshotResult;
+use crate::node::workers::completion::Completion;
+use crate::node::workers::jobs::{Frozen, Progress, Replaced};
+use crate::node::workers::snapshot_worker::SnapshotJob;
 use crate::snapshot::SnapshotMeta;
 use crate::transport::Inbound;
 
@@ -183,5 +183,32 @@ impl EventLoop {
         self.retain_snapshots();
         self.publish(NodeEvent::SnapshotTaken(meta.clone()));
         self.step(Event::SnapshotTaken(meta));
+    }
+
+    /// Handles the progress of the state machine: first answers callers, then tells the core, which may
+    /// release reads.
+    pub(super) fn on_progress(&mut self, mut progress: Progress) {
+        self.pending.progressed(&mut progress);
+        for (to, responses) in self.pending.owed.take_ready() {
+            self.step(Event::Responded { to, responses });
+        }
+        if let Some(through) = progress.through {
+            self.applied = through.index;
+            self.latency.applied(through.index, self.now);
+            self.step(Event::Applied(through.index));
+        }
+        if progress.restored > 0 {
+            self.restores = self.restores.saturating_sub(progress.restored);
+            self.retain_snapshots();
+        }
+        if progress.is_delayed {
+            self.snapshotting.delayed();
+        }
+        for replaced in progress.replaced {
+            self.on_replaced(replaced);
+        }
+        for frozen in progress.frozen {
+            self.on_frozen(frozen);
+        }
     }
 }

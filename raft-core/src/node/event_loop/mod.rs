@@ -4,12 +4,13 @@
 //! once in each turn, and comes back as a [`Completion`](super::completion::Completion).
 
 mod addresses;
-mod config_change;
 mod execute;
 mod inputs;
+pub(crate) mod peers;
 mod requests;
 mod sources;
 mod spin;
+pub(crate) mod stated_addresses;
 mod timer;
 
 pub(super) use sources::Sources;
@@ -19,16 +20,16 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use self::peers::Peers;
 use self::spin::Spin;
+use self::stated_addresses::StatedAddresses;
 use super::error::StopReason;
 use super::events::NodeEvent;
 use super::handle::Shared;
 use super::latency::LatencyMeter;
-use super::peers::Peers;
-use super::pending_requests::PendingRequests;
+use super::requests::PendingRequests;
+use super::requests::pending_snapshots::Snapshotting;
 use super::restore::WaitingParts;
-use super::snapshotting::Snapshotting;
-use super::stated_addresses::StatedAddresses;
 use super::status::Counters;
 use super::workers::Workers;
 use crate::consensus::{

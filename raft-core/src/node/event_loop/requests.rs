@@ -7,21 +7,24 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::EventLoop;
+use super::spin::Spin;
 use crate::change::MembershipChange;
+use crate::config::{Config, SettingChange};
 use crate::consensus::{ChangeRefusal, Conditions, Event, RoleName, TransferError, TransferTarget};
 use crate::entry::Proposal;
 use crate::id::{LogIndex, NodeId};
 use crate::message::ReadId;
-use crate::node::disk_space::DiskSpace;
+use crate::node::check_config::{SetConfigError, check_change, inbox_bytes_max};
 use crate::node::error::{ChangeMembershipError, ProposeError, StopReason};
-use crate::node::pending_changes::{ChangeResult, TransferResult};
-use crate::node::pending_proposals::Responder;
-use crate::node::reply_queue::ReplySender;
-use crate::node::request::Request;
-use crate::node::results::ReadResult;
-use crate::node::session_usage::SessionMeter;
-use crate::node::snapshotting::SnapshotResult;
-use crate::node::status::{Counters, ReadMode, ReadPoint, Status};
+use crate::node::events::NodeEvent;
+use crate::node::requests::pending_changes::{ChangeResult, TransferResult};
+use crate::node::requests::pending_proposals::Responder;
+use crate::node::requests::pending_snapshots::SnapshotResult;
+use crate::node::requests::reply_queue::ReplySender;
+use crate::node::requests::request::Request;
+use crate::node::results::{ReadMode, ReadPoint, ReadResult};
+use crate::node::status::{Counters, SessionMeter, Status};
+use crate::node::workers::disk_space::DiskSpace;
 
 /// Proposals for one step.
 #[derive(Default)]
@@ -254,5 +257,37 @@ impl EventLoop {
         }
         self.leaving = true;
         self.step(Event::TransferRequested(TransferTarget::Best));
+    }
+
+    /// Changes the settings of the core, and of every other part of the node that keeps some of them. If one
+    /// is refused, none changes.
+    pub(super) fn set_config(
+        &mut self,
+        config: Config,
+    ) -> Result<Vec<SettingChange>, SetConfigError> {
+        let changes = {
+            let present = self.shared.config.borrow();
+            check_change(&present, &config, self.transport.as_ref())?
+        };
+        if changes.is_empty() {
+            return Ok(changes);
+        }
+        for change in &changes {
+            tracing::info!(%change, "setting changed");
+        }
+        self.publish(NodeEvent::SettingsChanged(changes.clone()));
+        self.shared.gate.set_limits(&config);
+        self.spin = Spin::new(config.spin_timeout);
+        self.pending.set_patience(&config);
+        self.restoring.set_room(&config);
+        self.stated_addresses.set_pause(config.election_timeout);
+        let inbox = &self.sources.own_inbox;
+        inbox.make_room_for(inbox_bytes_max(&config));
+        if let Some(disk) = &self.workers.disk {
+            disk.set_reserve(config.disk_reserve);
+        }
+        self.shared.config.send_replace(config.clone());
+        self.step(Event::ConfigChanged(Box::new(config)));
+        Ok(changes)
     }
 }

@@ -3,8 +3,8 @@
 use tokio::sync::mpsc;
 
 use super::timer::Timer;
-use crate::node::completion::Completion;
-use crate::node::request::Request;
+use crate::node::requests::request::Request;
+use crate::node::workers::completion::Completion;
 use crate::transport::{Inbound, Inbox, InboxReceiver};
 
 /// Everything that can wake the event loop.

@@ -12,8 +12,8 @@ use crate::entry::{Payload, Proposal};
 use crate::id::LogId;
 use crate::node::error::ProposeError;
 use crate::node::handle::Node;
-use crate::node::pending_proposals::Responder;
-use crate::node::request::{Request, RestorationPart};
+use crate::node::requests::pending_proposals::Responder;
+use crate::node::requests::request::{Request, RestorationPart};
 use crate::node::results::ProposeResult;
 use crate::restoration::Restoration;
 

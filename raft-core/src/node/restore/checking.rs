@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::{Buf, Bytes};
 
-use crate::node::panic::panic_message;
+use crate::node::error::panic_message;
 use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::state_machine::RestoreCheck;
 

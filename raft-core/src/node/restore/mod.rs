@@ -21,12 +21,11 @@ mod abort;
 mod checking;
 mod identifiers;
 mod initial_state;
-mod replacing;
 mod restorer;
 mod waiting;
 
 pub(crate) use initial_state::InitialState;
-pub(super) use replacing::make_snapshot;
+
 pub use restorer::Restored;
 pub(super) use waiting::WaitingParts;
 

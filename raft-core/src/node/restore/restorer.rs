@@ -6,9 +6,8 @@
 //! proposal.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::io::Read;
-use std::thread;
+use std::{fmt, thread};
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -23,8 +22,8 @@ use crate::id::{LogId, Term};
 use crate::node::backup::{BackupDescription, check_space};
 use crate::node::error::{Outcome, ProposeError, RestoreError, StopReason};
 use crate::node::handle::Node;
-use crate::node::pending_proposals::Responder;
-use crate::node::request::{Request, RestorationPart};
+use crate::node::requests::pending_proposals::Responder;
+use crate::node::requests::request::{Request, RestorationPart};
 use crate::node::results::{Applied, ProposeResult};
 use crate::restoration::{CHUNK_HEAD_BYTES, Restoration};
 use crate::snapshot::ContentDigest;

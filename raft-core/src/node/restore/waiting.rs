@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use crate::config::Config;
 use crate::consensus::{Raft, RoleName};
 use crate::node::error::{Outcome, ProposeError, StopReason};
-use crate::node::request::RestorationPart;
+use crate::node::requests::request::RestorationPart;
 use crate::queue::pop_front_if;
 use crate::time::Timestamp;
 

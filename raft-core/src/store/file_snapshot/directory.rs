@@ -7,7 +7,7 @@ use super::files::Files;
 use super::partial::Partial;
 use crate::id::LogId;
 use crate::store::StoreError;
-use crate::store::directory::publish;
+use crate::store::support::directory::publish;
 
 /// The finished snapshots, and the one that is being received.
 #[derive(Debug)]

@@ -37,18 +37,20 @@ use std::cmp::Reverse;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-pub use self::read_only::ReadOnlySnapshots;
-
 use self::directory::Directory;
 use self::files::{FINISHED, Files, check_name, finished_name, remove};
 use self::reader::FileReader;
 use self::receive::ReceivingSink;
 use self::sink::FileSink;
-use super::directory::{DirectoryLock, create_directory, free_bytes, stored_bytes, sync_directory};
-use super::reserve::refill_and_measure;
+use super::support::directory::{
+    DirectoryLock, create_directory, free_bytes, stored_bytes, sync_directory,
+};
+use super::support::reserve::refill_and_measure;
 use super::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 use crate::id::{LogId, LogIndex};
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
+
+pub use self::read_only::ReadOnlySnapshots;
 
 /// A [`SnapshotStore`] on files. One value owns the directory; it is locked against others.
 #[derive(Debug)]

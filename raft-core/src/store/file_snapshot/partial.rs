@@ -26,7 +26,7 @@ use crate::codec;
 use crate::id::LogId;
 use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::store::StoreError;
-use crate::store::directory::sync_directory;
+use crate::store::support::directory::sync_directory;
 
 /// The data of one snapshot that have arrived.
 #[derive(Debug)]

@@ -1,0 +1,241 @@
+//! The first election of a group, which needs the vote of every founder.
+//!
+//! Later elections count only votes of recorded incarnations (`incarnations`). But an initial membership has
+//! no recorded incarnation, because no member has been heard yet. The same is true for a membership that a
+//! recovery forces. Then a vote counts by the id of its node, although that node may have lost the disk with
+//! the data of an existing group. So the first election is won only with the vote of *every* voter, and one
+//! refusal ends it. A voter refuses if its log has more than the initial membership, as in every election. So
+//! as long as one disk with data of the group survives among the founders, they cannot found the group a
+//! second time.
+//!
+//! The first leader writes its first entry with the incarnation of every voter, and with a random number
+//! that distinguishes this group from any other with the same founders ([`FoundingId`]). From then on
+//! majorities decide.
+
+use std::collections::BTreeSet;
+
+use crate::consensus::Raft;
+use crate::consensus::effect::{Effects, InvalidMessage};
+use crate::consensus::reasons::Obstacle;
+use crate::consensus::state::role::{Leader, VoteTally};
+use crate::consensus::state::{Freshness, NodeState, quorum};
+use crate::entry::{Entry, Payload};
+use crate::id::{ChainLink, FoundingId, LogId, LogIndex, NodeId, Term};
+use crate::membership::Membership;
+
+/// A node founds no group if it has heard a member of an existing one within this number of election
+/// timeouts.
+const GROUP_HEARD_FOR: u32 = 4;
+
+/// The term of the initial membership, which is the first entry or a backup. No leader has this term.
+const INITIAL_TERM: Term = Term::new(1);
+
+impl NodeState {
+    /// Whether this node is the only initial member, and no operator has told it to found the group. It does
+    /// not do so by itself, because its disk may have been lost, and a restart after that must not found a
+    /// second group.
+    pub(crate) fn waits_to_found_alone(&self) -> bool {
+        let membership = self.membership();
+        // The membership of a recovery is later in the log, and was requested explicitly.
+        let is_initial = self.memberships.current_at().term == INITIAL_TERM;
+        let is_alone = membership.voters().len() == 1 && membership.voters().contains(&self.id);
+        is_alone && is_initial && self.is_founding() && !self.may_found_alone
+    }
+
+    /// Whether the next election founds or recovers the group: the log ends with a membership without
+    /// recorded incarnations, so it has no entry of a leader after that.
+    pub(crate) fn is_founding(&self) -> bool {
+        self.memberships.current_at() == self.log.last().id && self.membership().is_founding()
+    }
+
+    /// The founding of the group that this node's data belongs to. `None` if it has no data of a founded
+    /// group.
+    pub(crate) fn founding(&self) -> Option<FoundingId> {
+        self.membership().founding()
+    }
+
+    /// Whether this node and a node with data of the founding `theirs` belong to two groups that were founded
+    /// separately. Such groups ignore each other, although their members have the same ids.
+    pub(crate) fn is_of_another_founding(&self, theirs: Option<FoundingId>) -> bool {
+        let differ = |(ours, theirs)| ours != theirs;
+        self.founding().zip(theirs).is_some_and(differ)
+    }
+
+    /// Records that `from` has data of a founded group, if this node has none.
+    pub(crate) fn note_founding(&mut self, from: NodeId, theirs: Option<FoundingId>) {
+        if theirs.is_some() && self.founding().is_none() {
+            self.group_heard = Some((from, self.now));
+        }
+    }
+
+    /// A member that has data of the group, while this node has only the initial membership. Then this node
+    /// founds no group. This matters if all founders have lost their disks, and members that were added later
+    /// have the data.
+    ///
+    /// Such a member sends a message at least once in two election timeouts. If no more come, the message may
+    /// have been left over from a founding that failed. So it is forgotten after [`GROUP_HEARD_FOR`].
+    pub(crate) fn founded_group(&self) -> Option<NodeId> {
+        let (member, at) = self.group_heard?;
+        let is_recent = self.now.since(at) < GROUP_HEARD_FOR * self.config.election_timeout;
+        let is_new = self.founding().is_none() && self.is_founding();
+        (is_recent && is_new).then_some(member)
+    }
+
+    /// Lets the first election timeout after the start pass without campaigning, if this node has only the
+    /// initial membership. Returns whether it did. Meanwhile the members of an existing group can be heard.
+    /// They may need this long to send a message, because their leader may have been this node itself, before
+    /// it lost its disk.
+    pub(crate) fn listen_first(&mut self) -> bool {
+        let listens = !self.has_listened && self.is_founding() && self.founding().is_none();
+        self.has_listened = true;
+        if listens {
+            self.restart_election_timer();
+        }
+        listens
+    }
+
+    /// Whether this node refuses its vote to a candidate whose log ends with `last`: the candidate would
+    /// found a group, and this node has heard that the group exists.
+    pub(crate) fn refuses_founder(&self, last: LogId) -> bool {
+        last.term <= INITIAL_TERM && self.founded_group().is_some()
+    }
+
+    /// Whether this node has only an initial state, and the leader's entry `theirs` is a different one.
+    pub(crate) fn began_differently(&self, theirs: LogId) -> bool {
+        let ours = self.log.last().id;
+        let are_initial = theirs.term == INITIAL_TERM && ours.term == INITIAL_TERM;
+        are_initial && theirs != ours && self.committed == ours.index && self.is_founding()
+    }
+
+    /// Reports a message from a member of another founding as invalid. Returns whether it is one, and must be
+    /// dropped.
+    pub(crate) fn drop_other_founding(
+        &mut self,
+        from: NodeId,
+        theirs: Option<FoundingId>,
+        out: &mut Effects,
+    ) -> bool {
+        let is_foreign = self.is_of_another_founding(theirs);
+        if let (true, Some(ours), Some(theirs)) = (is_foreign, self.founding(), theirs) {
+            let invalid_message = InvalidMessage::OtherFounding { from, ours, theirs };
+            self.drop_invalid(invalid_message, out);
+        }
+        is_foreign
+    }
+
+    /// Removes this node's initial membership if the leader's log begins with another one. This node was then
+    /// started with another initial membership than the group, and that of the group counts. Does nothing if
+    /// this node has data of a founded group.
+    pub(crate) fn give_up_other_beginning(
+        &mut self,
+        previous: LogId,
+        entries: &[Entry],
+        out: &mut Effects,
+    ) {
+        let last = self.log.last();
+        let is_unconfirmed = last.id.index == LogIndex::FIRST
+            && self.log.base() == ChainLink::ORIGIN
+            && self.committed == LogIndex::ZERO
+            && self.is_founding();
+        if !is_unconfirmed {
+            return;
+        }
+        let first = entries.first();
+        let theirs = match first {
+            Some(first) if first.index() == last.id.index => Some(first.link()),
+            Some(first) if previous == last.id => Some(ChainLink {
+                id: previous,
+                checksum: first.previous_checksum(),
+            }),
+            Some(_) | None => None,
+        };
+        if theirs.is_some_and(|theirs| theirs != last) {
+            self.truncate(last.id.index, out);
+        }
+    }
+}
+
+impl NodeState {
+    /// Whether this node must learn the present term of `voter` before it can be elected, because it started on
+    /// empty stores and votes count by name. Otherwise it could take late votes for its former incarnation as
+    /// its own, and lead that term a second time. Votes do not name a question, so it asks for a read index:
+    /// every node answers that, with its term and the question's random number.
+    pub(crate) fn must_greet(&self, voter: NodeId) -> bool {
+        let is_new = self.repair.is_some() && self.is_founding();
+        is_new && voter != self.id && !self.greeting.1.contains(&voter)
+    }
+
+    /// Asks `voter` for its term, if that is necessary.
+    pub(crate) fn greet(&self, voter: NodeId, out: &mut Effects) {
+        if self.must_greet(voter) {
+            self.send(
+                voter,
+                Freshness::Linearizable.question(self.greeting.0),
+                out,
+            );
+        }
+    }
+}
+
+impl Raft {
+    /// `from` has answered the greeting, in this node's term.
+    pub(in crate::consensus) fn on_greeted(&mut self, from: NodeId, out: &mut Effects) {
+        if self.state.must_greet(from) && self.state.membership().contains(from) {
+            self.state.greeting.1.push(from);
+            self.count_pre_vote(self.state.own(), true, out);
+        }
+    }
+}
+
+impl VoteTally {
+    /// `Some(true)` if every voter has granted its vote, `Some(false)` if one has refused, otherwise
+    /// `None`.
+    pub(crate) fn unanimity(&self, state: &NodeState) -> Option<bool> {
+        let voters = state.membership().voters();
+        if voters.iter().any(|voter| self.refused.contains(voter)) {
+            return Some(false);
+        }
+        let has_granted =
+            |voter: &NodeId| self.granted.contains_key(voter) && !state.must_greet(*voter);
+        voters.iter().all(has_granted).then_some(true)
+    }
+
+    /// The reason why this election cannot be won, according to the answers so far. `None` if they show none.
+    pub(crate) fn obstacle(&self, state: &NodeState) -> Option<Obstacle> {
+        let membership = state.membership();
+        if state.is_founding() {
+            let has_answered =
+                |voter: &NodeId| self.granted.contains_key(voter) || self.refused.contains(voter);
+            let voters = membership.voters().iter().copied();
+            let missing: BTreeSet<NodeId> = voters.filter(|voter| !has_answered(voter)).collect();
+            return (!missing.is_empty()).then_some(Obstacle::FoundersMissing(missing));
+        }
+        let is_decided_without =
+            quorum::has_majority(membership, |voter| !self.replaced.contains(&voter));
+        (!is_decided_without).then(|| Obstacle::MajorityReplaced(self.replaced.clone()))
+    }
+}
+
+impl Leader {
+    /// The content of a new leader's first entry. Usually it is blank. The first leader of a group records
+    /// the incarnations of the voters and the founding.
+    pub(crate) fn first_payload(&self, state: &mut NodeState) -> Payload {
+        if !self.is_first_leader {
+            return Payload::Blank;
+        }
+        let incarnation_of = |node| match self.peers.get(&node) {
+            Some(progress) => progress.incarnation,
+            None => (node == state.id).then_some(state.incarnation),
+        };
+        let membership = state.membership();
+        let known = membership.recording(incarnation_of);
+        let known = known.unwrap_or_else(|| Membership::clone(membership));
+        // A recovered group continues with the data of its founding.
+        let founding = match known.founding() {
+            Some(founding) => founding,
+            None => FoundingId::new(state.timers.random_number().max(1)),
+        };
+        // A membership that was encoded once can be encoded again.
+        Payload::membership(known.founded(founding)).unwrap_or(Payload::Blank)
+    }
+}

@@ -1,0 +1,76 @@
+//! Records why the last leader was lost, and reports a group without a leader.
+
+use crate::consensus::Raft;
+use crate::consensus::effect::{Effect, Effects};
+use crate::consensus::reasons::LeadershipReason;
+use crate::consensus::state::role::Role;
+use crate::consensus::state::{LostLeader, NodeState};
+use crate::message::{Body, Message};
+use crate::time::Timestamp;
+
+/// The number of election timeouts without a leader after which a node reports it.
+const REPORT_AFTER_TIMEOUTS: u32 = 2;
+
+impl LostLeader {
+    /// The state of a node that has known no leader since it started.
+    pub(crate) fn at_start(now: Timestamp) -> Self {
+        Self {
+            reason: LeadershipReason::Started,
+            since: now,
+            timeouts: 0,
+        }
+    }
+}
+
+impl NodeState {
+    /// An election timeout has passed in which no leader was known. Reports that once, when it has happened
+    /// [`REPORT_AFTER_TIMEOUTS`] times.
+    pub(crate) fn count_leaderless_timeout(&mut self, out: &mut Effects) {
+        self.lost_leader.timeouts = self.lost_leader.timeouts.saturating_add(1);
+        let belongs_to_group = self.membership().contains(self.id) && self.removed.is_none();
+        if self.lost_leader.timeouts == REPORT_AFTER_TIMEOUTS && belongs_to_group {
+            out.push(Effect::Leaderless {
+                lasts: self.now.since(self.lost_leader.since),
+                reason: self.lost_leader.reason,
+            });
+        }
+    }
+}
+
+impl Raft {
+    /// Records the reason why this node is about to lose the leader that it knows, which may be the node
+    /// itself. Must be called before the role changes. If no leader is known, the last reason stays.
+    pub(in crate::consensus) fn note_leader_lost(&mut self, reason: LeadershipReason) {
+        if self.leader().is_some() {
+            self.state.lost_leader = LostLeader {
+                reason,
+                ..LostLeader::at_start(self.state.now)
+            };
+        }
+    }
+
+    /// Records the loss of the leader if a message has a greater term, which ends the present one.
+    pub(in crate::consensus) fn note_greater_term(&mut self, message: &Message) {
+        if message.term <= self.state.term() {
+            return;
+        }
+        self.note_leader_lost(match message.body {
+            Body::Vote { transfer: true, .. } => LeadershipReason::HandedOver(message.from),
+            _ => LeadershipReason::HigherTerm(message.from),
+        });
+    }
+
+    /// An election timeout has passed without a message of a leader. Records the loss of a leader that was
+    /// known until now, or counts the timeout.
+    pub(in crate::consensus) fn note_silent_leader(&mut self, out: &mut Effects) {
+        match &self.role {
+            Role::Follower(follower) if follower.leader.is_some() => {
+                self.note_leader_lost(LeadershipReason::LeaderSilent);
+            }
+            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
+                self.state.count_leaderless_timeout(out);
+            }
+            Role::Leader(_) => {} // A leader has no election timer.
+        }
+    }
+}

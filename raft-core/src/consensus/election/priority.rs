@@ -1,0 +1,221 @@
+//! Priorities: which voter should lead.
+//!
+//! Priorities never prevent a node from leading (rule 66). A node of lower priority campaigns later, but it
+//! does campaign. So if only one node has the newest log, it leads, whatever its priority. A leader transfers
+//! its leadership when a voter of higher priority has been ready for long enough. If such a voter does not
+//! take over, or falls silent as the leader, no leader transfers to it for a while, each time for twice as
+//! long.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use crate::consensus::effect::Effects;
+use crate::consensus::reasons::LeadershipReason;
+use crate::consensus::state::role::{Leader, PreferredLeader, Role};
+use crate::consensus::state::{NodeState, PriorityBackoff};
+use crate::id::{LogIndex, NodeId};
+use crate::membership::Priority;
+
+/// The largest number of election timeouts that a node leaves to voters of higher priority. With more, an
+/// election would take too long.
+const TURNS_MAX: usize = 3;
+/// The number of election timeouts for which a voter of higher priority must have been ready before the
+/// leadership is transferred to it. This is also the shortest time between two attempts, so that the
+/// leadership does not change back and forth.
+const PATIENCE: u32 = 10;
+/// A leader transfers its leadership when its state machine has lacked an entry for this many election
+/// timeouts. Slow commands and the restore of a backup should not change the leader, so it is long.
+const STALL_TIMEOUTS: u32 = 30;
+/// The pause after a failure of a node doubles at most this often. It begins with twice [`PATIENCE`].
+const DOUBLINGS_MAX: u32 = 6;
+
+impl NodeState {
+    /// A leader was heard, or this node leads.
+    pub(crate) fn note_leader(&mut self, leader: NodeId) {
+        self.backoff = PriorityBackoff {
+            turns: 0,
+            lost: Some(leader),
+        };
+    }
+
+    /// Leaves the present election timeout to voters of higher priority, if there are any. Returns whether it
+    /// did. A node leaves one timeout for each different priority above its own, and then campaigns.
+    pub(crate) fn defer_timeout(&mut self) -> bool {
+        let PriorityBackoff { turns, lost } = self.backoff;
+        let membership = self.membership();
+        let own = membership.priority(self.id);
+        let others = membership.members().keys();
+        let others = others.filter(|node| membership.is_voter(**node) && Some(**node) != lost);
+        let better: BTreeSet<Priority> = others
+            .map(|node| membership.priority(*node))
+            .filter(|priority| *priority > own)
+            .collect();
+        let defers = (turns as usize) < better.len().min(TURNS_MAX);
+        if defers {
+            self.backoff.turns += 1;
+        }
+        defers
+    }
+
+    /// `node` did not take over in time, or fell silent as the leader. For a while it does not count as ready
+    /// to lead, each time for twice as long. The count begins again if the last failure was long ago.
+    pub(crate) fn note_failure(&mut self, node: NodeId) {
+        let unit = PATIENCE * self.config.election_timeout;
+        let failures = self.failures.entry(node).or_default();
+        let pause = |count: u32| (1 << count.min(DOUBLINGS_MAX)) * unit;
+        if self.now.since(failures.until) > 2 * pause(failures.count) {
+            failures.count = 0;
+        }
+        failures.count = failures.count.saturating_add(1);
+        failures.until = self.now + pause(failures.count);
+    }
+
+    /// This node becomes the leader in place of another one. Records a failure of the other one if it fell
+    /// silent. Returns it if it has transferred its leadership: whether that was a failure shows when it
+    /// replies to a heartbeat ([`Leader::note_may_lead`]).
+    pub(crate) fn note_predecessor(&mut self) -> Option<NodeId> {
+        let reason = self.lost_leader.reason;
+        let lost = self.backoff.lost.filter(|lost| *lost != self.id)?;
+        if reason == LeadershipReason::LeaderSilent {
+            self.note_failure(lost);
+        }
+        matches!(reason, LeadershipReason::HandedOver(_)).then_some(lost)
+    }
+
+    /// Whether `node` has failed as a successor or as a leader a short while ago.
+    fn has_failed_lately(&self, node: NodeId) -> bool {
+        let failures = self.failures.get(&node);
+        failures.is_some_and(|failures| self.now < failures.until)
+    }
+
+    /// Leaves no further election timeout to others until a leader was heard, because another node campaigns
+    /// and cannot win.
+    pub(crate) fn stop_deferring(&mut self) {
+        self.backoff.turns = u32::MAX;
+    }
+}
+
+impl crate::consensus::Raft {
+    /// As [`NodeState::defer_timeout`], for a follower. It no longer knows a leader then, and waits for
+    /// another election timeout.
+    pub(in crate::consensus) fn defer_to_preferred(&mut self) -> bool {
+        let Role::Follower(follower) = &mut self.role else {
+            return false;
+        };
+        if !self.state.defer_timeout() {
+            return false;
+        }
+        follower.leader = None;
+        self.state.restart_election_timer();
+        true
+    }
+}
+
+impl PreferredLeader {
+    /// `inherited` is the last entry of the new leader's log. `predecessor` has transferred its leadership to
+    /// it.
+    pub(crate) fn new(inherited: LogIndex, predecessor: Option<NodeId>) -> Self {
+        Self {
+            successor: None,
+            caught_up_from: inherited,
+            unable_to_lead: BTreeSet::new(),
+            predecessor,
+        }
+    }
+}
+
+impl Leader {
+    /// `node` has reported whether it could lead. If it has just transferred its leadership to this node and
+    /// cannot lead any more, that counts as its failure.
+    pub(crate) fn note_may_lead(&mut self, state: &mut NodeState, node: NodeId, may_lead: bool) {
+        let preferred = &mut self.preferred;
+        let led = preferred.predecessor.take_if(|led| *led == node).is_some();
+        if may_lead {
+            preferred.unable_to_lead.remove(&node);
+        } else {
+            preferred.unable_to_lead.insert(node);
+            if led {
+                state.note_failure(node);
+            }
+        }
+    }
+
+    /// Transfers the leadership to a voter of higher priority that has been ready for a while. Called with
+    /// every heartbeat.
+    pub(crate) fn transfer_to_preferred(&mut self, state: &mut NodeState, out: &mut Effects) {
+        let successor = self.best_preferred(state);
+        self.preferred.caught_up_from = self.preferred.caught_up_from.max(state.committed);
+        let since = match self.preferred.successor {
+            Some((known, since)) if Some(known) == successor => since,
+            Some(_) | None => state.now,
+        };
+        self.preferred.successor = successor.map(|successor| (successor, since));
+        let is_early = state.now.since(since) < PATIENCE * state.config.election_timeout;
+        let is_busy = state.transfer.is_some() || state.membership().goal().is_some();
+        if let Some(successor) = successor
+            && !is_early
+            && !is_busy
+        {
+            self.preferred.successor = Some((successor, state.now));
+            self.begin_transfer(state, successor, out);
+        }
+    }
+
+    /// Transfers the leadership to a voter that can serve clients, if this node cannot: its disk is full, or its
+    /// state machine has stopped responding. Called with every heartbeat.
+    pub(crate) fn transfer_to_able(&mut self, state: &mut NodeState, out: &mut Effects) {
+        // Compares with the entries that the state machine was given. Others only wait for the disk, which
+        // has its own limit (`has_stalled_disk`).
+        state.apply.check_lag(state.now, state.apply.handed());
+        let patience = STALL_TIMEOUTS * state.config.election_timeout;
+        let serves = state.apply.lag(state.now) < patience && !state.disk_is_full;
+        if serves || state.transfer.is_some() {
+            return;
+        }
+        let voters = state.membership().voters().iter().copied();
+        let others = voters.filter(|node| *node != state.id && self.is_ready(state, *node));
+        if let Some(successor) = self.best_successor(state, others) {
+            self.begin_transfer(state, successor, out);
+        }
+    }
+
+    /// The best successor of a higher priority than this node's, if one is ready.
+    fn best_preferred(&self, state: &NodeState) -> Option<NodeId> {
+        let own = state.membership().priority(state.id);
+        let voters = state.membership().voters().iter().copied();
+        let better =
+            |node: &NodeId| state.membership().priority(*node) > own && self.is_ready(state, *node);
+        self.best_successor(state, voters.filter(better))
+    }
+
+    /// The best successor among these nodes, of those whose acknowledgements count. A node that is ready is
+    /// better than others. Among equals the priority decides, and then the length of the stored log.
+    pub(crate) fn best_successor(
+        &self,
+        state: &NodeState,
+        among: impl Iterator<Item = NodeId>,
+    ) -> Option<NodeId> {
+        let among = among.filter(|node| self.counted_progress(state, *node).is_some());
+        among.max_by_key(|node| {
+            let matched = self.peers.get(node).map(|progress| progress.matched);
+            (
+                self.is_ready(state, *node),
+                state.membership().priority(*node),
+                matched.unwrap_or(LogIndex::ZERO),
+                Reverse(*node),
+            )
+        })
+    }
+
+    /// Whether `node` could lead at once: it answers, has caught up, is able to lead, and has not failed
+    /// lately.
+    fn is_ready(&self, state: &NodeState, node: NodeId) -> bool {
+        self.counted_progress(state, node).is_some_and(|progress| {
+            let is_able =
+                !self.preferred.unable_to_lead.contains(&node) && !state.has_failed_lately(node);
+            state.has_heard(progress)
+                && is_able
+                && progress.matched >= self.preferred.caught_up_from
+        })
+    }
+}

@@ -1,0 +1,171 @@
+//! Decides which incarnation of a node counts: the one that the group has recorded (rules 25 and 26).
+//!
+//! A node whose disk was wiped has forgotten its votes and acknowledgements. It comes back with the same id,
+//! and its messages must not be taken for those of the node that had the data. So a node gets a random number
+//! with each new disk, its incarnation. The membership records the incarnation of each voter. Votes,
+//! acknowledgements, and replies to heartbeats count only if they come from that incarnation.
+//!
+//! Before the first election the incarnations of the first members are not known. `bootstrap` describes how
+//! a group begins without them.
+
+use crate::consensus::effect::{Effect, Effects};
+use crate::consensus::state::progress::Progress;
+use crate::consensus::state::role::Leader;
+use crate::consensus::state::{NodeState, Replica};
+use crate::id::{Incarnation, NodeId};
+use crate::membership::Membership;
+use crate::message::Round;
+
+impl NodeState {
+    /// This node with its incarnation.
+    pub(crate) fn own(&self) -> Replica {
+        (self.id, self.incarnation)
+    }
+
+    /// Whether the group was recovered from the loss of its quorum, and this log does not have the recovered
+    /// membership yet. The memberships in the log are then those before the loss. They neither give this node
+    /// a vote nor take one away, so only the recovered node can be elected.
+    pub(crate) fn lacks_recovery(&self) -> bool {
+        self.log.last().id.term < self.epoch.first_term()
+    }
+
+    /// Whether a granted vote of this incarnation may be counted. It may be for a node that is no voter,
+    /// because the majority is taken only of the voters. Such a node can be the leader that has ordered this
+    /// election, whose answer is awaited (`VoteTally::awaits_leader`).
+    pub(crate) fn may_count_vote(&self, voter: NodeId, incarnation: Incarnation) -> bool {
+        match self.membership().incarnation(voter) {
+            Some(recorded) => recorded == incarnation,
+            None => !self.membership().is_voter(voter) || self.is_founding(),
+        }
+    }
+
+    /// Whether the present incarnation of this node has a vote in `membership`.
+    pub(crate) fn has_vote_in(&self, membership: &Membership) -> bool {
+        membership.is_voter(self.id)
+            && !self.lacks_recovery()
+            && match membership.incarnation(self.id) {
+                Some(recorded) => recorded == self.incarnation,
+                None => self.is_founding(),
+            }
+    }
+
+    /// The incarnation of this node that has the vote in place of the present one, if there is one.
+    pub(crate) fn other_incarnation_with_vote(&self) -> Option<Incarnation> {
+        let membership = Some(self.membership()).filter(|_| !self.lacks_recovery());
+        let recorded = membership?.incarnation(self.id)?;
+        (recorded != self.incarnation).then_some(recorded)
+    }
+
+    /// Reports once if another incarnation has this node's vote and only an operator can change that.
+    /// `has_all` tells whether the whole committed log is on this node. Before, a later membership may still
+    /// give it the vote.
+    pub(crate) fn note_other_incarnation(&mut self, has_all: bool, out: &mut Effects) {
+        let other = self.other_incarnation_with_vote().filter(|_| has_all);
+        // If that incarnation is known to be over, the leader gives its vote to the present one (`repair`).
+        let is_over = other.is_some() && self.ended_incarnation_with_vote() == other;
+        if let Some(by) = other.filter(|_| other != self.superseded_by && !is_over) {
+            out.push(Effect::IncarnationSuperseded { by });
+        }
+        self.superseded_by = other;
+    }
+}
+
+impl Leader {
+    /// Records which incarnation of a node has sent a message. Returns whether the message may be used.
+    /// `round` is set if it is a reply to a heartbeat.
+    ///
+    /// A new incarnation starts with new progress, because the acknowledgements of the former one say nothing
+    /// about its log (rule 26). It is accepted only with a reply to a later round than all replies so far.
+    /// Otherwise a late message of the former incarnation could replace the progress of the new one.
+    pub(crate) fn record_incarnation(
+        &mut self,
+        state: &NodeState,
+        from: Replica,
+        round: Option<Round>,
+    ) -> bool {
+        let (node, incarnation) = from;
+        let Some(progress) = self.peers.get_mut(&node) else {
+            return false;
+        };
+        if progress.incarnation.is_none() {
+            progress.incarnation = Some(incarnation);
+        }
+        if progress.incarnation == Some(incarnation) && !progress.awaits_reply {
+            progress.note_message();
+            return true;
+        }
+        let is_later = round.is_some_and(|round| round <= self.round && progress.is_later(round));
+        if is_later {
+            let next = state.log.last().id.index.next();
+            *progress = progress.renewed(incarnation, next, state.now);
+        }
+        is_later
+    }
+
+    /// The progress of a voter, if its acknowledgements count: the incarnation that was last heard is the
+    /// recorded one. `None` for this node itself.
+    pub(crate) fn counted_progress(&self, state: &NodeState, voter: NodeId) -> Option<&Progress> {
+        let progress = self.peers.get(&voter)?;
+        let counts = match state.membership().incarnation(voter) {
+            Some(recorded) => progress.incarnation == Some(recorded),
+            None => false, // No incarnation is recorded yet (`record_voters`).
+        };
+        counts.then_some(progress)
+    }
+
+    /// The latest incarnation of a node that this leader has heard.
+    pub(crate) fn incarnation_of(&self, state: &NodeState, node: NodeId) -> Option<Incarnation> {
+        if node == state.id {
+            return Some(state.incarnation);
+        }
+        self.peers.get(&node)?.incarnation
+    }
+
+    /// Records the incarnations of voters without a recorded one, if they have answered and caught up. This
+    /// is a change of membership too, so it waits until the last one is committed.
+    pub(crate) fn record_voters(&mut self, state: &mut NodeState, out: &mut Effects) {
+        // During a transfer of leadership the log does not grow, because the successor must have all of it.
+        // If the transfer fails, this is done later.
+        if state.transfer.is_some() || !self.may_step(state) {
+            return;
+        }
+        let mut ready: Vec<NodeId> = state.membership().unrecorded().collect();
+        if ready.is_empty() {
+            return;
+        }
+        ready.retain(|node| {
+            let is_alive = self.peers.get(node).is_some_and(|peer| peer.is_alive);
+            is_alive && self.have_caught_up(state, &[*node])
+        });
+        let step = state.membership().recording(|node| {
+            let progress = self.peers.get(&node)?;
+            progress.incarnation.filter(|_| ready.contains(&node))
+        });
+        if let Some(step) = step {
+            // A step that is rejected is tried again with the next reply or heartbeat.
+            let _ = self.append_membership(state, step, out);
+        }
+    }
+
+    /// If the present membership no longer records an incarnation of `peer`, and `before` did, the recorded
+    /// one must prove again that it is running, by a reply to a later round. The node may have been wiped.
+    pub(crate) fn forget_incarnation(
+        &mut self,
+        state: &NodeState,
+        peer: NodeId,
+        before: &Membership,
+    ) {
+        let (was, is) = (
+            before.incarnation(peer),
+            state.membership().incarnation(peer),
+        );
+        if was.is_some()
+            && is.is_none()
+            && let Some(progress) = self.peers.get_mut(&peer)
+        {
+            *progress = progress
+                .clone()
+                .of_incarnation(progress.incarnation, self.round);
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Tells a node that it was removed from the group while it was down or cut off.
+//!
+//! Otherwise it would campaign for ever. So a member that refuses its pre-vote names the committed entry
+//! whose membership no longer contains the node. The node then reports its removal once, and campaigns only
+//! rarely. The word of one member is enough, because a mistake does no harm: the node still answers every
+//! message, and counts as a member again when it hears a leader.
+
+use crate::consensus::Raft;
+use crate::consensus::effect::{Effect, Effects};
+use crate::consensus::state::NodeState;
+use crate::id::{LogId, NodeId};
+
+/// A removed node campaigns once in this number of election timeouts.
+pub(crate) const REMOVED_TIMEOUTS: u32 = 100;
+
+impl NodeState {
+    /// The entry of the last committed membership, if neither that membership nor a later one contains
+    /// `node`.
+    pub(crate) fn removal_of(&self, node: NodeId) -> Option<LogId> {
+        let is_known = !self.membership().is_founding() && !self.lacks_recovery();
+        let at = self.memberships.committed_at(self.committed)?;
+        let mut in_force = self.memberships.since(self.committed);
+        let is_gone = in_force.all(|membership| !membership.contains(node));
+        (is_known && is_gone).then_some(at)
+    }
+
+    /// Records that this node was removed from the group with the entry `at`, and reports it once.
+    fn note_removal(&mut self, at: LogId, out: &mut Effects) {
+        if self.removed != Some(at) {
+            self.removed = Some(at);
+            out.push(Effect::Removed { at });
+        }
+    }
+
+    /// Checks whether this node's own log has its removal. Called when no leader was heard for an election
+    /// timeout.
+    pub(crate) fn look_for_removal(&mut self, out: &mut Effects) {
+        if let Some(at) = self.removal_of(self.id) {
+            self.note_removal(at, out);
+        }
+    }
+}
+
+impl Raft {
+    /// A member has refused a pre-vote, because this node was removed with the entry `at`. Returns whether
+    /// this node accepts that. If its log has a later membership, the member's knowledge is old. If it hears a
+    /// leader, the refusal is late, and it must go on refusing to vote against that leader. A node that accepts the
+    /// removal stops its campaign.
+    pub(in crate::consensus) fn on_removal(&mut self, at: LogId, out: &mut Effects) -> bool {
+        let is_news = at > self.state.memberships.current_at();
+        if !is_news || self.hears_a_leader_other_than(self.state.id) {
+            return false;
+        }
+        self.state.note_removal(at, out);
+        self.become_follower(self.state.term(), None, out);
+        self.state.restart_election_timer();
+        true
+    }
+}

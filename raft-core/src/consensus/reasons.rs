@@ -1,0 +1,126 @@
+//! Explanations for operators: why the last leader was lost, and why no new one is elected.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+
+use crate::id::NodeId;
+
+/// The reason why the last known leader no longer leads, as far as the node can tell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LeadershipReason {
+    /// The node has known no leader since it started.
+    Started,
+    /// The node was a follower, and has not heard the leader for an election timeout.
+    LeaderSilent,
+    /// The node was the leader, and has not heard a majority for an election timeout.
+    QuorumLost,
+    /// The node was the leader, and its oldest write had been waiting for the disk for this long.
+    DiskStalled(Duration),
+    /// The leader has transferred its leadership to the named node.
+    HandedOver(NodeId),
+    /// The named node has sent a message with a greater term.
+    HigherTerm(NodeId),
+    /// The node was the leader, and has committed a membership in which it has no vote.
+    Removed,
+    /// The node has stopped.
+    Stopped,
+}
+
+impl fmt::Display for LeadershipReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Started => f.write_str("none was known since this node started"),
+            Self::LeaderSilent => f.write_str("the leader was not heard for an election timeout"),
+            Self::QuorumLost => f.write_str("this node led, and lost contact with a majority"),
+            Self::DiskStalled(time) => {
+                write!(f, "this node led, and its disk stood still for {time:.1?}")
+            }
+            Self::HandedOver(to) => write!(f, "leadership was handed over to node {to}"),
+            Self::HigherTerm(from) => write!(f, "node {from} told of a higher term"),
+            Self::Removed => f.write_str("this node led, and has no vote any more"),
+            Self::Stopped => f.write_str("this node has stopped"),
+        }
+    }
+}
+
+/// The reason why a node can elect no leader, although it can be reached. Its text has the remedy.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Obstacle {
+    /// The group has not begun. This needs the vote of every initial member once, and these have not
+    /// answered.
+    FoundersMissing(BTreeSet<NodeId>),
+    /// This node is the only initial member, so no other can tell it whether the group exists.
+    FoundsAlone,
+    /// This node's stores are new, and another member has data of the group.
+    GroupExists {
+        /// The member.
+        member: NodeId,
+    },
+    /// This node's stores were damaged, and may have held data of the group. It founds no group, and votes
+    /// in no founding.
+    DamagedFounder,
+    /// These voters have lost their stores, and the others are no majority. So the reachable disks may lack
+    /// committed entries, and no leader can be elected.
+    MajorityReplaced(BTreeSet<NodeId>),
+}
+
+impl Obstacle {
+    /// A short name, for tables and counters.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::FoundersMissing(_) => "founders missing",
+            Self::FoundsAlone => "not told to found alone",
+            Self::GroupExists { .. } => "new stores in a founded group",
+            Self::DamagedFounder => "damaged founder",
+            Self::MajorityReplaced(_) => "majority replaced",
+        }
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::FoundersMissing(missing) => write!(
+                f,
+                "the group has not begun: every initial member has to be up once, and no answer came from {}",
+                list(missing)
+            ),
+            Self::FoundsAlone => write!(
+                f,
+                "the stores are empty and the initial membership names this node alone: if the group is new, \
+                 found it (Node::found, or the `found` command of the program); if it existed, bring its data \
+                 back, for a new group would begin without them"
+            ),
+            Self::GroupExists { member } => write!(
+                f,
+                "the group exists (node {member} has data of it) and the stores of this node are new: it waits \
+                 for a leader, gets the data from it, and founds nothing"
+            ),
+            Self::DamagedFounder => write!(
+                f,
+                "the stores of this node were damaged before it heard a leader, and may have held data of the \
+                 group: it waits for a member that has them, and votes in no founding. If no member has an \
+                 intact log, stop the nodes and join their logs (`raftctl recover DIRECTORY --from OTHER`). Only \
+                 if the group never held data, move the directory of this node aside and start it again"
+            ),
+            Self::MajorityReplaced(replaced) => write!(
+                f,
+                "the stores of {} are new, and the other voters are no majority: the group decides \
+                 nothing. Bring the old disks back if they exist. If they are lost for ever, recover the group \
+                 from the node with the longest log (raft_core::recover, or the `recover` command of the \
+                 program). If their logs were corrupt, add their directories with --from",
+                list(replaced)
+            ),
+        }
+    }
+}
+
+/// `node 3`, or `nodes 2, 3`.
+fn list(nodes: &BTreeSet<NodeId>) -> String {
+    let plural = if nodes.len() == 1 { "" } else { "s" };
+    let nodes: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+    format!("node{plural} {}", nodes.join(", "))
+}

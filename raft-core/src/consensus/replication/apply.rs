@@ -1,0 +1,154 @@
+//! Passes committed entries to the state machine: in order, each once, and a bounded amount at a time.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::consensus::effect::{Effect, Effects};
+use crate::consensus::event::Reader;
+use crate::consensus::state::{ApplyQueue, NodeState};
+use crate::entry::{Entries, Entry};
+use crate::id::LogIndex;
+use crate::queue::pop_front_if;
+use crate::snapshot::SnapshotMeta;
+use crate::time::Timestamp;
+
+impl ApplyQueue {
+    pub(crate) fn new(applied: LogIndex) -> Self {
+        Self {
+            handed: applied,
+            applied,
+            outstanding: VecDeque::new(),
+            outstanding_bytes: 0,
+            fetching: false,
+            restoring: None,
+            bytes_since_snapshot: 0,
+            behind: None,
+        }
+    }
+
+    pub(crate) fn applied(&self) -> LogIndex {
+        self.applied
+    }
+
+    pub(crate) fn handed(&self) -> LogIndex {
+        self.handed
+    }
+
+    /// Notes `committed` with the present time, if the state machine has applied everything through the index
+    /// that was noted last. Must be called with every heartbeat, so that [`lag`](Self::lag) is right.
+    pub(crate) fn check_lag(&mut self, now: Timestamp, committed: LogIndex) {
+        if self
+            .behind
+            .is_none_or(|(_, through)| self.applied >= through)
+        {
+            self.behind = Some((now, committed)).filter(|_| self.applied < committed);
+        }
+    }
+
+    /// How long the state machine has lacked entries that an earlier [check](Self::check_lag) noted. Zero if
+    /// it keeps up.
+    pub(crate) fn lag(&self, now: Timestamp) -> Duration {
+        let behind = self.behind.filter(|(_, through)| self.applied < *through);
+        behind.map_or(Duration::ZERO, |(since, _)| now.since(since))
+    }
+
+    /// Whether a snapshot is being restored. Until that is done the node must not campaign (rule 104).
+    pub(crate) fn is_restoring(&self) -> bool {
+        self.restoring.is_some()
+    }
+
+    /// The state machine has applied everything through `index`.
+    fn applied_through(&mut self, index: LogIndex) {
+        assert!(
+            index <= self.handed,
+            "the state machine reports {index}, but was given entries only through {}",
+            self.handed
+        );
+        self.applied = self.applied.max(index);
+        while let Some((_, bytes)) = pop_front_if(&mut self.outstanding, |(last, _)| *last <= index)
+        {
+            self.outstanding_bytes -= bytes;
+            self.bytes_since_snapshot += bytes as u64;
+        }
+        self.restoring = self.restoring.filter(|last| *last > index);
+    }
+
+    /// Gives entries to the state machine. They follow those that it was given before.
+    fn hand_over(&mut self, entries: Entries, out: &mut Effects) {
+        let Some(last) = entries.last().map(Entry::index) else {
+            return;
+        };
+        let bytes = entries.iter().map(Entry::record_bytes).sum();
+        self.handed = last;
+        self.outstanding.push_back((last, bytes));
+        self.outstanding_bytes += bytes;
+        out.push(Effect::Apply(entries));
+    }
+}
+
+impl NodeState {
+    /// Gives the next entries to the state machine, as many as there is room for. They must be committed, and
+    /// durable on this node, so that the state machine never contains an entry that the log could still lose
+    /// (rule 46).
+    pub(crate) fn pump_apply(&mut self, out: &mut Effects) {
+        let through = self.committed.min(self.log.durable());
+        while !self.apply.is_restoring() && self.apply.handed < through {
+            let room = self
+                .config
+                .applying_bytes_max
+                .saturating_sub(self.apply.outstanding_bytes);
+            if room == 0 && !self.apply.outstanding.is_empty() {
+                return; // Continues when the state machine reports progress.
+            }
+            let range = self.apply.handed.next()..through.next();
+            let entries = self.log.cached(&range, room);
+            if entries.is_empty() {
+                if !self.apply.fetching {
+                    self.apply.fetching = true;
+                    out.push(Effect::Fetch {
+                        reader: Reader::StateMachine,
+                        range,
+                        bytes_max: room.max(1),
+                    });
+                }
+                return;
+            }
+            self.apply.hand_over(entries, out);
+        }
+    }
+
+    /// Entries for the state machine were read from the disk. A snapshot may have replaced them meanwhile.
+    pub(crate) fn on_fetched_to_apply(&mut self, mut entries: Vec<Entry>, out: &mut Effects) {
+        self.apply.fetching = false;
+        let next = self.apply.handed.next();
+        let through = self.committed.min(self.log.durable());
+        entries.retain(|entry| entry.index() <= through);
+        let is_next = entries.first().is_some_and(|first| first.index() == next);
+        if !self.apply.is_restoring() && is_next {
+            self.apply.hand_over(entries.into(), out);
+        }
+        self.pump_apply(out);
+    }
+
+    /// Entries for the state machine were purged before they could be read. This happens only when a received
+    /// snapshot replaces them.
+    pub(crate) fn on_fetch_to_apply_purged(&mut self, out: &mut Effects) {
+        self.apply.fetching = false;
+        self.pump_apply(out);
+    }
+
+    /// Replaces the state of the state machine by a received snapshot.
+    pub(crate) fn restore(&mut self, meta: SnapshotMeta, out: &mut Effects) {
+        let last = meta.id().index;
+        self.apply.handed = last;
+        self.apply.restoring = Some(last);
+        out.push(Effect::Restore(meta));
+    }
+
+    pub(crate) fn on_applied(&mut self, index: LogIndex, out: &mut Effects) {
+        self.apply.applied_through(index);
+        self.release_reads(out);
+        self.pump_apply(out);
+        self.consider_snapshot(out);
+    }
+}

@@ -1,0 +1,304 @@
+//! How a follower handles appends, heartbeats and snapshots (thesis §3.5, §5.3).
+
+use std::sync::Arc;
+
+use super::admission::DISK_IS_FULL;
+use crate::consensus::Raft;
+use crate::consensus::effect::{Effects, Fault, InvalidMessage};
+use crate::consensus::reasons::LeadershipReason;
+use crate::consensus::state::NodeState;
+use crate::consensus::state::role::{Follower, Role};
+use crate::consensus::state::timer::Timer;
+use crate::entry::{Entries, Entry};
+use crate::id::{ChainLink, LogId, LogIndex, NodeId, Term};
+use crate::message::{Acknowledged, Body, Round};
+use crate::snapshot::SnapshotMeta;
+
+impl Raft {
+    /// Becomes a follower of the sender, which leads the present term. Returns the parts that the message is
+    /// passed to, or `None` if the sender cannot lead, because the term has another leader.
+    pub(in crate::consensus) fn follow(
+        &mut self,
+        from: NodeId,
+        out: &mut Effects,
+    ) -> Option<(&mut Follower, &mut NodeState)> {
+        if self.leader().is_some_and(|leader| leader != from) {
+            let claim = "to lead a term that has another leader";
+            self.state
+                .drop_invalid(InvalidMessage::Impossible { from, claim }, out);
+            return None;
+        }
+        if !matches!(self.role, Role::Follower(_)) {
+            self.become_follower(self.state.term(), Some(from), out);
+        }
+        self.state.removed = None;
+        self.state.restart_election_timer();
+        self.state.note_leader(from);
+        self.state.resolve_transfer(from, out);
+        self.state.report_obstacle(None, out);
+        let Role::Follower(follower) = &mut self.role else {
+            return None;
+        };
+        follower.leader = Some(from);
+        follower.last_contact = Some(self.state.now);
+        self.state.announce_repair(out);
+        self.state.promise(from);
+        Some((follower, &mut self.state))
+    }
+
+    /// A leader's snapshot is durable in this node's store (thesis §5.3, rule 102).
+    pub(in crate::consensus) fn on_snapshot_received(
+        &mut self,
+        from: NodeId,
+        term: Term,
+        meta: SnapshotMeta,
+        out: &mut Effects,
+    ) {
+        let founding = meta.header.membership.founding();
+        if self.state.drop_other_founding(from, founding, out) {
+            return;
+        }
+        if !self.accept_backed_term((from, term), Some(meta.id().term), out) {
+            return;
+        }
+        if !meta.is_possible_in(term) {
+            let claim = "to send a snapshot of what no leader can have committed yet";
+            let invalid_message = InvalidMessage::Impossible { from, claim };
+            return self.state.drop_invalid(invalid_message, out);
+        }
+        if term > self.state.term() {
+            self.note_leader_lost(LeadershipReason::HigherTerm(from));
+        }
+        self.observe_term(term, out);
+        if term < self.state.term() {
+            return; // The sender no longer leads. The present leader sends what this node needs.
+        }
+        if let Some((follower, state)) = self.follow(from, out) {
+            follower.on_snapshot(state, from, meta, out);
+        }
+    }
+}
+
+impl Follower {
+    /// Stores entries if the log contains `previous`, the entry before them, and acknowledges them when they
+    /// are durable. `commit` is the leader's commit index.
+    pub(crate) fn on_append(
+        &mut self,
+        state: &mut NodeState,
+        from: NodeId,
+        previous: LogId,
+        mut entries: Entries,
+        commit: LogIndex,
+        out: &mut Effects,
+    ) {
+        if !is_contiguous(previous, &entries, state.term()) {
+            return state.drop_invalid(InvalidMessage::MalformedEntries { from }, out);
+        }
+        // Entries are compared below, together with their checksums.
+        let is_probe = entries.is_empty() || state.began_differently(previous);
+        if is_probe && let Some(fault) = state.conflict(previous) {
+            return state.halt(fault, out);
+        }
+        state.give_up_other_beginning(previous, &entries, out);
+        // The last entry that the message covers.
+        let covered = entries.last().map_or(previous, Entry::id);
+        // Entries that are committed here are also in the leader's log. So they need no comparison, which
+        // would be impossible if they are purged (rule 36).
+        let known = state.committed;
+        // Every initial membership is entry 1.1, so only a checksum shows that two of them are equal.
+        let is_doubtful = entries.is_empty()
+            && previous.index == LogIndex::FIRST
+            && self.verified.max(self.acknowledged) == LogIndex::ZERO;
+        let has_previous = || state.log.term_at(previous.index) == Some(previous.term);
+        if previous.index > known && (is_doubtful || !has_previous()) {
+            self.has_rejected_acknowledged |= previous.index <= self.acknowledged;
+            let hint = match is_doubtful {
+                true => LogId::ORIGIN,
+                false => state.log.agreement_hint(previous.index, previous.term),
+            };
+            let body = Body::AppendRejected {
+                previous: previous.index,
+                hint,
+            };
+            return state.send(from, body, out);
+        }
+        let before = entries.first().map(|first| ChainLink {
+            id: previous,
+            checksum: first.previous_checksum(),
+        });
+        let last = state.log.last().id.index;
+        let mut overlap = entries.iter().take_while(|entry| entry.index() <= last);
+        let fault = before.and_then(|link| state.contradiction(from, link));
+        let in_overlap = || overlap.find_map(|entry| state.contradiction(from, entry.link()));
+        if let Some(fault) = fault.or_else(in_overlap) {
+            return state.halt(fault, out);
+        }
+        let is_new = |entry: &&Entry| {
+            entry.index() > known && state.log.term_at(entry.index()) != Some(entry.term())
+        };
+        if let Some(first) = entries.iter().find(is_new).map(Entry::index) {
+            // The log is truncated only where it differs. A late duplicate of an earlier message must not
+            // remove the entries that came after it (rule 33).
+            if first <= state.log.last().id.index {
+                state.truncate(first, out);
+            }
+            entries.advance(entries.partition_point(|entry| entry.index() < first));
+            state.append(entries, out);
+        }
+        self.verified = self.verified.max(covered.index);
+        self.commit_verified(state, commit, out);
+        // Not the last index of this log, which may have entries after `covered` that the leader does not
+        // have (rule 34).
+        let matched = covered.index.max(known);
+        state.send_when_durable(from, Body::AppendAccepted { matched }, out);
+    }
+
+    /// The leader is alive, and names a committed entry with its checksum. If this log has the same entry, it
+    /// equals the leader's log up to there, and the entries can be committed here too (rule 35).
+    pub(crate) fn on_heartbeat(
+        &mut self,
+        state: &mut NodeState,
+        from: NodeId,
+        round: Round,
+        (commit, acknowledged): (ChainLink, Option<Acknowledged>),
+        out: &mut Effects,
+    ) {
+        let through = commit.id.index;
+        if state.log.link_at(through) == Some(commit) {
+            self.verified = self.verified.max(through);
+        } else if through <= state.committed
+            && let Some(fault) = state.contradiction(from, commit)
+        {
+            return state.halt(fault, out);
+        }
+        state.commit_through(through.min(self.verified), out);
+        let acknowledged = acknowledged.filter(|it| it.incarnation == state.incarnation);
+        self.acknowledged = acknowledged.map_or(LogIndex::ZERO, |it| it.through);
+        let lost_after = self.note_loss(state, from, commit.id, out);
+        let lost_after = lost_after.or(state.disk_is_full.then_some(DISK_IS_FULL));
+        let may_lead = state.could_lead() && !Self::lags(state) && !state.disk_is_full;
+        state.send(
+            from,
+            Body::HeartbeatReply {
+                round,
+                verified: self.verified,
+                may_lead,
+                supersedes: state.ended_incarnation_with_vote(),
+                lost_after,
+                command_version: state.command_version,
+            },
+            out,
+        );
+    }
+
+    /// Whether the state machine lacks entries that were committed an election timeout ago. If this node led,
+    /// all clients would have to wait for its state machine. Must be called with every heartbeat.
+    fn lags(state: &mut NodeState) -> bool {
+        state.apply.check_lag(state.now, state.committed);
+        state.apply.lag(state.now) >= state.config.election_timeout
+    }
+
+    /// Ignores the snapshot, or commits through its last entry, or installs it: the first if all of it is
+    /// committed here, the second if the log has its last entry (rule 102).
+    fn on_snapshot(
+        &mut self,
+        state: &mut NodeState,
+        from: NodeId,
+        meta: SnapshotMeta,
+        out: &mut Effects,
+    ) {
+        let last = meta.header.last;
+        if last.id.index <= state.committed {
+            if let Some(fault) = state.contradiction(from, last) {
+                return state.halt(fault, out);
+            }
+        } else if state.log.link_at(last.id.index) == Some(last) {
+            // The log has all entries that the snapshot replaces.
+            self.verified = self.verified.max(last.id.index);
+            state.commit_through(last.id.index, out);
+        } else {
+            self.verified = last.id.index;
+            state.install(meta, out);
+        }
+        let through = last.id.index.max(state.committed);
+        state.send_when_durable(from, Body::SnapshotInstalled { through }, out);
+    }
+}
+
+impl NodeState {
+    /// Replaces the log and the state machine's state by a snapshot.
+    fn install(&mut self, meta: SnapshotMeta, out: &mut Effects) {
+        let header = &meta.header;
+        let base = header.last;
+        self.log.reset(base, header.time);
+        self.log.set_base_version(header.command_version);
+        self.pending.stage_reset(base);
+        self.memberships
+            .reset(header.membership_at, Arc::clone(&header.membership));
+        self.announce_membership(out);
+        self.committed = header.last.id.index;
+        self.compaction.snapshot = Some(meta.id());
+        self.compaction.snapshot_bytes = meta.size;
+        self.apply.bytes_since_snapshot = 0;
+        self.timers.stop(Timer::Snapshot);
+        self.restore(meta, out);
+    }
+
+    /// Compares an entry of the leader with this log, for a fault that Raft excludes as long as no disk loses
+    /// data: the same term and index with a different checksum, or a [`conflict`](Self::conflict) (rule 32).
+    #[inline]
+    fn contradiction(&self, leader: NodeId, theirs: ChainLink) -> Option<Fault> {
+        match self.log.link_at(theirs.id.index) {
+            Some(ours) if ours.id == theirs.id => (ours != theirs).then_some(Fault::Divergence {
+                at: theirs.id,
+                leader,
+                ours: ours.checksum,
+                theirs: theirs.checksum,
+            }),
+            _ if theirs.id.index > self.committed => None,
+            _ => self.conflict(theirs.id),
+        }
+    }
+
+    /// The fault if this node has committed a different entry than the leader's entry `theirs`. A purged entry
+    /// had at most the term of the last purged one.
+    pub(crate) fn conflict(&self, theirs: LogId) -> Option<Fault> {
+        let is_rival = self.began_differently(theirs);
+        if theirs.index > self.committed && !is_rival {
+            return None;
+        }
+        let (term, base) = (self.term(), self.log.base().id);
+        let ours = match self.log.term_at(theirs.index) {
+            _ if is_rival => base,
+            Some(ours) if ours != theirs.term => LogId::new(ours, theirs.index),
+            None if theirs.term > base.term => base,
+            Some(_) | None => return None,
+        };
+        Some(Fault::CommittedConflict { term, ours, theirs })
+    }
+}
+
+/// Whether indexes rise by one after `previous`, terms never fall or exceed the leader's, and each entry
+/// names the checksum of the one before it (rule 37).
+fn is_contiguous(previous: LogId, entries: &[Entry], term: Term) -> bool {
+    // Only the place before the first entry has index zero and term zero.
+    let is_origin = previous.index == LogIndex::ZERO;
+    if is_origin != (previous.term == Term::ZERO) || previous.term > term {
+        return false;
+    }
+    let Some(first) = entries.first() else {
+        return true;
+    };
+    let before = ChainLink {
+        id: previous,
+        checksum: first.previous_checksum(),
+    };
+    if is_origin && (before != ChainLink::ORIGIN || first.term() == Term::ZERO) {
+        return false;
+    }
+    let links = std::iter::once(before).chain(entries.iter().map(Entry::link));
+    entries.iter().zip(links).all(|(entry, before)| {
+        let is_possible = entry.term() <= term && entry.committed() < entry.index();
+        entry.follows(before) && is_possible
+    })
+}

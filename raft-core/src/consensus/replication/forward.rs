@@ -1,0 +1,382 @@
+//! Proposals that are made on one node and appended by its leader.
+//!
+//! The node sends the commands to the leader, and the leader answers at which indexes it has appended them.
+//! Neither of them repeats a message or passes it on. If a message is lost, the node does not know whether
+//! the commands were appended.
+//!
+//! The leader must append the commands at most once, even if the network repeats the message. So it records
+//! the numbers of the messages that it has received in its term. It must also refuse only commands that it
+//! has not appended. So it keeps these numbers after it has lost its leadership, and a node that has not led
+//! the term of the message answers nothing.
+//!
+//! After each start a node numbers its messages from another random number, so an answer to a message from
+//! before does not fit a new one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::config::Config;
+use crate::consensus::Raft;
+use crate::consensus::effect::{Effect, Effects, InvalidMessage, Refusal};
+use crate::consensus::state::role::{Leader, Role};
+use crate::consensus::state::timer::Timer;
+use crate::consensus::state::{Forwards, NodeState, SentForward};
+use crate::entry::{HEADER_BYTES, Proposal};
+use crate::id::{LogId, LogIndex, NodeId, Term};
+use crate::message::{Body, ForwardId, Rejection};
+
+/// The leader's answer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Answer {
+    pub(crate) forward: ForwardId,
+    /// The index of the first command.
+    pub(crate) first: LogIndex,
+    /// The number of commands that were appended.
+    pub(crate) count: u32,
+    /// The reason why the others were refused, if any were.
+    pub(crate) refused: Option<Rejection>,
+}
+
+/// The largest number of commands in one message, whatever their size.
+const COMMANDS_MAX: usize = 1_024;
+/// The number of bytes that the slowest usable link carries in a second. The node waits longer for an answer
+/// if more commands are on their way.
+const SLOWEST_LINK_BYTES: usize = 64 << 10;
+
+impl Forwards {
+    /// `first` must differ from the numbers that this node has used before its last start. Otherwise the
+    /// leader could take a new message for a repeated one.
+    pub(crate) fn new(first: u64) -> Self {
+        Self {
+            next: ForwardId(first),
+            waiting: BTreeMap::new(),
+            waiting_bytes: 0,
+            led: Term::default(),
+            taken: BTreeMap::new(),
+        }
+    }
+
+    /// This node begins to lead `term`, in which it has received no commands yet.
+    pub(crate) fn begin_term(&mut self, term: Term) {
+        self.led = term;
+        self.taken.clear();
+    }
+
+    /// Records a message with commands for the leader of `term`. Returns whether it is certain that this node
+    /// has not received the message before: it is, or was, that leader, and has not recorded the number.
+    fn take_if_new(&mut self, term: Term, from: NodeId, forward: ForwardId) -> bool {
+        term == self.led && self.taken.entry(from).or_default().insert(forward.0)
+    }
+}
+
+impl Raft {
+    /// Handles the messages about forwarded commands, which come from the node and the term `of`. They are
+    /// valid although this node may have a later term now. Returns the body of any other message.
+    pub(in crate::consensus) fn on_forwarding(
+        &mut self,
+        of: (NodeId, Term),
+        body: Body,
+        out: &mut Effects,
+    ) -> Option<Body> {
+        match body {
+            Body::Propose { forward, commands } => self.on_forwarded(of, forward, commands, out),
+            Body::ProposeReply {
+                forward,
+                first,
+                count,
+                refused,
+            } => {
+                let answer = Answer {
+                    forward,
+                    first,
+                    count,
+                    refused,
+                };
+                self.state.on_forward_answer(of, answer, out);
+            }
+            Body::Responses { responses } => out.push(Effect::ForwardResponded { responses }),
+            other => return Some(other),
+        }
+        None
+    }
+
+    /// Another node has sent commands to the leader of `term`. That may be an earlier term than the present
+    /// one.
+    fn on_forwarded(
+        &mut self,
+        (from, term): (NodeId, Term),
+        forward: ForwardId,
+        commands: Vec<Proposal>,
+        out: &mut Effects,
+    ) {
+        let leader = self.leader();
+        if !self.state.membership().contains(from)
+            || !self.state.forwards.take_if_new(term, from, forward)
+        {
+            return; // This node cannot tell whether the commands were appended, so it must not refuse them.
+        }
+        match &mut self.role {
+            Role::Leader(role) if role.term == term => {
+                role.take_forwarded(&mut self.state, (from, forward), commands, out);
+            }
+            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_) => {
+                let answer = Answer {
+                    forward,
+                    first: LogIndex::ZERO,
+                    count: 0,
+                    refused: Some(Rejection::NotLeader(leader)),
+                };
+                self.state.send(from, answer.into(), out);
+            }
+        }
+    }
+}
+
+impl Leader {
+    /// Appends the commands before the first one that must be refused, and refuses all others, so that their
+    /// order stays. Tells the node that forwarded them.
+    fn take_forwarded(
+        &mut self,
+        state: &mut NodeState,
+        (from, forward): (NodeId, ForwardId),
+        mut commands: Vec<Proposal>,
+        out: &mut Effects,
+    ) {
+        let (mut bytes, mut count, mut refused) = (0, 0_u32, None);
+        for command in &commands {
+            if let Some(reason) = self.refusal(state, command, bytes) {
+                refused = Some(rejection(&reason));
+                break;
+            }
+            bytes += command.len();
+            count += 1;
+        }
+        commands.truncate(count as usize);
+        let answer = Answer {
+            forward,
+            first: state.log.last().id.index.next(),
+            count,
+            refused,
+        };
+        // Sent before the entries, so that the node usually knows its indexes before it applies them.
+        state.send(from, answer.into(), out);
+        if count > 0 {
+            out.push(Effect::TakenFrom {
+                node: from,
+                term: self.term,
+                indexes: answer.first..answer.first.plus(count.into()),
+            });
+        }
+        self.append_commands(state, commands, bytes, out);
+        self.add_commit_notice(from, state.log.last().id.index);
+    }
+}
+
+impl NodeState {
+    /// Sends the state machine's responses to the node that had forwarded the commands.
+    pub(crate) fn respond(&self, to: NodeId, responses: Vec<(LogId, Bytes)>, out: &mut Effects) {
+        self.send(to, Body::Responses { responses }, out);
+    }
+
+    /// Sends commands to the leader, in messages of limited size. Refuses those that are too large for an
+    /// entry.
+    pub(crate) fn forward(&mut self, leader: NodeId, batch: Vec<Proposal>, out: &mut Effects) {
+        let mut commands: Vec<Proposal> = Vec::new();
+        let mut bytes = 0;
+        for proposal in batch {
+            let size = proposal.len();
+            let bytes_max = self.config.entry_bytes_max;
+            let headers = (commands.len() + 1) * HEADER_BYTES;
+            let is_full = headers + bytes + size > self.config.append_bytes_max
+                || commands.len() == COMMANDS_MAX
+                || size > bytes_max;
+            if is_full && !commands.is_empty() {
+                let full = std::mem::take(&mut commands);
+                self.send_commands(leader, full, bytes, out);
+                bytes = 0;
+            }
+            if size > bytes_max {
+                let (count, bytes) = (1, size);
+                let reason = Refusal::TooLarge { bytes, bytes_max };
+                out.push(Effect::Refused { count, reason });
+                continue;
+            }
+            bytes += size;
+            commands.push(proposal);
+        }
+        if !commands.is_empty() {
+            self.send_commands(leader, commands, bytes, out);
+        }
+    }
+
+    /// Sends one message with commands to the leader, or refuses them if too many wait for an answer.
+    fn send_commands(
+        &mut self,
+        to: NodeId,
+        commands: Vec<Proposal>,
+        bytes: usize,
+        out: &mut Effects,
+    ) {
+        let count = commands.len();
+        let forwards = &mut self.forwards;
+        let is_full = forwards.waiting_bytes + bytes > self.config.unapplied_bytes_max;
+        if is_full && !forwards.waiting.is_empty() {
+            let reason = Refusal::Overloaded;
+            return out.push(Effect::Refused { count, reason });
+        }
+        let forward = forwards.next;
+        forwards.next = ForwardId(forward.0.wrapping_add(1));
+        forwards.waiting_bytes += bytes;
+        // The message travels behind earlier ones on the same link.
+        let travel = (forwards.waiting_bytes / SLOWEST_LINK_BYTES) as u64;
+        let sent = SentForward {
+            to,
+            // A message has at most `COMMANDS_MAX` commands.
+            count: u32::try_from(count).unwrap_or(u32::MAX),
+            bytes,
+            until: self.now + forward_patience(&self.config) + Duration::from_secs(travel),
+        };
+        forwards.waiting.insert(forward, sent);
+        self.timers.bring_forward(Timer::Forwards, sent.until);
+        out.push(Effect::Forwarded { forward, count });
+        let body = Body::Propose { forward, commands };
+        self.send(to, body, out);
+    }
+
+    /// The leader of `term` has answered. The answer is valid even if this node has a later term now.
+    pub(crate) fn on_forward_answer(
+        &mut self,
+        (from, term): (NodeId, Term),
+        answer: Answer,
+        out: &mut Effects,
+    ) {
+        let forward = answer.forward;
+        let Some(sent) = self.forwards.waiting.get(&forward).copied() else {
+            return; // The answer is repeated, or the question was given up.
+        };
+        let Answer {
+            first,
+            count,
+            refused,
+            ..
+        } = answer;
+        let end = first.get().checked_add(u64::from(count));
+        let all = count == sent.count;
+        let (Some(end), true) = (
+            end,
+            sent.to == from && count <= sent.count && all != refused.is_some(),
+        ) else {
+            let claim = "to have taken proposals that it was not sent";
+            return self.drop_invalid(InvalidMessage::Impossible { from, claim }, out);
+        };
+        self.forwards.waiting.remove(&forward);
+        self.forwards.waiting_bytes -= sent.bytes;
+        out.push(Effect::ForwardAnswered {
+            forward,
+            term,
+            indexes: first..LogIndex::new(end),
+            refused: refused.map(|reason| refusal(from, reason)),
+        });
+    }
+
+    /// Shortens the wait for answers of the nodes for which `is_doubtful` is true, because such an answer
+    /// comes soon or not at all: the connection broke, or the node no longer leads.
+    pub(crate) fn shorten_forward_waits(&mut self, is_doubtful: impl Fn(NodeId) -> bool) {
+        let soon = self.now + forward_patience(&self.config);
+        for sent in self.forwards.waiting.values_mut() {
+            if is_doubtful(sent.to) {
+                sent.until = sent.until.min(soon);
+            }
+        }
+        self.set_forwards_timer();
+    }
+
+    /// Gives up commands that were not answered in time.
+    pub(crate) fn expire_forwards(&mut self, out: &mut Effects) {
+        let now = self.now;
+        let forwards = &mut self.forwards;
+        forwards.waiting.retain(|&forward, sent| {
+            let is_lost = sent.until <= now;
+            if is_lost {
+                forwards.waiting_bytes -= sent.bytes;
+                out.push(Effect::ForwardLost { forward });
+            }
+            !is_lost
+        });
+        self.set_forwards_timer();
+    }
+
+    fn set_forwards_timer(&mut self) {
+        let untils = self.forwards.waiting.values().map(|sent| sent.until);
+        if let Some(first) = untils.min() {
+            self.timers.set(Timer::Forwards, first);
+        }
+    }
+}
+
+/// The time that an answer may take, besides the time that the commands travel.
+fn forward_patience(config: &Config) -> Duration {
+    2 * config.election_timeout
+}
+
+impl From<Answer> for Body {
+    fn from(answer: Answer) -> Self {
+        Self::ProposeReply {
+            forward: answer.forward,
+            first: answer.first,
+            count: answer.count,
+            refused: answer.refused,
+        }
+    }
+}
+
+/// The form of a leader's refusal in a message.
+fn rejection(reason: &Refusal) -> Rejection {
+    match *reason {
+        Refusal::NotLeader(leader) => Rejection::NotLeader(leader),
+        Refusal::TooLarge { bytes, bytes_max } => Rejection::TooLarge {
+            bytes: bytes as u64,
+            bytes_max: bytes_max as u64,
+        },
+        Refusal::Transferring(to) => Rejection::Transferring(to),
+        Refusal::DiskFull(_) => Rejection::DiskFull,
+        Refusal::TooNew {
+            version,
+            member,
+            known,
+        } => Rejection::TooNew {
+            version,
+            member,
+            known,
+        },
+        // `Leader::refusal` returns none of the last three.
+        Refusal::Overloaded
+        | Refusal::TermChanged { .. }
+        | Refusal::TimedOut
+        | Refusal::TooStale { .. } => Rejection::Overloaded,
+    }
+}
+
+fn refusal(from: NodeId, reason: Rejection) -> Refusal {
+    match reason {
+        Rejection::NotLeader(leader) => Refusal::NotLeader(leader),
+        Rejection::Overloaded => Refusal::Overloaded,
+        Rejection::TooLarge { bytes, bytes_max } => Refusal::TooLarge {
+            bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
+            bytes_max: usize::try_from(bytes_max).unwrap_or(usize::MAX),
+        },
+        Rejection::Transferring(to) => Refusal::Transferring(to),
+        Rejection::DiskFull => Refusal::DiskFull(from),
+        Rejection::TooNew {
+            version,
+            member,
+            known,
+        } => Refusal::TooNew {
+            version,
+            member,
+            known,
+        },
+    }
+}

@@ -1,0 +1,388 @@
+//! How a leader appends proposals, sends heartbeats, and decides whether it still leads (thesis §3.5, §6.2).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use crate::consensus::effect::{Effect, Effects, InvalidMessage};
+use crate::consensus::event::IndexRange;
+use crate::consensus::reasons::LeadershipReason;
+use crate::consensus::state::progress::{Progress, Replication};
+use crate::consensus::state::role::{
+    Leader, PreferredLeader, ReadOrigin, ReadQuorum, UnconfirmedReads,
+};
+use crate::consensus::state::snapshot_attempts::SnapshotAttempts;
+use crate::consensus::state::timer::Timer;
+use crate::consensus::state::{NodeState, quorum};
+use crate::entry::{Entries, Entry, Proposal};
+use crate::id::{ChainLink, Incarnation, LogIndex, NodeId};
+use crate::message::{Acknowledged, Body, Round};
+use crate::queue::pop_front_if;
+use crate::time::{ClusterTime, Timestamp};
+
+/// The decision of a leader whether to continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LeaderCheck {
+    Stay,
+    /// The leader steps down for this reason.
+    StepDown(LeadershipReason),
+}
+
+/// A group is at rest if nothing was written for this many election timeouts.
+const REST_AFTER_TIMEOUTS: u32 = 10;
+/// The pause between the heartbeats of a group at rest, in percent of the heartbeat interval. Two such pauses end at least
+/// one interval before an election timeout, and a leader that is later than that suspends the check of its quorum.
+const REST_PAUSE_PERCENT: u32 = 250;
+
+impl Leader {
+    /// Makes a leader that was elected by these voters, each with its incarnation. `predecessor` is the
+    /// leader that has transferred its leadership, if there is one.
+    pub(crate) fn new(
+        state: &NodeState,
+        voters: &BTreeMap<NodeId, Incarnation>,
+        predecessor: Option<NodeId>,
+    ) -> Self {
+        let next = state.log.last().id.index.next();
+        let peers = state.peers().into_iter();
+        // The membership has the incarnations of its voters, except in a new group. There the votes tell
+        // them.
+        let progress = |peer| {
+            let recorded = state.membership().incarnation(peer);
+            let incarnation = recorded.or(voters.get(&peer).copied());
+            Progress::new(next, state.now).of_incarnation(incarnation, Round::default())
+        };
+        Self {
+            term: state.term(),
+            first: next,
+            is_first_leader: state.is_founding(),
+            peers: peers.map(|peer| (peer, progress(peer))).collect(),
+            snapshots: SnapshotAttempts::default(),
+            round: Round::default(),
+            unconfirmed_reads: UnconfirmedReads::default(),
+            read_quorum: ReadQuorum::default(),
+            unapplied: VecDeque::new(),
+            unapplied_bytes: 0,
+            elected_at: state.now,
+            time_at_election: state.log.last_time(),
+            grace_until: state.now,
+            sent_rounds: VecDeque::new(),
+            catching_up: BTreeMap::new(),
+            change_waits_since: state.now,
+            full_disks: Vec::new(),
+            commit_notices: BTreeMap::new(),
+            preferred: PreferredLeader::new(next.previous(), predecessor),
+            last_settled: state.memberships.current_at(),
+            complete_at: None,
+            has_tried_transfer: false,
+            steps_down_when_committed: false,
+        }
+    }
+
+    /// Begins to lead: appends the first entry of the term, and sends a heartbeat at once.
+    pub(crate) fn begin(&mut self, state: &mut NodeState, out: &mut Effects) {
+        let first = self.first_payload(state);
+        let time = self.cluster_time(state);
+        let first = self.entry(state, state.log.last(), time, Proposal::new(first));
+        state.append([first].into(), out);
+        state.timers.set(
+            Timer::Heartbeat,
+            state.now + state.config.heartbeat_interval,
+        );
+        // This node now confirms the reads for which it has asked other leaders.
+        let next = Round(self.round.0 + 1);
+        for reads in state.take_forwarded_reads() {
+            self.unconfirmed_reads
+                .push(ReadOrigin::Local(reads), self.first, next, self.first);
+        }
+        self.start_full_round(state, out);
+        self.replicate_to_all(state, out);
+        self.confirm_reads(state, out);
+    }
+
+    /// Appends the commands that are not refused, and answers all of them in order.
+    pub(crate) fn on_proposed(
+        &mut self,
+        state: &mut NodeState,
+        batch: Vec<Proposal>,
+        out: &mut Effects,
+    ) {
+        let mut accepted: Vec<Proposal> = Vec::with_capacity(batch.len());
+        let next = state.log.last().id.index.next();
+        // `run` has the indexes of accepted commands that are not reported yet.
+        let (mut run, mut bytes) = (next..next, 0);
+        for proposal in batch {
+            let size = proposal.len();
+            if let Some(reason) = self.refusal(state, &proposal, bytes) {
+                self.report_accepted(&mut run, out);
+                out.push(Effect::Refused { count: 1, reason });
+                continue;
+            }
+            run.end = run.end.next();
+            bytes += size;
+            accepted.push(proposal);
+        }
+        self.report_accepted(&mut run, out);
+        self.append_commands(state, accepted, bytes, out);
+    }
+
+    /// Appends commands that were not refused. `bytes` is their size.
+    pub(crate) fn append_commands(
+        &mut self,
+        state: &mut NodeState,
+        commands: Vec<Proposal>,
+        bytes: usize,
+        out: &mut Effects,
+    ) {
+        if commands.is_empty() {
+            return;
+        }
+        Self::end_rest(state);
+        // The end of a restoration has the time of the restored state.
+        for time in commands.iter().filter_map(Proposal::not_before) {
+            self.advance_time_to(state, time);
+        }
+        let time = self.cluster_time(state);
+        // Each entry follows the one before it, and needs at least the same version of commands. The log
+        // itself has none of them yet.
+        let mut last = state.log.last();
+        let mut version = 0;
+        let place = |proposal: Proposal| {
+            let entry = self.entry(state, last, time, proposal.needing(version));
+            (last, version) = (entry.link(), entry.command_version());
+            entry
+        };
+        let entries: Entries = commands.into_iter().map(place).collect();
+        self.unapplied.push_back((last.id.index, bytes));
+        self.unapplied_bytes += bytes;
+        state.append(entries, out);
+        self.replicate_to_all(state, out);
+    }
+
+    /// Makes an entry of this leader, which follows `previous`. It contains the commit index, so that every
+    /// node that stores it knows after a restart what was committed (rule 45).
+    pub(crate) fn entry(
+        &self,
+        state: &NodeState,
+        previous: ChainLink,
+        time: ClusterTime,
+        proposal: Proposal,
+    ) -> Entry {
+        let proposal = proposal.needing(state.log.command_version());
+        Entry::after_commit(previous, self.term, time, state.committed, proposal)
+    }
+
+    /// Reports the accepted commands of `run`, and empties it.
+    fn report_accepted(&self, run: &mut IndexRange, out: &mut Effects) {
+        if run.start < run.end {
+            out.push(Effect::Accepted {
+                term: self.term,
+                indexes: run.clone(),
+            });
+            run.start = run.end;
+        }
+    }
+
+    /// A follower stores this leader's log durably through `matched`.
+    pub(crate) fn on_accepted(
+        &mut self,
+        state: &mut NodeState,
+        from: NodeId,
+        matched: LogIndex,
+        out: &mut Effects,
+    ) {
+        let Some(progress) = self.peers.get_mut(&from) else {
+            return;
+        };
+        if matched > state.log.last().id.index {
+            let claim = "to store entries that were never sent";
+            return state.drop_invalid(InvalidMessage::Impossible { from, claim }, out);
+        }
+        progress.last_contact = state.now;
+        if progress.accepted(matched) {
+            progress.note_progress(state.now);
+            progress.end_catch_up(state.log.last().id.index);
+            self.advance_commit(state, out);
+            self.drive_change(state, out);
+            self.continue_transfer(state, out);
+            self.send_commit_notices(state, out);
+        }
+        self.replicate_to(from, state, out);
+    }
+
+    /// The state machine has applied everything through `applied`, so there is room for further proposals.
+    /// Only entries on this node's disk are applied (rule 46). So this limit bounds what waits for the state
+    /// machine, and also what waits for the disk.
+    pub(crate) fn on_applied(&mut self, applied: LogIndex) {
+        while let Some((_, bytes)) = pop_front_if(&mut self.unapplied, |(last, _)| *last <= applied)
+        {
+            self.unapplied_bytes -= bytes;
+        }
+    }
+
+    /// Sends a heartbeat, unless this node has to step down. Also does everything that a leader does
+    /// regularly. `deadline` is the time at which the heartbeat was due.
+    pub(crate) fn on_heartbeat_due(
+        &mut self,
+        state: &mut NodeState,
+        deadline: Timestamp,
+        out: &mut Effects,
+    ) -> LeaderCheck {
+        if state.has_stalled_disk() {
+            let stall = LeadershipReason::DiskStalled(state.disk_waits());
+            return LeaderCheck::StepDown(stall); // rule 7
+        }
+        // After a pause of this process, replies of the followers may wait in the inbox. So the check of the
+        // quorum is suspended for an election timeout. This happens again only if a quorum has answered
+        // since, because a process that is always late must still notice that no node answers.
+        let is_late = state.now.since(deadline) > state.config.heartbeat_interval;
+        if is_late && self.quorum_heard(state) >= Some(self.grace_until) {
+            self.grace_until = state.now + state.config.election_timeout;
+        }
+        if state.now >= self.grace_until && self.has_lost_its_quorum(state) {
+            return LeaderCheck::StepDown(LeadershipReason::QuorumLost);
+        }
+        let pause = self.heartbeat_pause(state);
+        state.timers.set(Timer::Heartbeat, state.now + pause);
+        self.start_full_round(state, out);
+        for progress in self.peers.values_mut() {
+            if let Replication::Probe { awaiting_reply, .. } = &mut progress.state {
+                // One probe with each heartbeat, because the last one may have been lost.
+                *awaiting_reply = false;
+            }
+        }
+        self.forget_removed_peers(state);
+        state.purge_unneeded(self.needed_after(state));
+        self.replicate_to_all(state, out);
+        self.repeat_transfer(state, out);
+        self.drive_change(state, out);
+        self.transfer_to_preferred(state, out);
+        self.transfer_to_able(state, out);
+        self.confirm_reads(state, out);
+        LeaderCheck::Stay
+    }
+
+    /// The time until the next heartbeat. While nothing is written it is longer, so that idle groups cost little. Two such
+    /// pauses are still shorter than an election timeout, so the loss of one heartbeat makes no follower campaign.
+    fn heartbeat_pause(&self, state: &NodeState) -> Duration {
+        let (interval, timeout) = (
+            state.config.heartbeat_interval,
+            state.config.election_timeout,
+        );
+        let unwritten = self.cluster_time(state).since(state.log.last_time());
+        // The steps of a transfer are repeated with each heartbeat, and a stalled disk is noticed then.
+        let is_busy = state.transfer.is_some() || state.pending.waiting_since().is_some();
+        let is_at_rest = unwritten >= REST_AFTER_TIMEOUTS * timeout && !is_busy;
+        // A leader without answers must notice in time that it has lost its quorum.
+        let is_answered = self.answered_round(state) == Some(self.round);
+        match is_at_rest && is_answered && timeout >= 6 * interval {
+            true => interval * REST_PAUSE_PERCENT / 100,
+            false => interval,
+        }
+    }
+
+    /// Makes the next heartbeat come within the usual interval, also if the group was at rest.
+    pub(crate) fn end_rest(state: &mut NodeState) {
+        let heartbeat = state.now + state.config.heartbeat_interval;
+        state.timers.bring_forward(Timer::Heartbeat, heartbeat);
+    }
+
+    /// Whether this leader has heard no majority of the voters for an election timeout (thesis §6.2).
+    fn has_lost_its_quorum(&self, state: &NodeState) -> bool {
+        self.quorum_heard(state).is_some_and(|last_contact| {
+            state.now.since(last_contact) >= state.config.election_timeout
+        })
+    }
+
+    /// The latest time at which, or after which, a majority of the voters was heard. This node counts as
+    /// heard now.
+    pub(crate) fn quorum_heard(&self, state: &NodeState) -> Option<Timestamp> {
+        quorum::agreed(state.membership(), |voter| {
+            if voter == state.id {
+                return state.now;
+            }
+            self.counted_progress(state, voter)
+                .map_or(Timestamp::ZERO, |progress| progress.last_contact)
+        })
+    }
+
+    /// A follower has answered a round of heartbeats. `verified` is the index through which it has compared
+    /// its log with this one, and `command_version` the latest version of commands that it knows.
+    pub(crate) fn on_heartbeat_reply(
+        &mut self,
+        state: &mut NodeState,
+        from: NodeId,
+        round: Round,
+        (verified, command_version): (LogIndex, u16),
+        out: &mut Effects,
+    ) {
+        self.on_command_version(from, round, command_version);
+        let Some(progress) = self.peers.get_mut(&from) else {
+            return;
+        };
+        if round > self.round || verified > state.log.last().id.index {
+            let claim = "to answer what was never sent";
+            return state.drop_invalid(InvalidMessage::Impossible { from, claim }, out);
+        }
+        if progress.note_round(round, state.now) && state.membership().incarnation(from).is_none() {
+            self.drive_change(state, out); // The incarnation is known now, and can be recorded.
+        }
+        self.ask_for_overdue(state, from, verified, out);
+        self.replicate_to(from, state, out);
+        self.confirm_reads(state, out);
+    }
+
+    /// The latest round that a majority of the voters has answered. When it began, this node was still the
+    /// leader.
+    pub(crate) fn answered_round(&self, state: &NodeState) -> Option<Round> {
+        quorum::agreed(state.membership(), |voter| {
+            if voter == state.id {
+                return self.round;
+            }
+            self.counted_progress(state, voter)
+                .map_or(Round::default(), |progress| progress.round)
+        })
+    }
+
+    /// Begins a round of heartbeats to the peers that `read_quorum` has chosen, usually all.
+    pub(crate) fn start_round(&mut self, state: &mut NodeState, out: &mut Effects) {
+        self.round = Round(self.round.0 + 1);
+        self.record_sent_round(state);
+        for (peer, progress) in self.peers.iter().filter(|(peer, _)| self.asks(**peer)) {
+            let heartbeat = heartbeat(state, self.round, progress, state.committed);
+            state.send(*peer, heartbeat, out);
+        }
+    }
+
+    /// Ends the leadership. Reads that are not confirmed fail, so that every request is answered (rule 6).
+    pub(crate) fn resign(self, state: &mut NodeState, out: &mut Effects) {
+        out.push(Effect::LeadershipLost { term: self.term });
+        self.unconfirmed_reads.fail(state, out);
+    }
+
+    /// The size of the proposals that are not applied yet, in bytes.
+    pub(crate) fn unapplied_bytes(&self) -> usize {
+        self.unapplied_bytes
+    }
+}
+
+/// A heartbeat that tells a follower that everything through `through` is committed.
+///
+/// It names that entry with its checksum, and the follower checks whether it has the same one (rule 35). The
+/// leader does not decide this from `progress`, which may be about a former incarnation of the follower. If
+/// the follower lacks the entry, it learns of the commit from the next appends.
+pub(super) fn heartbeat(
+    state: &NodeState,
+    round: Round,
+    progress: &Progress,
+    through: LogIndex,
+) -> Body {
+    let commit = state.log.link_at(through).unwrap_or(ChainLink::ORIGIN);
+    let acknowledged = progress.incarnation.map(|incarnation| Acknowledged {
+        incarnation,
+        through: progress.matched,
+    });
+    Body::Heartbeat {
+        round,
+        commit,
+        acknowledged,
+    }
+}

@@ -1,0 +1,220 @@
+//! Decides when to take a snapshot, and which part of the log to purge after it (thesis §5.1).
+//!
+//! If the newest snapshot cannot be read when a follower needs it, the node takes another one. Meanwhile it
+//! leaves the leadership to others (rule 67).
+
+pub(super) mod restore;
+
+use std::collections::BTreeSet;
+
+use super::Raft;
+use super::effect::{Effect, Effects};
+use super::state::progress::Replication;
+use super::state::role::Leader;
+use super::state::timer::Timer;
+use super::state::{Compaction, NodeState};
+use crate::config::Config;
+use crate::id::{LogIndex, NodeId, Term};
+use crate::snapshot::SnapshotMeta;
+use crate::time::Timestamp;
+
+/// On a full disk a snapshot is taken when it frees more of the log than this, and more than it needs itself.
+const WORTH_PURGING_BYTES: u64 = 1 << 20;
+
+impl Compaction {
+    /// The state of a node that starts with this snapshot.
+    pub(super) fn after(snapshot: Option<&SnapshotMeta>) -> Self {
+        Self {
+            snapshot: snapshot.map(SnapshotMeta::id),
+            snapshot_bytes: snapshot.map_or(0, |meta| meta.size),
+            ..Self::default()
+        }
+    }
+}
+
+impl NodeState {
+    /// Requests a snapshot if enough was applied since the last one, in entries or in bytes.
+    pub(super) fn consider_snapshot(&mut self, out: &mut Effects) {
+        let last = self.snapshot_end().max(self.compaction.failed_at);
+        let entries = self.apply.applied().distance_from(last);
+        let bytes = self.apply.bytes_since_snapshot;
+        let makes_room =
+            self.disk_is_full && bytes > self.compaction.snapshot_bytes.max(WORTH_PURGING_BYTES);
+        let is_due = entries >= self.config.snapshot_entries
+            || (entries > 0 && (bytes >= self.config.snapshot_bytes || makes_room));
+        if is_due {
+            self.ask_for_snapshot(out);
+        }
+        self.await_snapshot();
+    }
+
+    /// The time for a snapshot has come: an entry that no snapshot contains was applied long enough ago.
+    pub(super) fn on_snapshot_due(&mut self, out: &mut Effects) {
+        if self.apply.applied() > self.snapshot_end() {
+            self.ask_for_snapshot(out);
+        }
+    }
+
+    /// Requests a snapshot, unless one is being taken or restored.
+    pub(super) fn ask_for_snapshot(&mut self, out: &mut Effects) {
+        if self.compaction.is_taking || self.apply.is_restoring() {
+            return;
+        }
+        self.compaction.is_taking = true;
+        out.push(Effect::TakeSnapshot);
+    }
+
+    /// Starts the timer for the next snapshot, if an entry was applied that no snapshot contains, and the
+    /// timer is not running yet.
+    pub(super) fn await_snapshot(&mut self) {
+        let Some(interval) = self.config.snapshot_interval else {
+            return;
+        };
+        let is_wanted = self.apply.applied() > self.snapshot_end() && !self.compaction.is_taking;
+        if is_wanted && self.timers.deadline(Timer::Snapshot).is_none() {
+            self.timers.set(Timer::Snapshot, self.now + interval);
+        }
+    }
+
+    /// The last index of the newest snapshot, or zero.
+    fn snapshot_end(&self) -> LogIndex {
+        let newest = self.compaction.snapshot;
+        newest.map_or(LogIndex::ZERO, |last| last.index)
+    }
+
+    /// The last index of the oldest snapshot that the node can start from. It is useless without the log after it.
+    pub(super) fn fallback_end(&self) -> LogIndex {
+        let previous = self
+            .compaction
+            .previous
+            .filter(|_| self.config.snapshots_retained > 1);
+        previous.map_or(self.snapshot_end(), |last| last.index)
+    }
+
+    /// A snapshot is durable, so the log that it replaces is purged. Three parts of that log stay: a limited
+    /// number of the newest entries, so that a follower that lags a little needs no snapshot; the entries after
+    /// `needed_after`, for followers that are catching up (rule 106); and those after the fallback snapshot.
+    pub(super) fn on_snapshot_taken(
+        &mut self,
+        meta: &SnapshotMeta,
+        needed_after: LogIndex,
+        out: &mut Effects,
+    ) {
+        self.compaction.is_taking = false;
+        self.keep_snapshot(meta, needed_after);
+        self.timers.stop(Timer::Snapshot);
+        self.consider_snapshot(out);
+    }
+
+    fn keep_snapshot(&mut self, meta: &SnapshotMeta, needed_after: LogIndex) {
+        let newest = self.compaction.snapshot;
+        if newest.is_none_or(|newest| newest.index <= meta.id().index) {
+            // If the last snapshot was unreadable, this one replaces it.
+            self.compaction.no_campaign_until = Timestamp::ZERO;
+        }
+        if newest.is_some_and(|newest| newest.index >= meta.id().index) {
+            // The snapshot is not newer than the known one: another was received meanwhile, or nothing was
+            // applied since. There may still be entries to purge that were kept for followers.
+            return self.purge_unneeded(needed_after);
+        }
+        let end = meta.id().index;
+        self.compaction.previous = self.compaction.snapshot.replace(meta.id());
+        self.compaction.snapshot_bytes = meta.size;
+        self.count_bytes_since_snapshot();
+        let Config {
+            trailing_entries,
+            trailing_bytes,
+            catch_up_bytes,
+            ..
+        } = self.config;
+        self.compaction.purge_through = self.log.purge_end(end, trailing_entries, trailing_bytes);
+        // The part for followers that are catching up is limited too.
+        let needed_at_most = self.log.purge_end(end, u64::MAX, catch_up_bytes);
+        self.purge_unneeded(needed_after.max(needed_at_most));
+    }
+
+    /// Purges the log that the newest snapshot replaces, except entries after `needed_after`. A full disk keeps
+    /// no other entries of that part.
+    pub(super) fn purge_unneeded(&mut self, needed_after: LogIndex) {
+        let through = match self.disk_is_full {
+            true => self.snapshot_end(),
+            false => self.compaction.purge_through.min(self.fallback_end()),
+        };
+        self.purge(through.min(needed_after));
+    }
+
+    /// Called when the node starts. Entries that were applied before the start count for the next snapshot
+    /// too. Otherwise a node that restarts again and again would never take one.
+    pub(super) fn begin_compaction(&mut self) {
+        self.count_bytes_since_snapshot();
+        self.await_snapshot();
+    }
+
+    fn count_bytes_since_snapshot(&mut self) {
+        let (end, applied) = (self.snapshot_end(), self.apply.applied());
+        self.apply.bytes_since_snapshot = self.log.bytes_between(end, applied);
+    }
+
+    fn purge(&mut self, through: LogIndex) {
+        if through > self.log.base().id.index
+            && let Some(link) = self.log.link_at(through)
+        {
+            self.log.purge(link);
+            self.pending.stage_purge(link);
+            self.memberships.forget_before(through);
+        }
+    }
+
+    /// No snapshot could be taken. Tries again after the usual number of entries, or the usual time.
+    pub(super) fn on_snapshot_not_taken(&mut self) {
+        self.compaction.is_taking = false;
+        self.compaction.failed_at = self.apply.applied();
+        self.apply.bytes_since_snapshot = 0;
+        self.timers.stop(Timer::Snapshot);
+        self.await_snapshot();
+    }
+
+    /// Takes a snapshot to replace the newest one, and does not campaign until it is there.
+    fn replace_unreadable_snapshot(&mut self, out: &mut Effects) {
+        self.compaction.no_campaign_until =
+            self.now + ABSTINENCE_TIMEOUTS * self.config.election_timeout;
+        self.ask_for_snapshot(out);
+    }
+
+    /// Whether this node does not campaign, because it is replacing an unreadable snapshot.
+    pub(super) fn is_replacing_snapshot(&self) -> bool {
+        self.now < self.compaction.no_campaign_until
+    }
+}
+
+/// A node with an unreadable snapshot does not campaign until it has taken another one, but at most for this
+/// number of election timeouts, because it may be the only node that can lead.
+const ABSTINENCE_TIMEOUTS: u32 = 10;
+
+impl Raft {
+    /// A snapshot that was to be sent in `term` is damaged or missing.
+    pub(super) fn on_snapshot_unreadable(&mut self, to: NodeId, term: Term, out: &mut Effects) {
+        self.state.replace_unreadable_snapshot(out);
+        self.if_leader_of(term, |leader, state| {
+            leader.on_snapshot_unreadable(state, to, out);
+        });
+    }
+}
+
+impl Leader {
+    /// A follower needs a snapshot that cannot be read here. Another voter may have it, so the leadership
+    /// is transferred to the best one that keeps up. If there is none, no node could do better, and this
+    /// one continues with the snapshot that is being taken.
+    fn on_snapshot_unreadable(&mut self, state: &mut NodeState, to: NodeId, out: &mut Effects) {
+        self.give_up_snapshot(state, to);
+        let keeps_up = |peer: &NodeId| {
+            self.counted_progress(state, *peer).is_some_and(|progress| {
+                matches!(progress.state, Replication::Replicate(_))
+                    && state.now.since(progress.last_contact) < state.config.election_timeout
+            })
+        };
+        let voters = state.membership().voters().iter().copied();
+        let successors: BTreeSet<NodeId> = voters.filter(keeps_up).collect();
+        self.transfer_to_best(state, &successors, out);
+    }
+}

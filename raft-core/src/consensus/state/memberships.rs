@@ -1,0 +1,80 @@
+//! The memberships in the log. The newest one is in force, whether it is committed or not (thesis §4.1).
+
+use std::sync::Arc;
+
+use crate::id::{LogId, LogIndex};
+use crate::membership::Membership;
+
+/// The memberships in the log. If the entry of the newest one is truncated, the one before is in force again.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Memberships {
+    /// The memberships with their entries, the oldest first.
+    history: Vec<(LogId, Arc<Membership>)>,
+    /// The membership without members. In force while `history` is empty.
+    none: Arc<Membership>,
+}
+
+impl Memberships {
+    /// A history that begins with the membership of a snapshot, if there is one.
+    pub(crate) fn new(base: Option<(LogId, Arc<Membership>)>) -> Self {
+        Self {
+            history: base.into_iter().collect(),
+            none: Arc::new(Membership::nobody()),
+        }
+    }
+
+    /// The membership in force. If the log has none, it has no members, and no node can be elected.
+    pub(crate) fn current(&self) -> &Arc<Membership> {
+        self.history
+            .last()
+            .map_or(&self.none, |(_, membership)| membership)
+    }
+
+    /// The entry of the membership in force.
+    pub(crate) fn current_at(&self) -> LogId {
+        self.history.last().map_or(LogId::ORIGIN, |(at, _)| *at)
+    }
+
+    /// The last committed membership and all later ones. A node that loses its vote by a later one may still
+    /// be needed to commit that one (thesis figure 4.6).
+    pub(crate) fn since(&self, committed: LogIndex) -> impl Iterator<Item = &Membership> {
+        let last_committed = self
+            .history
+            .partition_point(|(at, _)| at.index <= committed)
+            .saturating_sub(1);
+        let since = self.history.iter().skip(last_committed);
+        since.map(|(_, membership)| &**membership)
+    }
+
+    /// The entry of the newest committed membership.
+    pub(crate) fn committed_at(&self, committed: LogIndex) -> Option<LogId> {
+        let known = self.history.iter().rev();
+        let mut known = known.map(|(at, _)| *at);
+        known.find(|at| at.index <= committed)
+    }
+
+    /// A membership was appended with the entry `at`.
+    pub(crate) fn push(&mut self, at: LogId, membership: Arc<Membership>) {
+        self.history.retain(|(known, _)| known.index < at.index);
+        self.history.push((at, membership));
+    }
+
+    /// The entry at `from` and all later ones were removed. Returns whether another membership is in force
+    /// now.
+    pub(crate) fn truncate(&mut self, from: LogIndex) -> bool {
+        let before = self.history.len();
+        self.history.retain(|(at, _)| at.index < from);
+        self.history.len() != before
+    }
+
+    /// The log was purged through `index`. Forgets the memberships before the one that was in force there.
+    pub(crate) fn forget_before(&mut self, index: LogIndex) {
+        let in_force = self.history.partition_point(|(at, _)| at.index <= index);
+        self.history.drain(..in_force.saturating_sub(1));
+    }
+
+    /// A snapshot replaces the log.
+    pub(crate) fn reset(&mut self, at: LogId, membership: Arc<Membership>) {
+        self.history = vec![(at, membership)];
+    }
+}

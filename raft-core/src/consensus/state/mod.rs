@@ -1,0 +1,326 @@
+//! The state of a node in every role: the box "State" in figure 2 of the Raft paper, and later additions.
+//!
+//! This file has only data, and does not depend on the roles. The documentation of each part names the file
+//! with its functions in backquotes.
+
+mod dedup;
+pub(super) mod log_view;
+pub(super) mod memberships;
+pub(super) mod pending;
+pub(super) mod progress;
+pub(super) mod quorum;
+pub(super) mod role;
+pub(super) mod snapshot_attempts;
+pub(super) mod timer;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::dedup::Seen;
+use self::log_view::LogView;
+use self::memberships::Memberships;
+use self::pending::Pending;
+use self::progress::Progress;
+use self::timer::Timers;
+use super::reasons::{LeadershipReason, Obstacle};
+use crate::config::Config;
+use crate::former_incarnations::FormerIncarnations;
+use crate::hard_state::HardState;
+use crate::id::{GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
+use crate::membership::Membership;
+use crate::message::{ForwardId, ReadId};
+use crate::time::Timestamp;
+
+/// The state of a node in every role.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct NodeState {
+    /// The id of this node.
+    pub(crate) id: NodeId,
+    /// The incarnation of this node. A node whose disk was wiped has another one.
+    pub(crate) incarnation: Incarnation,
+    pub(crate) group: GroupId,
+    pub(crate) config: Config,
+    /// The latest version of commands that this node's state machine knows.
+    pub(crate) command_version: u16,
+
+    /// The current term and the vote. They are on disk before a message that depends on them is sent.
+    pub(crate) hard_state: HardState,
+    /// The terms and checksums of the whole log, and the newest entries. The log store has all entries.
+    pub(crate) log: LogView,
+    /// The memberships in the log (thesis §4.1).
+    pub(crate) memberships: Memberships,
+    /// Writes that are not durable yet, and the messages that wait for them.
+    pub(crate) pending: Pending,
+    /// The latest recovery of the group from the loss of its quorum.
+    pub(crate) epoch: RecoveryEpoch,
+
+    /// The index through which everything is committed, as far as this node knows.
+    pub(crate) committed: LogIndex,
+    /// The last entry on which the last leader relied, whether this log has it or not: its commit, or an entry
+    /// that this node has acknowledged and lost (`lost_entries`).
+    pub(crate) relied_on: LogId,
+    pub(crate) apply: ApplyQueue,
+    pub(crate) compaction: Compaction,
+    pub(crate) reads: Reads,
+    pub(crate) forwards: Forwards,
+
+    /// The time of the current step.
+    pub(crate) now: Timestamp,
+    pub(crate) timers: Timers,
+    /// The reason why the last known leader was lost.
+    pub(crate) lost_leader: LostLeader,
+    /// The only node that this one may vote for, and the end of that promise, if the group reads by lease.
+    pub(crate) promise: Option<(NodeId, Timestamp)>,
+    /// Until this time a promise from before the start may bind this node, to a leader that it does not know.
+    pub(crate) former_promise: Timestamp,
+    /// The transfer of leadership that this node has begun, until it ends.
+    pub(crate) transfer: Option<Transfer>,
+    /// The number of election timeouts that this node has left to nodes of higher priority.
+    pub(crate) backoff: PriorityBackoff,
+    /// The nodes that did not take over after a transfer of leadership, or that fell silent as leaders.
+    pub(crate) failures: BTreeMap<NodeId, Failures>,
+    /// The reason why no leader was elected when this node last campaigned.
+    pub(crate) obstacle: Option<Obstacle>,
+
+    /// The member that has data of the group, and the time at which it was last heard. `None` when this
+    /// node has data itself.
+    pub(crate) group_heard: Option<(NodeId, Timestamp)>,
+    /// Whether this node has let one election timeout pass since its start to hear members of an existing
+    /// group.
+    pub(crate) has_listened: bool,
+    /// The number of this node's question for the terms of the other founders, and those that have answered.
+    pub(crate) greeting: (ReadId, Vec<NodeId>),
+    /// Whether an operator has told this node to found a group of one.
+    pub(crate) may_found_alone: bool,
+    /// The entry since which this node no longer belongs to the group, if it knows of one.
+    pub(crate) removed: Option<LogId>,
+    /// The incarnation of this node that has the vote in place of the present one, as it was last reported.
+    pub(crate) superseded_by: Option<Incarnation>,
+    /// The repair of damaged or empty stores. `None` when the group counts this incarnation.
+    pub(crate) repair: Option<Repair>,
+
+    /// Whether the free space on the disk is below the reserve (`admission`).
+    pub(crate) disk_is_full: bool,
+    /// The number of invalid messages that were dropped.
+    pub(crate) dropped: u64,
+    /// Whether this node has stopped, because going on would lose data.
+    pub(crate) halted: bool,
+}
+
+/// The entries that the state machine has, and those on their way to it (`apply`).
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct ApplyQueue {
+    /// The index through which entries were given to the state machine.
+    pub(crate) handed: LogIndex,
+    /// The index through which the state machine has applied entries.
+    pub(crate) applied: LogIndex,
+    /// The batches that the state machine was given and has not applied: the last index and the bytes of
+    /// each.
+    pub(crate) outstanding: VecDeque<(LogIndex, usize)>,
+    /// The size of all those batches, in bytes.
+    pub(crate) outstanding_bytes: usize,
+    /// Whether entries for the state machine are being read from the log store.
+    pub(crate) fetching: bool,
+    /// The last index of the snapshot that the state machine is restoring.
+    pub(crate) restoring: Option<LogIndex>,
+    /// The bytes applied since the last snapshot.
+    pub(crate) bytes_since_snapshot: u64,
+    /// Set while the state machine is behind: a commit index that it has not reached, and the time at which
+    /// that index was noted.
+    pub(crate) behind: Option<(Timestamp, LogIndex)>,
+}
+
+/// The newest snapshot, and whether another is being taken (`snapshot`).
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Compaction {
+    /// The last entry of the newest snapshot.
+    pub(crate) snapshot: Option<LogId>,
+    /// The size of that snapshot, in bytes.
+    pub(crate) snapshot_bytes: u64,
+    /// The last entry of the snapshot before it. The node falls back to that one if the newest is corrupt.
+    pub(crate) previous: Option<LogId>,
+    /// Whether a snapshot is being taken.
+    pub(crate) is_taking: bool,
+    /// The index through which the log can be purged as soon as no follower needs the entries.
+    pub(crate) purge_through: LogIndex,
+    /// The applied index when an attempt to take a snapshot last failed. The entries up to it do not ask for
+    /// another attempt.
+    pub(crate) failed_at: LogIndex,
+    /// Until this time the node does not campaign, because its newest snapshot cannot be read and a new one
+    /// is being taken.
+    pub(crate) no_campaign_until: Timestamp,
+}
+
+/// The messages by which this node has forwarded commands to a leader, and those that it has received as a
+/// leader (`forward`).
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Forwards {
+    /// The number of the next message with commands.
+    pub(crate) next: ForwardId,
+    /// The messages that the leader has not answered, the oldest first.
+    pub(crate) waiting: BTreeMap<ForwardId, SentForward>,
+    /// The size of the commands in those messages, in bytes.
+    pub(crate) waiting_bytes: usize,
+    /// The last term that this node has led.
+    pub(crate) led: Term,
+    /// The numbers of the messages with commands that this node has received in that term, by sender. A
+    /// repeated message is ignored.
+    pub(crate) taken: BTreeMap<NodeId, Seen>,
+}
+
+/// A message with commands that the leader has not answered.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct SentForward {
+    pub(crate) to: NodeId,
+    /// The number of commands in it.
+    pub(crate) count: u32,
+    pub(crate) bytes: usize,
+    /// The time at which this node stops waiting for the answer.
+    pub(crate) until: Timestamp,
+}
+
+/// Reads that were requested on this node (`read`). Those that it has to confirm as the leader are in
+/// `UnconfirmedReads`.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Reads {
+    /// Confirmed reads that wait until the state machine has applied this index.
+    pub(crate) confirmed: BTreeMap<LogIndex, Vec<ReadBatch>>,
+    /// Reads for which the leader was asked for an index, by the number of the request.
+    pub(crate) forwarded: BTreeMap<ReadId, ReadBatch>,
+    /// The number of the next request.
+    pub(crate) next_request: ReadId,
+    /// The number of waiting reads, in every stage.
+    pub(crate) count: usize,
+    /// This node has applied everything that was committed at this time on any node. `None` until that is
+    /// known for some time.
+    pub(crate) complete_as_of: Option<Timestamp>,
+}
+
+/// Reads that were requested together, and are answered together.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct ReadBatch {
+    pub(crate) reads: Vec<ReadId>,
+    pub(crate) freshness: Freshness,
+    /// The time of the request.
+    pub(crate) requested_at: Timestamp,
+    /// The time at which they began to wait for the leader's answer, or, after it, for the state machine.
+    pub(crate) stage_since: Timestamp,
+}
+
+/// The required freshness of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Freshness {
+    Linearizable,
+    /// Linearizable. A leader with a lease confirms it without a round of heartbeats.
+    Lease,
+    /// Linearizable, and the last applied entry has at most this age, because the read returns the time of
+    /// that entry too.
+    Timed(Duration),
+    /// Sees everything that was committed this long ago.
+    Bounded(Duration),
+    /// Sees everything through an index that the caller knows. No leader is asked.
+    Known,
+}
+
+/// The reason why the last known leader was lost, and the time (`lost_leader`).
+///
+/// It is for reports, and for the preference among leaders (`priority`). Safety does not depend on it, so
+/// states that differ only in it have the same hash, and the model check visits one of them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LostLeader {
+    pub(crate) reason: LeadershipReason,
+    /// The time since which no leader is known.
+    pub(crate) since: Timestamp,
+    /// The number of election timeouts since then.
+    pub(crate) timeouts: u32,
+}
+
+/// How far a node has deferred to others since a leader was last heard (`priority`).
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct PriorityBackoff {
+    /// The number of election timeouts since the last leader that this node has left to others.
+    pub(crate) turns: u32,
+    /// The last leader. This node does not defer to it, because it is lost when an election timeout passes.
+    pub(crate) lost: Option<NodeId>,
+}
+
+/// How often a node has failed in a row: it did not take over after a transfer of leadership, or fell silent
+/// as a leader (`priority`).
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Failures {
+    pub(crate) count: u32,
+    /// Until this time no leader transfers its leadership to that node because of its priority.
+    pub(crate) until: Timestamp,
+}
+
+/// A transfer of leadership (`transfer`). It is part of the state of every role, because the old leader
+/// becomes a follower before it knows whether the target has taken over.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct Transfer {
+    pub(crate) to: NodeId,
+    pub(crate) stage: TransferStage,
+}
+
+/// The stage of a transfer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum TransferStage {
+    /// The target gets the entries through this index, which was the end of the log when the transfer began.
+    /// The leader accepts proposals.
+    CatchingUp(LogIndex),
+    /// The target asks the other voters whether they would follow it. The leader accepts proposals.
+    Asking,
+    /// A majority would follow the target. The leader refuses proposals, and the target gets the last
+    /// entries.
+    HandingOver,
+    /// The target has the whole log and was ordered to campaign. The leader refuses proposals.
+    Ordered,
+}
+
+/// The repair of a node whose stores were damaged or empty (`repair`).
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Repair {
+    /// The incarnations whose data was lost.
+    pub(crate) former: FormerIncarnations,
+    /// Whether the repair was reported by [`Effect::Rebuilding`](super::Effect::Rebuilding).
+    pub(crate) is_announced: bool,
+    /// Whether this node has everything that was committed when the leader last reported it.
+    pub(crate) has_all: bool,
+    /// Whether the repair is suspended, because the node has all data and is not a voter in the membership
+    /// that it knows. That membership may be old, so the node keeps the record of its former incarnations,
+    /// and the repair continues if one of them turns out to have a vote.
+    pub(crate) is_suspended: bool,
+}
+
+/// A node with its incarnation.
+pub(crate) type Replica = (NodeId, Incarnation);
+
+impl Hash for LostLeader {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl NodeState {
+    pub(crate) fn term(&self) -> Term {
+        self.hard_state.term
+    }
+
+    pub(crate) fn membership(&self) -> &Arc<Membership> {
+        self.memberships.current()
+    }
+
+    /// Whether the follower with this progress was heard within an election timeout.
+    pub(crate) fn has_heard(&self, progress: &Progress) -> bool {
+        self.now.since(progress.last_contact) < self.config.election_timeout
+    }
+
+    /// Every other member.
+    pub(crate) fn peers(&self) -> Vec<NodeId> {
+        self.membership()
+            .members()
+            .keys()
+            .copied()
+            .filter(|peer| *peer != self.id)
+            .collect()
+    }
+}

@@ -1,0 +1,173 @@
+//! The contents of a node's disk when it starts.
+
+use std::sync::Arc;
+
+use super::state::log_view::LogView;
+use super::state::memberships::Memberships;
+use crate::config::Config;
+use crate::entry::{Entry, OutlinedEntry, Payload};
+use crate::former_incarnations::FormerIncarnations;
+use crate::hard_state::HardState;
+use crate::id::{ChainLink, LogId, LogIndex, RecoveryEpoch};
+use crate::snapshot::SnapshotMeta;
+use crate::time::ClusterTime;
+
+/// Collects the stored data in order, and checks that the parts fit together.
+///
+/// Begin with [`Recovery::new`], and pass every entry that the log store has to [`Recovery::replay`], in
+/// order.
+///
+/// The newest snapshot may end after the log, or at an index where the log has another entry. This happens if
+/// the node stopped while it was installing a snapshot from its leader. In that case first purge the stored
+/// log through the last entry of the snapshot.
+#[derive(Clone, Debug)]
+pub struct Recovery {
+    pub(super) hard_state: HardState,
+    pub(super) snapshot: Option<SnapshotMeta>,
+    pub(super) log: LogView,
+    pub(super) memberships: Memberships,
+    /// The index through which everything was committed, according to the entries.
+    pub(super) committed: LogIndex,
+    pub(super) former: Option<FormerIncarnations>,
+    pub(super) epoch: RecoveryEpoch,
+}
+
+/// Stored parts that do not fit together: the data is damaged, or comes from several nodes.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecoveryError {
+    /// An entry does not follow the one before it.
+    #[error("entry {found} does not follow {previous}: index, term or checksum chain is broken")]
+    BrokenChain {
+        /// The earlier entry.
+        previous: ChainLink,
+        /// The entry that should follow.
+        found: LogId,
+    },
+    /// Entries were purged, but the snapshot that replaces them is missing.
+    #[error(
+        "the log begins after {purged}, and no snapshot covers what was purged (newest: {snapshot:?})"
+    )]
+    SnapshotMissing {
+        /// The last purged entry.
+        purged: LogId,
+        /// The last entry of the newest readable snapshot.
+        snapshot: Option<LogId>,
+    },
+    /// The log has another content for the snapshot's last entry.
+    #[error("snapshot {snapshot} and log ({log}) disagree about that entry")]
+    SnapshotConflict {
+        /// The last entry of the snapshot.
+        snapshot: ChainLink,
+        /// The log's entry.
+        log: ChainLink,
+    },
+}
+
+impl Recovery {
+    /// Begins with term and vote, the newest readable snapshot, and the end of the purged part.
+    ///
+    /// # Errors
+    /// [`RecoveryError::SnapshotMissing`] if no snapshot covers the purged part.
+    pub fn new(
+        config: &Config,
+        hard_state: HardState,
+        snapshot: Option<SnapshotMeta>,
+        purged: ChainLink,
+    ) -> Result<Self, RecoveryError> {
+        let covered = snapshot.as_ref().map(SnapshotMeta::id);
+        if purged.id.index > covered.map_or(LogIndex::ZERO, |last| last.index) {
+            return Err(RecoveryError::SnapshotMissing {
+                purged: purged.id,
+                snapshot: covered,
+            });
+        }
+        let header = snapshot.as_ref().map(|meta| &meta.header);
+        let time = header.map_or(ClusterTime::ZERO, |header| header.time);
+        // The log may still have entries that the snapshot replaces, with older memberships. `replay` skips
+        // those.
+        let base = header.map(|header| (header.membership_at, Arc::clone(&header.membership)));
+        let mut log = LogView::new(purged, time, config.cached_bytes_max);
+        log.set_base_version(header.map_or(0, |header| header.command_version));
+        Ok(Self {
+            hard_state,
+            snapshot,
+            log,
+            memberships: Memberships::new(base),
+            committed: LogIndex::ZERO,
+            former: None,
+            epoch: RecoveryEpoch::default(),
+        })
+    }
+
+    /// Sets the former incarnations of the node, if its stores record any because they were rebuilt or were
+    /// empty.
+    #[must_use]
+    pub fn after(mut self, former: Option<FormerIncarnations>) -> Self {
+        self.former = former;
+        self
+    }
+
+    /// Sets the recovery epoch of the stores. Default: zero.
+    #[must_use]
+    pub fn of_epoch(mut self, epoch: RecoveryEpoch) -> Self {
+        self.epoch = epoch;
+        self
+    }
+
+    /// Adds the next entry of the stored log.
+    ///
+    /// # Errors
+    /// [`RecoveryError::BrokenChain`] if it does not follow the last one,
+    /// [`RecoveryError::SnapshotConflict`] if it contradicts the snapshot.
+    pub fn replay(&mut self, entry: Entry) -> Result<(), RecoveryError> {
+        let previous = self.log.last();
+        if !entry.follows(previous) {
+            return Err(RecoveryError::BrokenChain {
+                previous,
+                found: entry.id(),
+            });
+        }
+        if let Some(snapshot) = self.snapshot.as_ref().map(|meta| meta.header.last)
+            && snapshot.id.index == entry.index()
+            && snapshot != entry.link()
+        {
+            return Err(RecoveryError::SnapshotConflict {
+                snapshot,
+                log: entry.link(),
+            });
+        }
+        if let Payload::Membership { membership, .. } = entry.payload()
+            && entry.index() > self.memberships.current_at().index
+        {
+            self.memberships.push(entry.id(), Arc::clone(membership));
+        }
+        let through = entry.index();
+        // An entry can only tell that earlier ones are committed. A damaged claim must not count for later
+        // ones.
+        let committed = entry.committed().min(through.previous());
+        self.committed = self.committed.max(committed);
+        self.log.append([entry].into());
+        // The entry was read from the disk, so it is durable, and may leave the memory again.
+        self.log.set_durable(through);
+        Ok(())
+    }
+
+    /// Adds the next entries of the stored log by their outline. The entry before them was replayed, and the entry after
+    /// them must be: its checksum chain proves that the outline belongs to this log.
+    pub(crate) fn skip(&mut self, entries: &[OutlinedEntry]) {
+        self.log.append_outlined(entries);
+    }
+
+    /// The index through which everything is known to be committed. Each entry contains the commit index of
+    /// its leader at the time when it was created, and a snapshot contains only committed entries.
+    pub fn committed(&self) -> LogIndex {
+        let snapshot = self.snapshot.as_ref().map(|meta| meta.id().index);
+        self.committed.max(snapshot.unwrap_or_default())
+    }
+
+    /// The last entry that was replayed, or the last purged one.
+    pub fn last(&self) -> ChainLink {
+        self.log.last()
+    }
+}

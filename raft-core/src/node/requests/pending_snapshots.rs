@@ -1,0 +1,206 @@
+//! Tracks the snapshot that is being taken, and the callers that wait for it.
+
+use tokio::sync::oneshot;
+
+use crate::id::LogIndex;
+use crate::node::error::{SnapshotError, StopReason};
+use crate::snapshot::SnapshotMeta;
+
+/// The result of a request for a snapshot.
+pub type SnapshotResult = Result<SnapshotMeta, SnapshotError>;
+type Reply = oneshot::Sender<SnapshotResult>;
+
+/// Only one snapshot is taken at a time. Later callers wait for the next one, which contains everything
+/// that was applied when they called.
+#[derive(Debug, Default)]
+pub struct Snapshotting {
+    newest: Option<SnapshotMeta>,
+    in_progress: bool,
+    /// Whether the snapshot waits for the end of a restoration. This node may never learn that end.
+    is_delayed: bool,
+    /// Whether the core waits for the present snapshot.
+    for_core: bool,
+    waiting: Vec<Reply>,
+    waiting_for_next: Vec<Reply>,
+}
+
+/// The consequences of a snapshot's end.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Ended {
+    /// Whether the core had requested the snapshot.
+    pub for_core: bool,
+    /// Whether another one must be taken.
+    pub again: bool,
+}
+
+impl Snapshotting {
+    /// Nobody waits yet.
+    pub fn new(newest: Option<SnapshotMeta>) -> Self {
+        Self {
+            newest,
+            ..Self::default()
+        }
+    }
+
+    /// The newest snapshot of this node.
+    pub fn newest(&self) -> Option<&SnapshotMeta> {
+        self.newest.as_ref()
+    }
+
+    /// Whether a snapshot is being taken.
+    pub fn is_in_progress(&self) -> bool {
+        self.in_progress
+    }
+
+    /// A snapshot is in this node's store, taken here or received.
+    pub fn stored(&mut self, meta: &SnapshotMeta) {
+        let replaces = |newest: &SnapshotMeta| newest.id().index <= meta.id().index;
+        if self.newest.as_ref().is_none_or(replaces) {
+            self.newest = Some(meta.clone());
+        }
+    }
+
+    /// The core requests a snapshot. Returns whether to begin one.
+    #[must_use]
+    pub fn core_asks(&mut self) -> bool {
+        self.for_core = true;
+        !std::mem::replace(&mut self.in_progress, true)
+    }
+
+    /// A caller requests a snapshot that contains everything through `applied`. Returns whether to begin
+    /// one.
+    ///
+    /// One is begun even if the newest snapshot ends at `applied`, because its file may have become corrupt.
+    /// The snapshot thread keeps an intact file. A later snapshot was verified when it was received.
+    #[must_use]
+    pub fn caller_asks(&mut self, applied: LogIndex, reply: Reply) -> bool {
+        if let Some(newest) = self
+            .newest
+            .as_ref()
+            .filter(|meta| meta.id().index > applied)
+        {
+            // Fails if the caller has gone.
+            let _ = reply.send(Ok(newest.clone()));
+            return false;
+        }
+        if self.is_delayed {
+            // Fails if the caller has gone.
+            let _ = reply.send(Err(SnapshotError::Restoring));
+            return false;
+        }
+        if self.in_progress {
+            self.waiting_for_next.push(reply);
+            return false;
+        }
+        self.waiting.push(reply);
+        self.in_progress = true;
+        true
+    }
+
+    /// The present snapshot has to wait. Callers are answered now, because the duration is unknown (RULE
+    /// 6).
+    pub fn delayed(&mut self) {
+        self.is_delayed = true;
+        self.refuse_all(&SnapshotError::Restoring);
+    }
+
+    /// The present snapshot has ended.
+    pub fn ended(&mut self, result: &SnapshotResult) -> Ended {
+        if let Ok(meta) = result {
+            self.stored(meta);
+        }
+        self.is_delayed = false;
+        for reply in std::mem::take(&mut self.waiting) {
+            // Fails if the caller has gone.
+            let _ = reply.send(result.clone());
+        }
+        self.waiting = std::mem::take(&mut self.waiting_for_next);
+        self.in_progress = !self.waiting.is_empty();
+        Ended {
+            for_core: std::mem::take(&mut self.for_core),
+            again: self.in_progress,
+        }
+    }
+
+    /// Answers every caller, because the node stops.
+    pub fn fail_all(&mut self, reason: &StopReason) {
+        self.refuse_all(&SnapshotError::Stopped(reason.clone()));
+    }
+
+    fn refuse_all(&mut self, error: &SnapshotError) {
+        let next = self.waiting_for_next.drain(..);
+        for reply in self.waiting.drain(..).chain(next) {
+            // Fails if the caller has gone.
+            let _ = reply.send(Err(error.clone()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    use crate::id::{ChainLink, LogId, Term};
+    use crate::membership::Membership;
+    use crate::snapshot::SnapshotHeader;
+    use crate::time::ClusterTime;
+
+    fn meta(index: u64) -> SnapshotMeta {
+        let id = LogId::new(Term::new(1), LogIndex::new(index));
+        SnapshotMeta {
+            header: SnapshotHeader {
+                command_version: 0,
+                last: ChainLink { id, checksum: 0 },
+                time: ClusterTime::ZERO,
+                membership: Arc::new(Membership::of_voters([(1, "a")]).unwrap()),
+                membership_at: id,
+            },
+            size: 0,
+            checksum: 0,
+        }
+    }
+
+    #[test]
+    fn who_asks_while_one_is_taken_gets_the_next() {
+        let mut snapshotting = Snapshotting::new(None);
+        assert!(snapshotting.core_asks());
+        let (reply, mut answer) = oneshot::channel();
+        assert!(!snapshotting.caller_asks(LogIndex::new(7), reply));
+        let ended = snapshotting.ended(&Ok(meta(5)));
+        assert_eq!((ended.for_core, ended.again), (true, true));
+        assert!(answer.try_recv().is_err());
+        let ended = snapshotting.ended(&Ok(meta(7)));
+        assert_eq!((ended.for_core, ended.again), (false, false));
+        assert_eq!(answer.try_recv().unwrap().unwrap(), meta(7));
+    }
+
+    #[test]
+    fn who_asks_in_the_middle_of_a_restoration_is_told_so() {
+        let mut snapshotting = Snapshotting::new(None);
+        let (reply, mut first) = oneshot::channel();
+        assert!(snapshotting.caller_asks(LogIndex::new(7), reply));
+        snapshotting.delayed();
+        let (reply, mut second) = oneshot::channel();
+        assert!(!snapshotting.caller_asks(LogIndex::new(7), reply));
+        for answer in [&mut first, &mut second] {
+            let answer = answer.try_recv().unwrap();
+            assert!(matches!(answer, Err(SnapshotError::Restoring)));
+        }
+        assert!(!snapshotting.ended(&Ok(meta(8))).again);
+        let (reply, mut third) = oneshot::channel();
+        assert!(snapshotting.caller_asks(LogIndex::new(8), reply));
+        snapshotting.ended(&Ok(meta(8)));
+        assert!(third.try_recv().unwrap().is_ok());
+    }
+
+    #[test]
+    fn a_snapshot_that_is_there_already_is_not_taken_again() {
+        let mut snapshotting = Snapshotting::new(Some(meta(7)));
+        let (reply, mut answer) = oneshot::channel();
+        assert!(!snapshotting.caller_asks(LogIndex::new(6), reply));
+        assert_eq!(answer.try_recv().unwrap().unwrap(), meta(7));
+        let (reply, _answer) = oneshot::channel();
+        assert!(snapshotting.caller_asks(LogIndex::new(7), reply));
+    }
+}

@@ -1,0 +1,168 @@
+//! The requests of handles to the event loop, and the limit on queued proposals.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tokio::sync::oneshot;
+
+use super::pending_changes::{ChangeResult, TransferResult};
+use super::pending_proposals::Responder;
+use super::reply_queue::ReplySender;
+use crate::change::MembershipChange;
+use crate::config::{Config, SettingChange};
+use crate::consensus::{Conditions, TransferTarget};
+use crate::entry::Proposal;
+use crate::id::Term;
+use crate::node::check_config::SetConfigError;
+use crate::node::error::{
+    ChangeMembershipError, Outcome, ProposeError, ReadError, SnapshotError, StopReason,
+    TransferLeadershipError,
+};
+use crate::node::results::{ReadMode, ReadResult};
+use crate::node::status::Status;
+use crate::snapshot::SnapshotMeta;
+
+/// One call on a handle.
+#[derive(Debug)]
+pub(crate) enum Request {
+    Propose(Proposal, Responder, Conditions),
+    ProposeMany(Vec<(Proposal, Responder)>, Conditions),
+    Restoration(RestorationPart),
+    Read(ReadMode, ReplySender<ReadResult>),
+    Status(oneshot::Sender<Box<Status>>),
+    Snapshot(oneshot::Sender<Result<SnapshotMeta, SnapshotError>>),
+    Change(MembershipChange, oneshot::Sender<ChangeResult>),
+    Transfer(TransferTarget, oneshot::Sender<TransferResult>),
+    SetConfig(
+        Box<Config>,
+        oneshot::Sender<Result<Vec<SettingChange>, SetConfigError>>,
+    ),
+    Campaign,
+    Found,
+    Shutdown,
+}
+
+/// A part of a restoration that is to be appended.
+#[derive(Debug)]
+pub(crate) struct RestorationPart {
+    pub(crate) proposal: Proposal,
+    pub(crate) responder: Responder,
+    /// The term in which the restoration began.
+    pub(crate) expected_term: Option<Term>,
+}
+
+impl Request {
+    /// Answers a request that the node has not handled.
+    pub(crate) fn fail(self, reason: &StopReason) {
+        let stopped = || {
+            let reason = reason.clone();
+            let outcome = Outcome::NeverApplied;
+            Err(ProposeError::Stopped { reason, outcome })
+        };
+        match self {
+            Self::Propose(_, responder, _)
+            | Self::Restoration(RestorationPart { responder, .. }) => {
+                responder.answer(stopped());
+            }
+            Self::ProposeMany(many, _) => {
+                for (_, responder) in many {
+                    responder.answer(stopped());
+                }
+            }
+            Self::Read(_, reply) => {
+                reply.send(Err(ReadError::Stopped(reason.clone())));
+            }
+            Self::Snapshot(reply) => {
+                let _ = reply.send(Err(SnapshotError::Stopped(reason.clone())));
+            }
+            Self::Change(_, reply) => {
+                let _ = reply.send(Err(ChangeMembershipError::Stopped(reason.clone())));
+            }
+            Self::Transfer(_, reply) => {
+                let _ = reply.send(Err(TransferLeadershipError::Stopped(reason.clone())));
+            }
+            Self::SetConfig(_, reply) => {
+                let _ = reply.send(Err(SetConfigError::Stopped(reason.clone())));
+            }
+            // These callers wait for the stop itself.
+            Self::Status(_) | Self::Campaign | Self::Found | Self::Shutdown => {}
+        }
+    }
+}
+
+/// Limits the size of a proposal, and the proposals between the handles and the event loop, in number and in
+/// bytes.
+///
+/// One proposal always passes an empty queue, however large it is (rule 5).
+#[derive(Debug)]
+pub(crate) struct ProposalLimit {
+    count: AtomicUsize,
+    bytes: AtomicUsize,
+    bytes_max: AtomicUsize,
+    entry_bytes_max: AtomicUsize,
+}
+
+/// The number of queued proposals. It is enough for thousands of writers, and their responders take a few
+/// MiB.
+const PROPOSALS_MAX: usize = 65_536;
+
+impl ProposalLimit {
+    pub(crate) fn new(config: &Config) -> Self {
+        Self {
+            count: AtomicUsize::new(0),
+            bytes: AtomicUsize::new(0),
+            bytes_max: AtomicUsize::new(config.unapplied_bytes_max),
+            entry_bytes_max: AtomicUsize::new(config.entry_bytes_max),
+        }
+    }
+
+    /// The settings have changed.
+    pub(crate) fn set_limits(&self, config: &Config) {
+        let (bytes_max, entry_bytes_max) = (config.unapplied_bytes_max, config.entry_bytes_max);
+        self.bytes_max.store(bytes_max, Ordering::Relaxed);
+        self.entry_bytes_max
+            .store(entry_bytes_max, Ordering::Relaxed);
+    }
+
+    /// The size of the largest command, in bytes.
+    pub(crate) fn entry_bytes_max(&self) -> usize {
+        self.entry_bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Takes room for one proposal, if there is any.
+    pub(crate) fn enter(&self, bytes: usize) -> bool {
+        let ahead = self.count.fetch_add(1, Ordering::Relaxed);
+        let bytes_ahead = self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let bytes_max = self.bytes_max.load(Ordering::Relaxed);
+        let fits = ahead < PROPOSALS_MAX && bytes_ahead.saturating_add(bytes) <= bytes_max;
+        if fits || ahead == 0 {
+            return true;
+        }
+        self.leave(1, bytes);
+        false
+    }
+
+    /// Gives back the room of proposals that the event loop has taken.
+    pub(crate) fn leave(&self, count: usize, bytes: usize) {
+        self.count.fetch_sub(count, Ordering::Relaxed);
+        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_gate_refuses_and_opens_again() {
+        let gate = ProposalLimit::new(&Config {
+            unapplied_bytes_max: 100,
+            ..Config::default()
+        });
+        assert!(gate.enter(60));
+        assert!(!gate.enter(60));
+        assert!(gate.enter(40));
+        gate.leave(2, 100);
+        assert!(gate.enter(1_000), "one passes alone, however large");
+        assert!(!gate.enter(1));
+    }
+}

@@ -1,0 +1,264 @@
+//! Passes the stored log to the core when a node starts.
+
+use std::ops::Range;
+
+use crate::consensus::{Gathering, Recovery};
+use crate::entry::{Entry, LogOutline};
+use crate::id::{LogId, LogIndex};
+use crate::node::error::StartError;
+use crate::node::workers::applier::Position;
+use crate::snapshot::SnapshotMeta;
+use crate::store::walk::{check_last, for_each_entry};
+use crate::store::{LogBounds, LogReader};
+
+/// The single pass over the stored log.
+pub(crate) struct Scan {
+    pub(crate) recovery: Recovery,
+    /// The position of the state machine, as far as the log was read.
+    pub(crate) position: Position,
+    /// A restoration in progress at that position.
+    pub(crate) gathering: Gathering,
+    /// The last command that the state machine has stored itself.
+    kept: Option<LogId>,
+}
+
+impl Scan {
+    /// Begins after the snapshot `base`, with a machine that has stored everything through `kept`.
+    pub(crate) fn new(
+        recovery: Recovery,
+        base: Option<&SnapshotMeta>,
+        kept: Option<LogId>,
+    ) -> Self {
+        Self {
+            recovery,
+            position: base.map_or_else(Position::default, |base| Position::after(&base.header)),
+            gathering: Gathering::default(),
+            kept,
+        }
+    }
+
+    /// Passes every entry to the core: by its outline if that is enough, and otherwise from the reader.
+    pub(crate) fn read_all(
+        &mut self,
+        reader: &mut dyn LogReader,
+        bounds: &LogBounds,
+        outline: &LogOutline,
+    ) -> Result<(), StartError> {
+        if let Some(machine) = self.kept.filter(|id| id.index > bounds.last.id.index) {
+            let last = bounds.last.id;
+            return Err(StartError::MachineAhead { machine, last });
+        }
+        // These entries are compared with the snapshot and with the machine, so they are always read.
+        let compared = [Some(self.position.last.id), self.kept];
+        let Range { mut start, end } = bounds.range();
+        while start < end {
+            let ahead = compared.iter().flatten().filter(|id| id.index >= start);
+            let stop = ahead.map(|id| id.index.next()).fold(end, LogIndex::min);
+            let unread = outline.first_skippable(&(start.next()..stop));
+            let unread = unread.unwrap_or(stop);
+            for_each_entry(reader, start..unread, |entry| {
+                self.see(entry, bounds.last.id)
+            })?;
+            self.recovery.skip(outline.skippable(&(unread..stop)));
+            start = self.recovery.last().id.index.next();
+        }
+        Ok(check_last(bounds, self.recovery.last())?)
+    }
+
+    fn see(&mut self, entry: Entry, last: LogId) -> Result<(), StartError> {
+        if let Some(machine) = self.kept {
+            if entry.index() == machine.index && entry.id() != machine {
+                return Err(StartError::MachineAhead { machine, last });
+            }
+            let at = entry.index();
+            if at <= machine.index && at > self.position.last.id.index {
+                self.position.advance(&entry);
+                // A complete restoration is in the machine already.
+                let _ = self.gathering.take(&entry);
+            }
+        }
+        Ok(self.recovery.replay(entry)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use rand_core::{Rng, SeedableRng};
+    use rand_pcg::Pcg64;
+
+    use super::*;
+    use crate::config::Config;
+    use crate::entry::{Payload, Proposal};
+    use crate::hard_state::HardState;
+    use crate::id::{ChainLink, Term};
+    use crate::membership::Membership;
+    use crate::restoration::Restoration;
+    use crate::snapshot::SnapshotHeader;
+    use crate::store::StoreError;
+    use crate::time::ClusterTime;
+
+    /// A stored log that counts the entries that are read.
+    struct Log {
+        entries: Vec<Entry>,
+        read: usize,
+    }
+
+    impl LogReader for Log {
+        fn read(&mut self, range: Range<LogIndex>, _: usize) -> Result<Vec<Entry>, StoreError> {
+            self.read += 1;
+            let found = self.entries.iter().find(|it| it.index() == range.start);
+            Ok(found.cloned().into_iter().collect())
+        }
+    }
+
+    fn members() -> Membership {
+        Membership::of_voters([(1, "a")]).unwrap()
+    }
+
+    /// Commands, of which about one in `odds` differs from the one before it in each way that matters to a start.
+    fn entries_after(mut last: ChainLink, count: usize, odds: u64, rng: &mut Pcg64) -> Vec<Entry> {
+        let mut version = 0;
+        let next = |_| {
+            let mut happens = || rng.next_u64().is_multiple_of(odds);
+            let at = last.id.index.get();
+            let payload = match [happens(), happens()] {
+                [true, _] => Payload::membership(members()).unwrap(),
+                [_, true] => Payload::restoration(&Restoration::Begin {
+                    size: at,
+                    checksum: 0,
+                }),
+                _ => Payload::Command(at.to_string().into()),
+            };
+            version += u16::from(happens());
+            let term = Term::new(last.id.term.get().max(1) + u64::from(happens()));
+            let time = ClusterTime::from_micros(if happens() { at + 1_000 } else { at });
+            let committed = LogIndex::new(if happens() { at } else { at / 4 });
+            let proposal = Proposal::new(payload).needing(version);
+            let entry = Entry::after_commit(last, term, time, committed, proposal);
+            last = entry.link();
+            entry
+        };
+        (0..count).map(next).collect()
+    }
+
+    fn plain_entries() -> Vec<Entry> {
+        entries_after(
+            ChainLink::ORIGIN,
+            100,
+            u64::MAX,
+            &mut Pcg64::seed_from_u64(0),
+        )
+    }
+
+    fn record(entry: &Entry) -> Vec<u8> {
+        let mut record = Vec::new();
+        entry.encode_into(&mut record);
+        record
+    }
+
+    fn outline_of(written: &[Entry]) -> LogOutline {
+        let mut outline = LogOutline::default();
+        for entry in written {
+            outline.add(entry.index(), &record(entry));
+        }
+        outline
+    }
+
+    /// Scans the entries after the first, which is purged. Returns the outcome as a text, and the number of entries read.
+    fn scan(
+        entries: &[Entry],
+        snapshot: ChainLink,
+        kept: Option<LogId>,
+        outline: &LogOutline,
+    ) -> (String, usize) {
+        let (purged, last) = (entries[0].link(), entries.last().unwrap().link());
+        let header = SnapshotHeader {
+            last: snapshot,
+            time: ClusterTime::ZERO,
+            membership: Arc::new(members()),
+            membership_at: purged.id,
+            command_version: 0,
+        };
+        let base = SnapshotMeta {
+            header,
+            size: 0,
+            checksum: 0,
+        };
+        // The entries that stay in memory may differ, and nothing else.
+        let config = Config {
+            cached_bytes_max: 1,
+            ..Config::default()
+        };
+        let recovery = Recovery::new(&config, HardState::default(), Some(base.clone()), purged);
+        let mut scan = Scan::new(recovery.unwrap(), Some(&base), kept);
+        let mut log = Log {
+            entries: entries.to_vec(),
+            read: 0,
+        };
+        let scanned = scan.read_all(&mut log, &LogBounds { purged, last }, outline);
+        let outcome = scanned.map(|()| (scan.recovery, scan.position, scan.gathering));
+        (format!("{outcome:?}"), log.read)
+    }
+
+    #[test]
+    fn a_node_starts_in_the_same_state_with_and_without_an_outline() {
+        let (mut read_with, mut read_without) = (0, 0);
+        for seed in 0..500 {
+            let rng = &mut Pcg64::seed_from_u64(seed);
+            let mut below = |end| rng.next_u32() as usize % end;
+            let [purged, cut, more, snapshot, kept] = [20, 40, 30, 100, 100].map(&mut below);
+            let mut written = entries_after(ChainLink::ORIGIN, 60, 40, rng);
+            let mut log = written[purged..=purged + cut].to_vec();
+            let replacing = entries_after(log[cut].link(), more, 40, rng);
+            log.extend_from_slice(&replacing);
+            written.extend(replacing);
+            let mut snapshot = log[snapshot % log.len()].link();
+            snapshot.checksum ^= u32::from(seed % 10 == 0);
+            let kept = log.get(kept).map(Entry::id);
+            let with = scan(&log, snapshot, kept, &outline_of(&written));
+            let without = scan(&log, snapshot, kept, &LogOutline::default());
+            assert_eq!(with.0, without.0, "seed {seed}");
+            read_with += with.1;
+            read_without += without.1;
+        }
+        assert!(
+            read_with < read_without / 2,
+            "{read_with} of {read_without}"
+        );
+    }
+
+    #[test]
+    fn only_the_first_and_the_last_of_many_commands_are_read() {
+        let log = plain_entries();
+        let (outcome, read) = scan(&log, log[0].link(), None, &outline_of(&log));
+        assert!(outcome.starts_with("Ok"), "{outcome}");
+        assert_eq!(read, 2);
+    }
+
+    #[test]
+    fn a_broken_chain_is_found_in_the_log_and_between_log_and_outline() {
+        let intact = plain_entries();
+        let mut stranger = intact[49].link();
+        stranger.checksum ^= 1;
+        let rest = entries_after(stranger, 50, u64::MAX, &mut Pcg64::seed_from_u64(0));
+        let broken = [&intact[..50], &rest].concat();
+        for outlined in [&broken, &intact] {
+            let (outcome, _) = scan(&broken, broken[0].link(), None, &outline_of(outlined));
+            assert!(outcome.contains("BrokenChain"), "{outcome}");
+        }
+    }
+
+    #[test]
+    fn a_record_with_any_altered_byte_is_read() {
+        let log = plain_entries();
+        for at in 0..log[50].record_bytes() {
+            let mut outline = outline_of(&log[..50]);
+            let mut records: Vec<u8> = log[50..].iter().flat_map(record).collect();
+            records[at] ^= 1;
+            outline.add(log[50].index(), &records);
+            assert_eq!(scan(&log, log[0].link(), None, &outline).1, 99, "byte {at}");
+        }
+    }
+}

@@ -1,0 +1,394 @@
+//! Prepares the stores before a node starts: checks their owner, and reads their contents.
+//!
+//! The order matters, because a crash may come between any two steps:
+//!
+//! 0. Stores that were moved away, or are an unfinished copy, are refused, because a node must not run
+//!    twice. So are stores on which the node stopped to protect its data, until an operator has looked at
+//!    them.
+//! 1. The owner of the stores is checked. Empty stores get an owner: the identity is durable before
+//!    anything else.
+//! 2. If the stores have never held more than their identity, the initial membership becomes entry one.
+//!    After a crash before that entry is durable the stores still count as empty, and the next start
+//!    repeats this. If there is any entry, term or snapshot, an initial membership is ignored.
+//! 3. The newest intact snapshot is the base, if the log continues it. If another snapshot could replace
+//!    it, its data is read before anything relies on it.
+//! 4. A log that does not hold the base's last entry (the node was killed between receiving the snapshot
+//!    and purging the log) continues right after it.
+//! 5. Every entry is verified against its predecessor, and passed to the core (`node/startup/scan.rs`).
+//! 6. The state machine restores the base, unless it has a later state on its own disk.
+
+use std::sync::Arc;
+
+use super::scan::Scan;
+use crate::address::AddressForm;
+use crate::config::{Config, ConfigError};
+use crate::consensus::Recovery;
+use crate::entry::{Entry, Payload, Proposal};
+use crate::former_incarnations::FormerIncarnations;
+use crate::hard_state::{HardState, Identity};
+use crate::id::{
+    ChainLink, ClusterId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
+};
+use crate::membership::Membership;
+use crate::node::error::StartError;
+use crate::node::restore::InitialState;
+use crate::node::workers::applier::{Applier, open};
+use crate::snapshot::SnapshotMeta;
+use crate::state_machine::{CommandVersions, RestoreCheck, StateMachine};
+use crate::store::rng::entropy;
+use crate::store::walk::{LOG, SCAN_BYTES};
+use crate::store::{
+    LogReader, LogStore, MigrationMarker, ProtectiveStop, SnapshotStore, StableRecord, StableStore,
+    StoreError, Stores, contents, finish_new_incarnation,
+};
+use crate::time::ClusterTime;
+
+/// The node that is to be started.
+#[derive(Clone, Debug)]
+pub struct Who {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The group.
+    pub group: GroupId,
+    /// The node.
+    pub node: NodeId,
+    /// The members of a new group, if this node may found one.
+    pub initial_membership: Option<Membership>,
+    /// The recovery epoch, for empty stores.
+    pub epoch: RecoveryEpoch,
+}
+
+/// The contents of the stores, ready to run.
+#[expect(
+    missing_debug_implementations,
+    reason = "stores and machines have none"
+)]
+pub struct Recovered {
+    /// The identity in the stores.
+    pub identity: Identity,
+    /// The state from which the core continues.
+    pub recovery: Recovery,
+    /// The index through which the state machine has applied the log.
+    pub applied: LogIndex,
+    /// The log.
+    pub log: Box<dyn LogStore>,
+    /// Term and vote, and the identity.
+    pub stable: Box<dyn StableStore>,
+    /// Reads the log beside its writer.
+    pub reader: Box<dyn LogReader>,
+    /// The snapshots.
+    pub snapshots: Arc<dyn SnapshotStore>,
+    /// The snapshot that the node starts from.
+    pub newest_snapshot: Option<SnapshotMeta>,
+    /// The state machine, restored.
+    pub applier: Applier,
+    /// Checks a backup before it is restored, if the machine can.
+    pub restore_check: Option<RestoreCheck>,
+    /// The versions of commands that the machine knows.
+    pub command_versions: CommandVersions,
+}
+
+/// Prepares the stores and the state machine. Blocks.
+pub(crate) fn recover(
+    who: &Who,
+    config: &Config,
+    stores: Stores,
+    machine: Box<dyn StateMachine>,
+    initial_state: Option<InitialState>,
+) -> Result<Recovered, StartError> {
+    let Stores {
+        mut log,
+        mut stable,
+        snapshots,
+    } = stores;
+    MigrationMarker::check(stable.as_ref())?;
+    ProtectiveStop::check(stable.as_ref())?;
+    let mut list = snapshots.list()?;
+    let unreadable = snapshots.damaged()?.into_iter().next();
+    let hard_state = HardState::load(stable.as_ref())?;
+    let contents = contents(log.bounds()?.last, hard_state, &list, unreadable.as_ref());
+    let before = FormerIncarnations::load(stable.as_ref())?;
+    let damaged_before = before.filter(|former| !former.stores_were_empty);
+    let (what, damaged) = (contents.as_deref(), damaged_before.as_ref());
+    let identity = claim(who, stable.as_mut(), what, damaged)?;
+    let former = FormerIncarnations::load(stable.as_ref())?;
+    if contents.is_none() && damaged_before.is_none() {
+        let (who, snapshots, log) = ((who, identity.epoch), snapshots.as_ref(), log.as_mut());
+        let founded = bootstrap(who, initial_state, machine.as_ref(), snapshots, log)?;
+        list.extend(founded);
+    }
+    let purged = log.bounds()?.purged;
+    let kept = machine.last_applied();
+    let base = newest_usable(snapshots.as_ref(), list, unreadable, purged.id, kept)?;
+    let mut reader = log.reader()?;
+    if let Some(base) = &base {
+        align(log.as_mut(), reader.as_mut(), base.header.last)?;
+    }
+    let bounds = log.bounds()?;
+    let hard_state = hard_state.unwrap_or_default(); // New stores have none.
+    // A machine with its own disk survives damage of the log, and its state says nothing about the new log.
+    let is_repairing = damaged_before.is_some_and(|former| !former.is_repaired);
+    let (kept, ahead) = match is_repairing {
+        true => (None, kept),
+        false => (kept, None),
+    };
+    let recovery = Recovery::new(config, hard_state, base.clone(), bounds.purged)?;
+    let mut scan = Scan::new(recovery.after(former), base.as_ref(), kept);
+    scan.read_all(reader.as_mut(), &bounds, &log.outline()?)?;
+    let recovery = scan.recovery.of_epoch(identity.epoch);
+    let applied = scan.position.last.id.index;
+    let begin = (scan.position, scan.gathering);
+    let mut applier = Applier::new(machine, begin, Arc::clone(&snapshots), log.reader()?);
+    applier.pass_over(ahead);
+    let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;
+    begin_with(&mut applier, base.as_ref(), kept.or(ahead))?;
+    let restore_check = applier.restore_check().map_err(StartError::StateMachine)?;
+    tell_recovered(identity, base.as_ref(), &recovery);
+    Ok(Recovered {
+        identity,
+        recovery,
+        applied,
+        log,
+        stable,
+        reader,
+        snapshots,
+        newest_snapshot: base,
+        applier,
+        restore_check,
+        command_versions,
+    })
+}
+
+/// Logs the contents of the stores, and what the node waits for.
+fn tell_recovered(identity: Identity, base: Option<&SnapshotMeta>, recovery: &Recovery) {
+    let snapshot = base.map(|meta| meta.id().index.get());
+    let (committed, last) = (recovery.committed(), recovery.last().id.index);
+    let waits = match last > committed {
+        true => "; a leader has to say whether the entries after `committed` are committed",
+        false => "",
+    };
+    tracing::info!(
+        %identity,
+        snapshot,
+        %committed,
+        log = %last,
+        "stores recovered: the node goes on from its snapshot, and applies its log through `committed`{waits}"
+    );
+}
+
+/// Restores the base, unless the machine has a later state of its own.
+fn begin_with(
+    applier: &mut Applier,
+    base: Option<&SnapshotMeta>,
+    kept: Option<LogId>,
+) -> Result<(), StartError> {
+    match base {
+        Some(base) if kept.is_none_or(|id| id.index < base.id().index) => {
+            let snapshot = base.id();
+            let restored = applier.restore(base);
+            restored.map_err(|reason| StartError::Restore { snapshot, reason })?;
+            Ok(())
+        }
+        Some(_) | None => applier.tell_membership().map_err(StartError::StateMachine),
+    }
+}
+
+/// Checks the owner of the stores, and makes this node the owner of empty ones.
+fn claim(
+    who: &Who,
+    stable: &mut dyn StableStore,
+    contents: Option<&str>,
+    former: Option<&FormerIncarnations>,
+) -> Result<Identity, StartError> {
+    let expected = |incarnation, epoch| Identity {
+        cluster: who.cluster,
+        group: who.group,
+        node: who.node,
+        incarnation,
+        epoch,
+    };
+    finish_new_incarnation(stable)?;
+    // Rebuilt stores keep their owner.
+    let before = former.and_then(|former| former.identity);
+    if let Some(found) = before.filter(|it| *it != expected(it.incarnation, it.epoch)) {
+        return Err(StartError::WrongIdentity {
+            found: Box::new(found),
+            expected: Box::new(expected(found.incarnation, found.epoch)),
+        });
+    }
+    match (Identity::load(stable)?, contents) {
+        (Some(found), _) if found == expected(found.incarnation, found.epoch) => Ok(found),
+        (Some(found), _) => Err(StartError::WrongIdentity {
+            found: Box::new(found),
+            expected: Box::new(expected(found.incarnation, found.epoch)),
+        }),
+        (None, Some(what)) if former.is_none() => Err(StartError::NoIdentity { what: what.into() }),
+        (None, _) => {
+            // Nothing of an earlier epoch may count in a later one, including snapshots that were kept.
+            let epoch = match (before, contents) {
+                (Some(before), Some(_)) => before.epoch,
+                (Some(before), None) => before.epoch.max(who.epoch),
+                (None, _) => who.epoch,
+            };
+            let identity = expected(Incarnation::new(entropy().max(1)), epoch);
+            if former.is_none() {
+                // Done first, so that no identity is ever without this record.
+                FormerIncarnations::of_empty_stores().save(stable)?;
+            }
+            identity.save(stable)?;
+            Ok(identity)
+        }
+    }
+}
+
+/// Makes the initial membership the first entry of an empty log, or, with an initial state, a snapshot of
+/// that entry. `epoch` is that of the stores, whatever the configuration says now.
+fn bootstrap(
+    (who, epoch): (&Who, RecoveryEpoch),
+    initial_state: Option<InitialState>,
+    machine: &dyn StateMachine,
+    snapshots: &dyn SnapshotStore,
+    log: &mut dyn LogStore,
+) -> Result<Option<SnapshotMeta>, StartError> {
+    // A group of a later epoch was recovered. Nodes join it, and never found it again.
+    let founds = epoch == RecoveryEpoch::default();
+    let Some(membership) = who.initial_membership.clone().filter(|_| founds) else {
+        tracing::warn!(
+            node = %who.node,
+            "empty stores and no initial membership: the node waits to be added to a group"
+        );
+        return Ok(None);
+    };
+    if let Some(state) = initial_state {
+        let check = machine.restore_check();
+        let founded = state.found(membership, check.as_ref(), snapshots, log)?;
+        return Ok(Some(founded));
+    }
+    tracing::info!(node = %who.node, %membership, "empty stores: begins with this membership");
+    let payload = Payload::membership(membership).map_err(|error| StoreError::Misuse {
+        place: LOG.into(),
+        detail: error.to_string(),
+    })?;
+    let term = Term::ZERO.next();
+    let first = Entry::new(
+        ChainLink::ORIGIN,
+        term,
+        ClusterTime::ZERO,
+        Proposal::new(payload),
+    );
+    log.append(&[first])?;
+    log.sync()?;
+    Ok(None)
+}
+
+/// The newest intact snapshot, if the log continues it.
+fn newest_usable(
+    snapshots: &dyn SnapshotStore,
+    list: Vec<SnapshotMeta>,
+    mut damage: Option<StoreError>,
+    purged: LogId,
+    kept: Option<LogId>,
+) -> Result<Option<SnapshotMeta>, StartError> {
+    let reaches = |meta: &SnapshotMeta| meta.id().index >= purged.index;
+    let mut usable = list.into_iter().filter(reaches).peekable();
+    while let Some(meta) = usable.next() {
+        let is_restored = kept.is_none_or(|id| id.index < meta.id().index);
+        // If there is no other snapshot, restoring it finds damage too, and the data is read only once.
+        let has_other = usable.peek().is_some() || purged == LogId::ORIGIN;
+        match open(snapshots, &meta, is_restored && has_other) {
+            Ok(()) => return Ok(Some(meta)),
+            Err(error) if error.is_damage() => {
+                tracing::warn!(%error, "a snapshot is damaged: the one before it is tried");
+                damage.get_or_insert(error);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    match damage {
+        // Without the snapshot the log would not be the whole history.
+        Some(error) if purged != LogId::ORIGIN => Err(error.into()),
+        _ => Ok(None),
+    }
+}
+
+/// Lets the log continue right after `base`, unless it holds exactly that entry.
+fn align(
+    log: &mut dyn LogStore,
+    reader: &mut dyn LogReader,
+    base: ChainLink,
+) -> Result<(), StartError> {
+    let bounds = log.bounds()?;
+    let at = base.id.index;
+    if at == bounds.purged.id.index {
+        return if bounds.purged == base {
+            Ok(())
+        } else {
+            let detail = format!("the snapshot there ends with {base}");
+            Err(StoreError::damaged(LOG, bounds.purged.to_string(), &detail).into())
+        };
+    }
+    let held = if bounds.range().contains(&at) {
+        let entries = reader.read(at..at.next(), SCAN_BYTES)?;
+        entries.first().map(Entry::link)
+    } else {
+        None
+    };
+    if held != Some(base) {
+        tracing::info!(%base, "the log continues after the snapshot");
+        log.purge_prefix(base)?;
+        log.sync()?;
+    }
+    Ok(())
+}
+
+/// Checks the addresses in the initial membership, unless the stores have a state and so ignore it. Blocks.
+pub(crate) fn check_initial_addresses(
+    who: &Who,
+    stores: &Stores,
+    form: AddressForm,
+) -> Result<(), StartError> {
+    let Some(membership) = &who.initial_membership else {
+        return Ok(());
+    };
+    // No node dials a sole member, so it may have a placeholder such as port 0.
+    let form = match membership.members().len() {
+        1 => AddressForm::Opaque,
+        _ => form,
+    };
+    match form.check_members(membership, None) {
+        Err(error) if !stores.has_state()? => {
+            Err(ConfigError(format!("initial membership: {error}")).into())
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Moves stores to the later recovery epoch of `who`, if they hold no more than an initial membership. That
+/// entry is removed first, so after a crash the stores are empty and this is repeated. Blocks.
+pub(crate) fn join_later_epoch(who: &Who, stores: &mut Stores) -> Result<(), StartError> {
+    if who.epoch == RecoveryEpoch::default() {
+        return Ok(());
+    }
+    MigrationMarker::check(stores.stable.as_ref())?;
+    ProtectiveStop::check(stores.stable.as_ref())?;
+    let is_behind = |found: &Identity| {
+        (found.cluster, found.group, found.node) == (who.cluster, who.group, who.node)
+            && found.epoch < who.epoch
+    };
+    let Some(found) = Identity::load(stores.stable.as_ref())?.filter(is_behind) else {
+        return Ok(());
+    };
+    let bounds = stores.log.bounds()?;
+    let is_empty = bounds.last.id.index <= LogIndex::FIRST
+        && bounds.purged.id.index == LogIndex::ZERO
+        && stores.snapshots.list()?.is_empty()
+        && stores.snapshots.damaged()?.is_empty();
+    if is_empty {
+        stores.log.truncate_suffix(LogIndex::FIRST)?;
+        stores.log.sync()?;
+        let epoch = who.epoch;
+        Identity { epoch, ..found }.save(stores.stable.as_mut())?;
+        tracing::info!(node = %who.node, %epoch, "stores without data join a later recovery epoch");
+    }
+    Ok(())
+}

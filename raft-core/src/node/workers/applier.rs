@@ -1,0 +1,616 @@
+//! Applies committed entries to the state machine: on the apply thread, or in place for machines that never
+//! block.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::{fmt, io};
+
+use bytes::Bytes;
+
+use super::jobs::{Frozen, Job, Progress, Replaced};
+use super::replacing::make_snapshot;
+use crate::consensus::{Backup, Fault, Gathered, Gathering};
+use crate::entry::{Entry, Payload};
+use crate::id::{ChainLink, LogId};
+use crate::membership::Membership;
+use crate::node::error::{StopReason, panic_message};
+use crate::snapshot::{SnapshotHeader, SnapshotMeta};
+use crate::state_machine::{
+    CommandVersions, Committed, RestoreCheck, StateMachine, StateMachineError,
+};
+use crate::store::{LogReader, SnapshotStore, StoreError};
+use crate::time::ClusterTime;
+
+/// The state machine, with its position in the log.
+pub struct Applier {
+    machine: Box<dyn StateMachine>,
+    /// How far the machine is.
+    pub position: Position,
+    pub(crate) snapshots: Arc<dyn SnapshotStore>,
+    /// The log, from which the chunks of a backup are read.
+    pub(crate) log: Box<dyn LogReader>,
+    gathering: Gathering,
+    /// Whether a requested snapshot has to wait for the end of a restoration.
+    pub(crate) is_delayed: bool,
+    /// Whether a later state has replaced a backup in the log. Nothing is applied until that state is
+    /// restored.
+    pub(crate) is_overtaken: bool,
+    /// Commands for the next call of the machine.
+    batch: Vec<Committed>,
+    /// The last command that the machine has stored itself, if the log that contained it is lost. Earlier
+    /// commands are skipped when they come again.
+    kept: Option<LogId>,
+    /// The latest version of commands that the machine knows.
+    pub(crate) command_version: u16,
+}
+
+/// The position of the state machine's state. The header of its next snapshot says the same.
+#[derive(Clone, Debug, Default)]
+pub struct Position {
+    /// The last applied entry, which may be a command or one of Raft's own entries.
+    pub last: ChainLink,
+    /// The time of that entry.
+    pub time: ClusterTime,
+    /// The version of commands that a machine must know to continue from there.
+    pub command_version: u16,
+    /// The membership in force at that entry, with its own entry.
+    pub membership: Option<(LogId, Arc<Membership>)>,
+}
+
+impl Position {
+    /// The position right after a snapshot.
+    pub fn after(header: &SnapshotHeader) -> Self {
+        Self {
+            last: header.last,
+            time: header.time,
+            command_version: header.command_version,
+            membership: Some((header.membership_at, Arc::clone(&header.membership))),
+        }
+    }
+
+    /// Advances to the next entry.
+    pub(crate) fn advance(&mut self, entry: &Entry) {
+        self.last = entry.link();
+        self.time = entry.time();
+        self.command_version = entry.command_version();
+        if let Payload::Membership { membership, .. } = entry.payload() {
+            self.membership = Some((entry.id(), Arc::clone(membership)));
+        }
+    }
+
+    pub(crate) fn header(&self) -> Option<SnapshotHeader> {
+        let (membership_at, membership) = self.membership.clone()?;
+        Some(SnapshotHeader {
+            last: self.last,
+            time: self.time,
+            membership,
+            membership_at,
+            command_version: self.command_version,
+        })
+    }
+}
+
+impl Applier {
+    /// `gathering` has seen the entries between the machine's last snapshot and `position`.
+    pub fn new(
+        machine: Box<dyn StateMachine>,
+        (position, gathering): (Position, Gathering),
+        snapshots: Arc<dyn SnapshotStore>,
+        log: Box<dyn LogReader>,
+    ) -> Self {
+        Self {
+            machine,
+            position,
+            snapshots,
+            log,
+            gathering,
+            is_delayed: false,
+            is_overtaken: false,
+            batch: Vec::new(),
+            kept: None,
+            command_version: 0,
+        }
+    }
+
+    /// Skips entries that the machine has applied already. Used if the stores were rebuilt under a machine
+    /// that has applied everything through `kept`.
+    pub(crate) fn pass_over(&mut self, kept: Option<LogId>) {
+        self.kept = kept;
+    }
+
+    /// Whether the machine needs a thread of its own.
+    pub(crate) fn may_block(&self) -> bool {
+        self.machine.may_block()
+    }
+
+    /// The machine's check of a backup.
+    pub(crate) fn restore_check(&mut self) -> Result<Option<RestoreCheck>, StopReason> {
+        self.call(|machine| Ok(machine.restore_check()))
+    }
+
+    /// Whether the last applied entry is part of a restoration that has not ended.
+    pub fn is_within_restoration(&self) -> bool {
+        self.gathering.is_open()
+    }
+
+    /// Whether no snapshot may be taken at the moment.
+    pub fn holds_snapshots_up(&self) -> bool {
+        self.is_overtaken || self.gathering.is_open()
+    }
+
+    /// Does the jobs in order. Adjacent commands are applied in one call.
+    ///
+    /// # Errors
+    /// The reason to stop: the machine or a store has failed.
+    pub fn perform(&mut self, jobs: impl IntoIterator<Item = Job>) -> Result<Progress, StopReason> {
+        let mut progress = Progress::default();
+        for job in jobs {
+            match job {
+                Job::Apply(entries) => self.take(&entries, &mut progress)?,
+                Job::End(entry) => self.take(&[entry], &mut progress)?,
+                Job::Restore(meta) => {
+                    self.flush(&mut progress)?;
+                    progress.through = Some(self.restore(&meta)?);
+                    progress.restored += 1;
+                    self.freeze_delayed(&mut progress)?;
+                }
+                Job::TakeSnapshot => {
+                    self.is_delayed = true;
+                    self.freeze_delayed(&mut progress)?;
+                    progress.is_delayed = self.is_delayed;
+                }
+            }
+        }
+        self.flush(&mut progress)?;
+        progress.time = self.position.time;
+        Ok(progress)
+    }
+
+    /// Replaces the machine's state by a snapshot from this node's store. May block.
+    ///
+    /// # Errors
+    /// The reason to stop: the snapshot or the machine has failed.
+    pub fn restore(&mut self, meta: &SnapshotMeta) -> Result<LogId, StopReason> {
+        self.must_know(meta.header.command_version, meta.id())?;
+        let store = Arc::clone(&self.snapshots);
+        let (meta, mut data) = store
+            .open(meta.id())
+            .map_err(|error| StopReason::Store(Arc::new(error)))?;
+        let restored = self.call(|machine| machine.restore(&meta, &mut data));
+        // The machine may have failed because its snapshot is damaged.
+        restored.map_err(|reason| match open(store.as_ref(), &meta, true) {
+            Err(error) if error.is_damage() => StopReason::Store(Arc::new(error)),
+            Ok(()) | Err(_) => reason,
+        })?;
+        self.kept = None;
+        self.position = Position::after(&meta.header);
+        // No snapshot ends within a restoration.
+        self.gathering = Gathering::default();
+        self.is_overtaken = false;
+        self.tell_membership()?;
+        Ok(meta.id())
+    }
+
+    /// Tells the machine the membership in force.
+    pub(crate) fn tell_membership(&mut self) -> Result<(), StopReason> {
+        let Some((at, membership)) = self.position.membership.clone() else {
+            return Ok(());
+        };
+        self.call(|machine| {
+            machine.membership_changed(at, &membership);
+            Ok(())
+        })
+    }
+
+    fn take(&mut self, entries: &[Entry], progress: &mut Progress) -> Result<(), StopReason> {
+        for entry in entries {
+            if self.is_overtaken {
+                return Ok(());
+            }
+            if !entry.follows(self.position.last) {
+                let (next, applied) = (entry.id(), self.position.last.id);
+                return Err(StopReason::Fault(Fault::OutOfOrder { next, applied }));
+            }
+            self.must_know(entry.command_version(), entry.id())?;
+            match self.gathering.take(entry) {
+                Gathered::Other => self.take_one(entry, progress)?,
+                Gathered::Part => self.pass(entry, "", progress)?,
+                Gathered::Incomplete(reason) => self.pass(entry, reason, progress)?,
+                Gathered::Whole(_) if self.has_kept(entry)? => self.pass(entry, "", progress)?,
+                Gathered::Whole(backup) => {
+                    self.flush(progress)?;
+                    self.replace(entry, &backup, progress)?;
+                }
+            }
+            self.freeze_delayed(progress)?;
+        }
+        Ok(())
+    }
+
+    /// Takes a part of a restoration, which changes nothing yet. Its proposer is told if the restoration
+    /// cannot complete.
+    fn pass(
+        &mut self,
+        entry: &Entry,
+        response: &'static str,
+        progress: &mut Progress,
+    ) -> Result<(), StopReason> {
+        self.flush(progress)?;
+        self.position.advance(entry);
+        progress.through = Some(entry.id());
+        let response = Bytes::from_static(response.as_bytes());
+        progress.responses.push((entry.id(), response));
+        Ok(())
+    }
+
+    /// Applies the entry `end`, from which on `backup` is the state. May block.
+    fn replace(
+        &mut self,
+        end: &Entry,
+        backup: &Backup,
+        progress: &mut Progress,
+    ) -> Result<(), StopReason> {
+        let mut position = self.position.clone();
+        position.advance(end);
+        let header = position.header().ok_or_else(|| {
+            let text = format!("entry {} comes before every membership", end.id());
+            failed(StateMachineError::new(text))
+        })?;
+        match make_snapshot(
+            self.log.as_mut(),
+            self.snapshots.as_ref(),
+            &header,
+            backup,
+            end.index(),
+        ) {
+            Ok(meta) => {
+                progress.through = Some(self.restore(&meta)?);
+                progress.responses.push((end.id(), Bytes::new()));
+                let ends_delay = std::mem::take(&mut self.is_delayed);
+                progress.replaced.push(Replaced { meta, ends_delay });
+                Ok(())
+            }
+            // A leader has sent a later state, which will be given to the machine. Until then the machine
+            // lacks this backup, and must not apply further entries.
+            Err(StoreError::Purged { .. }) => {
+                self.is_overtaken = true;
+                Ok(())
+            }
+            Err(error) => Err(StopReason::Store(Arc::new(error))),
+        }
+    }
+
+    fn take_one(&mut self, entry: &Entry, progress: &mut Progress) -> Result<(), StopReason> {
+        self.position.advance(entry);
+        progress.through = Some(entry.id());
+        match entry.payload() {
+            Payload::Blank | Payload::Restoration { .. } => {}
+            Payload::Command(_) if self.has_kept(entry)? => {}
+            Payload::Command(command) => {
+                let (id, time, mut command) = (entry.id(), entry.time(), command.clone());
+                if entry.is_of_first_format() {
+                    command = self.call(|machine| Ok(machine.upgrade_first_format(command)))?;
+                }
+                self.batch.push(Committed { id, time, command });
+            }
+            Payload::Membership { .. } => {
+                self.flush(progress)?;
+                self.tell_membership()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the machine has applied this command before the log was lost.
+    fn has_kept(&mut self, entry: &Entry) -> Result<bool, StopReason> {
+        let Some(kept) = self.kept else {
+            return Ok(false);
+        };
+        if entry.index() == kept.index && entry.id() != kept {
+            let text = format!("it has applied {kept}, and the group has {}", entry.id());
+            return Err(failed(StateMachineError::new(text)));
+        }
+        Ok(entry.index() <= kept.index)
+    }
+
+    /// Applies the collected commands.
+    fn flush(&mut self, progress: &mut Progress) -> Result<(), StopReason> {
+        if self.batch.is_empty() {
+            return Ok(());
+        }
+        let mut batch = std::mem::take(&mut self.batch);
+        let responses = self.call(|machine| machine.apply(&batch))?;
+        if responses.len() != batch.len() {
+            let text = format!(
+                "apply returned {} responses to {} commands; it must return one for each",
+                responses.len(),
+                batch.len()
+            );
+            return Err(failed(StateMachineError::new(text)));
+        }
+        let ids = batch.drain(..).map(|committed| committed.id);
+        progress.responses.extend(ids.zip(responses));
+        self.batch = batch;
+        Ok(())
+    }
+
+    /// Takes the requested snapshot, unless it would end within a restoration.
+    fn freeze_delayed(&mut self, progress: &mut Progress) -> Result<(), StopReason> {
+        if self.is_delayed && !self.is_overtaken && !self.gathering.is_open() {
+            self.is_delayed = false;
+            self.flush(progress)?;
+            progress.frozen.push(self.freeze()?);
+        }
+        Ok(())
+    }
+
+    fn freeze(&mut self) -> Result<Option<Frozen>, StopReason> {
+        let is_ahead = |kept: LogId| self.position.last.id.index < kept.index;
+        if self.kept.is_some_and(is_ahead) {
+            return Ok(None); // The machine's state is later already.
+        }
+        let Some(header) = self.position.header() else {
+            return Ok(None);
+        };
+        let view = self.call(StateMachine::snapshot)?;
+        Ok(Some((header, view)))
+    }
+
+    /// Calls the machine. A panic counts as a failure of the machine, so that the node's thread can still
+    /// answer all callers.
+    pub(crate) fn call<T>(
+        &mut self,
+        call: impl FnOnce(&mut dyn StateMachine) -> Result<T, StateMachineError>,
+    ) -> Result<T, StopReason> {
+        // The machine is never called again after a panic, so half-changed state is not used.
+        let outcome = catch_unwind(AssertUnwindSafe(|| call(self.machine.as_mut())));
+        outcome
+            .unwrap_or_else(|panic| {
+                let text = format!("it panicked: {}", panic_message(panic.as_ref()));
+                Err(StateMachineError::new(text))
+            })
+            .map_err(failed)
+    }
+
+    /// Asks the machine for its kind, and which commands it knows. From then on it gets no entry that needs
+    /// a later version.
+    pub(crate) fn learn_versions(&mut self) -> Result<CommandVersions, StopReason> {
+        let versions =
+            self.call(|machine| Ok(machine.command_versions().of_kind(machine.backup_kind())))?;
+        self.command_version = versions.latest();
+        Ok(versions)
+    }
+
+    /// Stops the node at such an entry. If the machine skipped it, its state would differ from that of the
+    /// others.
+    pub(crate) fn must_know(&self, needed: u16, entry: LogId) -> Result<(), StopReason> {
+        let known = self.command_version;
+        match needed > known {
+            true => Err(StopReason::ProgramTooOld {
+                entry,
+                needed,
+                known,
+            }),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Opens a snapshot. If `data` is true, also reads it to its end, to know that it is intact.
+pub(crate) fn open(
+    snapshots: &dyn SnapshotStore,
+    meta: &SnapshotMeta,
+    data: bool,
+) -> Result<(), StoreError> {
+    let (_, mut reader) = snapshots.open(meta.id())?;
+    if !data {
+        return Ok(());
+    }
+    let Err(error) = io::copy(&mut reader, &mut io::sink()) else {
+        return Ok(());
+    };
+    let is_damage = error.kind() == io::ErrorKind::InvalidData;
+    Err(match error.downcast::<StoreError>() {
+        Ok(named) => named,
+        Err(error) if is_damage => StoreError::damaged("snapshots", meta.to_string(), &error),
+        Err(error) => StoreError::io("snapshots", "read")(error),
+    })
+}
+
+fn failed(error: StateMachineError) -> StopReason {
+    StopReason::StateMachine(Arc::new(error))
+}
+
+impl fmt::Debug for Applier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Applier")
+            .field("position", &self.position)
+            .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read, Write};
+    use std::sync::Mutex;
+
+    use crate::entry::Proposal;
+    use crate::id::{LogIndex, Term};
+    use crate::memory::MemoryStores;
+    use crate::restoration::Restoration;
+    use crate::state_machine::SnapshotView;
+    use crate::store::Stores;
+
+    /// Records every call.
+    #[derive(Clone, Default)]
+    struct Recorder {
+        calls: Arc<Mutex<Vec<String>>>,
+    }
+
+    impl Recorder {
+        fn note(&self, text: String) {
+            self.calls.lock().unwrap().push(text);
+        }
+    }
+
+    impl StateMachine for Recorder {
+        fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+            let ids: Vec<String> = batch.iter().map(|one| one.id.to_string()).collect();
+            self.note(format!("apply {}", ids.join(" ")));
+            match batch[0].command.as_ref() {
+                b"panic" => panic!("no such thing"),
+                b"short" => Ok(Vec::new()),
+                _ => Ok(batch.iter().map(|one| one.command.clone()).collect()),
+            }
+        }
+
+        fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+            self.note("snapshot".into());
+            Ok(SnapshotView::of_bytes("state"))
+        }
+
+        fn restore(
+            &mut self,
+            meta: &SnapshotMeta,
+            from: &mut dyn Read,
+        ) -> Result<(), StateMachineError> {
+            let mut state = String::new();
+            from.read_to_string(&mut state)?;
+            self.note(format!("restore {} {state}", meta.id()));
+            Ok(())
+        }
+
+        fn membership_changed(&mut self, at: LogId, membership: &Membership) {
+            self.note(format!("membership {at} {membership}"));
+        }
+    }
+
+    fn log(payloads: Vec<Payload>) -> Vec<Entry> {
+        let mut last = ChainLink::ORIGIN;
+        let place = |payload| {
+            let proposal = Proposal::new(payload);
+            let entry = Entry::new(last, Term::new(1), ClusterTime::ZERO, proposal);
+            last = entry.link();
+            entry
+        };
+        payloads.into_iter().map(place).collect()
+    }
+
+    fn membership() -> Payload {
+        Payload::membership(Membership::of_voters([(1, "a")]).unwrap()).unwrap()
+    }
+
+    fn command(text: &'static str) -> Payload {
+        Payload::Command(Bytes::from_static(text.as_bytes()))
+    }
+
+    fn applier() -> (Applier, Recorder, Arc<dyn SnapshotStore>) {
+        applier_on(MemoryStores::new().open())
+    }
+
+    fn applier_on(stores: Stores) -> (Applier, Recorder, Arc<dyn SnapshotStore>) {
+        let recorder = Recorder::default();
+        let snapshots = stores.snapshots;
+        let machine = Box::new(recorder.clone());
+        let begin = (Position::default(), Gathering::default());
+        let log = stores.log.reader().unwrap();
+        let applier = Applier::new(machine, begin, Arc::clone(&snapshots), log);
+        (applier, recorder, snapshots)
+    }
+
+    #[test]
+    fn neighbouring_commands_are_one_call_and_memberships_come_between() {
+        let (mut applier, recorder, _) = applier();
+        let log = log(vec![
+            command("a"),
+            Payload::Blank,
+            command("b"),
+            membership(),
+            command("c"),
+        ]);
+        let (first, rest) = log.split_at(1);
+        let jobs = [first, rest].map(|part| Job::Apply(part.to_vec().into()));
+        let progress = applier.perform(jobs).unwrap();
+        assert_eq!(progress.through, Some(log[4].id()));
+        let responses: Vec<Bytes> = progress
+            .responses
+            .into_iter()
+            .map(|(_, text)| text)
+            .collect();
+        assert_eq!(responses, ["a", "b", "c"]);
+        let calls = recorder.calls.lock().unwrap().join("; ");
+        assert_eq!(calls, "apply 1.1 3.1; membership 4.1 voters 1; apply 5.1");
+    }
+
+    #[test]
+    fn a_snapshot_stands_for_exactly_what_was_applied_before_it() {
+        let (mut applier, recorder, snapshots) = applier();
+        let log = log(vec![membership(), command("a"), command("b")]);
+        let jobs = [
+            Job::TakeSnapshot,
+            Job::Apply(log[..2].to_vec().into()),
+            Job::TakeSnapshot,
+            Job::Apply(log[2..].to_vec().into()),
+        ];
+        let mut frozen = applier.perform(jobs).unwrap().frozen;
+        let (header, view) = frozen.pop().flatten().unwrap();
+        assert!(frozen.pop().unwrap().is_none(), "nothing was applied yet");
+        assert_eq!(
+            (header.last, header.membership_at),
+            (log[1].link(), log[0].id())
+        );
+        let mut sink = snapshots.create(&header).unwrap();
+        view.write(&mut sink).unwrap();
+        sink.flush().unwrap();
+        let meta = sink.finish().unwrap();
+        let progress = applier.perform([Job::Restore(meta)]).unwrap();
+        assert_eq!(progress.through, Some(log[1].id()));
+        let calls = recorder.calls.lock().unwrap();
+        assert_eq!(calls[calls.len() - 2], "restore 2.1 state");
+        assert_eq!(calls[calls.len() - 1], "membership 1.1 voters 1");
+    }
+
+    /// The leader has sent a later snapshot meanwhile, and the log was purged.
+    #[test]
+    fn no_command_is_applied_after_a_backup_whose_pieces_were_purged() {
+        let (text, begin) = (Bytes::from_static(b"state"), LogIndex::new(2));
+        let parts = [
+            Restoration::Begin {
+                size: text.len() as u64,
+                checksum: crc32c::crc32c(&text),
+            },
+            Restoration::Chunk {
+                begin,
+                offset: 0,
+                data: text,
+            },
+            Restoration::End {
+                begin,
+                time: ClusterTime::ZERO,
+            },
+        ];
+        let mut payloads = vec![membership()];
+        payloads.extend(parts.iter().map(Payload::restoration));
+        payloads.push(command("after"));
+        let log = log(payloads);
+        let mut stores = MemoryStores::new().open();
+        stores.log.append(&log).unwrap();
+        stores.log.purge_prefix(log[3].link()).unwrap();
+        let (mut applier, recorder, _) = applier_on(stores);
+        let progress = applier.perform([Job::Apply(log.clone().into())]).unwrap();
+        assert_eq!(progress.through, Some(log[2].id()));
+        let calls = recorder.calls.lock().unwrap();
+        assert_eq!(*calls, ["membership 1.1 voters 1"]);
+    }
+
+    #[test]
+    fn a_panic_and_a_missing_response_are_failures_of_the_machine() {
+        for text in ["panic", "short"] {
+            let (mut applier, _, _) = applier();
+            let jobs = [Job::Apply(log(vec![command(text)]).into())];
+            let reason = applier.perform(jobs).unwrap_err();
+            assert!(matches!(reason, StopReason::StateMachine(_)), "{reason}");
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! Lets the log thread run the event loop between its writes
+//! ([`Config::blocking_sync_timeout`](crate::config::Config::blocking_sync_timeout)).
+//!
+//! A runtime of one thread runs on any thread that blocks on it. While the disk is fast, that is the log thread: it
+//! receives an entry, stores it and answers, and wakes no other thread. The node's thread stands by meanwhile.
+//!
+//! ```text
+//! log thread     | loop | write | loop | a slow write ............. | wait | write | loop | write |
+//! node's thread  | stands by ............ timeout | loop ........................ | stands by ...
+//! ```
+//!
+//! The node's thread also takes the runtime back when the log thread ends, in whatever way.
+
+use std::pin::pin;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Duration;
+
+use tokio::runtime::Runtime;
+use tokio::sync::Notify;
+
+use crate::node::clock::Clock;
+use crate::time::Timestamp;
+
+/// The node's own runtime, which the node's thread and the log thread run in turns.
+pub(crate) struct SharedRuntime {
+    /// `None` after the shutdown.
+    runtime: RwLock<Option<Runtime>>,
+    clock: Clock,
+    state: Mutex<State>,
+    /// Tells the node's thread to stand by.
+    lent: Notify,
+    /// Wakes the node's thread while it stands by.
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// Whether it is the log thread's turn to run the runtime.
+    is_lent: bool,
+    is_writing: bool,
+    /// The time at which the latest write counts as slow.
+    due: Timestamp,
+    /// Whether the node's thread waits without a timeout, because nothing was written for a while.
+    is_asleep: bool,
+}
+
+/// The log thread's access to the runtime. Dropping it gives the runtime back.
+pub(crate) struct RuntimeLoan {
+    shared: Arc<SharedRuntime>,
+    timeout: Duration,
+}
+
+impl SharedRuntime {
+    pub(crate) fn new(runtime: Runtime) -> Arc<Self> {
+        Arc::new(Self {
+            runtime: RwLock::new(Some(runtime)),
+            clock: Clock::start(),
+            state: Mutex::default(),
+            lent: Notify::new(),
+            changed: Condvar::new(),
+        })
+    }
+
+    /// The access for a log thread, each of whose writes may hold up the runtime for `timeout`.
+    pub(crate) fn loan(self: &Arc<Self>, timeout: Duration) -> RuntimeLoan {
+        let shared = Arc::clone(self);
+        RuntimeLoan { shared, timeout }
+    }
+
+    /// Runs `node` to its end, and then shuts the runtime down within `shutdown_max`. Called once, on the node's thread.
+    /// While the runtime is lent only its tasks run, and `node` does not.
+    pub(crate) fn run<T>(&self, node: impl Future<Output = T>, shutdown_max: Duration) -> T {
+        let mut node = pin!(node);
+        let ended = loop {
+            let until_lent = async {
+                tokio::select! {
+                    biased;
+                    ended = &mut node => Some(ended),
+                    () = self.lent.notified() => None,
+                }
+            };
+            let turn = self.block_on(until_lent);
+            match turn.expect("only this function shuts the runtime down") {
+                Some(ended) => break ended,
+                None => self.stand_by(),
+            }
+        };
+        let runtime = self.runtime.write();
+        let runtime = runtime.unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(runtime) = runtime {
+            runtime.shutdown_timeout(shutdown_max);
+        }
+        ended
+    }
+
+    /// Waits until a write is slow, or the log thread has ended. Frequent writes wake this thread once for each
+    /// timeout, and not once for each write.
+    fn stand_by(&self) {
+        let mut state = self.state();
+        while state.is_lent {
+            let now = self.clock.now();
+            if now < state.due {
+                let left = state.due.since(now);
+                let woken = self.changed.wait_timeout(state, left);
+                (state, _) = woken.unwrap_or_else(PoisonError::into_inner);
+            } else if state.is_writing {
+                state.is_lent = false;
+            } else {
+                state.is_asleep = true;
+                let woken = self.changed.wait(state);
+                state = woken.unwrap_or_else(PoisonError::into_inner);
+            }
+        }
+    }
+
+    /// Waits for `future`, and runs the tasks meanwhile unless the other thread does. `None` after the shutdown.
+    fn block_on<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        let runtime = self.runtime.read().unwrap_or_else(PoisonError::into_inner);
+        Some(runtime.as_ref()?.block_on(future))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl RuntimeLoan {
+    /// Waits for `next`, from the end of one write to the beginning of the next one. If the write was fast, this thread
+    /// runs the runtime meanwhile. `None` if the runtime was shut down; `next` has not run then.
+    ///
+    /// `next` must end when the node has ended, because the shutdown waits for it.
+    pub(crate) fn between_writes<T>(&self, next: impl Future<Output = T>) -> Option<T> {
+        self.end_write();
+        let next = self.shared.block_on(next);
+        self.begin_write();
+        next
+    }
+
+    fn end_write(&self) {
+        let mut state = self.shared.state();
+        state.is_writing = false;
+        if !state.is_lent && self.shared.clock.now() < state.due {
+            state.is_lent = true;
+            self.shared.lent.notify_one();
+        }
+    }
+
+    fn begin_write(&self) {
+        let mut state = self.shared.state();
+        state.is_writing = true;
+        state.due = self.shared.clock.now() + self.timeout;
+        let was_asleep = std::mem::take(&mut state.is_asleep);
+        drop(state);
+        if was_asleep {
+            self.shared.changed.notify_one();
+        }
+    }
+}
+
+impl Drop for RuntimeLoan {
+    fn drop(&mut self) {
+        self.shared.state().is_lent = false;
+        self.shared.changed.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::thread;
+
+    use tokio::runtime::{Builder, Handle};
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(60);
+
+    /// Runs a node's thread, and calls `log_thread` on this one.
+    fn beside_a_node(timeout: Duration, log_thread: impl FnOnce(RuntimeLoan, &Handle)) {
+        let runtime = Builder::new_current_thread().enable_time().build().unwrap();
+        let handle = runtime.handle().clone();
+        let shared = SharedRuntime::new(runtime);
+        let (running, ended) = oneshot::channel::<()>();
+        thread::scope(|scope| {
+            scope.spawn(|| shared.run(ended, PATIENCE));
+            assert_tasks_run(&handle);
+            log_thread(shared.loan(timeout), &handle);
+            drop(running);
+        });
+        assert_eq!(shared.loan(timeout).between_writes(async {}), None);
+    }
+
+    /// Makes fast writes until this thread runs the tasks between them. Returns during a write.
+    fn write_until_lent(loan: &RuntimeLoan) {
+        let runner = || async {
+            tokio::spawn(async { thread::current().id() })
+                .await
+                .unwrap()
+        };
+        let this = Some(thread::current().id());
+        assert!((0..1_000_000).any(|_| loan.between_writes(runner()) == this));
+    }
+
+    /// Blocks this thread until another one has run a task.
+    fn assert_tasks_run(runtime: &Handle) {
+        let (sender, has_run) = mpsc::channel();
+        runtime.spawn(async move { sender.send(()) });
+        assert_eq!(has_run.recv_timeout(PATIENCE), Ok(()));
+    }
+
+    #[test]
+    fn tasks_run_during_each_write_that_hangs() {
+        beside_a_node(Duration::from_millis(1), |loan, runtime| {
+            for _ in 0..100 {
+                write_until_lent(&loan);
+                assert_tasks_run(runtime);
+            }
+        });
+    }
+
+    #[test]
+    fn tasks_run_when_the_first_write_after_a_rest_hangs() {
+        beside_a_node(Duration::from_millis(1), |loan, runtime| {
+            let rest = || async {
+                while matches!(
+                    *loan.shared.state(),
+                    State {
+                        is_lent: true,
+                        is_asleep: false,
+                        ..
+                    }
+                ) {
+                    thread::yield_now();
+                }
+                loan.shared.state().is_asleep
+            };
+            while loan.between_writes(rest()) == Some(false) {}
+            assert_tasks_run(runtime);
+        });
+    }
+
+    /// Timers and sockets are looked at in the same step of the runtime.
+    #[test]
+    fn timers_fire_between_writes_that_follow_each_other_at_once() {
+        beside_a_node(2 * PATIENCE, |loan, runtime| {
+            write_until_lent(&loan);
+            let never = std::future::pending::<()>();
+            let timer = async { tokio::time::timeout(Duration::from_millis(1), never).await };
+            let timer = runtime.spawn(timer);
+            let mut writes = (0..1_000_000).map(|_| write_until_lent(&loan));
+            assert!(writes.any(|()| timer.is_finished()));
+        });
+    }
+
+    #[test]
+    fn tasks_run_as_soon_as_the_log_thread_has_ended() {
+        beside_a_node(2 * PATIENCE, |loan, runtime| {
+            write_until_lent(&loan);
+            drop(loan);
+            assert_tasks_run(runtime);
+        });
+    }
+}

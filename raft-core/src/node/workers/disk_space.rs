@@ -1,0 +1,171 @@
+//! Watches the free space on the disk of the node, so that the node stops taking commands before writes fail.
+//!
+//! A thread measures the space once in a second and tells the event loop when the disk becomes full, or has room
+//! again. It has this task alone, because the disk may not answer. Without a reserve it sleeps. The log thread asks for
+//! further measurements, because it can fill the rest of a disk in less than a second.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+
+use super::completion::Completion;
+use super::threads::Threads;
+use crate::consensus::Write;
+use crate::entry::Entry;
+use crate::store::SnapshotStore;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The space is measured after this many bytes were written, too.
+const INTERVAL_BYTES: usize = 2 << 20;
+/// No commit takes less of a disk.
+const COMMIT_BYTES_MIN: usize = 4096;
+/// Until a store was measured, or if it cannot be.
+const UNKNOWN: u64 = u64::MAX;
+
+/// The last measurement. The thread ends when this is dropped.
+#[derive(Debug)]
+pub(crate) struct DiskSpace {
+    free_bytes: Arc<AtomicU64>,
+    /// Asks for a measurement, and may give a new reserve.
+    reserve: Sender<Option<u64>>,
+}
+
+/// Counts the bytes that the log thread writes, and asks for measurements. The thread does not end before this is dropped.
+#[derive(Debug)]
+pub(crate) struct WrittenBytes {
+    unmeasured: usize,
+    measure: Sender<Option<u64>>,
+}
+
+impl WrittenBytes {
+    /// Counts a batch that is durable.
+    pub(crate) fn add(&mut self, batch: &[Write]) {
+        let entries = batch.iter().flat_map(|write| write.append.iter());
+        self.unmeasured += COMMIT_BYTES_MIN + entries.map(Entry::record_bytes).sum::<usize>();
+        if self.unmeasured >= INTERVAL_BYTES {
+            self.unmeasured = 0;
+            // Fails if the thread has panicked, which it reports.
+            let _ = self.measure.send(None);
+        }
+    }
+}
+
+impl DiskSpace {
+    /// Starts the thread, unless the store does not know its space. A disk with less free space than
+    /// `reserve_bytes` counts as full.
+    pub(crate) fn watch(
+        store: Arc<dyn SnapshotStore>,
+        reserve_bytes: u64,
+        threads: &mut Threads,
+    ) -> io::Result<Option<Self>> {
+        if !matches!(store.free_bytes(), Ok(Some(_))) {
+            return Ok(None);
+        }
+        let free_bytes = Arc::new(AtomicU64::new(UNKNOWN));
+        let (reserve, changes) = channel();
+        let measured = Arc::clone(&free_bytes);
+        threads.start("disk", move |events| {
+            let (mut reserve_bytes, mut was_full) = (reserve_bytes, false);
+            loop {
+                if let Ok(Some(free)) = store.free_bytes() {
+                    // Without a reserve, nothing measures again.
+                    let shown = if reserve_bytes == 0 { UNKNOWN } else { free };
+                    measured.store(shown, Ordering::Relaxed);
+                    let is_full = is_full(free, reserve_bytes, was_full);
+                    if is_full != was_full {
+                        // If the event loop has ended, this thread ends as well.
+                        let _ = events.send(Completion::DiskSpaceChanged { is_full, free });
+                    }
+                    was_full = is_full;
+                }
+                match next_reserve(reserve_bytes, &changes) {
+                    Some(bytes) => reserve_bytes = bytes,
+                    None => return,
+                }
+            }
+        })?;
+        Ok(Some(Self {
+            free_bytes,
+            reserve,
+        }))
+    }
+
+    /// Changes the reserve, and lets the thread measure now.
+    pub(crate) fn set_reserve(&self, bytes: u64) {
+        // Fails if the thread has ended with the node.
+        let _ = self.reserve.send(Some(bytes));
+    }
+
+    /// A counter for the log thread.
+    pub(crate) fn written_bytes(&self) -> WrittenBytes {
+        WrittenBytes {
+            unmeasured: 0,
+            measure: self.reserve.clone(),
+        }
+    }
+
+    /// The free space at the last measurement, in bytes.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        let free = self.free_bytes.load(Ordering::Relaxed);
+        (free != UNKNOWN).then_some(free)
+    }
+}
+
+/// Waits until the next measurement, and returns the reserve for it. `None` if the node has stopped.
+fn next_reserve(current: u64, requests: &Receiver<Option<u64>>) -> Option<u64> {
+    let first = match current {
+        0 => requests.recv().ok()?,
+        _ => match requests.recv_timeout(INTERVAL) {
+            Err(RecvTimeoutError::Timeout) => None,
+            received => received.ok()?,
+        },
+    };
+    // One measurement serves all requests of the log thread.
+    let changed = first.or_else(|| requests.try_iter().flatten().next());
+    Some(changed.unwrap_or(current))
+}
+
+/// A full disk has room again when a quarter more than the reserve is free. Otherwise it would change its state
+/// with every write.
+fn is_full(free: u64, reserve: u64, was_full: bool) -> bool {
+    let limit = match was_full {
+        true => reserve.saturating_add(reserve / 4),
+        false => reserve,
+    };
+    free < limit
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_writes_are_measured_without_waiting_for_the_interval() {
+        use crate::entry::Proposal;
+        use crate::id::{ChainLink, Term};
+        use crate::time::ClusterTime;
+        let (measure, asked) = channel();
+        let mut written = WrittenBytes {
+            unmeasured: 0,
+            measure,
+        };
+        let command = Proposal::command(vec![0; INTERVAL_BYTES / 2]);
+        let entry = Entry::new(ChainLink::ORIGIN, Term::new(1), ClusterTime::ZERO, command);
+        let batch = [Write {
+            append: [entry].into(),
+            ..Write::default()
+        }];
+        (0..5).for_each(|_| written.add(&batch));
+        assert_eq!(asked.try_iter().count(), 2);
+    }
+
+    #[test]
+    fn a_full_disk_needs_some_more_room_to_count_as_usable() {
+        assert!(!is_full(100, 100, false));
+        assert!(is_full(99, 100, false));
+        assert!(is_full(124, 100, true));
+        assert!(!is_full(125, 100, true));
+    }
+}

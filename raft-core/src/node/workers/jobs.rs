@@ -1,0 +1,84 @@
+//! The jobs of the applier, and its reports.
+
+use bytes::Bytes;
+
+use crate::entry::{Entries, Entry};
+use crate::id::LogId;
+use crate::restoration::Restoration;
+use crate::snapshot::{SnapshotHeader, SnapshotMeta};
+use crate::state_machine::SnapshotView;
+use crate::time::ClusterTime;
+
+/// A job. Jobs are done in order.
+#[derive(Debug)]
+pub enum Job {
+    /// Apply entries.
+    Apply(Entries),
+    /// As `Apply`, for an entry that may end a restoration.
+    End(Entry),
+    /// Replace the machine's state by a snapshot.
+    Restore(SnapshotMeta),
+    /// Freeze the machine's state.
+    TakeSnapshot,
+}
+
+/// The completed work.
+#[derive(Debug, Default)]
+pub struct Progress {
+    /// Everything through this entry is applied; `None` if nothing was applied.
+    pub through: Option<LogId>,
+    /// The time of that entry.
+    pub time: ClusterTime,
+    /// The number of times that a snapshot has replaced the machine's state.
+    pub restored: usize,
+    /// The machine's responses, in the order of their indexes.
+    pub responses: Vec<(LogId, Bytes)>,
+    /// Views to be written out; `None` for a request before any entry was applied.
+    pub frozen: Vec<Option<Frozen>>,
+    /// Backups that have become the state.
+    pub replaced: Vec<Replaced>,
+    /// Whether the requested snapshot has to wait for the end of a restoration.
+    pub is_delayed: bool,
+}
+
+impl Job {
+    /// Makes the jobs that apply these entries. The end of a restoration is a job of its own.
+    pub fn apply(entries: Entries, mut give: impl FnMut(Self)) {
+        if !entries.iter().any(may_end_restoration) {
+            return give(Self::Apply(entries));
+        }
+        for part in
+            entries.chunk_by(|one, next| !may_end_restoration(one) && !may_end_restoration(next))
+        {
+            give(match part {
+                [end] if may_end_restoration(end) => Self::End(end.clone()),
+                entries => Self::Apply(entries.iter().cloned().collect()),
+            });
+        }
+    }
+
+    /// Whether the job may block, whatever the machine does.
+    pub(crate) fn may_block(&self) -> bool {
+        matches!(self, Self::Restore(_) | Self::End(_))
+    }
+}
+
+/// Whether the entry may need more than the machine.
+fn may_end_restoration(entry: &Entry) -> bool {
+    matches!(
+        entry.payload().as_restoration(),
+        Some(Restoration::End { .. })
+    )
+}
+
+/// A snapshot that is not written yet.
+pub type Frozen = (SnapshotHeader, SnapshotView);
+
+/// A backup has replaced the state.
+#[derive(Debug)]
+pub struct Replaced {
+    /// The snapshot that the backup has become.
+    pub meta: SnapshotMeta,
+    /// Whether this is also the snapshot that was requested meanwhile.
+    pub ends_delay: bool,
+}

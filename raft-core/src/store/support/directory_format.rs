@@ -1,0 +1,51 @@
+//! The format version of a data directory: the name of the empty file `raft-format-2` in it.
+//!
+//! The directory's lock looks at this name first, so files of a later build are never judged by this
+//! build's checksums, and never rebuilt. A name needs no checksum, and a crash cannot leave half of it. A
+//! directory without such a file is new, or has format 1 or 2, which this build reads. A build that stores
+//! anything else must make its own file durable first.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::Path;
+
+use crate::store::error::{StoreError, is_lack_of_space};
+
+const PREFIX: &str = "raft-format-";
+const VERSION: &str = "2";
+
+/// Rejects a directory whose format this build does not know. Writes nothing.
+pub(crate) fn check(directory: &Path) -> Result<(), StoreError> {
+    let place = directory.display().to_string();
+    let listed = match fs::read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        listed => listed.map_err(StoreError::io(&place, "list"))?,
+    };
+    for item in listed {
+        let name = item.map_err(StoreError::io(&place, "list"))?.file_name();
+        if let Some(found) = name.to_string_lossy().strip_prefix(PREFIX)
+            && found != VERSION
+        {
+            return Err(StoreError::Format {
+                place,
+                found: found.escape_debug().to_string(),
+                known: format!("1 and {VERSION}"),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Records this build's format in a locked directory. Needs no fsync, because a missing file means the same.
+///
+/// # Errors
+/// [`StoreError::Io`], but not for a full disk: a node must be able to start there.
+pub fn record_format(directory: &Path) -> Result<(), StoreError> {
+    let path = directory.join(format!("{PREFIX}{VERSION}"));
+    match File::create_new(&path) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists && !is_lack_of_space(&error) => {
+            Err(StoreError::io(path.display().to_string(), "create")(error))
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
+}

@@ -1,0 +1,12 @@
+//! Building blocks for stores on files and databases: directories, small records, write buffering, and the
+//! detection of lost writes. The contracts in the parent module do not depend on them.
+
+pub(super) mod directory;
+pub(crate) mod directory_format;
+mod open_file;
+pub mod records;
+pub(crate) mod reserve;
+pub(super) mod stored;
+pub(super) mod sync_counter;
+pub(super) mod watermark;
+pub(super) mod write_buffer;
