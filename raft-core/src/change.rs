@@ -38,19 +38,19 @@ enum Step {
 #[non_exhaustive]
 pub enum ChangeError {
     /// The change does nothing.
-    #[error("the change is empty: say whom to add, remove, promote or demote")]
+    #[error("the change is empty: name a node to add, remove, promote or demote")]
     Empty,
     /// The node does not belong to the group.
-    #[error("node {0} is no member: add it first, or name one of the members")]
+    #[error("node {0} is not a member: add it first, or name one of the members")]
     UnknownNode(NodeId),
     /// The node belongs to the group already.
     #[error("node {0} is a member already: promote it, or set its address")]
     AlreadyMember(NodeId),
     /// The group would have no voter left.
-    #[error("no voter would be left, so nothing could ever be decided: keep at least one")]
+    #[error("no voter would be left, so the group could never commit again: keep at least one")]
     NoVoters,
     /// An address is empty.
-    #[error("node {0} needs an address: say where it is reached")]
+    #[error("node {0} needs an address: specify where the other members reach it")]
     NoAddress(NodeId),
     /// An address is malformed, too long, or the address of a different member.
     #[error(transparent)]
@@ -69,20 +69,24 @@ pub enum ChangeError {
     },
     /// Another change is in progress.
     #[error(
-        "a change of membership is in progress, with {goal} as its goal: wait for it, or abort it"
+        "a membership change is in progress, with {goal} as its goal: wait for it, or abort it"
     )]
     InProgress {
         /// The goal of that change.
         goal: Goal,
     },
     /// There is no change to abort.
-    #[error("no change of membership is in progress, so there is nothing to abort")]
+    #[error("no membership change is in progress, so there is nothing to abort")]
     NothingToAbort,
     /// The group is in joint consensus, and the change can only be completed.
-    #[error("the group is in joint consensus, which can only be left forwards: wait for its end")]
+    #[error(
+        "the group is in joint consensus, which cannot be aborted: wait until the change is complete"
+    )]
     Joint,
     /// The membership is not the one that the caller expected.
-    #[error("the membership is that of entry {current}, not of {expected}: look at it again")]
+    #[error(
+        "the membership is that of entry {current}, not of {expected}: read it again and retry"
+    )]
     Changed {
         /// The entry of the membership that the caller expected.
         expected: LogId,

@@ -67,13 +67,13 @@ pub enum MembershipError {
     #[error("a membership needs at least one voter: name one")]
     NoVoters,
     /// A voter is missing from the list of members.
-    #[error("voter {0} is no member: give its address")]
+    #[error("voter {0} is not a member: give its address")]
     UnknownVoter(NodeId),
     /// A member has no address.
-    #[error("member {0} has an empty address: say where it is reached")]
+    #[error("member {0} has an empty address: specify where the other members reach it")]
     NoAddress(NodeId),
     /// A priority was set for a node that does not belong to the group.
-    #[error("node {0} is no member, so it can have no priority: name one of the members")]
+    #[error("node {0} is not a member, so it cannot have a priority: name one of the members")]
     UnknownMember(NodeId),
     /// The same node is listed twice.
     #[error("node {0} is listed twice: name it once")]

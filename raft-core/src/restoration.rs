@@ -149,18 +149,18 @@ fn take_u64(bytes: &[u8]) -> Option<(u64, &[u8])> {
 impl fmt::Debug for Restoration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Begin { size, .. } => write!(f, "restoration of {size} bytes begins"),
+            Self::Begin { size, .. } => write!(f, "restore of {size} bytes begins"),
             Self::Chunk {
                 begin,
                 offset,
                 data,
             } => write!(
                 f,
-                "{} bytes from {offset} on, of restoration {begin}",
+                "{} bytes from {offset} on, of restore {begin}",
                 data.len()
             ),
-            Self::End { begin, .. } => write!(f, "restoration {begin} ends"),
-            Self::Abort { begin } => write!(f, "restoration {begin} is given up"),
+            Self::End { begin, .. } => write!(f, "restore {begin} ends"),
+            Self::Abort { begin } => write!(f, "restore {begin} is aborted"),
         }
     }
 }

@@ -21,7 +21,7 @@ pub struct ByteSize(pub u64);
 
 /// A text that is no quantity of the expected kind.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is no {kind}: write a whole number and its unit, for example {example:?}")]
+#[error("{text:?} is not a {kind}: write a whole number and its unit, for example {example:?}")]
 pub struct UnitError {
     text: String,
     kind: &'static str,

@@ -326,7 +326,7 @@ pub enum Refusal {
 #[non_exhaustive]
 pub enum ChangeRefusal {
     /// This node does not lead.
-    #[error("this node does not lead; {}", hint(*.0))]
+    #[error("this node is not the leader; {}", hint(*.0))]
     NotLeader(Option<NodeId>),
     /// The last change, or the leader's own first entry, is not committed yet, or a transfer of leadership
     /// is in progress.
@@ -345,10 +345,10 @@ pub enum ChangeRefusal {
 #[non_exhaustive]
 pub enum TransferError {
     /// This node does not lead.
-    #[error("this node does not lead; {}", hint(*.0))]
+    #[error("this node is not the leader; {}", hint(*.0))]
     NotLeader(Option<NodeId>),
     /// The target does not belong to the group.
-    #[error("node {0} is no member of the group: name one of its voters")]
+    #[error("node {0} is not a member of the group: name one of its voters")]
     UnknownNode(NodeId),
     /// The target has no vote, so it cannot lead.
     #[error("node {0} has no vote, so it cannot lead: promote it first, or name a voter")]
@@ -356,27 +356,27 @@ pub enum TransferError {
     /// The incarnation of the target that has its vote is not recorded yet, or differs from the one that
     /// was heard.
     #[error(
-        "node {0} has no say yet, or lost it with its disk: wait until the membership tells its \
+        "node {0} does not count as a voter yet, or has lost its disk: wait until the membership records its \
          incarnation, or remove it and add it again"
     )]
     NotAdmitted(NodeId),
     /// The target leads already.
-    #[error("this node leads already")]
+    #[error("this node is already the leader")]
     IsLeader,
     /// There is no other voter.
-    #[error("there is no other voter to hand over to")]
+    #[error("there is no other voter to transfer leadership to")]
     NoOtherVoter,
     /// Another transfer is in progress.
-    #[error("leadership is being handed over to node {0} already: wait for the outcome")]
+    #[error("a leadership transfer to node {0} is already in progress: wait for the outcome")]
     InProgress(NodeId),
     /// The target did not take over within an election timeout. This node still leads.
-    #[error("node {0} did not take over in time; this node leads on")]
+    #[error("node {0} did not take over in time; this node remains the leader")]
     TargetNotReady(NodeId),
     /// Another node became the leader.
     #[error("node {0} became leader instead")]
     OtherLeader(NodeId),
     /// This node no longer leads, and no leader is known yet.
-    #[error("leadership was given up for node {0}, and no leader is known yet")]
+    #[error("this node stepped down in favour of node {0}, and no leader is known yet")]
     Unknown(NodeId),
 }
 
@@ -447,8 +447,8 @@ pub enum Fault {
     },
     /// The leader's previous entry has the term and index of this node's entry, but another checksum.
     #[error(
-        "entry {at} differs between this node ({ours:08x}) and its leader {leader} ({theirs:08x}): \
-         were the nodes started with different initial memberships, or with another cluster's data?"
+        "entry {at} differs between this node ({ours:08x}) and its leader {leader} ({theirs:08x}): were the nodes \
+         started with different initial memberships, or with a different cluster's data?"
     )]
     Divergence {
         /// The entry at which the logs should agree.
@@ -462,8 +462,8 @@ pub enum Fault {
     },
     /// An entry that is to be applied does not follow the last applied one.
     #[error(
-        "entry {next} is to be applied, and the state machine has applied everything through {applied}: \
-         applied now, its state would be another than that of other members; report this"
+        "entry {next} is out of order, because the state machine has applied everything through {applied}: \
+         applying it would make this replica diverge; report this bug"
     )]
     OutOfOrder {
         /// The entry.

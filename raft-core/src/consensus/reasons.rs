@@ -31,15 +31,20 @@ pub enum LeadershipReason {
 impl fmt::Display for LeadershipReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Started => f.write_str("none was known since this node started"),
+            Self::Started => f.write_str("no leader was known since this node started"),
             Self::LeaderSilent => f.write_str("the leader was not heard for an election timeout"),
-            Self::QuorumLost => f.write_str("this node led, and lost contact with a majority"),
-            Self::DiskStalled(time) => {
-                write!(f, "this node led, and its disk stood still for {time:.1?}")
+            Self::QuorumLost => {
+                f.write_str("this node was the leader and lost contact with a quorum")
             }
-            Self::HandedOver(to) => write!(f, "leadership was handed over to node {to}"),
-            Self::HigherTerm(from) => write!(f, "node {from} told of a higher term"),
-            Self::Removed => f.write_str("this node led, and has no vote any more"),
+            Self::DiskStalled(time) => {
+                write!(
+                    f,
+                    "this node was the leader and its disk stalled for {time:.1?}"
+                )
+            }
+            Self::HandedOver(to) => write!(f, "leadership was transferred to node {to}"),
+            Self::HigherTerm(from) => write!(f, "node {from} reported a higher term"),
+            Self::Removed => f.write_str("this node was the leader and is no longer a voter"),
             Self::Stopped => f.write_str("this node has stopped"),
         }
     }
@@ -85,33 +90,35 @@ impl fmt::Display for Obstacle {
         match self {
             Self::FoundersMissing(missing) => write!(
                 f,
-                "the group has not begun: every initial member has to be up once, and no answer came from {}",
+                "the group is not bootstrapped yet: the first election needs every initial member, and no answer \
+                 came from {}",
                 list(missing)
             ),
             Self::FoundsAlone => write!(
                 f,
                 "the stores are empty and the initial membership names this node alone: if the group is new, \
-                 found it (Node::found, or the `found` command of the program); if it existed, bring its data \
-                 back, for a new group would begin without them"
+                 bootstrap it (Node::found, or the program's `found` command); if it existed, bring its data back, \
+                 because a new group would start empty"
             ),
             Self::GroupExists { member } => write!(
                 f,
-                "the group exists (node {member} has data of it) and the stores of this node are new: it waits \
-                 for a leader, gets the data from it, and founds nothing"
+                "the group exists (node {member} has data of it) and the stores of this node are new: it does not \
+                 bootstrap a group, but waits for a leader and gets the data from it"
             ),
             Self::DamagedFounder => write!(
                 f,
-                "the stores of this node were damaged before it heard a leader, and may have held data of the \
-                 group: it waits for a member that has them, and votes in no founding. If no member has an \
-                 intact log, stop the nodes and join their logs (`raftctl recover DIRECTORY --from OTHER`). Only \
-                 if the group never held data, move the directory of this node aside and start it again"
+                "the stores of this node were found corrupt before it heard a leader, and may have held data of \
+                 the group: it waits for a member that has the data, and does not vote in a bootstrap election. If \
+                 no member has an intact log, stop the nodes and join their logs (`raftctl recover DIRECTORY \
+                 --from OTHER`). Only if the group never held data, move the directory of this node aside and \
+                 start it again"
             ),
             Self::MajorityReplaced(replaced) => write!(
                 f,
-                "the stores of {} are new, and the other voters are no majority: the group decides \
-                 nothing. Bring the old disks back if they exist. If they are lost for ever, recover the group \
-                 from the node with the longest log (raft_core::recover, or the `recover` command of the \
-                 program). If their logs were corrupt, add their directories with --from",
+                "the stores of {} are new, and the remaining voters do not form a quorum, so the group cannot \
+                 commit. Bring the old disks back if they exist. If they are permanently lost, recover the group \
+                 from the node with the longest log (raft_core::recover, or the program's `recover` command). If \
+                 their logs were corrupt, add their directories with --from",
                 list(replaced)
             ),
         }

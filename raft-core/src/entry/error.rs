@@ -8,7 +8,7 @@ use crate::id::LogId;
 #[non_exhaustive]
 pub enum RecordError {
     /// The record is shorter than its header says.
-    #[error("record is cut short: {have} bytes of {need}")]
+    #[error("record is truncated: {have} bytes of {need}")]
     Short {
         /// The bytes that are there.
         have: usize,
@@ -16,7 +16,7 @@ pub enum RecordError {
         need: usize,
     },
     /// The header does not match its checksum.
-    #[error("record header is damaged: checksum {found:08x}, expected {expected:08x}")]
+    #[error("record header is corrupt: checksum {found:08x}, expected {expected:08x}")]
     Header {
         /// Computed from the bytes.
         found: u32,
@@ -24,7 +24,7 @@ pub enum RecordError {
         expected: u32,
     },
     /// The payload does not match its checksum.
-    #[error("payload of entry {id} is damaged: checksum {found:08x}, expected {expected:08x}")]
+    #[error("payload of entry {id} is corrupt: checksum {found:08x}, expected {expected:08x}")]
     Payload {
         /// The entry, by its intact header.
         id: LogId,
@@ -46,7 +46,7 @@ pub enum RecordError {
         kind: u8,
     },
     /// The payload is intact, but no valid membership.
-    #[error("entry {id} holds no valid membership: {source}")]
+    #[error("entry {id} holds an invalid membership: {source}")]
     Membership {
         /// The entry.
         id: LogId,
@@ -54,7 +54,7 @@ pub enum RecordError {
         source: CodecError,
     },
     /// The payload is intact, but no valid part of a restoration.
-    #[error("entry {id} holds no part of a restoration that this build knows")]
+    #[error("entry {id} holds a restore record that this build does not know")]
     Restoration {
         /// The entry.
         id: LogId,

@@ -72,7 +72,7 @@ impl Handle {
     ) -> Result<MutexGuard<'_, Disk>, StoreError> {
         let disk = self.read()?;
         if disk.broken {
-            let source = io::Error::other("the device broke down");
+            let source = io::Error::other("the device failed");
             return Err(StoreError::io(PLACE, operation)(source));
         }
         Ok(disk)

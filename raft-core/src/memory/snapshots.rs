@@ -164,7 +164,7 @@ impl SnapshotSink for MemoryReceiver {
         if !all.is_all_of(&meta) {
             return Err(StoreError::Misuse {
                 place: PLACE.to_owned(),
-                detail: format!("{meta} is not all there"),
+                detail: format!("{meta} is incomplete"),
             });
         }
         let mut disk = self.handle.write("finish a snapshot")?;
@@ -179,5 +179,5 @@ impl SnapshotSink for MemoryReceiver {
 }
 
 fn taken_over() -> io::Error {
-    io::Error::other("another attempt has taken its place")
+    io::Error::other("a later attempt has replaced it")
 }

@@ -131,7 +131,7 @@ fn copy_log(
     while last < end {
         let entries = reader.read(last.next()..end.next(), BATCH_BYTES)?;
         let Some(newest) = entries.last().map(Entry::index) else {
-            let detail = "it is not there";
+            let detail = "it is missing";
             let what = format!("entry {}", last.next());
             return Err(StoreError::damaged("log", what, &detail).into());
         };
@@ -181,7 +181,7 @@ fn go_on(
 fn link_at(reader: &mut dyn LogReader, at: LogIndex) -> Result<ChainLink, StoreError> {
     let entries = reader.read(at..at.next(), 1)?;
     let entry = entries.first().map(Entry::link);
-    entry.ok_or_else(|| StoreError::damaged("log", format!("entry {at}"), &"it is not there"))
+    entry.ok_or_else(|| StoreError::damaged("log", format!("entry {at}"), &"it is missing"))
 }
 
 /// The size of the pieces in which a snapshot is read.

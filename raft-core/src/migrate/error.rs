@@ -38,7 +38,8 @@ pub enum MigrateError {
     },
     /// The copy that was read back differs from the source.
     #[error(
-        "the copy differs from the source at {what}, though it was just written: mistrust the target's disk; the source has lost nothing"
+        "the copy differs from the source at {what}, though it was just written: check the target's disk; the \
+         source has lost nothing"
     )]
     Differs {
         /// The place where they differ.

@@ -99,8 +99,8 @@ pub struct BackupMeta {
 /// The backup belongs to another cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the backup is of cluster {backup}, and this node is of cluster {here}: give it a backup of its own \
-     cluster or, if it is to have the state of another one, BackupMeta::for_any_cluster"
+    "the backup is of cluster {backup}, and this node is of cluster {here}: use a backup of this cluster or, to \
+     restore a different cluster's state, use BackupMeta::for_any_cluster"
 )]
 pub struct ForeignBackup {
     /// The cluster that the backup belongs to.

@@ -53,7 +53,7 @@ pub enum StopReason {
         message: String,
     },
     /// The runtime that the builder was given ended before the node did.
-    #[error("the node stopped because the runtime it ran on is gone")]
+    #[error("the node stopped because its runtime was shut down")]
     RuntimeGone,
 }
 
@@ -62,12 +62,12 @@ pub enum StopReason {
 #[non_exhaustive]
 pub enum FoundError {
     /// The group exists already.
-    #[error("the group exists already: there is nothing to found")]
+    #[error("the group exists already: there is nothing to bootstrap")]
     Exists,
     /// The initial membership has other voters too.
     #[error(
-        "this node is not the only initial voter ({membership}): the group begins by itself when all of them \
-         are up"
+        "this node is not the only initial voter ({membership}): the group bootstraps automatically when all of \
+         them are running"
     )]
     NotAlone {
         /// The membership in force.
@@ -92,19 +92,19 @@ pub enum Outcome {
 #[non_exhaustive]
 pub enum ProposeError {
     /// Another node leads, or none does. Propose the command there, or here again later.
-    #[error("this node does not lead{}", hint(.leader))]
+    #[error("this node is not the leader{}", hint(.leader))]
     NotLeader {
         /// The node that may lead.
         leader: Option<NodeId>,
     },
     /// Leadership is being transferred to another node. Propose the command there, or here a little later.
-    #[error("leadership is being handed over to node {to}")]
+    #[error("leadership is being transferred to node {to}")]
     Transferring {
         /// The target of the transfer.
         to: NodeId,
     },
     /// Too many proposals are waiting. Propose the command again later.
-    #[error("the node is overloaded: too many proposals wait; propose again a little later")]
+    #[error("the node is overloaded: too many proposals are waiting; retry with backoff")]
     Overloaded,
     /// The running voters that have space on their disks do not form a quorum. Propose the command again later.
     #[error(
@@ -154,8 +154,8 @@ pub enum ProposeError {
     /// The node is not in the term that
     /// [`ProposeOptions::expected_term`](super::ProposeOptions::expected_term) requires.
     #[error(
-        "the command was to be proposed in term {expected}, and it is term {current}: look again at \
-         what it was decided by"
+        "the command was to be proposed in term {expected}, and it is term {current}: read the state again before \
+         you retry"
     )]
     TermChanged {
         /// The required term.
@@ -170,7 +170,7 @@ pub enum ProposeError {
         appended: LogId,
     },
     /// The command was forwarded to the leader, which did not answer.
-    #[error("the command was sent to the leader, and no answer came: it may be applied or not")]
+    #[error("the command was sent to the leader, and no answer came: it may or may not be applied")]
     ForwardLost,
     /// The command may have been applied, but its response is not available here: a snapshot contained it,
     /// or the leader's answer came too late.
@@ -200,20 +200,20 @@ pub enum ProposeError {
 #[non_exhaustive]
 pub enum RestoreError {
     /// Another node leads, or none does. Restore the backup there, or here again later.
-    #[error("this node does not lead{}", hint(.leader))]
+    #[error("this node is not the leader{}", hint(.leader))]
     NotLeader {
         /// The node that may lead.
         leader: Option<NodeId>,
     },
     /// Leadership is being transferred. Restore the backup on the new leader, or here if the transfer
     /// fails.
-    #[error("leadership is being handed over to node {to}")]
+    #[error("leadership is being transferred to node {to}")]
     Transferring {
         /// The target of the transfer.
         to: NodeId,
     },
     /// Another backup is being restored.
-    #[error("this node restores another backup at the moment: wait until that has ended")]
+    #[error("a different restore is in progress on this node: wait until it has ended")]
     InProgress,
     /// The backup belongs to another cluster.
     #[error(transparent)]
@@ -226,7 +226,7 @@ pub enum RestoreError {
     Data(String),
     /// The state machine could not restore the backup, according to its
     /// [check](crate::state_machine::StateMachine::restore_check).
-    #[error("the state machine cannot restore the backup: {0}; the state stays what it was")]
+    #[error("the state machine cannot restore the backup: {0}; the state is unchanged")]
     Unreadable(String),
     /// Leadership was lost.
     #[error("leadership was lost before the backup {}", ended(.end))]
@@ -241,13 +241,13 @@ pub enum RestoreError {
         end: Option<LogId>,
     },
     /// The log does not hold the whole backup in order and in one term.
-    #[error("the backup did not get into the log as a whole: {0}")]
+    #[error("the backup was not completely written to the log: {0}")]
     Incomplete(String),
     /// The caller has dropped the future.
-    #[error("the caller waits no more")]
+    #[error("the caller cancelled the restore")]
     Cancelled,
     /// The node refused an entry of the restoration.
-    #[error("the log does not take the backup: {0}")]
+    #[error("the node rejected the backup's entries: {0}")]
     Refused(ProposeError),
     /// The node has stopped.
     #[error("{reason}")]
@@ -270,7 +270,7 @@ pub enum ReadError {
         leader: Option<NodeId>,
     },
     /// Too many reads are waiting.
-    #[error("the node is overloaded: too many reads wait; read again a little later")]
+    #[error("the node is overloaded: too many reads are waiting; retry with backoff")]
     Overloaded,
     /// The leader did not confirm the read in time.
     #[error("the read was not confirmed in time")]
@@ -284,7 +284,7 @@ pub enum ReadError {
         behind: Option<Duration>,
     },
     /// A bounded read must permit an age above zero.
-    #[error("a bounded read needs a lag of more than zero: for none, ask for a linearizable one")]
+    #[error("a bounded read needs a lag of more than zero: for no lag, use a linearizable read")]
     ZeroLag,
     /// The node has stopped, or did so meanwhile.
     #[error("{0}")]
@@ -301,14 +301,15 @@ pub enum ChangeMembershipError {
     /// The change has begun with this entry, and then the leadership was lost. This node did not see its end
     /// within ten election timeouts. If the entry is committed, the next leader continues the change: look at the membership there.
     #[error(
-        "leadership was lost after the change had begun with entry {begun}; the next leader goes on with it if that commits"
+        "leadership was lost after the change had begun with entry {begun}; the next leader continues the change \
+         if that entry commits"
     )]
     LeadershipLost {
         /// The first entry of the change.
         begun: LogId,
     },
     /// The change was aborted: by a different call, by the removal of a dead node, or at its deadline. Nodes that had joined already are learners.
-    #[error("the change was given up; the membership is that of entry {at}")]
+    #[error("the change was aborted; the membership is that of entry {at}")]
     Aborted {
         /// The entry of the membership in force.
         at: LogId,
@@ -339,7 +340,7 @@ pub enum SnapshotError {
     NothingApplied,
     /// A backup is being restored, and no snapshot may end in the middle of that. The duration depends on
     /// the group.
-    #[error("a backup is taking the place of the state: ask again when that has ended")]
+    #[error("a backup is being restored: retry when the restore has ended")]
     Restoring,
     /// The snapshot could not be written. The node continues, and the log still holds everything.
     #[error("the snapshot could not be written: {0}")]
@@ -380,8 +381,8 @@ pub enum StartError {
     },
     /// The stores hold data, but the record of their owner is missing.
     #[error(
-        "the stores hold data ({what}) but not whose it is: the identity record is lost; keep them \
-         for inspection and bring the node back with empty stores as a new member"
+        "the stores hold data ({what}) but no identity record, so their owner is unknown; keep them for \
+         inspection and bring the node back with empty stores as a new member"
     )]
     NoIdentity {
         /// The data that was found.
@@ -392,8 +393,8 @@ pub enum StartError {
     Store(#[from] StoreError),
     /// The stored parts do not fit together.
     #[error(
-        "the stores are damaged: {0}; keep the directory for inspection, and do not start the node on \
-         it: bring the node back with an intact copy, or as a new member with an empty directory"
+        "the stores are corrupt: {0}; keep the directory for inspection, and do not start the node on it: bring \
+         the node back with an intact copy, or as a new member with an empty directory"
     )]
     Damaged(#[from] RecoveryError),
     /// The state machine has applied an entry that is not in the log.
@@ -411,13 +412,13 @@ pub enum StartError {
     #[error(transparent)]
     ForeignState(#[from] ForeignBackup),
     /// The initial state cannot be read, or differs from its description.
-    #[error("the initial state cannot be used: {0}; make another backup, or begin without it")]
+    #[error("the initial state cannot be used: {0}; make a new backup, or start without it")]
     InitialState(String),
     /// The state machine could not restore the initial state, according to its
     /// [check](crate::state_machine::StateMachine::restore_check).
     #[error(
-        "the state machine cannot restore the initial state: {0}; the stores are as empty as before: start \
-         with a backup that this kind of machine has written, or without it"
+        "the state machine cannot restore the initial state: {0}; the stores are still empty: start with a backup \
+         that this kind of machine has written, or without it"
     )]
     UnreadableState(String),
     /// The state machine could not load its snapshot.
@@ -560,7 +561,7 @@ impl RestoreError {
 
 fn hint(leader: &Option<NodeId>) -> String {
     match leader {
-        Some(leader) => format!("; node {leader} may"),
+        Some(leader) => format!("; try node {leader}"),
         None => "; no leader is known".into(),
     }
 }
@@ -575,7 +576,7 @@ fn known(behind: &Option<Duration>) -> String {
 fn knows(known: &Option<u16>) -> String {
     match known {
         Some(known) => format!("knows commands through version {known}"),
-        None => "has not said which it knows since the leader was elected".into(),
+        None => "has not reported its command version since the leader was elected".into(),
     }
 }
 
@@ -589,7 +590,7 @@ fn progress(appended: &Option<LogId>) -> String {
 fn ended(end: &Option<LogId>) -> String {
     match end {
         Some(end) => format!("was applied; entry {end} may still make it the state"),
-        None => "was all in the log; the state is what it was".into(),
+        None => "was completely in the log; the state is unchanged".into(),
     }
 }
 

@@ -17,17 +17,17 @@ pub enum RecoverError {
     Empty,
     /// The stores hold data, but the record of their owner is missing.
     #[error(
-        "the stores hold data but not whose it is: the identity record is lost, use another survivor"
+        "the stores hold data but no identity record, so their owner is unknown: use a different survivor"
     )]
     NoIdentity,
     /// No membership was ever stored: the node had not joined the group yet.
     #[error(
-        "the stores hold no membership: node {0} had not joined the group, use another survivor"
+        "the stores hold no membership: node {0} had not joined the group; use a different survivor"
     )]
     NoMembership(NodeId),
     /// The new membership does not contain the node that would carry it on.
     #[error(
-        "node {node} is no voter of the new membership ({membership}): its data would be lost, name it as a voter"
+        "node {node} is not a voter of the new membership ({membership}): its data would be lost, name it as a voter"
     )]
     NotAVoter {
         /// The owner of the stores.
@@ -37,19 +37,20 @@ pub enum RecoverError {
     },
     /// The members that keep their data can decide by themselves.
     #[error(
-        "the group is not lost if nodes {kept} have their data, for they are a majority: start them \
-         together; if a disk of theirs is gone or was replaced, say which"
+        "the group is not lost if nodes {kept} have their data, because they are a majority: start them together; \
+         if one of their disks is lost or was replaced, name that node"
     )]
     NotLost {
         /// Those members, with their addresses.
         kept: String,
     },
     /// The new membership has the goal of another change.
-    #[error("the new membership ({0}) is half of a change: name the members that are to be")]
+    #[error("the new membership ({0}) is part of an unfinished change: name the final members")]
     Unsettled(String),
     /// The stores have changed since the plan was made, or it was made on other stores.
     #[error(
-        "the plan is for other stores or has been overtaken: it was made on {planned}, there is {found}; make a new plan"
+        "the plan is for different stores or is out of date: it was made on {planned}, and the stores now have \
+         {found}; make a new plan"
     )]
     Overtaken {
         /// The last entry that the plan found.
@@ -76,7 +77,7 @@ pub enum RecoverError {
         found: Box<Identity>,
     },
     /// The node is to join with empty stores, but has data.
-    #[error("node {0} has data of the group: let it follow the plan with them")]
+    #[error("node {0} has data of the group: let it follow the plan with that data")]
     NotEmpty(NodeId),
     /// The node is to follow another one, but has more entries than that one.
     #[error(
@@ -108,7 +109,7 @@ pub enum RecoverError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The stored parts do not fit together.
-    #[error("the stores are damaged: {0}; use another survivor")]
+    #[error("the stores are corrupt: {0}; use a different survivor")]
     Damaged(#[from] RecoveryError),
     /// The new membership is too large to be stored.
     #[error(transparent)]

@@ -19,7 +19,7 @@ impl fmt::Display for RecoveryPlan {
         writeln!(f, "  recovery epoch   {}", self.epoch)?;
         writeln!(
             f,
-            "  the group decides again when every voter named here is up: name only those that you start"
+            "  the group commits again when every voter named here is up: name only those that you start"
         )?;
         self.write_warnings(f)?;
         self.write_losses(f)
@@ -52,7 +52,7 @@ impl RecoveryPlan {
         for (lost, address) in &self.lost {
             let whose = match self.membership.contains(*lost) {
                 true => "the disk that it had",
-                false => "the recovered group refuses it with the data it has",
+                false => "the recovered group rejects it with the data it has",
             };
             writeln!(f, "  {lost} ({address}): {whose}")?;
         }

@@ -65,7 +65,7 @@ pub enum SessionError {
     #[error(transparent)]
     InvalidLimits(#[from] InvalidLimits),
     /// The answer does not come from a machine in [`super::Sessions`].
-    #[error("the answer is no session's: wrap the group's state machine in Sessions")]
+    #[error("the response is not a session reply: wrap the group's state machine in Sessions")]
     NoSessions,
 }
 

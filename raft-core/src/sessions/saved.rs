@@ -226,10 +226,10 @@ fn read_table(from: &mut dyn Read) -> Result<(Table, u64), StateMachineError> {
             .take(u64::from(length))
             .read_to_end(&mut record)?;
         if read as u64 != u64::from(length) {
-            return Err(damaged("the session table is cut short"));
+            return Err(damaged("the session table is truncated"));
         }
         let decoded = decode(&record.into());
-        let (id, session) = decoded.ok_or_else(|| damaged("the session table is damaged"))?;
+        let (id, session) = decoded.ok_or_else(|| damaged("the session table is corrupt"))?;
         if !table.insert_saved(id, session) {
             let text = format!("the session table has session {id}, or its token, twice");
             return Err(damaged(&text));
@@ -271,7 +271,7 @@ pub(super) fn from_records(records: Vec<SessionRecord>) -> Result<Table, StateMa
     let mut table = Table::default();
     for SessionRecord { session, state } in records {
         let Some(state) = state else { continue };
-        let bad = || damaged(&format!("the record of session {session} is damaged"));
+        let bad = || damaged(&format!("the record of session {session} is corrupt"));
         let (bytes, sum) = state.split_last_chunk::<4>().ok_or_else(bad)?;
         if crc32c::crc32c(bytes) != u32::from_le_bytes(*sum) {
             return Err(bad());

@@ -21,7 +21,9 @@ pub enum StoreError {
     },
     /// Stored data has changed, or the disk cannot read it. Never used for data that was not stored.
     #[error(
-        "{place}: damaged at {what}: {detail}; keep the directory for inspection, and do not start the node on it: bring the node back with an intact copy, by the store's `rebuild`, or as a new member with an empty directory. If no member has an intact copy, `raftctl recover --from` joins the intact parts"
+        "{place}: corrupt at {what}: {detail}; keep the directory for inspection, and do not start the node on \
+         it: bring the node back with an intact copy, by the store's `rebuild`, or as a new member with an empty \
+         directory. If no member has an intact copy, `raftctl recover --from` joins the intact parts"
     )]
     Damaged {
         /// The file or directory.
@@ -48,7 +50,7 @@ pub enum StoreError {
         detail: String,
     },
     /// Another process, or another store of this process, has it open.
-    #[error("{place} is in use by another process: stop it, or choose another directory")]
+    #[error("{place} is in use by another process: stop it, or choose a different directory")]
     InUse {
         /// The file or directory.
         place: String,
@@ -64,10 +66,10 @@ pub enum StoreError {
     /// The node stopped to protect this data, and no operator has decided yet what to do with it.
     #[error(
         "the node had stopped to protect its data, and does not start by itself: {reason}. Compare it with the \
-         other members. If these data are the ones to keep, recover the group from them (raft_core::recover, or \
-         the `recover` command of the program). If the other members are right, move this directory aside and \
-         start the node on an empty one. If nothing is wrong any more, let it start again as it is (ProtectiveStop::settle, or \
-         `recover --resume`)"
+         other members. If this node's data is the data to keep, recover the group from it (raft_core::recover, or \
+         the program's `recover` command). If the other members are right, move this directory aside and start the \
+         node on an empty one. If nothing is wrong any more, let it start again as it is (ProtectiveStop::settle, \
+         or `recover --resume`)"
     )]
     Protected {
         /// The reason of the stop.
@@ -75,7 +77,8 @@ pub enum StoreError {
     },
     /// The stores hold an unfinished copy of other stores.
     #[error(
-        "the stores hold an unfinished copy of {from}: repeat the migration, it goes on where it was; or remove this copy and start the node there"
+        "the stores hold an unfinished copy of {from}: repeat the migration, which resumes where it stopped; or \
+         remove this copy and start the node there"
     )]
     Unfinished {
         /// The stores that were being copied.
@@ -83,9 +86,9 @@ pub enum StoreError {
     },
     /// The stores in this directory were damaged again and again.
     #[error(
-        "{place}: damage was found {times} times already, so the disk keeps failing: replace it, and \
-         bring the node back with an empty directory; the directories damaged-1 to damaged-{times} hold \
-         what was there, so keep the old disk until the node has caught up"
+        "{place}: corruption was found {times} times already, so the disk keeps failing: replace it, and bring \
+         the node back with an empty directory; the directories damaged-1 to damaged-{times} hold the former data, \
+         so keep the old disk until the node has caught up"
     )]
     KeepsFailing {
         /// The directory.

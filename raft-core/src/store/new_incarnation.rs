@@ -33,7 +33,8 @@ pub fn begin_new_incarnation(
     let Some(identity) = Identity::load(stable)? else {
         return Err(StoreError::Misuse {
             place: "stable store".to_owned(),
-            detail: "the stores belong to no node yet, so no incarnation of it can end".to_owned(),
+            detail: "the stores do not belong to a node yet, so there is no incarnation to end"
+                .to_owned(),
         });
     };
     let before = FormerIncarnations::load(stable)?;

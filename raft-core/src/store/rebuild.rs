@@ -216,7 +216,7 @@ impl<'a> Rebuild<'a> {
         let damaged =
             |detail: &dyn ToString| StoreError::damaged(&place, "the marker", &detail.to_string());
         let Some((checked, expected)) = bytes.split_last_chunk() else {
-            return Err(damaged(&"it is cut short"));
+            return Err(damaged(&"it is truncated"));
         };
         let (found, expected) = (crc32c::crc32c(checked), u32::from_le_bytes(*expected));
         let Some(encoded) = checked.strip_prefix(MAGIC).filter(|_| found == expected) else {
@@ -276,7 +276,7 @@ fn former_incarnations(
     // Only damage is a reason to continue without the records. Any other error may be mended.
     let records = match records {
         Err(error) if error.is_damage() => {
-            tracing::warn!(%error, "whose the damaged stores are cannot be read");
+            tracing::warn!(%error, "failed to read the identity in the corrupt stores");
             StableRecords::new()
         }
         read => read?,

@@ -72,7 +72,7 @@ pub trait StableRecord: Serialize + DeserializeOwned {
         let name = Self::KEY.name();
         let damaged = |detail: &dyn ToString| StoreError::damaged(PLACE, name, &detail.to_string());
         let Some((checked, expected)) = record.split_last_chunk() else {
-            return Err(damaged(&"the record is cut short"));
+            return Err(damaged(&"the record is truncated"));
         };
         let (found, expected) = (crc32c::crc32c(checked), u32::from_le_bytes(*expected));
         if found != expected {
@@ -81,10 +81,12 @@ pub trait StableRecord: Serialize + DeserializeOwned {
         }
         let Some(([version, kind, zero @ ..], value)) = checked.split_first_chunk::<PREFIX_BYTES>()
         else {
-            return Err(damaged(&"the record is cut short"));
+            return Err(damaged(&"the record is truncated"));
         };
         if *kind != tag(Self::KEY) {
-            return Err(damaged(&format!("another record, {kind}, is stored here")));
+            return Err(damaged(&format!(
+                "a different record, {kind}, is stored here"
+            )));
         }
         if (Self::KEY, *version, *zero) == (StableKey::FormerIncarnations, 1, [0; 2]) {
             let stores_were_empty = &[0];

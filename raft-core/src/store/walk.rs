@@ -21,7 +21,7 @@ pub(crate) fn for_each_entry<E: From<StoreError>>(
         let entries = reader.read(range.clone(), SCAN_BYTES)?;
         if entries.is_empty() {
             let what = format!("entry {}", range.start);
-            return Err(StoreError::damaged(LOG, what, &"it is not there").into());
+            return Err(StoreError::damaged(LOG, what, &"it is missing").into());
         }
         for entry in entries {
             range.start = range.start.next();

@@ -154,7 +154,7 @@ impl IncomingSnapshot {
     /// As [`Self::finish`], but without telling the node.
     pub(crate) fn complete(mut self) -> io::Result<SnapshotMeta> {
         let Some(sink) = self.sink.take() else {
-            return Err(invalid("it was given up".into()));
+            return Err(invalid("it was aborted".into()));
         };
         if !self.kept.is_all_of(&self.expected) {
             // It is not known which part is wrong.
@@ -171,7 +171,7 @@ impl IncomingSnapshot {
 impl Write for IncomingSnapshot {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Some(sink) = &mut self.sink else {
-            return Err(invalid("it was given up".into()));
+            return Err(invalid("it was aborted".into()));
         };
         if self.kept.size + bytes.len() as u64 > self.expected.size {
             let announced = self.expected.size;

@@ -111,7 +111,7 @@ pub enum FrameError {
         found: u8,
     },
     /// The address in a hello is cut off, or is no text.
-    #[error("the address in a hello is cut off, or no text")]
+    #[error("the address in a hello is truncated, or is not UTF-8")]
     Address,
     /// A part of the frame is larger than allowed. No memory was allocated for it.
     #[error("the {part} of a frame has {bytes} bytes, the limit is {bytes_max}")]
@@ -124,7 +124,7 @@ pub enum FrameError {
         bytes_max: u64,
     },
     /// The header or the control part has changed on the way.
-    #[error("frame is damaged: checksum {found:08x}, expected {expected:08x}")]
+    #[error("frame is corrupt: checksum {found:08x}, expected {expected:08x}")]
     Damaged {
         /// Computed from the bytes.
         found: u32,

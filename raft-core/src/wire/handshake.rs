@@ -166,7 +166,10 @@ impl Hello {
     pub fn answer(&self, local: Identity) -> Result<Self, Refusal> {
         self.check(local)?;
         if self.from.node == local.node {
-            let text = format!("the caller says that it is node {}, as I am", local.node);
+            let text = format!(
+                "the dialer claims to be node {}, which is this node's id",
+                local.node
+            );
             return Err(Refusal::new(RefusalReason::SameNode, &text));
         }
         Ok(Self::new(local, self.from.node, self.lane))
@@ -184,7 +187,7 @@ impl Hello {
             return Err(Refusal::new(RefusalReason::WrongNode, &text));
         }
         if answer.lane != self.lane {
-            let text = "the answer is for another lane";
+            let text = "the answer is for a different lane";
             return Err(Refusal::new(RefusalReason::Malformed, text));
         }
         Ok(self.protocol_max.min(answer.protocol_max))

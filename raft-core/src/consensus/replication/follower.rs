@@ -62,7 +62,7 @@ impl Raft {
             return;
         }
         if !meta.is_possible_in(term) {
-            let claim = "to send a snapshot of what no leader can have committed yet";
+            let claim = "to send a snapshot of entries that no leader can have committed yet";
             let invalid_message = InvalidMessage::Impossible { from, claim };
             return self.state.drop_invalid(invalid_message, out);
         }

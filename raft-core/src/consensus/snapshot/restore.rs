@@ -105,7 +105,7 @@ impl Gathering {
         };
         if open.gathered.size != offset {
             self.open = None;
-            return Gathered::Incomplete("a piece of the backup is missing before this one");
+            return Gathered::Incomplete("a chunk of the backup is missing before this one");
         }
         open.gathered.add(data);
         Gathered::Part
@@ -116,7 +116,9 @@ impl Gathering {
             return Gathered::Incomplete(OVER);
         };
         if open.gathered != open.expected {
-            return Gathered::Incomplete("the pieces are not the backup that was announced");
+            return Gathered::Incomplete(
+                "the chunks do not match the size and checksum of the backup",
+            );
         }
         Gathered::Whole(Backup {
             begin: open.begin,
@@ -135,7 +137,7 @@ impl Backup {
     }
 }
 
-const OVER: &str = "the restoration is over: it was given up, or another leader was elected";
+const OVER: &str = "the restore is over: it was aborted, or a different leader was elected";
 
 #[cfg(test)]
 mod tests {

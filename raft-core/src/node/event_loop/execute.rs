@@ -225,7 +225,7 @@ impl EventLoop {
             self.counters.leader_changes += u64::from(!is_known);
             tracing::info!(%node, %leader, term, %reason, "the group has a leader");
         } else if before.role == RoleName::Leader && gives_up {
-            tracing::warn!(%node, term, %reason, "this node gives up its leadership");
+            tracing::warn!(%node, term, %reason, "this node steps down as leader");
         } else {
             tracing::debug!(%node, role, term, %reason, "no leader yet");
         }
@@ -252,9 +252,9 @@ impl EventLoop {
             %node,
             own = %self.shared.identity.incarnation,
             voting = %by,
-            "another incarnation of this node has its vote, so this one abstains and counts for nothing. If an \
-             old disk was put back, move its directory aside and start the node on an empty one; otherwise remove it from the group \
-             and add it again (MembershipChange::remove, then add_voter)"
+            "another incarnation of this node has its vote, so this one abstains and does not count towards a \
+             quorum. If an old disk was put back, move its directory aside and start the node on an empty one; \
+             otherwise remove it from the group and add it again (MembershipChange::remove, then add_voter)"
         );
         self.publish(NodeEvent::IncarnationSuperseded { by });
     }
@@ -263,8 +263,9 @@ impl EventLoop {
         tracing::warn!(
             node = %self.shared.identity.node,
             %at,
-            "this node does not belong to the group any more, and is quiet from now on. If it was removed, stop it \
-             and keep its data until the group is healthy; to take it back, add it to the group (MembershipChange::add_voter)"
+            "this node is no longer a member of the group, and campaigns only rarely from now on. If it was \
+             removed, stop it and keep its data until the group is healthy; to take it back, add it to the group \
+             (MembershipChange::add_voter)"
         );
         self.publish(NodeEvent::Removed { at });
     }
@@ -274,8 +275,8 @@ impl EventLoop {
             node = %self.shared.identity.node,
             own = %self.shared.identity.incarnation,
             reason,
-            "this node's stores were damaged and have been rebuilt: it gets what it lost from the leader, \
-             abstains meanwhile, and is a voter again without an operator"
+            "this node's stores were corrupt and have been rebuilt: it gets the lost data from the leader, \
+             abstains meanwhile, and becomes a voter again automatically"
         );
         self.publish(NodeEvent::Rebuilding { reason });
     }
@@ -289,8 +290,8 @@ impl EventLoop {
         tracing::error!(
             %acknowledged,
             %last,
-            "this node's disk has lost entries that it had acknowledged: an old copy was put back, or the \
-             disk lies about syncs. The leader sends them again; look after the disk"
+            "this node's disk has lost entries that it had acknowledged: an old copy was put back, or the disk \
+             does not honour fsync. The leader sends them again; check the disk"
         );
         self.publish(NodeEvent::LossFound { acknowledged, last });
     }
@@ -316,7 +317,7 @@ impl EventLoop {
     }
 
     fn dropped(&mut self, invalid_message: InvalidMessage) {
-        tracing::warn!(?invalid_message, "a peer's nonsense was dropped");
+        tracing::warn!(?invalid_message, "dropped an invalid message from a peer");
         self.publish(NodeEvent::InvalidMessageDropped(invalid_message));
     }
 }

@@ -114,7 +114,7 @@ impl EventLoop {
                 self.on_snapshot_ended(&result.map_err(SnapshotError::Failed));
             }
             Completion::SnapshotUnreadable { to, term, detail } => {
-                tracing::error!(%to, detail, "the snapshot that is to be sent cannot be read");
+                tracing::error!(%to, detail, "failed to read the snapshot to send");
                 self.publish(NodeEvent::SnapshotUnreadable { to, detail });
                 self.step(Event::SnapshotUnreadable { to, term });
             }
@@ -153,7 +153,7 @@ impl EventLoop {
             Err(error) => {
                 self.counters.snapshots_failed += 1;
                 let detail = error.to_string();
-                tracing::warn!(detail, "no snapshot was taken");
+                tracing::warn!(detail, "failed to take a snapshot");
                 self.publish(NodeEvent::SnapshotFailed { detail });
                 if ended.for_core {
                     self.step(Event::SnapshotNotTaken);

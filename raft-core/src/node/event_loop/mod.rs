@@ -241,7 +241,7 @@ impl EventLoop {
     /// Answers every waiting caller, and drops everything.
     fn finish(mut self, reason: StopReason) -> StopReason {
         match &reason {
-            StopReason::Shutdown => tracing::info!("node shuts down"),
+            StopReason::Shutdown => tracing::info!("node is shutting down"),
             reason => tracing::error!(%reason, "node stops"),
         }
         self.resign();

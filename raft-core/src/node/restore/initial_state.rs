@@ -71,7 +71,7 @@ impl InitialState {
         let meta = sink.finish()?;
         log.purge_prefix(first)?;
         log.sync()?;
-        tracing::info!(%meta, was = %self.meta, "the group begins with a state");
+        tracing::info!(%meta, was = %self.meta, "the group is bootstrapped with an initial state");
         Ok(meta)
     }
 }

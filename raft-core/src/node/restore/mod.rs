@@ -155,8 +155,14 @@ impl Node {
         thread::Builder::new()
             .name(format!("raft-{}-restore", self.id()))
             .spawn(run)
-            .map_err(|error| RestoreError::Data(format!("no thread to read it: {error}")))?;
-        let gone = |_| Err(RestoreError::Data("the thread that read it is gone".into()));
+            .map_err(|error| {
+                RestoreError::Data(format!("failed to start a thread to read it: {error}"))
+            })?;
+        let gone = |_| {
+            Err(RestoreError::Data(
+                "the thread that read it has ended".into(),
+            ))
+        };
         answer.await.unwrap_or_else(gone)
     }
 

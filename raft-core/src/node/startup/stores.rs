@@ -164,7 +164,7 @@ fn tell_recovered(identity: Identity, base: Option<&SnapshotMeta>, recovery: &Re
     let snapshot = base.map(|meta| meta.id().index.get());
     let (committed, last) = (recovery.committed(), recovery.last().id.index);
     let waits = match last > committed {
-        true => "; a leader has to say whether the entries after `committed` are committed",
+        true => "; a leader must confirm whether the entries after `committed` are committed",
         false => "",
     };
     tracing::info!(
@@ -172,7 +172,7 @@ fn tell_recovered(identity: Identity, base: Option<&SnapshotMeta>, recovery: &Re
         snapshot,
         %committed,
         log = %last,
-        "stores recovered: the node goes on from its snapshot, and applies its log through `committed`{waits}"
+        "stores recovered: the node continues from its snapshot, and applies its log through `committed`{waits}"
     );
 }
 
@@ -264,7 +264,7 @@ fn bootstrap(
         let founded = state.found(membership, check.as_ref(), snapshots, log)?;
         return Ok(Some(founded));
     }
-    tracing::info!(node = %who.node, %membership, "empty stores: begins with this membership");
+    tracing::info!(node = %who.node, %membership, "empty stores: bootstrapping with the initial membership");
     let payload = Payload::membership(membership).map_err(|error| StoreError::Misuse {
         place: LOG.into(),
         detail: error.to_string(),
@@ -298,7 +298,7 @@ fn newest_usable(
         match open(snapshots, &meta, is_restored && has_other) {
             Ok(()) => return Ok(Some(meta)),
             Err(error) if error.is_damage() => {
-                tracing::warn!(%error, "a snapshot is damaged: the one before it is tried");
+                tracing::warn!(%error, "a snapshot is corrupt: falling back to the previous one");
                 damage.get_or_insert(error);
             }
             Err(error) => return Err(error.into()),

@@ -42,8 +42,8 @@ pub(super) fn make_snapshot(
         next = last.next();
     }
     if copied != backup.all {
-        let what = format!("restoration {}", backup.begin);
-        let detail = format!("{copied:?} lie where {:?} were applied", backup.all);
+        let what = format!("restore {}", backup.begin);
+        let detail = format!("the log holds {copied:?}, but {:?} was applied", backup.all);
         return Err(StoreError::damaged("log", what, &detail));
     }
     sink.finish()

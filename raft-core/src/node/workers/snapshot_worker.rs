@@ -173,15 +173,15 @@ impl SnapshotWorker {
         {
             Some(error) => error.to_string(),
             None => format!(
-                "the log begins after entry {reaches}, and no snapshot reaches that entry: was the \
-                 directory of the snapshots emptied?"
+                "the log begins after entry {reaches}, and no snapshot reaches that entry: was the snapshot \
+                 directory emptied?"
             ),
         }
     }
 
     fn retain(&self, count: usize, through: LogIndex) {
         if let Err(error) = self.snapshots.retain(count, through) {
-            tracing::warn!(%error, "old snapshots could not be removed");
+            tracing::warn!(%error, "failed to remove old snapshots");
         }
     }
 }

@@ -63,7 +63,7 @@ pub(super) fn open(path: &Path) -> Result<(SnapshotMeta, BufReader<File>), Store
     let file = File::open(path).map_err(StoreError::reading(&place))?;
     read_description(BufReader::with_capacity(BUFFER_BYTES, file)).map_err(|error| match error {
         Unreadable::Io(error) if error.kind() == ErrorKind::UnexpectedEof => {
-            StoreError::damaged(&place, DESCRIPTION, &"the file is cut short")
+            StoreError::damaged(&place, DESCRIPTION, &"the file is truncated")
         }
         Unreadable::Io(error) => StoreError::reading(&place)(error),
         Unreadable::Damaged(detail) => StoreError::damaged(&place, DESCRIPTION, &detail),
@@ -109,7 +109,9 @@ fn read_head(file: &mut impl Read) -> Result<(SnapshotHeader, u32), Unreadable> 
     let mut magic = [0; MAGIC.len()];
     file.read_exact(&mut magic)?;
     if magic != MAGIC {
-        return Err(Unreadable::Damaged("it does not begin as one".to_owned()));
+        return Err(Unreadable::Damaged(
+            "it does not begin with the magic number".to_owned(),
+        ));
     }
     let version = read_u32(file)?;
     let mut known = VERSION_MIN..=VERSION;
@@ -149,7 +151,7 @@ fn read_trailer(
 ) -> Result<(u64, u32), Unreadable> {
     let length = file.seek(SeekFrom::End(0))?;
     let Some(size) = length.checked_sub(data_at + TRAILER_BYTES) else {
-        return Err(Unreadable::Damaged("the file is cut short".to_owned()));
+        return Err(Unreadable::Damaged("the file is truncated".to_owned()));
     };
     file.seek(SeekFrom::Start(data_at + size))?;
     let mut written = [0; 8];

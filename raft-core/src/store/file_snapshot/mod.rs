@@ -124,7 +124,7 @@ impl SnapshotStore for FileSnapshotStore {
             match described {
                 Ok(meta) => found.push(meta),
                 Err(error) if error.is_damage() => {
-                    tracing::warn!(%error, "a snapshot is left out");
+                    tracing::warn!(%error, "skipped an unreadable snapshot");
                 }
                 Err(error) => return Err(error),
             }

@@ -125,7 +125,7 @@ impl Partial {
         if self.has_failed || !self.kept.is_all_of(&self.meta) {
             return Err(StoreError::Misuse {
                 place,
-                detail: format!("{} is not all there", self.meta),
+                detail: format!("{} is incomplete", self.meta),
             });
         }
         let trailer = format::trailer(self.head_check, self.kept.size, self.kept.checksum);

@@ -50,7 +50,7 @@ impl FileReader {
 impl SnapshotRead for FileReader {
     fn start_after(&mut self, kept: ContentDigest) -> io::Result<bool> {
         let Some(left) = self.size.checked_sub(kept.size) else {
-            return Err(self.damaged("more of it was kept than there is"));
+            return Err(self.damaged("the receiver has kept more bytes than the snapshot has"));
         };
         self.file.seek(SeekFrom::Start(self.data_at + kept.size))?;
         self.left = left;
@@ -71,7 +71,7 @@ impl Read for FileReader {
             read => read?,
         };
         if count == 0 && self.left > 0 {
-            return Err(self.damaged("the file is cut short"));
+            return Err(self.damaged("the file is truncated"));
         }
         let got = out.get(..count).unwrap_or_default();
         self.checksum = crc32c::crc32c_append(self.checksum, got);

@@ -108,5 +108,5 @@ impl Drop for ReceivingSink {
 }
 
 fn taken_over() -> io::Error {
-    io::Error::other("another attempt has taken its place")
+    io::Error::other("a later attempt has replaced it")
 }

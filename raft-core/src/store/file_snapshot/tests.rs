@@ -113,7 +113,7 @@ fn every_flipped_byte_and_every_cut_is_damage() {
         flipped[at] ^= 0x10;
         fs::write(&path, &flipped).unwrap();
         let error = read(&store, meta.id()).unwrap_err();
-        assert!(error.contains("damaged at"), "byte {at}: {error}");
+        assert!(error.contains("corrupt at"), "byte {at}: {error}");
     }
     for length in 0..whole.len() {
         fs::write(&path, &whole[..length]).unwrap();

@@ -21,7 +21,7 @@ pub fn sync_directory(directory: &Path) -> Result<(), StoreError> {
     let place = directory.display().to_string();
     File::open(directory)
         .and_then(|directory| directory.sync_all())
-        .map_err(StoreError::io(place, "sync the directory"))
+        .map_err(StoreError::io(place, "fsync the directory"))
 }
 
 /// The number of bytes that this process can still write on the disk of `directory`. `None` if the system is not

@@ -140,7 +140,7 @@ fn seal(name: &str, mut value: Vec<u8>) -> Vec<u8> {
 /// Verifies a value and removes its checksum.
 fn unseal<'a>(place: &str, name: &str, sealed: &'a [u8]) -> Result<&'a [u8], StoreError> {
     let Some((value, expected)) = sealed.split_last_chunk() else {
-        let detail = "the record is cut short";
+        let detail = "the record is truncated";
         return Err(StoreError::damaged(place, name, &detail));
     };
     let (found, expected) = (checksum(name, value), u32::from_le_bytes(*expected));
@@ -156,7 +156,7 @@ fn checksum(name: &str, value: &[u8]) -> u32 {
 }
 
 fn wrong_size(place: &str, name: &str) -> StoreError {
-    StoreError::damaged(place, name, &"the record has another size")
+    StoreError::damaged(place, name, &"the record has the wrong size")
 }
 
 /// Reads numbers from the front of a value.

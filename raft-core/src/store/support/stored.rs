@@ -27,7 +27,7 @@ pub fn stored_entry(
     if entry.index() == index {
         return Ok(entry);
     }
-    let detail = format!("entry {} stands there", entry.id());
+    let detail = format!("found entry {} instead", entry.id());
     Err(StoreError::damaged(place, name(index), &detail))
 }
 

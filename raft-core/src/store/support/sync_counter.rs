@@ -68,7 +68,7 @@ impl SyncCounter {
     /// # Errors
     /// [`StoreError::Io`]. As after a failed commit, every further commit fails.
     pub fn watch(&mut self, path: &Path) -> Result<(), StoreError> {
-        self.watched = self.tidy("look at a file", || OpenFile::at(path))?;
+        self.watched = self.tidy("stat a file", || OpenFile::at(path))?;
         Ok(())
     }
 
@@ -85,7 +85,7 @@ impl SyncCounter {
     ) -> Result<(), StoreError> {
         self.begin(operation)?;
         let commits = self.commits.checked_add(1).ok_or_else(|| {
-            let detail = "no store has made so many";
+            let detail = "the counter has overflowed";
             StoreError::damaged(&self.place, "the number of commits", &detail)
         })?;
         let written = write(commits);
@@ -135,7 +135,7 @@ impl SyncCounter {
 impl Drop for SyncCounter {
     fn drop(&mut self) {
         if let (false, Err(error)) = (self.failed, self.floor.sync()) {
-            warn!(place = self.place, %error, "the floor is not durable");
+            warn!(place = self.place, %error, "the watermark is not durable");
         }
     }
 }
