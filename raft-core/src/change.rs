@@ -1,4 +1,4 @@
-//! Changes of membership as goals: the result is given, and the leader finds the steps.
+//! Membership changes: the caller states the goal, and the leader finds the steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use crate::address::AddressError;
 use crate::id::{LogId, NodeId};
 use crate::membership::{Goal, Member, Membership, Priority};
 
-/// The goal of a change of membership, such as "add 4 as a voter, remove 3".
+/// The goal of a membership change, such as "add 4 as a voter, remove 3".
 ///
 /// The leader, or any leader after it, drives the group to the goal. New voters join as learners and get
 /// their vote when they have caught up (thesis §4.2.1); a change of more than one voter goes through joint
@@ -33,7 +33,7 @@ enum Step {
     SetPriority(NodeId, Priority),
 }
 
-/// A change that is impossible in the present membership.
+/// A change that is impossible in the current membership.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
@@ -67,7 +67,7 @@ pub enum ChangeError {
         /// The voters of the new membership that do not count.
         missing: BTreeSet<NodeId>,
     },
-    /// Another change is in progress.
+    /// A different change is in progress.
     #[error(
         "a membership change is in progress, with {goal} as its goal: wait for it, or abort it"
     )]
@@ -108,7 +108,7 @@ impl MembershipChange {
         self
     }
 
-    /// Adds a learner: it receives the log and never counts.
+    /// Adds a learner: it receives the log, and never counts towards a quorum.
     #[must_use]
     pub fn add_learner(mut self, node: impl Into<NodeId>, address: impl Into<String>) -> Self {
         self.steps
@@ -176,7 +176,7 @@ impl MembershipChange {
     /// The first membership to append, if `current`, of the entry `at`, is in force.
     ///
     /// # Errors
-    /// [`ChangeError`] says what is wrong; nothing has changed then.
+    /// [`ChangeError`] if the change is impossible. Nothing has changed then.
     pub fn first_step(&self, current: &Membership, at: LogId) -> Result<Membership, ChangeError> {
         if let Some(expected) = self.unchanged_since.filter(|expected| *expected != at) {
             return Err(ChangeError::Changed {

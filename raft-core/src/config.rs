@@ -17,7 +17,7 @@ use crate::units::{duration, optional_duration, size};
 /// All members of a group should run with the same timings.
 ///
 /// In a configuration file every field is a key of its name, and may be omitted. Durations are written as
-/// `"300ms"` and sizes as `"16MiB"`; unknown keys are refused.
+/// `"300ms"` and sizes as `"16MiB"`; unknown keys are rejected.
 ///
 /// # While the node runs
 ///
@@ -52,17 +52,17 @@ pub struct Config {
     /// are stopped: a leader's lease relies on the other members waiting as long as it does itself.
     #[serde(with = "duration")]
     pub election_timeout: Duration,
-    /// A leader whose own disk has not finished a write for this long gives up its leadership.
+    /// A leader whose own disk has not finished a write for this long steps down.
     /// Default 2 s, at least the election timeout.
     #[serde(with = "duration")]
     pub disk_stall_timeout: Duration,
-    /// Lets each sync of entries or votes block the event loop for at most this long. One thread then receives, stores and
-    /// acknowledges an entry, which saves two hops between threads on each node. Durability is the same.
+    /// Lets each fsync of entries or votes block the event loop for at most this long. One thread then receives,
+    /// stores and acknowledges an entry, which saves two hops between threads on each node. Durability is the same.
     ///
-    /// Default off, because it weakens rule 7: heartbeats, votes and reads may wait for the sync in progress and for the
-    /// next one. If a sync takes longer, another thread runs the event loop until a sync is fast again. So a disk that
-    /// hangs is still noticed. Try 5 ms on a disk that syncs in well under a millisecond. At most a fifth of
-    /// [`Config::heartbeat_interval`].
+    /// Default off, because it weakens rule 7: heartbeats, votes and reads may wait for the fsync in progress and
+    /// for the next one. If an fsync takes longer, another thread runs the event loop until an fsync is fast again.
+    /// So a disk that hangs is still noticed. Try 5 ms on a disk whose fsync takes well under a millisecond. At
+    /// most a fifth of [`Config::heartbeat_interval`].
     ///
     /// Has no effect on a node that runs on a [runtime of the application](crate::node::NodeBuilder::runtime), or whose
     /// stores never block.
@@ -88,7 +88,7 @@ pub struct Config {
     /// How much faster or slower than true time a clock may run, in percent. Default 10, which no
     /// working clock comes near. Only lease reads depend on it.
     pub clock_drift_max_percent: u32,
-    /// The largest command, in bytes. Default 16 MiB. Larger proposals are refused.
+    /// The largest command, in bytes. Default 16 MiB. Larger proposals are rejected.
     #[serde(with = "size")]
     pub entry_bytes_max: usize,
     /// The size up to which entries are put into one append message, in bytes. A message always carries at
@@ -100,7 +100,7 @@ pub struct Config {
     /// The largest size of unacknowledged append messages to one follower, in bytes. Default 16 MiB.
     #[serde(with = "size")]
     pub in_flight_bytes_max: usize,
-    /// A leader refuses proposals while the entries that it has not yet committed and applied take this
+    /// Backpressure: a leader rejects proposals while the entries that it has not yet committed and applied take this
     /// many bytes. This bound covers slow followers, a slow disk and a slow state machine alike. Default 64
     /// MiB.
     #[serde(with = "size")]
@@ -111,7 +111,7 @@ pub struct Config {
     /// Entries handed to the state machine and not yet applied, in bytes. Default 8 MiB.
     #[serde(with = "size")]
     pub applying_bytes_max: usize,
-    /// The largest number of read barriers that wait at once. Default 65,536. Further ones are refused as
+    /// The largest number of read barriers that wait at once. Default 65,536. Further ones are rejected as
     /// overload.
     pub reads_max: usize,
     /// A snapshot is taken when this many entries were applied since the last one. Default
@@ -124,12 +124,12 @@ pub struct Config {
     pub snapshot_bytes: u64,
     /// A disk with less free space than this counts as full. Its node purges as much of the log as it can, and as a
     /// leader hands over to a node with more space. The leader rejects commands while the running voters with space do
-    /// not form a quorum, so that they can still vote, change the membership and restart. A full follower goes on
+    /// not form a quorum, so that they can still vote, change the membership and restart. A full follower continues
     /// storing entries, and stops when a write fails. Zero turns this off. Default 256 MiB: about what a fast disk
     /// can write in a second. The node measures once a second, and after every 2 MiB that it appends.
     ///
     /// Most quotas do not show in the free space. Under those, the node learns of the limit when it reaches it, and goes
-    /// on in the 20 MiB that it holds for this case: see "A full disk" in [`append_only_log`](crate::manual::append_only_log).
+    /// on in the 20 MiB that it holds for this case: see "A full disk" in `docs/internals/wal.md`.
     #[serde(with = "size")]
     pub disk_reserve: u64,
     /// A snapshot is also taken this long after the first entry was applied that no snapshot contains, by
@@ -161,7 +161,7 @@ pub struct Config {
     pub snapshots_retained: usize,
 }
 
-/// Settings that contradict each other. The text says how to mend them.
+/// Settings that contradict each other. The message says how to fix them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigError(pub String);

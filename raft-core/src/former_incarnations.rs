@@ -1,29 +1,29 @@
-//! The record that rebuilt stores keep of the damaged stores before them.
+//! The record that rebuilt stores keep of the corrupt stores before them.
 
 use serde::{Deserialize, Serialize};
 
 use crate::hard_state::Identity;
 use crate::id::Incarnation;
 
-/// The earlier incarnations of a node whose stores were found damaged.
+/// The earlier incarnations of a node whose stores were found corrupt.
 ///
 /// Their promises are forgotten, so they no longer count. The node continues under a new incarnation with
 /// rebuilt stores and gets the lost data from the other members. It takes no part in elections where a vote
 /// in its name could contradict a forgotten promise, until the group has recorded the new incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct FormerIncarnations {
-    /// The owner of the damaged data, if it could still be read.
+    /// The owner of the corrupt data, if it could still be read.
     pub identity: Option<Identity>,
-    /// Incarnations before that one. Their stores were damaged too, and the group may not know yet that
+    /// Incarnations before that one. Their stores were corrupt too, and the group may not know yet that
     /// they are over.
     pub earlier: Vec<Incarnation>,
-    /// Earlier incarnations could not be read, so every incarnation but the present one is over.
+    /// Whether earlier incarnations could not be read, so that every incarnation but the current one is over.
     pub unknown: bool,
-    /// The damage that was found, for people.
+    /// The corruption that was found, as human-readable text.
     pub reason: String,
     /// The group has recorded the new incarnation, and this record no longer has any effect.
     pub is_repaired: bool,
-    /// The stores were empty when this incarnation began, and no damage was found. The node may be new, or
+    /// The stores were empty when this incarnation began, and no corruption was found. The node may be new, or
     /// its disk was replaced or is missing: only the group can tell. Every other incarnation of the node is
     /// over.
     pub stores_were_empty: bool,
@@ -34,7 +34,7 @@ pub struct FormerIncarnations {
 const EARLIER_MAX: usize = 16;
 
 impl FormerIncarnations {
-    /// Describes damaged stores that belonged to `identity` and held the record `before`. Each is `None` if
+    /// Describes corrupt stores that belonged to `identity` and held the record `before`. Each is `None` if
     /// it cannot be read, or was never there.
     pub fn new(
         identity: Option<Identity>,

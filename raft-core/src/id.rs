@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Names a node within its cluster. Never reused for another machine (see [`Incarnation`]).
+/// Names a node within its cluster. Never reused for a different machine (see [`Incarnation`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeId(u64);
@@ -16,7 +16,7 @@ pub struct NodeId(u64);
 #[serde(transparent)]
 pub struct GroupId(u64);
 
-/// Names a cluster. Nodes and stores of different clusters refuse each other by it.
+/// Names a cluster. Nodes and stores of different clusters reject each other by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterId(u128);
@@ -32,17 +32,17 @@ pub struct ClusterId(u128);
 #[serde(transparent)]
 pub struct Incarnation(u64);
 
-/// Tells a group from another one that was founded with the same members.
+/// Tells a group from another one that was bootstrapped with the same members.
 ///
 /// The first leader draws it at random and writes it into its first entry; every later
-/// [membership](crate::membership::Membership::founding) holds it. Nodes ignore messages of another
-/// founding.
+/// [membership](crate::membership::Membership::founding) holds it. Nodes ignore messages with a different bootstrap
+/// id, which prevents split brain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FoundingId(u64);
 
 /// Names the latest recovery of a group from the loss of its quorum; zero if there was none. Nodes of
-/// different epochs refuse each other, as nodes of different clusters do.
+/// different epochs reject each other, as nodes of different clusters do.
 ///
 /// The number is the [first term](RecoveryEpoch::first_term) of the recovered group. It is chosen at random
 /// above all earlier terms, so that two independent recoveries of one group differ.

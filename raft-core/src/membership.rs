@@ -63,7 +63,7 @@ pub struct Peer {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MembershipError {
-    /// There is no voter, so nothing could ever be decided.
+    /// There is not a voter, so nothing could ever be committed.
     #[error("a membership needs at least one voter: name one")]
     NoVoters,
     /// A voter is missing from the list of members.
@@ -94,7 +94,7 @@ impl Membership {
     /// A group of voters, each with its address.
     ///
     /// # Errors
-    /// [`MembershipError`] if there is no voter, one is listed twice, or an address is empty.
+    /// [`MembershipError`] if there is not a voter, one is listed twice, or an address is empty.
     pub fn of_voters<I, N, A>(voters: I) -> Result<Self, MembershipError>
     where
         I: IntoIterator<Item = (N, A)>,
@@ -104,7 +104,7 @@ impl Membership {
         Self::new(voters, std::iter::empty::<(NodeId, String)>())
     }
 
-    /// A group of voters and learners. Learners receive the log and never count in a decision.
+    /// A group of voters and learners. Learners receive the log and never count towards a quorum.
     ///
     /// # Errors
     /// As [`Membership::of_voters`].
@@ -143,7 +143,7 @@ impl Membership {
         unchecked.try_into()
     }
 
-    /// The same group with another priority for `node`.
+    /// The same group with a different priority for `node`.
     ///
     /// # Errors
     /// [`MembershipError::UnknownMember`] if the node does not belong to the group.
@@ -215,7 +215,7 @@ impl Membership {
         self.incarnation(node) == Some(incarnation)
     }
 
-    /// The founding of the group that this membership belongs to. `None` in an initial membership: no
+    /// The bootstrap id of the group that this membership belongs to. `None` in an initial membership: no
     /// leader has been elected yet.
     pub fn founding(&self) -> Option<FoundingId> {
         self.founding
@@ -273,8 +273,8 @@ impl Membership {
         self
     }
 
-    /// Whether no incarnation is recorded yet. This is so for the membership with which a group is founded
-    /// or recovered.
+    /// Whether no incarnation is recorded yet. This is so for the membership with which a group is bootstrapped or
+    /// recovered.
     pub fn is_founding(&self) -> bool {
         let mut members = self.members.values();
         members.all(|member| member.incarnation.is_none())

@@ -18,9 +18,9 @@ pub struct Message {
     pub group: GroupId,
     /// The sender.
     pub from: NodeId,
-    /// The incarnation of the sender. A node whose disk was wiped is not its former self (rule 25).
+    /// The incarnation of the sender. A node whose disk was wiped has a new one (rule 25).
     pub incarnation: Incarnation,
-    /// The founding of the group to which the sender's data belong; `None` while it has no data.
+    /// The bootstrap id of the group that the sender's data belongs to; `None` while it has no data.
     pub founding: Option<FoundingId>,
     /// The receiver.
     pub to: NodeId,
@@ -43,7 +43,7 @@ pub struct ReadId(pub u64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ForwardId(pub u64);
 
-/// The reason why a leader refused forwarded proposals. They are in no log, and never will be.
+/// The reason why a leader rejected forwarded proposals. They are in no log, and never will be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Rejection {
     /// It no longer leads; the named node may.
@@ -96,7 +96,7 @@ pub enum Body {
     },
     /// The answer to [`Body::PreVote`].
     PreVoteReply {
-        /// A grant carries the term that was asked about, a refusal the receiver's own.
+        /// A grant carries the term that was asked about, a rejection the receiver's own.
         granted: bool,
         /// Whether the question belonged to a transfer. Such a grant does not count in any other election.
         transfer: bool,
@@ -104,7 +104,7 @@ pub enum Body {
         /// contain it.
         removed: Option<LogId>,
     },
-    /// Asks for a vote in this term (thesis §3.4).
+    /// RequestVote: asks for a vote in this term (thesis §3.4).
     Vote {
         /// The candidate's last entry.
         last: LogId,
@@ -117,7 +117,7 @@ pub enum Body {
         /// Whether the candidate has the vote. A granted vote is durable.
         granted: bool,
     },
-    /// Sends entries, or asks where the logs agree (thesis §3.5).
+    /// AppendEntries: sends entries, or asks where the logs agree (thesis §3.5).
     Append {
         /// The entry right before `entries`.
         previous: LogId,
@@ -133,7 +133,7 @@ pub enum Body {
     },
     /// The follower does not have the entry `previous` of the message.
     AppendRejected {
-        /// The index of `previous` in the refused message.
+        /// The index of `previous` in the rejected message.
         previous: LogIndex,
         /// The last entry at which the logs may agree: the receiver's last entry that is neither after
         /// `previous.index` nor of a greater term than `previous.term`.
@@ -161,12 +161,12 @@ pub enum Body {
         /// restores no snapshot, and it has applied all but the latest committed entries.
         may_lead: bool,
         /// The former incarnation of the sender that still has its vote in the group, if that one is over:
-        /// its data was damaged, and the sender's stores were rebuilt.
+        /// its data was corrupt, and the sender's stores were rebuilt.
         supersedes: Option<Incarnation>,
-        /// The index after which the sender's log lacks entries that it had acknowledged: its disk is an old
-        /// copy, or has lied. The greatest index means instead that its disk is nearly full.
+        /// The index after which the sender's log lacks entries that it had acknowledged: its disk is an old copy,
+        /// or has ignored an fsync. The greatest index means instead that its disk is nearly full.
         lost_after: Option<LogIndex>,
-        /// The latest version of commands that the sender's state machine knows.
+        /// The latest command version that the sender's state machine knows.
         command_version: u16,
     },
     /// A snapshot was installed durably. The log continues after it.
@@ -209,11 +209,11 @@ pub enum Body {
         first: LogIndex,
         /// The number of commands that were appended.
         count: u32,
-        /// The reason why the remaining commands were refused, if there are any.
+        /// The reason why the remaining commands were rejected, if there are any.
         refused: Option<Rejection>,
     },
     /// Asks the receiver to find out whether the others would follow it, because leadership is to be
-    /// transferred to it. The leader goes on as before until [`Body::ReadyToLead`].
+    /// transferred to it. The leader continues as before until [`Body::ReadyToLead`].
     PrepareToLead,
     /// The answer to [`Body::PrepareToLead`]: a majority hears the sender and would follow it.
     ReadyToLead,
@@ -223,7 +223,7 @@ pub enum Body {
         /// The entries of the commands, each with the state machine's response.
         responses: Vec<(LogId, Bytes)>,
     },
-    /// A member has told the sender that it is reached at another address than the membership says. From a
+    /// A member has told the sender that it is reached at a different address than the membership says. From a
     /// follower to its leader, which the member may not know.
     MemberMoved {
         /// The member that has moved.
@@ -264,7 +264,7 @@ impl Body {
         }
     }
 
-    /// The name of the message's kind, for people.
+    /// The name of the message's kind, as human-readable text.
     pub fn name(&self) -> &'static str {
         match self {
             Self::PreVote { .. } => "pre-vote",

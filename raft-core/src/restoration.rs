@@ -1,8 +1,8 @@
 //! The log entries that replace the state of a running group by a backup.
 //!
-//! A restoration is a sequence of entries of one term: a begin, the backup's bytes in chunks, and an end.
+//! A restore is a sequence of entries of one term: a begin, the backup's bytes in chunks, and an end.
 //! No state machine changes before the end is applied. [`Gathering`](crate::consensus::Gathering) decides
-//! whether a restoration is complete, on every member alike. The parts are payloads of one kind. All
+//! whether a restore is complete, on every member alike. The parts are payloads of one kind. All
 //! numbers are little-endian:
 //!
 //! | part | bytes |
@@ -19,11 +19,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::id::LogIndex;
 use crate::time::ClusterTime;
 
-/// One entry's part in a restoration.
+/// One entry's part in a restore.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Restoration {
-    /// Begins a restoration. An earlier one that has not ended is cancelled.
+    /// Begins a restore. An earlier one that has not ended is cancelled.
     Begin {
         /// The size of the backup, in bytes.
         size: u64,
@@ -32,24 +32,24 @@ pub enum Restoration {
     },
     /// A part of the backup's bytes.
     Chunk {
-        /// The entry that began the restoration.
+        /// The entry that began the restore.
         begin: LogIndex,
         /// The number of bytes before this chunk.
         offset: u64,
         /// The bytes.
         data: Bytes,
     },
-    /// Ends the restoration: the backup replaces the state.
+    /// Ends the restore: the backup replaces the state.
     End {
-        /// The entry that began the restoration.
+        /// The entry that began the restore.
         begin: LogIndex,
         /// The group's time in the backup. The group's time continues from there, unless it is later
         /// already.
         time: ClusterTime,
     },
-    /// Cancels the restoration.
+    /// Cancels the restore.
     Abort {
-        /// The entry that began the restoration.
+        /// The entry that began the restore.
         begin: LogIndex,
     },
 }

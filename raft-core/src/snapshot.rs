@@ -22,7 +22,7 @@ pub struct SnapshotHeader {
     pub membership: Arc<Membership>,
     /// The entry with that membership.
     pub membership_at: LogId,
-    /// The version of commands that a state machine must know to continue from this snapshot: the
+    /// The command version that a state machine must know to continue from this snapshot: the
     /// [`Entry::command_version`](crate::entry::Entry::command_version) of the last entry.
     #[serde(default)] // The backups of the first release lack it.
     pub command_version: u16,

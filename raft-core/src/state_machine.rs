@@ -20,7 +20,7 @@ use crate::time::ClusterTime;
 /// id and its time. The machine uses no clock, no randomness and no iteration over hashed maps.
 ///
 /// **Side effects.** Every member applies every command, and a machine that keeps nothing on disk applies
-/// the commands after its snapshot again when it starts. So `apply` is no place for an effect that must
+/// the commands after its snapshot again when it starts. So `apply` is the wrong place for an effect that must
 /// happen once, such as an email or a payment. Let the proposer cause it when it has the response, or a
 /// process that reads the machine's state.
 pub trait StateMachine: Send + 'static {
@@ -71,9 +71,9 @@ pub trait StateMachine: Send + 'static {
     /// format that this program cannot read.
     ///
     /// The check is used in two places. A backup that is restored into a running group is checked before
-    /// the log holds all of it; if the check fails, the restoration is cancelled and the group goes on. The
+    /// the log holds all of it; if the check fails, the restore is cancelled and the group continues. The
     /// initial state of a new group is checked before it is stored; if the check fails, the group is not
-    /// founded. Bytes that pass and still cannot be restored stop every member, or fail every start.
+    /// bootstrapped. Bytes that pass and still cannot be restored stop every member, or fail every start.
     ///
     /// Called once, when the node starts.
     fn restore_check(&self) -> Option<RestoreCheck> {
@@ -151,11 +151,11 @@ type Check = dyn Fn(&SnapshotMeta, &mut dyn Read) -> Result<(), StateMachineErro
 ///
 /// Members of a group are upgraded one after another, so for a while some of them do not know all commands
 /// that others know. A command that a member cannot apply would stop that member. So each member tells the
-/// leader the latest version that it knows, and the leader refuses a command of a later version
+/// leader the latest version that it knows, and the leader rejects a command of a later version
 /// ([`ProposeError::TooNew`]) until every member knows it. Once a command of a version is in the log, the
 /// group needs that version: an older program stops and names the entry ([`StopReason::ProgramTooOld`]).
 ///
-/// The manual tells how a new version is [rolled out](crate::manual::upgrades).
+/// `docs/upgrading.md` describes the rolling upgrade to a new version.
 ///
 /// [`ProposeError::TooNew`]: crate::node::ProposeError::TooNew
 /// [`StopReason::ProgramTooOld`]: crate::node::StopReason::ProgramTooOld
@@ -240,7 +240,7 @@ impl RestoreCheck {
 
 impl CommandVersions {
     /// Describes a machine that knows commands through version `latest`. `of` returns the version of a
-    /// command, or `None` if the machine does not know the command; such a command is refused
+    /// command, or `None` if the machine does not know the command; such a command is rejected
     /// ([`ProposeError::UnknownCommand`](crate::node::ProposeError::UnknownCommand)). `of` is called for
     /// every command that is proposed on this node, on the caller's thread.
     pub fn new<F>(latest: u16, of: F) -> Self

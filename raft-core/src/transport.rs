@@ -24,7 +24,7 @@ use crate::store::SnapshotStore;
 /// Carries messages between nodes.
 ///
 /// **Promise.** A message may be lost, repeated, delayed or reordered, also across restarts of either end.
-/// It is never altered, and never reaches a node of another name, cluster or group.
+/// It is never altered, and never reaches a node of a different name, cluster or group.
 ///
 /// **Order.** A transport need not keep any order, neither among lanes nor within one: Raft recognises
 /// repeated and late messages. Order still helps, because a leader that sees entries arrive out of order
@@ -310,7 +310,7 @@ impl Inbox {
         let _ = self.control.try_send(progressed);
     }
 
-    /// Sets the node's term and commit index, by which snapshots that the node does not need are refused.
+    /// Sets the node's term and commit index, by which snapshots that the node does not need are rejected.
     pub fn set_term_and_commit(&self, term: Term, committed: LogIndex) {
         self.term_and_commit.set(term, committed);
     }

@@ -18,7 +18,7 @@ pub struct Setting {
     pub needs_restart: bool,
 }
 
-/// A setting with two values.
+/// The old and new value of a changed setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingChange {
     /// The name of the field.
@@ -27,7 +27,7 @@ pub struct SettingChange {
     pub from: String,
     /// The value after the change, as [`Setting::value`].
     pub to: String,
-    /// Whether a running node refuses the change.
+    /// Whether a running node rejects the change.
     pub needs_restart: bool,
 }
 

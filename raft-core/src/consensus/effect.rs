@@ -25,7 +25,7 @@ pub enum Effect {
     /// Send this message.
     Send(Message),
     /// Connect to this member, unless a connection exists. Requested by a node that has no leader and may not
-    /// campaign. It has no message to send, but a connection tells the others its present address.
+    /// campaign. It has no message to send, but a connection tells the others its current address.
     Connect(NodeId),
     /// Open the newest snapshot and stream it to `to`. Then report [`super::Event::SnapshotSent`],
     /// [`super::Event::SnapshotNotSent`], or, if it cannot be read, [`super::Event::SnapshotUnreadable`].
@@ -80,9 +80,9 @@ pub enum Effect {
         count: usize,
     },
     /// The leader of `term` has appended the first of the forwarded proposals, as many as there are
-    /// indexes. It has refused the others, which are in no log and never will be.
+    /// indexes. It has rejected the others, which are in no log and never will be.
     ///
-    /// An appended proposal may still be replaced. This is certain when an entry of another term is applied
+    /// An appended proposal may still be replaced. This is certain when an entry of a different term is applied
     /// at its index, or one of a later term at an earlier index.
     ForwardAnswered {
         /// The proposals.
@@ -91,7 +91,7 @@ pub enum Effect {
         term: Term,
         /// Their indexes.
         indexes: IndexRange,
-        /// The reason why some of them were refused, if any were.
+        /// The reason why some of them were rejected, if any were.
         refused: Option<Refusal>,
     },
     /// The leader has applied proposals that this node had forwarded, and returned the responses.
@@ -145,25 +145,25 @@ pub enum Effect {
         /// The reason why the last leader no longer leads.
         reason: LeadershipReason,
     },
-    /// Another membership is in force: its entry was appended, or a later membership was truncated.
+    /// A different membership is in force: its entry was appended, or a later membership was truncated.
     MembershipChanged {
         /// The entry of the membership.
         at: LogId,
         /// The membership.
         membership: Arc<Membership>,
     },
-    /// The requested change of membership has begun with the entry of this id, and this leader or a later
-    /// one will complete it; or it was refused.
+    /// The requested membership change has begun with the entry of this id, and this leader or a later
+    /// one will complete it; or it was rejected.
     ChangeAnswered(Result<LogId, ChangeRefusal>),
     /// On a leader: the membership of this entry is committed and has no further goal.
     MembershipSettled {
         /// The entry.
         at: LogId,
     },
-    /// The transfer of leadership has ended. Returns the new leader, which is now known to lead, or the
+    /// The leadership transfer has ended. Returns the new leader, which is now known to lead, or the
     /// reason why the transfer failed.
     TransferEnded(Result<NodeId, TransferError>),
-    /// Another incarnation of this node has its vote, and only an operator can give the vote to the present
+    /// A different incarnation of this node has its vote, and only an operator can give the vote to the current
     /// one. The reason is that an old disk was put back, or that the stores were empty and
     /// `Config::rejoin_with_empty_stores` is off. The node abstains from elections, and its acknowledgements
     /// do not count. Reported once, when the whole committed log is on this node.
@@ -178,17 +178,17 @@ pub enum Effect {
         /// The entry.
         at: LogId,
     },
-    /// The stores of this node were damaged and have been rebuilt, or were empty although the group knows
+    /// The stores of this node were corrupt and have been rebuilt, or were empty although the group knows
     /// the node. It has heard a leader and gets the lost data from it. Meanwhile it abstains from
     /// elections. Reported once.
     Rebuilding {
-        /// The damage that was found.
+        /// The corruption that was found.
         reason: String,
     },
-    /// The node has all of the lost data, and the group counts its present incarnation like the former one.
+    /// The node has all of the lost data, and the group counts its current incarnation like the former one.
     Rebuilt,
-    /// The log of this node lacks entries that it has acknowledged: its disk is an old copy, or has
-    /// lied. The leader sends the entries again. Reported once.
+    /// The log of this node lacks entries that it has acknowledged: its disk is an old copy, or has ignored an
+    /// fsync. The leader sends the entries again. Reported once.
     LossFound {
         /// The last entry that it had acknowledged.
         acknowledged: LogIndex,
@@ -208,7 +208,7 @@ pub enum Effect {
     /// This node has campaigned, and this reason keeps the group from having a leader. Reported once for
     /// each change of the reason.
     Obstructed(Obstacle),
-    /// On a leader: a member has another address than the membership says, according to another member.
+    /// On a leader: a member has a different address than the membership says, according to another member.
     MemberMoved {
         /// The member that has moved.
         node: NodeId,
@@ -217,7 +217,7 @@ pub enum Effect {
     },
     /// An invalid message, or another fault of a node or the network, was ignored.
     Dropped(InvalidMessage),
-    /// Going on would lose data. The node must stop, and the core ignores all further events.
+    /// Continuing would lose data. The node must stop, and the core ignores all further events.
     Halt(Fault),
 }
 
@@ -274,7 +274,7 @@ pub struct Leadership {
     pub reason: LeadershipReason,
 }
 
-/// The reason why a proposal or a read was refused. Nothing was changed.
+/// The reason why a proposal or a read was rejected. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Refusal {
@@ -299,7 +299,7 @@ pub enum Refusal {
         /// The largest possible age of this node's state, if a leader has ever confirmed it.
         behind: Option<Duration>,
     },
-    /// The proposal requires another term than the present one.
+    /// The proposal requires a different term than the current one.
     TermChanged {
         /// The required term.
         expected: Term,
@@ -321,14 +321,14 @@ pub enum Refusal {
     },
 }
 
-/// The reason why a change of membership was not begun.
+/// The reason why a membership change was not begun.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeRefusal {
     /// This node does not lead.
     #[error("this node is not the leader; {}", hint(*.0))]
     NotLeader(Option<NodeId>),
-    /// The last change, or the leader's own first entry, is not committed yet, or a transfer of leadership
+    /// The last change, or the leader's own first entry, is not committed yet, or a leadership transfer
     /// is in progress.
     #[error("the leader cannot change the membership at this moment: try again")]
     NotReady,
@@ -340,7 +340,7 @@ pub enum ChangeRefusal {
     TooLarge(String),
 }
 
-/// The reason why a transfer of leadership failed.
+/// The reason why a leadership transfer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransferError {
@@ -408,15 +408,15 @@ pub enum InvalidMessage {
         /// The sender.
         from: NodeId,
     },
-    /// A message from a group that was founded separately, by members with the same names. Only one of the
+    /// A message from a group that was bootstrapped separately, by members with the same ids. Only one of the
     /// two groups can stay: keep the one whose data you need, and start the nodes of the other on empty
     /// stores.
     OtherFounding {
         /// The sender.
         from: NodeId,
-        /// The founding that this node's data belongs to.
+        /// The bootstrap id of this node's data.
         ours: FoundingId,
-        /// The sender's.
+        /// The sender's bootstrap id.
         theirs: FoundingId,
     },
     /// A claim that no correct node makes, such as an acknowledgement of an entry that was never sent.
@@ -445,7 +445,7 @@ pub enum Fault {
         /// The leader's entry at that index.
         theirs: LogId,
     },
-    /// The leader's previous entry has the term and index of this node's entry, but another checksum.
+    /// The leader's previous entry has the term and index of this node's entry, but a different checksum.
     #[error(
         "entry {at} differs between this node ({ours:08x}) and its leader {leader} ({theirs:08x}): were the nodes \
          started with different initial memberships, or with a different cluster's data?"
@@ -503,7 +503,7 @@ impl Effects {
 }
 
 impl RoleName {
-    /// The name of the role, for people and programs.
+    /// The name of the role, as in logs and the admin API.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Follower => "follower",

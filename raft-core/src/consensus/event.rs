@@ -106,7 +106,7 @@ pub enum Event {
         /// The snapshot's last entry.
         last: LogId,
     },
-    /// A snapshot could not be sent because it cannot be read on this node: it is damaged or missing.
+    /// A snapshot could not be sent because it cannot be read on this node: it is corrupt or missing.
     SnapshotUnreadable {
         /// The receiver.
         to: NodeId,
@@ -120,13 +120,13 @@ pub enum Event {
     },
     /// The connection to this node broke, so messages to it may be lost.
     Unreachable(NodeId),
-    /// A change of membership was requested. The step answers it by [`super::Effect::ChangeAnswered`].
+    /// A membership change was requested. The step answers it by [`super::Effect::ChangeAnswered`].
     ChangeRequested(MembershipChange),
-    /// A transfer of leadership was requested. Ends with [`super::Effect::TransferEnded`].
+    /// A leadership transfer was requested. Ends with [`super::Effect::TransferEnded`].
     TransferRequested(TransferTarget),
     /// An operator or a test requests an election.
     CampaignRequested,
-    /// A member has told this node another address than the one in the membership. A follower reports it to
+    /// A member has told this node a different address than the one in the membership. A follower reports it to
     /// the leader.
     MemberMoved {
         /// The member.
@@ -142,7 +142,7 @@ pub enum Event {
 /// The conditions under which commands are proposed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Conditions {
-    /// Accept them only in this term, and refuse them in any other.
+    /// Accept them only in this term, and reject them in any other.
     pub expected_term: Option<Term>,
     /// If this node does not lead, forward them to its leader.
     pub forward: bool,
@@ -164,7 +164,7 @@ pub enum Reader {
 /// A range of indexes, half open.
 pub type IndexRange = Range<LogIndex>;
 
-/// The target of a transfer of leadership.
+/// The target of a leadership transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransferTarget {
     /// The best voter that answers and has caught up: the one with the highest

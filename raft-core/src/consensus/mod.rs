@@ -83,13 +83,13 @@ pub struct Raft {
 pub struct Setup {
     /// The node.
     pub id: NodeId,
-    /// The incarnation of the node. A node whose disk was wiped has another one.
+    /// The incarnation of the node. A node whose disk was wiped has a different one.
     pub incarnation: Incarnation,
     /// The group.
     pub group: GroupId,
     /// The settings. They must be [valid](Config::validate).
     pub config: Config,
-    /// The latest version of commands that the node's state machine knows
+    /// The latest command version that the node's state machine knows
     /// ([`CommandVersions::latest`](crate::state_machine::CommandVersions::latest)).
     pub command_version: u16,
     /// The seed of random numbers. It must differ between nodes, because otherwise they campaign at the same

@@ -54,7 +54,7 @@ impl fmt::Display for LeadershipReason {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Obstacle {
-    /// The group has not begun. This needs the vote of every initial member once, and these have not
+    /// The group is not bootstrapped yet. This needs the vote of every initial member once, and these have not
     /// answered.
     FoundersMissing(BTreeSet<NodeId>),
     /// This node is the only initial member, so no other can tell it whether the group exists.
@@ -64,10 +64,10 @@ pub enum Obstacle {
         /// The member.
         member: NodeId,
     },
-    /// This node's stores were damaged, and may have held data of the group. It founds no group, and votes
-    /// in no founding.
+    /// This node's stores were corrupt, and may have held data of the group. It does not bootstrap a group, and
+    /// does not vote in a bootstrap election.
     DamagedFounder,
-    /// These voters have lost their stores, and the others are no majority. So the reachable disks may lack
+    /// These voters have lost their stores, and the others do not form a quorum. So the reachable disks may lack
     /// committed entries, and no leader can be elected.
     MajorityReplaced(BTreeSet<NodeId>),
 }

@@ -25,7 +25,7 @@ pub struct RaftStatus {
     pub hard_state: HardState,
     /// The last entry of the log.
     pub last: LogId,
-    /// The group's time. On a leader this is the present time, on others that of the last entry.
+    /// The group's time. On a leader this is the current time, on others that of the last entry.
     pub time: ClusterTime,
     /// The index through which the log is on this node's disk.
     pub durable: LogIndex,
@@ -51,10 +51,10 @@ pub struct RaftStatus {
     pub snapshot: Option<LogId>,
     /// The incarnation of the node.
     pub incarnation: Incarnation,
-    /// The incarnation that has its vote, if that is another one. Then this node abstains from all
+    /// The incarnation that has its vote, if that is a different one. Then this node abstains from all
     /// elections until it is removed from the group and added again.
     pub superseded_by: Option<Incarnation>,
-    /// Set while the node is being repaired: its stores were damaged and have been rebuilt, and the group
+    /// Set while the node is being repaired: its stores were corrupt and have been rebuilt, and the group
     /// does not count this incarnation yet. The node abstains, gets the lost data from the leader, and
     /// becomes a voter again without an operator.
     pub rebuilding: Option<FormerIncarnations>,
@@ -100,12 +100,12 @@ pub struct PeerStatus {
     pub incarnation: Option<Incarnation>,
     /// Whether its acknowledgements count: it is a voter, and its recorded incarnation answers.
     pub counts: bool,
-    /// The latest version of commands that its state machine knows, if it has told it in this term.
+    /// The latest command version that its state machine knows, if it has told it in this term.
     pub command_version: Option<u16>,
 }
 
 impl Raft {
-    /// Whether a transfer of leadership is in progress that refuses proposals.
+    /// Whether a leadership transfer is in progress that rejects proposals.
     pub fn is_transferring(&self) -> bool {
         self.state.successor().is_some()
     }

@@ -21,7 +21,7 @@ use crate::time::Timestamp;
 
 impl Raft {
     /// Handles one event, and adds the resulting effects to `effects`. Execute them in order. `now` is the
-    /// present time; an earlier time than that of the last step is ignored. After [`Effect::Halt`] every
+    /// current time; an earlier time than that of the last step is ignored. After [`Effect::Halt`] every
     /// further event is ignored.
     pub fn step(&mut self, now: Timestamp, event: Event, effects: &mut Effects) {
         if self.state.halted {

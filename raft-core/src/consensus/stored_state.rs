@@ -17,7 +17,7 @@ use crate::time::ClusterTime;
 /// Begin with [`Recovery::new`], and pass every entry that the log store has to [`Recovery::replay`], in
 /// order.
 ///
-/// The newest snapshot may end after the log, or at an index where the log has another entry. This happens if
+/// The newest snapshot may end after the log, or at an index where the log has a different entry. This happens if
 /// the node stopped while it was installing a snapshot from its leader. In that case first purge the stored
 /// log through the last entry of the snapshot.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ pub struct Recovery {
     pub(super) epoch: RecoveryEpoch,
 }
 
-/// Stored parts that do not fit together: the data is damaged, or comes from several nodes.
+/// Stored parts that do not fit together: the data is corrupt, or comes from several nodes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoveryError {
@@ -54,7 +54,7 @@ pub enum RecoveryError {
         /// The last entry of the newest readable snapshot.
         snapshot: Option<LogId>,
     },
-    /// The log has another content for the snapshot's last entry.
+    /// The log has a different entry at the snapshot's last index.
     #[error("snapshot {snapshot} and log ({log}) disagree about that entry")]
     SnapshotConflict {
         /// The last entry of the snapshot.

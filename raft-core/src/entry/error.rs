@@ -3,7 +3,7 @@
 use crate::codec::CodecError;
 use crate::id::LogId;
 
-/// A record that is damaged or of an unknown format. Absence is never reported by this error.
+/// A record that is corrupt or of an unknown format. A missing record is never reported as this error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordError {
@@ -45,7 +45,7 @@ pub enum RecordError {
         /// The record's kind.
         kind: u8,
     },
-    /// The payload is intact, but no valid membership.
+    /// The payload is intact, but is not a valid membership.
     #[error("entry {id} holds an invalid membership: {source}")]
     Membership {
         /// The entry.
@@ -53,7 +53,7 @@ pub enum RecordError {
         /// The error of its decoding.
         source: CodecError,
     },
-    /// The payload is intact, but no valid part of a restoration.
+    /// The payload is intact, but is not a valid part of a restore.
     #[error("entry {id} holds a restore record that this build does not know")]
     Restoration {
         /// The entry.

@@ -1,4 +1,4 @@
-//! The log entry and its record: encoded once by the leader, checked at every border.
+//! The log entry and its record: encoded once by the leader, and verified whenever it is read or received.
 //!
 //! A record is a header of [`HEADER_BYTES`] and the payload. All numbers are little-endian:
 //!
@@ -10,8 +10,8 @@
 //! | field | bytes | meaning |
 //! |---|---|---|
 //! | v | 1 | format version, [`RECORD_VERSION`] |
-//! | k | 1 | kind: 0 blank, 1 command, 2 membership, 3 restoration |
-//! | needs | 2 | the version of commands that a state machine must know from this entry on |
+//! | k | 1 | kind: 0 blank, 1 command, 2 membership, 3 restore |
+//! | needs | 2 | the command version that a state machine must know from this entry on |
 //! | length | 4 | payload bytes |
 //! | index, term | 8 + 8 | the [`LogId`] |
 //! | time | 8 | [`ClusterTime`] in microseconds |
@@ -28,7 +28,7 @@
 //! whatever the entry holds.
 //!
 //! `committed` is how a node knows after a restart what was committed: the index is on the disk of every
-//! node that stores the entry, at the cost of no sync and no record of its own.
+//! node that stores the entry, without an additional fsync or record.
 
 mod batches;
 mod entries;
@@ -122,7 +122,7 @@ impl Payload {
         })
     }
 
-    /// A part of a restoration with its encoding.
+    /// A part of a restore with its encoding.
     pub fn restoration(part: &Restoration) -> Self {
         let encoded = part.encode();
         // Decoding the encoded form makes both share its memory.
@@ -152,7 +152,7 @@ impl Payload {
         }
     }
 
-    /// The part of a restoration, if it is one.
+    /// The part of a restore, if it is one.
     pub fn as_restoration(&self) -> Option<&Restoration> {
         match self {
             Self::Restoration { part, .. } => Some(part),
@@ -229,7 +229,7 @@ impl Entry {
         self.id.term
     }
 
-    /// The version of commands that a state machine must know to apply this entry and those after it.
+    /// The command version that a state machine must know to apply this entry and those after it.
     pub fn command_version(&self) -> u16 {
         self.command_version
     }
@@ -413,7 +413,7 @@ impl Entry {
     /// The payload length that an intact header announces.
     ///
     /// # Errors
-    /// [`RecordError::Header`] if the header is damaged.
+    /// [`RecordError::Header`] if the header is corrupt.
     pub fn payload_length(header: &[u8; HEADER_BYTES]) -> Result<usize, RecordError> {
         Fields::verified(header).map(|fields| fields.length)
     }

@@ -9,7 +9,7 @@ use crate::id::LogIndex;
 ///
 /// A starting node needs no more than that of most entries. A store that verifies its log anyway can collect an outline
 /// meanwhile, and return it from [`LogStore::outline`](crate::store::LogStore::outline). The node then reads only the
-/// entries that are no commands, those at which the term or the version of commands changes, and a few others.
+/// entries that are not commands, those at which the term or the command version changes, and a few others.
 ///
 /// The default outline is empty, and lets the node read everything.
 #[derive(Clone, Debug, Default)]
@@ -35,7 +35,7 @@ impl LogOutline {
     /// They replace the entries that were added with that index or a later one.
     ///
     /// A gap, or a record that is not intact, removes the earlier entries from the outline. So the node reads the log
-    /// itself, and reports the damage.
+    /// itself, and reports the corruption.
     pub fn add(&mut self, first: LogIndex, mut records: &[u8]) {
         match self.position(first) {
             Some(kept) => self.entries.truncate(kept),

@@ -36,7 +36,7 @@ impl Proposal {
         }
     }
 
-    /// The version of commands that a state machine must know to apply this proposal.
+    /// The command version that a state machine must know to apply this proposal.
     pub fn command_version(&self) -> u16 {
         self.command_version
     }

@@ -2,7 +2,7 @@
 
 use crate::store::StoreError;
 
-/// The reason why a migration was refused or is not complete. Nothing is lost, and it is safe to repeat it.
+/// The reason why a migration was rejected or is not complete. Nothing is lost, and it is safe to repeat it.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum MigrateError {
@@ -27,7 +27,7 @@ pub enum MigrateError {
         /// The data that was found.
         what: String,
     },
-    /// The target holds data that the source does not have. It comes from a copy of another source, or from
+    /// The target holds data that the source does not have. It comes from a copy of a different source, or from
     /// before the source was restored.
     #[error(
         "the target holds {what}, and the source does not: remove the target, which is an unfinished copy, and begin again"
@@ -45,7 +45,7 @@ pub enum MigrateError {
         /// The place where they differ.
         what: String,
     },
-    /// A store failed or is damaged. The error names the place.
+    /// A store failed or is corrupt. The error names the place.
     #[error(transparent)]
     Store(#[from] StoreError),
 }

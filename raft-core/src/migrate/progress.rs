@@ -3,7 +3,7 @@
 /// The progress of a migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The present stage.
+    /// The current stage.
     pub stage: Stage,
     /// The amount of the stage that is done.
     pub done: u64,

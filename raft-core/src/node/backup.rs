@@ -25,8 +25,8 @@ pub struct BackupDescription {
     /// of any kind may use them.
     #[serde(default)]
     pub kind: Option<String>,
-    /// The name of the cluster, for people. A node knows only the [`ClusterId`], so this is `None` until the
-    /// caller sets it.
+    /// The name of the cluster, as human-readable text. A node knows only the [`ClusterId`], so this is `None`
+    /// until the caller sets it.
     #[serde(default)]
     pub cluster_name: Option<String>,
     /// The date of the backup by the clock of its node, in UTC as in RFC 3339: `2026-03-01T02:00:00Z`. `None`
@@ -85,7 +85,7 @@ pub enum BackupRejection {
 /// in any format that serde supports.
 ///
 /// A snapshot does not name its owner, because it never leaves the stores and connections of its group. A
-/// backup does leave them, so its description names the cluster, and another cluster refuses it.
+/// backup does leave them, so its description names the cluster, and a different cluster rejects it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BackupMeta {
     /// The cluster that the state belongs to; `None` if any cluster may use it. In a file it is a text, as
@@ -96,7 +96,7 @@ pub struct BackupMeta {
     pub snapshot: SnapshotMeta,
 }
 
-/// The backup belongs to another cluster.
+/// The backup belongs to a different cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the backup is of cluster {backup}, and this node is of cluster {here}: use a backup of this cluster or, to \
@@ -217,7 +217,7 @@ impl BackupMeta {
     /// group, or for a description from a build that did not name the cluster.
     ///
     /// The state is not changed: it still contains addresses, customers, and with
-    /// [sessions](crate::sessions) the sessions of another cluster's clients.
+    /// [sessions](crate::sessions) the sessions of a different cluster's clients.
     #[must_use]
     pub fn for_any_cluster(self) -> Self {
         Self {

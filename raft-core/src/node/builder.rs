@@ -92,7 +92,7 @@ impl<H> NodeBuilder<H> {
         }
     }
 
-    /// The cluster. Default: the one named `default`. Nodes of different clusters refuse each
+    /// The cluster. Default: the one named `default`. Nodes of different clusters reject each
     /// other, and each other's stores.
     pub fn cluster(mut self, cluster: ClusterId) -> Self {
         self.parts.who.cluster = cluster;
@@ -100,7 +100,7 @@ impl<H> NodeBuilder<H> {
     }
 
     /// The group within the cluster. Default: group zero. Each group of a process has a node, stores and a transport
-    /// of its own. The append-only log of `raft-store-wal` can be one for all groups.
+    /// of its own. All groups can share one write-ahead log of `raft-store-wal`.
     pub fn group(mut self, group: GroupId) -> Self {
         self.parts.who.group = group;
         self
@@ -112,9 +112,9 @@ impl<H> NodeBuilder<H> {
         self
     }
 
-    /// The first members of the group. It becomes the membership only on empty stores, so it may stay in the
-    /// program. Give every founding member the same membership, and none to a node that joins later. Its
-    /// addresses must have the transport's [form](crate::address::AddressForm).
+    /// The initial members, which bootstrap the group. Used only on empty stores, so it may stay in the program.
+    /// Give every initial member the same membership, and none to a node that joins later. Its addresses must have
+    /// the transport's [form](crate::address::AddressForm).
     ///
     /// At every start, its addresses are also dialed if those in the stored membership fail. So if all machines
     /// move at once, list every member here with its new address.
@@ -130,17 +130,17 @@ impl<H> NodeBuilder<H> {
 
     /// The initial state of the group, from [`Node::backup`](super::Node::backup). The default is an empty
     /// state machine. Like the initial membership, which it requires, it is used only on empty stores. Give
-    /// every founding member the same state: members with different ones stop when they hear each other. A
-    /// backup of another [cluster](NodeBuilder::cluster) is refused, unless it is [for
+    /// every initial member the same state: members with different ones stop when they hear each other. A
+    /// backup of a different [cluster](NodeBuilder::cluster) is rejected, unless it is [for
     /// any](BackupMeta::for_any_cluster).
     ///
     /// Term and membership of the former group are forgotten; its log index and its time continue.
     /// `data` is verified
     /// against the size and the checksum in `meta`, and by the machine's
-    /// [check](StateMachine::restore_check) if it has one. If the state is refused, no group is founded,
-    /// and the next start may get another state. Without a check, every start fails when the machine cannot
+    /// [check](StateMachine::restore_check) if it has one. If the state is rejected, no group is bootstrapped,
+    /// and the next start may get a different state. Without a check, every start fails when the machine cannot
     /// restore the state, until the node gets empty stores. The machine itself must handle a state that
-    /// another version of it has written.
+    /// a different version of it has written.
     pub fn initial_state(mut self, meta: BackupMeta, data: impl Read + Send + 'static) -> Self {
         let data = Box::new(data);
         self.parts.initial_state = Some(InitialState { meta, data });

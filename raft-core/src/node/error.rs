@@ -20,7 +20,7 @@ pub enum StopReason {
     /// [`Node::shutdown`](super::Node::shutdown) was called, or every handle was dropped.
     #[error("the node was shut down")]
     Shutdown,
-    /// Going on would have lost data.
+    /// Continuing would have lost data.
     #[error("the node stopped to protect its data: {0}")]
     Fault(Fault),
     /// A store failed. Whether the failed operation took effect is unknown (rule 4).
@@ -57,7 +57,7 @@ pub enum StopReason {
     RuntimeGone,
 }
 
-/// The reason why [`Node::found`](super::Node::found) founded no group.
+/// The reason why [`Node::found`](super::Node::found) did not bootstrap a group.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FoundError {
@@ -137,7 +137,7 @@ pub enum ProposeError {
         version: u16,
         /// The member that may not know it.
         member: NodeId,
-        /// The latest version that the member knows. `None` if it has not told the present leader.
+        /// The latest version that the member knows. `None` if it has not told the current leader.
         known: Option<u16>,
     },
     /// The state machine of this node does not know the command.
@@ -163,7 +163,7 @@ pub enum ProposeError {
         /// The node's term.
         current: Term,
     },
-    /// Another entry has replaced the command, so it will never be applied.
+    /// A different entry has replaced the command, so it will never be applied.
     #[error("entry {appended} was replaced by another leader's: propose the command again")]
     Overwritten {
         /// The entry that the command had.
@@ -188,7 +188,7 @@ pub enum ProposeError {
     /// The node has stopped.
     #[error("{reason}")]
     Stopped {
-        /// The reason of the stop.
+        /// The reason why the node stopped.
         reason: StopReason,
         /// Whether the command may have been appended.
         outcome: Outcome,
@@ -212,10 +212,10 @@ pub enum RestoreError {
         /// The target of the transfer.
         to: NodeId,
     },
-    /// Another backup is being restored.
+    /// A different backup is being restored.
     #[error("a different restore is in progress on this node: wait until it has ended")]
     InProgress,
-    /// The backup belongs to another cluster.
+    /// The backup belongs to a different cluster.
     #[error(transparent)]
     Foreign(#[from] ForeignBackup),
     /// The backup does not suit this group's state machine, programs or disks.
@@ -231,13 +231,13 @@ pub enum RestoreError {
     /// Leadership was lost.
     #[error("leadership was lost before the backup {}", ended(.end))]
     LeadershipLost {
-        /// The entry that ends the restoration, if it was appended. It may still be committed.
+        /// The entry that ends the restore, if it was appended. It may still be committed.
         end: Option<LogId>,
     },
     /// The deadline passed.
     #[error("the deadline passed before the backup {}", ended(.end))]
     TimedOut {
-        /// The entry that ends the restoration, if it was appended. It may still be committed.
+        /// The entry that ends the restore, if it was appended. It may still be committed.
         end: Option<LogId>,
     },
     /// The log does not hold the whole backup in order and in one term.
@@ -246,15 +246,15 @@ pub enum RestoreError {
     /// The caller has dropped the future.
     #[error("the caller cancelled the restore")]
     Cancelled,
-    /// The node refused an entry of the restoration.
+    /// The node rejected an entry of the restore.
     #[error("the node rejected the backup's entries: {0}")]
     Refused(ProposeError),
     /// The node has stopped.
     #[error("{reason}")]
     Stopped {
-        /// The reason of the stop.
+        /// The reason why the node stopped.
         reason: StopReason,
-        /// Whether the entry that ends the restoration may have been appended.
+        /// Whether the entry that ends the restore may have been appended.
         outcome: Outcome,
     },
 }
@@ -291,11 +291,11 @@ pub enum ReadError {
     Stopped(StopReason),
 }
 
-/// The reason why a change of membership is not known to be complete.
+/// The reason why a membership change is not known to be complete.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeMembershipError {
-    /// Nothing was changed. The refusal has the reason.
+    /// Nothing was changed. The rejection has the reason.
     #[error(transparent)]
     Refused(ChangeRefusal),
     /// The change has begun with this entry, and then the leadership was lost. This node did not see its end
@@ -319,11 +319,11 @@ pub enum ChangeMembershipError {
     Stopped(StopReason),
 }
 
-/// The reason why a transfer of leadership is not known to have succeeded.
+/// The reason why a leadership transfer is not known to have succeeded.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransferLeadershipError {
-    /// The transfer failed, or was refused.
+    /// The transfer failed, or was rejected.
     #[error(transparent)]
     Failed(TransferError),
     /// The node has stopped, or did so meanwhile.
@@ -388,7 +388,7 @@ pub enum StartError {
         /// The data that was found.
         what: String,
     },
-    /// A store failed, is in use, or is damaged. The error names the place.
+    /// A store failed, is in use, or is corrupt. The error names the place.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The stored parts do not fit together.
@@ -408,7 +408,7 @@ pub enum StartError {
         /// The last entry of the log.
         last: LogId,
     },
-    /// The initial state belongs to another cluster.
+    /// The initial state belongs to a different cluster.
     #[error(transparent)]
     ForeignState(#[from] ForeignBackup),
     /// The initial state cannot be read, or differs from its description.
@@ -449,7 +449,7 @@ pub enum StartError {
 }
 
 impl StopReason {
-    /// Whether stored data is damaged. If so, the stores can be [rebuilt](crate::store::Rebuild), and the
+    /// Whether stored data is corrupt. If so, the stores can be [rebuilt](crate::store::Rebuild), and the
     /// node started again.
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Store(error) if error.is_damage())
@@ -457,7 +457,7 @@ impl StopReason {
 }
 
 impl StartError {
-    /// Whether stored data is damaged. If so, the stores can be [rebuilt](crate::store::Rebuild), and the
+    /// Whether stored data is corrupt. If so, the stores can be [rebuilt](crate::store::Rebuild), and the
     /// node started again.
     pub fn is_damage(&self) -> bool {
         match self {

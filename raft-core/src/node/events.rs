@@ -12,7 +12,7 @@ use crate::id::{Incarnation, LogId, LogIndex, NodeId};
 use crate::membership::Membership;
 use crate::snapshot::SnapshotMeta;
 
-/// An event in a node that people and programs may want to know.
+/// An event in a node, for monitoring and for applications that react to leadership changes.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum NodeEvent {
@@ -25,14 +25,14 @@ pub enum NodeEvent {
         /// The reason why the last leader no longer leads.
         reason: LeadershipReason,
     },
-    /// Another membership is in force.
+    /// A different membership is in force.
     MembershipChanged {
         /// The entry of the membership.
         at: LogId,
         /// The membership.
         membership: Arc<Membership>,
     },
-    /// Another incarnation of this node has its vote, so this one abstains from elections and does not
+    /// A different incarnation of this node has its vote, so this one abstains from elections and does not
     /// count. If an old disk was put back, move its directory aside and start the node on an empty one. If
     /// [`Config::rejoin_with_empty_stores`](crate::config::Config::rejoin_with_empty_stores) is off, remove
     /// the node from the group and add it again.
@@ -47,18 +47,18 @@ pub enum NodeEvent {
         /// The committed entry whose membership does not contain the node.
         at: LogId,
     },
-    /// This node's stores were damaged and have been rebuilt, or they were empty although the group knows
+    /// This node's stores were corrupt and have been rebuilt, or they were empty although the group knows
     /// the node. It has heard a leader and gets the lost data from it. It abstains from elections, and
     /// becomes a voter again without an operator. [`crate::consensus::RaftStatus::rebuilding`] tells this
     /// from the start.
     Rebuilding {
-        /// The damage that was found.
+        /// The corruption that was found.
         reason: String,
     },
     /// The repair is over: the lost data is back, and the node counts in the group as before.
     Rebuilt,
-    /// The disk of this node has lost entries that it had acknowledged: it is an old copy, or has reported
-    /// a sync that it did not make. The leader sends the entries again.
+    /// The disk of this node has lost entries that it had acknowledged: it is an old copy, or has ignored an fsync.
+    /// The leader sends the entries again.
     LossFound {
         /// The last entry that it had acknowledged.
         acknowledged: LogIndex,
@@ -81,7 +81,7 @@ pub enum NodeEvent {
     SnapshotTaken(SnapshotMeta),
     /// A [restored](crate::node::Node::restore) backup has become the state.
     BackupRestored {
-        /// The entry that ended the restoration.
+        /// The entry that ended the restore.
         at: LogId,
     },
     /// A snapshot could not be taken. No data is lost, and the node will try again.
@@ -124,7 +124,7 @@ pub enum NodeEvent {
         /// The free space, in bytes.
         free: u64,
     },
-    /// The disk of this node has room again, and the node stores commands.
+    /// The disk of this node has more free space than [`disk_reserve`](crate::config::Config::disk_reserve) again.
     DiskHasRoom {
         /// The free space, in bytes.
         free: u64,

@@ -117,7 +117,7 @@ impl Node {
     /// One consistent view of the node.
     ///
     /// # Errors
-    /// The reason of the stop, if the node has stopped.
+    /// The reason why the node stopped, if the node has stopped.
     pub async fn status(&self) -> Result<Status, StopReason> {
         let (reply, answer) = oneshot::channel();
         let status = self.ask(Request::Status(reply), answer).await?;
@@ -161,10 +161,10 @@ impl Node {
     }
 
     /// Takes a snapshot as [`Node::snapshot`], and opens it. The bytes are those that the state machine
-    /// wrote, and are verified while they are read. Keep them together with their description. They can
-    /// begin another group ([`NodeBuilder::initial_state`](super::NodeBuilder::initial_state)), or replace
-    /// the state of a running one ([`Node::restore`]). Call [`Node::read_barrier`] before, if the backup
-    /// must contain every write that was acknowledged so far.
+    /// wrote, and are verified while they are read. Keep them together with their description. They can bootstrap a
+    /// new group ([`NodeBuilder::initial_state`](super::NodeBuilder::initial_state)), or replace the state of a
+    /// running one ([`Node::restore`]). Call [`Node::read_barrier`] before, if the backup must contain every write
+    /// that was acknowledged so far.
     ///
     /// Prefer [`Node::create_backup`], whose description also has the kind of the state machine. Opening the
     /// snapshot may block for a moment.
@@ -208,9 +208,9 @@ impl Node {
             .unwrap_or_else(|reason| Err(ChangeMembershipError::Stopped(reason)))
     }
 
-    /// Transfers the leadership, and returns the new leader when it leads (thesis §3.10). Proposals are
-    /// refused during the transfer, and accepted again if it fails. This takes at most one election
-    /// timeout.
+    /// Transfers the leadership, and returns the new leader when it leads (thesis §3.10). The target has one
+    /// election timeout to catch up and find a quorum, and another to be elected. Proposals are rejected during
+    /// that second phase, and accepted again if the transfer fails.
     ///
     /// # Errors
     /// [`TransferLeadershipError`], with the reason why the target does not lead.
@@ -224,10 +224,10 @@ impl Node {
             .unwrap_or_else(|reason| Err(TransferLeadershipError::Stopped(reason)))
     }
 
-    /// Founds a group whose only initial voter is this node, and returns when the node leads and accepts
-    /// changes of membership.
+    /// Bootstraps a group whose only initial voter is this node, and returns when the node leads and accepts
+    /// membership changes.
     ///
-    /// A group of several members begins by itself, when all of them are up and report that they have no
+    /// A group of several members bootstraps automatically, when all of them are up and report that they have no
     /// data of it. A single member cannot ask others whether the group exists, so an operator has to decide
     /// that it is new. Never call this automatically when a program starts: after the loss of the disk, a
     /// restart would begin an empty group under the old name.
@@ -290,12 +290,12 @@ impl Node {
     }
 
     /// Resolves when this node has no data, and a node of a later recovery epoch has dialed it: the group was
-    /// [recovered](crate::manual::lost_majority) at some time, and this disk is new. Shut the node down, and
+    /// recovered at some time (see `docs/backup-and-recovery.md`), and this disk is new. Shut the node down, and
     /// start it on the same stores with [that epoch](super::NodeBuilder::recovery_epoch). It then gets its data
     /// like any member with an empty disk. For a node that has data, this resolves only when the node stops.
     ///
     /// # Errors
-    /// The reason of the stop, if the node stops before.
+    /// The reason why the node stopped, if the node stops before.
     pub async fn later_epoch(&self) -> Result<RecoveryEpoch, StopReason> {
         let mut later = self.shared.later_epoch.subscribe();
         loop {
@@ -333,7 +333,7 @@ impl Node {
     /// [`Config`] lists the exceptions. The node does not store its settings, so the next start needs them
     /// again.
     ///
-    /// Begin with the present ones:
+    /// Begin with the current ones:
     ///
     /// ```
     /// # async fn example(node: raft_core::node::Node) -> Result<(), raft_core::node::SetConfigError> {

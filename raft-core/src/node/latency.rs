@@ -16,7 +16,7 @@ use crate::time::Timestamp;
 #[serde(default)]
 #[non_exhaustive]
 pub struct Latencies {
-    /// The time of each sync of the log, with the writes before it.
+    /// The time of each fsync of the log, with the writes before it.
     pub log_sync: Histogram,
     /// On a leader: the time from the append of a proposal to its commit.
     pub commit: Histogram,

@@ -36,7 +36,7 @@ impl ProposeOptions {
         self
     }
 
-    /// Proposes the command only if the node is in this term. Otherwise the command is refused, and never
+    /// Proposes the command only if the node is in this term. Otherwise the command is rejected, and never
     /// applied. For a caller whose decision depends on state that it has read in that term. Default: any
     /// term.
     pub fn expected_term(mut self, term: Term) -> Self {
@@ -48,7 +48,7 @@ impl ProposeOptions {
     /// answers when the leader or this node itself has applied it. The command is forwarded once, and only
     /// while the term lasts.
     ///
-    /// If an answer is lost on the way, the outcome is unknown, where a refusal would have been clear. So
+    /// If an answer is lost on the way, the outcome is unknown, where a rejection would have been clear. So
     /// this is off by default, and best for commands that may be applied twice, or that belong to a
     /// [session](crate::sessions).
     pub fn forward(mut self) -> Self {
@@ -71,7 +71,7 @@ impl Node {
         self.propose_with(command, ProposeOptions::new()).await
     }
 
-    /// As [`Node::propose`], but waits at most for `deadline` in all.
+    /// As [`Node::propose`], but waits at most for `deadline` in total.
     ///
     /// # Errors
     /// As [`Node::propose`], and [`ProposeError::TimedOut`]: its outcome is [`Outcome::NeverApplied`] only

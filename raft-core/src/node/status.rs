@@ -46,13 +46,13 @@ pub struct Counters {
     pub messages_sent: u64,
     /// Writes to the log or the stable store that the core requested.
     pub writes: u64,
-    /// The number of syncs of the log. Many writes may share one.
+    /// The number of fsyncs of the log. Many writes may share one (group commit).
     pub log_syncs: u64,
     /// Entries given to the state machine.
     pub entries_applied: u64,
     /// Proposals that were appended to the log.
     pub proposals_accepted: u64,
-    /// Proposals that were refused.
+    /// Proposals that were rejected.
     pub proposals_refused: u64,
     /// Proposals that were forwarded to the leader.
     pub proposals_forwarded: u64,

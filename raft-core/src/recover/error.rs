@@ -6,7 +6,7 @@ use crate::hard_state::Identity;
 use crate::id::{LogId, NodeId, RecoveryEpoch};
 use crate::store::StoreError;
 
-/// The reason why a plan was refused, or not carried out completely. It is safe to repeat what was done.
+/// The reason why a plan was rejected, or not carried out completely. It is safe to repeat what was done.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoverError {
@@ -25,7 +25,7 @@ pub enum RecoverError {
         "the stores hold no membership: node {0} had not joined the group; use a different survivor"
     )]
     NoMembership(NodeId),
-    /// The new membership does not contain the node that would carry it on.
+    /// The new membership does not contain the node whose data is recovered.
     #[error(
         "node {node} is not a voter of the new membership ({membership}): its data would be lost, name it as a voter"
     )]
@@ -35,7 +35,7 @@ pub enum RecoverError {
         /// The requested membership.
         membership: String,
     },
-    /// The members that keep their data can decide by themselves.
+    /// The members that keep their data form a quorum.
     #[error(
         "the group is not lost if nodes {kept} have their data, because they are a majority: start them together; \
          if one of their disks is lost or was replaced, name that node"
@@ -44,7 +44,7 @@ pub enum RecoverError {
         /// Those members, with their addresses.
         kept: String,
     },
-    /// The new membership has the goal of another change.
+    /// The new membership has the goal of a different change.
     #[error("the new membership ({0}) is part of an unfinished change: name the final members")]
     Unsettled(String),
     /// The stores have changed since the plan was made, or it was made on other stores.
@@ -68,7 +68,7 @@ pub enum RecoverError {
         /// The epoch of the stores.
         found: RecoveryEpoch,
     },
-    /// The stores belong to another group or cluster than the plan.
+    /// The stores belong to a different group or cluster than the plan.
     #[error("the stores belong to {found}, the plan is of {planned}")]
     Stranger {
         /// The identity in the plan.
@@ -105,7 +105,7 @@ pub enum RecoverError {
          restore a backup"
     )]
     NoBeginning,
-    /// A store failed, is in use, or is damaged. The error names the place.
+    /// A store failed, is in use, or is corrupt. The error names the place.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The stored parts do not fit together.

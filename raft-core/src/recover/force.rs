@@ -29,7 +29,7 @@ impl RecoveryPlan {
 ///
 /// | step | after a crash right after it |
 /// |---|---|
-/// | 1. the identity has the new epoch | the node is isolated: nodes of other epochs refuse it, and a membership from before its epoch gives nobody a vote |
+/// | 1. the identity has the new epoch | the node is isolated: nodes of other epochs reject it, and a membership from before its epoch gives nobody a vote |
 /// | 2. the new term, and the vote for itself | as before |
 /// | for rebuilt stores: the node votes by its name again | as before |
 /// | 3. if the log ends before the snapshot, it is purged through the snapshot | as before; a start would do the same |
@@ -110,7 +110,7 @@ fn finish(stores: &mut Stores) -> Result<(), RecoverError> {
 ///
 /// # Errors
 /// [`RecoverError::Empty`] if it has no data: then it [joins](join). [`RecoverError::Ahead`] if it has more
-/// entries than the recovered node. Another [`RecoverError`] if it is no member of the plan, or not of that
+/// entries than the recovered node. Another [`RecoverError`] if it is not a member of the plan, or not of that
 /// group.
 pub fn follow(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), RecoverError> {
     let now = survey(stores)?;

@@ -23,7 +23,7 @@ use crate::store::{
 };
 
 /// The newest intact snapshot of several directories, and the entries after it that are intact in any of them. The log ends
-/// before the first entry that is intact nowhere. Its text is a report for people.
+/// before the first entry that is intact nowhere. Its text is a human-readable report.
 #[derive(Debug)]
 pub struct JoinedLog {
     /// The node that gets the log.

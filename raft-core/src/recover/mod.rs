@@ -1,6 +1,7 @@
-//! Recovers a group that has lost its quorum for ever. This is unsafe by nature: read all of this first.
+//! Disaster recovery for a group that has permanently lost its quorum. This is unsafe by nature: read all of this
+//! first.
 //!
-//! A group whose majority is gone can decide nothing. That is right as long as the majority may come back.
+//! A group whose majority is gone cannot commit. That is correct as long as the majority may come back.
 //! If its disks are lost, only an operator can know it. This module then rewrites the membership of one
 //! survivor, offline:
 //!
@@ -15,7 +16,7 @@
 //! 4. Start every voter of the new membership.
 //!
 //! If the members that keep their data are a majority by themselves, nothing is lost, and the plan is
-//! refused ([`RecoverError::NotLost`]): start them together. If they cannot decide because one of their
+//! rejected ([`RecoverError::NotLost`]): start them together. If they cannot decide because one of their
 //! disks was replaced, name that member ([`RecoveryPlan::with_new_disks`]).
 //!
 //! # Corrupt logs
@@ -28,13 +29,13 @@
 //!
 //! A node whose data was given up may come back. Its entries, votes and membership contradict the recovered
 //! group, so the members must not listen to it. Therefore the epoch is part of every node's
-//! [`Identity`](crate::Identity), and nodes of different epochs refuse each other in the handshake like
+//! [`Identity`](crate::Identity), and nodes of different epochs reject each other in the handshake like
 //! nodes of different clusters. Give such a node empty stores, and add it as a new member.
 //!
 //! The fence keeps the old nodes out of the new group. It does not stop the old nodes. If they are a
 //! majority of the old membership ([`RecoveryPlan::lost_can_decide`]), they continue as the old group, and
 //! acknowledge the writes of clients that reach them. Tell your clients the epoch with every answer
-//! ([`Status`](crate::node::Status) has it), and let them refuse answers of an epoch that is lower than one
+//! ([`Status`](crate::node::Status) has it), and let them reject answers of an epoch that is lower than one
 //! they have seen.
 //!
 //! # No elections by the old membership
@@ -53,7 +54,7 @@
 //!
 //! # Crashes
 //!
-//! A crash between any two steps leaves a node that decides nothing. It can be recovered again by the same
+//! A crash between any two steps leaves a node that commits nothing. It can be recovered again by the same
 //! plan or by a new one. The order is: the epoch, which isolates the node, then term and vote, then the
 //! entry.
 

@@ -12,7 +12,7 @@ use crate::membership::Membership;
 use crate::store::rng::entropy;
 use crate::store::{ReadOnlyStores, Stores};
 
-/// A plan for [`super::force_membership`]. Its text is a table for people. Serialized, it can be kept with
+/// A plan for [`super::force_membership`]. Its text is a human-readable table. Serialized, it can be kept with
 /// the records of the incident and given to the other members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryPlan {
@@ -24,14 +24,14 @@ pub struct RecoveryPlan {
     pub epoch: RecoveryEpoch,
     /// Members whose former disks are gone, according to the operator ([`RecoveryPlan::with_new_disks`]).
     pub new_disks: BTreeSet<NodeId>,
-    /// The voters whose data is given up, with their addresses. The recovered group refuses them.
+    /// The voters whose data is given up, with their addresses. The recovered group rejects them.
     pub lost: BTreeMap<NodeId, String>,
     /// Whether the lost voters are a majority of the old membership. If so, they must stay off, or get
     /// empty disks: running with their data, they would elect a leader of their own, and acknowledge writes
     /// that the recovered group never gets.
     pub lost_can_decide: bool,
     /// Whether the members that keep their data are a majority of the old membership. If so, the group is
-    /// not lost, and [`super::force_membership`] refuses the plan.
+    /// not lost, and [`super::force_membership`] rejects the plan.
     pub kept_can_decide: bool,
 }
 
@@ -39,8 +39,8 @@ pub struct RecoveryPlan {
 /// epoch.
 const EPOCH_STEP_MAX: u64 = 1_000_000;
 
-/// Plans to give the group of these stores the members of `membership`; `None` lets the node of these stores go on
-/// alone, at its present address. Changes nothing.
+/// Plans to give the group of these stores the members of `membership`; `None` lets the node of these stores continue
+/// alone, at its current address. Changes nothing.
 ///
 /// The recovered group elects its first leader when every voter of `membership` is up, so name only nodes
 /// that you are going to start. Others can be added later.
@@ -48,7 +48,7 @@ const EPOCH_STEP_MAX: u64 = 1_000_000;
 /// Each plan has a new epoch, chosen at random. Keep the plan that you carry out.
 ///
 /// # Errors
-/// [`RecoverError`]: the stores are empty, in use or damaged, or the membership is not valid.
+/// [`RecoverError`]: the stores are empty, in use or corrupt, or the membership is not valid.
 pub fn plan(
     stores: &Stores,
     membership: impl Into<Option<Membership>>,

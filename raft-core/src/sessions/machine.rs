@@ -82,7 +82,7 @@ impl<M: DurableSessions> Sessions<M> {
     /// Wraps a machine that keeps its state, and the table with it, on disk.
     ///
     /// # Errors
-    /// [`StateMachineError`] if the table cannot be read, or is damaged.
+    /// [`StateMachineError`] if the table cannot be read, or is corrupt.
     pub fn durable(machine: M) -> Result<Self, StateMachineError> {
         let table = saved::from_records(machine.sessions()?)?;
         let meter = SessionMeter::default();

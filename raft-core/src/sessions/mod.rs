@@ -19,16 +19,15 @@
 //!   order of the log, which may differ from that of their sequences.
 //! - A session ends if it is not used for its [lifetime](SessionLimits::lifetime). This is measured in [the
 //!   group's time](crate::time::ClusterTime), never by a local clock. A command of a session that has ended
-//!   is refused ([`SessionError::Expired`]). The client does not open another session by itself, because
+//!   is rejected ([`SessionError::Expired`]). The client does not open another session by itself, because
 //!   only the caller knows what the old one has done.
 //! - A client with a single command needs no session of its own: [`execute_once`] takes one entry.
 //! - The table is bounded: see [`SessionLimits`].
 //! - The table is part of a snapshot, before the machine's own bytes, with a checksum. So a
 //!   [restored](crate::node::Node::restore) backup replaces the table: sessions that it does not contain
-//!   have ended, and the others are back in their state at the time of the backup. Restore a backup of
-//!   another group only while no client has a session open. A session is named by the index of the entry
-//!   that opened it, so a session of that group may have the name of one of this group. Only those with a
-//!   later index than the restoration are ended.
+//!   have ended, and the others are back in their state at the time of the backup. A backup of a different group
+//!   ends all sessions, because a session is named by the index of the entry that opened it, and the same index
+//!   means something else there.
 //!
 //! # Named requests
 //!
@@ -37,7 +36,7 @@
 //!
 //! - Named requests have a table of their own, which is bounded in bytes: see [`NamedLimits`].
 //!   [`Sessions::meter`] shows its size.
-//! - A full table rejects only new names. Repetitions, sessions and plain commands go on.
+//! - A full table rejects only new names. Repetitions, sessions and plain commands continue.
 //! - The same name with a different command is an error ([`SessionError::NameReused`]). Commands are
 //!   compared by length and CRC.
 //!

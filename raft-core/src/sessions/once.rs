@@ -18,9 +18,9 @@ use crate::time::ClusterTime;
 /// and to close it. This is for programs that end after one change, such as a command-line tool. The
 /// command is a [named request](execute_named) with a random name.
 ///
-/// `now` is the group's present time, from the leader's [`RaftStatus::time`]. The command is applied within
+/// `now` is the group's current time, from the leader's [`RaftStatus::time`]. The command is applied within
 /// [`SessionLimits::lifetime`] after `now` or never, and the group remembers it for that long. Choose a
-/// lifetime longer than `within`. If `now` is further back than the lifetime, the command is refused.
+/// lifetime longer than `within`. If `now` is further back than the lifetime, the command is rejected.
 ///
 /// [`RaftStatus::time`]: crate::consensus::RaftStatus::time
 ///

@@ -22,7 +22,7 @@ pub trait Proposer: Send + Sync {
         within: Duration,
     ) -> impl Future<Output = Result<Applied, ProposeError>> + Send;
 
-    /// Whether every node has stopped for good, so that another attempt cannot succeed.
+    /// Whether every node has stopped permanently, so that another attempt cannot succeed.
     fn is_gone(&self) -> bool {
         false
     }

@@ -108,7 +108,7 @@ pub fn plain(command: impl Into<Bytes>) -> Bytes {
 /// renews or closes a session.
 ///
 /// For programs that print a log, and for programs that propose payloads that others have encoded. The
-/// latter must not propose a payload that is refused here.
+/// latter must not propose a payload that is rejected here.
 ///
 /// # Errors
 /// [`UnknownRequest`].
@@ -181,7 +181,7 @@ impl Request {
     }
 
     /// Decodes any bytes. The command shares their memory. Bytes that no client of this version encodes,
-    /// such as a header that is cut short, are a plain command, because no command may be skipped.
+    /// such as a header that is truncated, are a plain command, because no command may be skipped.
     ///
     /// # Errors
     /// [`UnknownRequest`] if a later version has written it.

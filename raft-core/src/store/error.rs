@@ -9,7 +9,7 @@ use crate::id::LogIndex;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// The system refused an operation. Whether it took effect is unknown.
+    /// An operation of the system failed. Whether it took effect is unknown.
     #[error("{place}: {operation} failed: {source}")]
     Io {
         /// The file or directory.
@@ -19,7 +19,7 @@ pub enum StoreError {
         /// The error of the system.
         source: io::Error,
     },
-    /// Stored data has changed, or the disk cannot read it. Never used for data that was not stored.
+    /// Stored data is corrupt, or the disk cannot read it. Never used for data that was not stored.
     #[error(
         "{place}: corrupt at {what}: {detail}; keep the directory for inspection, and do not start the node on \
          it: bring the node back with an intact copy, by the store's `rebuild`, or as a new member with an empty \
@@ -28,7 +28,7 @@ pub enum StoreError {
     Damaged {
         /// The file or directory.
         place: String,
-        /// The damaged record: an entry's index, a key, a snapshot.
+        /// The corrupt record: an entry's index, a key, a snapshot.
         what: String,
         /// The check that failed.
         detail: String,
@@ -72,7 +72,7 @@ pub enum StoreError {
          or `recover --resume`)"
     )]
     Protected {
-        /// The reason of the stop.
+        /// The reason why the node stopped.
         reason: String,
     },
     /// The stores hold an unfinished copy of other stores.
@@ -84,7 +84,7 @@ pub enum StoreError {
         /// The stores that were being copied.
         from: String,
     },
-    /// The stores in this directory were damaged again and again.
+    /// The stores in this directory were found corrupt repeatedly.
     #[error(
         "{place}: corruption was found {times} times already, so the disk keeps failing: replace it, and bring \
          the node back with an empty directory; the directories damaged-1 to damaged-{times} hold the former data, \
@@ -111,7 +111,7 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// For `map_err`: the system refused an operation on a place.
+    /// For `map_err`: an operation on a file or directory has failed.
     pub fn io(place: impl Into<String>, operation: &'static str) -> impl FnOnce(io::Error) -> Self {
         let place = place.into();
         move |source| Self::Io {
@@ -131,7 +131,7 @@ impl StoreError {
         }
     }
 
-    /// Stored data has changed.
+    /// Makes a [`Self::Damaged`] for corrupt data.
     pub fn damaged(
         place: impl Into<String>,
         what: impl Into<String>,
@@ -144,7 +144,7 @@ impl StoreError {
         }
     }
 
-    /// Whether the error says that stored data is damaged.
+    /// Whether the error says that stored data is corrupt.
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. })
     }

@@ -21,7 +21,7 @@ use crate::id::{ChainLink, LogIndex};
 /// **Checks.** The log is contiguous, and every entry [follows](Entry::follows) the one before it: indexes
 /// rise by one, terms never fall, and the record's chain holds. A store verifies a record's checksums
 /// whenever it reads the record, and returns [`StoreError::Damaged`] with the index if they fail. It never
-/// hides damage by returning fewer entries.
+/// hides corruption by returning fewer entries.
 ///
 /// **Errors.** After any error the owner drops the store; it may open it again. After an error the effect
 /// of the failed call, and of those since the last sync, is unknown.
@@ -58,7 +58,7 @@ pub trait LogStore: Send + 'static {
     /// Removes the entries through `through`, which a durable snapshot replaces. Does nothing if `through`
     /// is already purged.
     ///
-    /// If the log does not hold exactly that entry, because it ends earlier or has another entry at that
+    /// If the log does not hold exactly that entry, because it ends earlier or has a different entry at that
     /// index, all entries are removed. The next entry then follows `through`.
     ///
     /// # Errors

@@ -22,27 +22,27 @@ pub enum MigrationMarker {
         ticket: u64,
         /// The owner of the data.
         identity: Identity,
-        /// The stores that the data comes from, for people.
+        /// The stores that the data comes from, as human-readable text.
         from: String,
     },
     /// The data was moved to other stores, completely. These stores are retired.
     Departed {
         /// The ticket of the copy that replaces them.
         ticket: u64,
-        /// The stores that the data was moved to, for people.
+        /// The stores that the data was moved to, as human-readable text.
         to: String,
     },
     /// The data came from other stores and is complete. The node runs on these stores.
     Arrived {
         /// The ticket of this copy.
         ticket: u64,
-        /// The stores that the data came from, for people.
+        /// The stores that the data came from, as human-readable text.
         from: String,
     },
 }
 
 impl MigrationMarker {
-    /// Refuses stores on which no node may start.
+    /// Rejects stores on which no node may start.
     ///
     /// # Errors
     /// [`StoreError::Moved`] or [`StoreError::Unfinished`], or the error of reading the record.

@@ -70,7 +70,7 @@ impl Stores {
     /// waits to be added to a group.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium, or of damage. Damage never passes for absence.
+    /// [`StoreError`] if the medium fails or the data is corrupt. Corrupt data is never taken for empty stores.
     pub fn has_state(&self) -> Result<bool, StoreError> {
         let former = FormerIncarnations::load(self.stable.as_ref())?;
         let was_rebuilt = former.is_some_and(|former| !former.stores_were_empty);

@@ -16,7 +16,7 @@ use crate::id::Incarnation;
 ///
 /// | durable step | after a crash right after it |
 /// |---|---|
-/// | 1. the present incarnation is recorded as over | the next start of the node does step 2 |
+/// | 1. the current incarnation is recorded as over | the next start of the node does step 2 |
 /// | 2. the identity has a new incarnation | all is done |
 ///
 /// The node must not run. If this is repeated after a crash, it completes the remaining step.

@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{StableKey, StableRecord, StableStore, StoreError};
 
-/// The reason why a node stopped although its stores worked: going on would have lost data.
+/// The reason why a node stopped although its stores worked: continuing would have lost data.
 ///
 /// The node writes this record when it stops, so that a supervisor cannot undo the protection by starting
-/// it again. A node refuses to start on such stores until an operator has looked at them and
+/// it again. A node does not start on such stores until an operator has looked at them and
 /// [`ProtectiveStop::settle`] was called.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProtectiveStop {
-    /// The reason, for people.
+    /// The reason, as human-readable text.
     pub reason: String,
     /// Whether an operator has decided that the node may start on these stores.
     pub is_settled: bool,
@@ -26,7 +26,7 @@ impl ProtectiveStop {
         }
     }
 
-    /// Refuses stores with a stop that is not settled.
+    /// Rejects stores with a stop that is not settled.
     ///
     /// # Errors
     /// [`StoreError::Protected`] with the reason, or the error of reading the record.
@@ -40,7 +40,7 @@ impl ProtectiveStop {
         }
     }
 
-    /// Lets the node start on these stores again, durably. Returns the reason of the stop, or `None` if
+    /// Lets the node start on these stores again, durably. Returns the reason for the stop, or `None` if
     /// there was none.
     ///
     /// # Errors

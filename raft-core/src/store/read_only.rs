@@ -17,7 +17,7 @@ use crate::snapshot::SnapshotMeta;
 /// Everything that a node stores, without a way to change it: for tools that inspect, verify or copy.
 ///
 /// Each store crate has a function that opens its stores like this. It does not change a byte of their
-/// files, and refuses while a node has them open. [`ReadOnlyStores::of`] gives the same view of stores that
+/// files, and fails while a node has them open. [`ReadOnlyStores::of`] gives the same view of stores that
 /// are open already.
 ///
 /// One thread owns the value; every call may block.

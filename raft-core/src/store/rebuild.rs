@@ -86,8 +86,8 @@ impl<'a> Rebuild<'a> {
     /// Begins a rebuild for `reason`, or continues one that was interrupted. From here on, every opening
     /// [finishes](Self::finish) the rebuild before it does anything else.
     ///
-    /// `records` reads the stable records from the damaged database, without changing it. They tell the
-    /// owner of the stores. If they are damaged too, or there is no database, the owner is unknown.
+    /// `records` reads the stable records from the corrupt database, without changing it. They tell the
+    /// owner of the stores. If they are corrupt too, or there is no database, the owner is unknown.
     ///
     /// # Errors
     /// [`StoreError::KeepsFailing`] if this directory was rebuilt too often, [`StoreError::Moved`] or

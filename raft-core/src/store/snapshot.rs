@@ -16,7 +16,7 @@ use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 /// on. A crash discards an unfinished one, whose remains are removed at the next open. Only a snapshot that
 /// was being [received](SnapshotStore::receive) may be kept.
 ///
-/// **Checks.** Opening a damaged snapshot returns [`StoreError::Damaged`]; reading one returns that or an
+/// **Checks.** Opening a corrupt snapshot returns [`StoreError::Damaged`]; reading one returns that or an
 /// `io::Error` of kind `InvalidData`. A reader never gets a short or altered stream.
 pub trait SnapshotStore: Send + Sync + 'static {
     /// Every finished snapshot whose description is intact, the newest (greatest last index) first.
@@ -26,10 +26,10 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// [`StoreError`] of the medium.
     fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError>;
 
-    /// The finished snapshots that cannot be listed because their descriptions are damaged, the newest
+    /// The finished snapshots that cannot be listed because their descriptions are corrupt, the newest
     /// first. Each is given as the [`StoreError::Damaged`] that names it. A node that needs one of them
-    /// does not start, because damage must not pass for absence. A store whose medium cannot be damaged
-    /// need not implement this.
+    /// does not start, because corrupt data must not be taken for missing data. A store whose medium cannot be
+    /// corrupted need not implement this.
     ///
     /// # Errors
     /// [`StoreError`] of the medium.
@@ -89,7 +89,7 @@ pub trait SnapshotStore: Send + Sync + 'static {
 
     /// Removes old snapshots. Of those whose last entry is at `through` or before it, the newest `keep`
     /// stay, and at least one. Later snapshots stay too, because one of them may be about to be restored.
-    /// Damaged ones stay for inspection. Open readers are not disturbed.
+    /// Corrupt ones stay for inspection. Open readers are not disturbed.
     ///
     /// # Errors
     /// [`StoreError`] of the medium.

@@ -11,7 +11,7 @@ use super::StoreError;
 /// leaves the old record or the new one, never a mixture and never none.
 ///
 /// **Checks.** To the store a record is opaque bytes; the node adds a version and a checksum. If the medium
-/// reports damage, return [`StoreError::Damaged`], never `None`.
+/// reports corruption, return [`StoreError::Damaged`], never `None`.
 pub trait StableStore: Send + 'static {
     /// The record under `key`, or `None` if none was ever set.
     ///
@@ -54,7 +54,7 @@ pub enum StableKey {
     Identity,
     /// The state of a migration to or from other stores ([`super::MigrationMarker`]).
     MigrationMarker,
-    /// The earlier incarnations of the node whose data was damaged ([`crate::FormerIncarnations`]).
+    /// The earlier incarnations of the node whose data was corrupt ([`crate::FormerIncarnations`]).
     FormerIncarnations,
     /// The reason why the node stopped to protect its data ([`super::ProtectiveStop`]).
     ProtectiveStop,

@@ -26,8 +26,8 @@ pub trait StableRecord: Serialize + DeserializeOwned {
     /// Reads the record from `stable`; `None` if it was never stored.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] for any bytes that are not an intact record; damage never passes for
-    /// absence. [`StoreError::Format`] for an intact record of another version.
+    /// [`StoreError::Damaged`] for any bytes that are not an intact record; a corrupt record is never reported as
+    /// missing. [`StoreError::Format`] for an intact record of a different version.
     fn load(stable: &dyn StableStore) -> Result<Option<Self>, StoreError> {
         let stored = stable.get(Self::KEY)?;
         stored.map(|bytes| Self::from_record(&bytes)).transpose()

@@ -31,7 +31,7 @@ pub struct SnapshotPart {
 /// The parts of a snapshot that its receiver lacks, in order. May block.
 ///
 /// If the bytes that the receiver has kept do not fit the rest, the parts begin again at offset zero. Then
-/// one of the two is damaged, and only reading the whole snapshot tells which.
+/// one of the two is corrupt, and only reading the whole snapshot tells which.
 pub struct SnapshotParts {
     data: Box<dyn SnapshotRead>,
     bytes_max: u32,

@@ -52,7 +52,7 @@
 //!     .initial_membership(Membership::of_voters([(1, "a")])?)
 //!     .start()
 //!     .await?;
-//! node.found().await?; // A group of one is founded explicitly.
+//! node.found().await?; // A single-node group is bootstrapped explicitly.
 //!
 //! let within = Duration::from_secs(10);
 //! let session = node.open_session(SessionLimits::default(), within).await?;

@@ -52,7 +52,7 @@ pub enum TypedError {
     /// The command could not be encoded, or the response could not be decoded.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// The node refused the command, or does not know its outcome.
+    /// The node rejected the command, or does not know its outcome.
     #[error(transparent)]
     Propose(#[from] ProposeError),
     /// The session has no response.

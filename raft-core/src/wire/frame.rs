@@ -42,7 +42,7 @@ pub enum FrameKind {
     Refusal = 2,
     /// A [`crate::message::Message`].
     Message = 3,
-    /// Shows that the connection is alive. Empty.
+    /// A keepalive. Empty.
     Ping = 4,
     /// Begins a snapshot ([`super::SnapshotOffer`]).
     SnapshotOffer = 5,
@@ -76,7 +76,7 @@ pub struct Frame {
     bytes: Bytes,
 }
 
-/// Bytes that are no frame, or not the expected one.
+/// Bytes that are not a frame, or not the expected one.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FrameError {
@@ -110,7 +110,7 @@ pub enum FrameError {
         /// The number found.
         found: u8,
     },
-    /// The address in a hello is cut off, or is no text.
+    /// The address in a hello is truncated, or is not UTF-8.
     #[error("the address in a hello is truncated, or is not UTF-8")]
     Address,
     /// A part of the frame is larger than allowed. No memory was allocated for it.
@@ -123,7 +123,7 @@ pub enum FrameError {
         /// The limit.
         bytes_max: u64,
     },
-    /// The header or the control part has changed on the way.
+    /// The header or the control part was corrupted in transit.
     #[error("frame is corrupt: checksum {found:08x}, expected {expected:08x}")]
     Damaged {
         /// Computed from the bytes.
@@ -134,7 +134,7 @@ pub enum FrameError {
     /// The control part cannot be decoded as a value of this kind.
     #[error(transparent)]
     Control(#[from] CodecError),
-    /// An entry in the tail is damaged.
+    /// An entry in the tail is corrupt.
     #[error(transparent)]
     Record(#[from] RecordError),
     /// The tail does not have the length that the control part gives.

@@ -15,7 +15,7 @@ pub const PROTOCOL_MIN: u16 = 3;
 /// The newest protocol that this build speaks.
 pub const PROTOCOL_MAX: u16 = 3;
 
-/// The largest frame before the handshake is complete, so that strangers get no memory.
+/// The largest frame before the handshake is complete, so that an unauthenticated peer cannot allocate much memory.
 pub const HANDSHAKE_LIMITS: FrameLimits = FrameLimits {
     control_bytes_max: 1024,
     tail_bytes_max: 0,
@@ -61,7 +61,7 @@ pub struct Hello {
 pub struct Refusal {
     /// The reason, for counting.
     pub reason: RefusalReason,
-    /// The reason, for people. One line of at most 256 bytes, without control characters.
+    /// The reason, as human-readable text. One line of at most 256 bytes, without control characters.
     pub text: String,
 }
 
@@ -73,7 +73,7 @@ pub enum RefusalReason {
     WrongMagic,
     /// The ranges of protocols do not overlap, or the frame's layout is unknown.
     UnsupportedProtocol,
-    /// The other end belongs to another cluster.
+    /// The other end belongs to a different cluster.
     WrongCluster,
     /// The other end belongs to a group that this node is not a member of.
     WrongGroup,
@@ -83,17 +83,17 @@ pub enum RefusalReason {
     SameNode,
     /// A frame is larger than allowed.
     TooLarge,
-    /// A frame is damaged, not expected, or not valid.
+    /// A frame is corrupt, not expected, or not valid.
     Malformed,
     /// The other end took too long.
     TimedOut,
     /// There are too many connections.
     TooManyConnections,
-    /// The other end has another recovery epoch.
+    /// The other end has a different recovery epoch.
     WrongEpoch,
     /// The certificates were renewed. Dial again, to be checked against the new ones.
     Renewed,
-    /// The node has stopped in order.
+    /// The node has shut down gracefully.
     Stopped,
     /// A different process still answers as the dialer's node, at the address that the group knows.
     DuplicateNode,

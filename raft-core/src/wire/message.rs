@@ -137,7 +137,7 @@ impl Frame {
     /// The core checks that the entries follow each other and that the terms are possible.
     ///
     /// # Errors
-    /// [`FrameError`] if the frame is no message, or a damaged one. [`FrameError::Control`] means that a
+    /// [`FrameError`] if the frame is not a message, or a corrupt one. [`FrameError::Control`] means that a
     /// later build has added this kind of message. The frame itself is intact, so ignore it and keep the
     /// connection.
     pub fn message(&self) -> Result<Message, FrameError> {

@@ -39,7 +39,7 @@ impl OutBuffer {
         Self::default()
     }
 
-    /// Appends an empty frame that shows that the connection is alive.
+    /// Appends a keepalive frame.
     pub fn put_ping(&mut self, group: GroupId) {
         // An empty frame is below every limit.
         let _ = self.put(FrameKind::Ping, group, &Tail::Nothing, |_| Ok(()));

@@ -138,7 +138,7 @@ impl Frame {
     /// Decodes the part of the snapshot that the receiver has.
     ///
     /// # Errors
-    /// [`FrameError`] if the frame is of another kind.
+    /// [`FrameError`] if the frame is of a different kind.
     pub fn snapshot_kept(&self) -> Result<ContentDigest, FrameError> {
         self.expect_no_tail()?;
         self.control_as(FrameKind::SnapshotKept, "kept part of a snapshot")
@@ -147,7 +147,7 @@ impl Frame {
     /// Decodes and verifies a chunk.
     ///
     /// # Errors
-    /// [`FrameError`] if the frame is no chunk, or a damaged one.
+    /// [`FrameError`] if the frame is no chunk, or a corrupt one.
     pub fn snapshot_chunk(&self) -> Result<SnapshotChunk, FrameError> {
         let control: ChunkControl = self.control_as(FrameKind::SnapshotChunk, "snapshot chunk")?;
         let data = self.tail();

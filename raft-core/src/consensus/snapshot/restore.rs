@@ -41,27 +41,27 @@ struct Open {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Gathered {
-    /// The entry belongs to no restoration.
+    /// The entry belongs to no restore.
     Other,
-    /// The entry belongs to a restoration, which continues, or is cancelled by it.
+    /// The entry belongs to a restore, which continues, or is cancelled by it.
     Part,
-    /// The entry ends a restoration, and the log holds the whole backup.
+    /// The entry ends a restore, and the log holds the whole backup.
     Whole(Backup),
-    /// The entry belongs to a restoration that is over, or ends one that is incomplete, for this reason.
+    /// The entry belongs to a restore that is over, or ends one that is incomplete, for this reason.
     Incomplete(&'static str),
 }
 
 /// A backup in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backup {
-    /// The entry that began its restoration. The pieces follow it.
+    /// The entry that began its restore. The chunks follow it.
     pub begin: LogId,
-    /// Size and checksum of all the pieces.
+    /// Size and checksum of all the chunks.
     pub all: ContentDigest,
 }
 
 impl Gathering {
-    /// Whether a snapshot of the state must wait, because it would end within a restoration.
+    /// Whether a snapshot of the state must wait, because it would end within a restore.
     pub fn is_open(&self) -> bool {
         self.open.is_some()
     }
@@ -128,7 +128,7 @@ impl Gathering {
 }
 
 impl Backup {
-    /// The piece of this backup in an entry between begin and end, if it has one.
+    /// The chunk of this backup in an entry between begin and end, if it has one.
     pub fn piece<'a>(&self, entry: &'a Entry) -> Option<&'a Bytes> {
         match entry.payload().as_restoration()? {
             Restoration::Chunk { begin, data, .. } if *begin == self.begin.index => Some(data),

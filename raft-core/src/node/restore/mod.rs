@@ -70,10 +70,10 @@ impl Node {
     /// continues where the last one stopped. [`NodeBuilder::initial_state`](super::NodeBuilder::initial_state)
     /// starts a new group at that index at once.
     ///
-    /// `data` is read on a thread, in pieces, and verified against the size and the checksum in `backup`
-    /// before the restoration is completed. Until the restoration ends or is cancelled, no member takes a
-    /// snapshot, so the log keeps the pieces. A new leader cancels it too. If the future is dropped, the
-    /// restoration is cancelled with its next piece, or completes.
+    /// `data` is read on a thread, in chunks, and verified against the size and the checksum in `backup`
+    /// before the restore is completed. Until the restore ends or is cancelled, no member takes a
+    /// snapshot, so the log keeps the chunks. A new leader cancels it too. If the future is dropped, the
+    /// restore is cancelled with its next chunk, or completes.
     ///
     /// # Errors
     /// [`RestoreError`]. Its [outcome](RestoreError::outcome) says whether the backup may still become the

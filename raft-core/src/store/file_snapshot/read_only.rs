@@ -10,7 +10,7 @@ use crate::store::support::directory::DirectoryLock;
 use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 
 /// The snapshots of a [`FileSnapshotStore`], for reading. Unfinished files, which that store would remove
-/// when it is opened, stay. Every call that writes is refused.
+/// when it is opened, stay. Every call that writes is rejected.
 #[derive(Debug)]
 pub struct ReadOnlySnapshots {
     place: String,

@@ -9,11 +9,11 @@ use crate::store::StoreError;
 
 /// Makes the names in `directory` durable, for files that were created, renamed or removed there.
 ///
-/// Syncing a file does not make its name durable. Does nothing where directories cannot be synced (not on
+/// An fsync of a file does not make its name durable. Does nothing where directories cannot be synced (not on
 /// Unix); there the file system itself orders the changes of names.
 ///
 /// # Errors
-/// [`StoreError::Io`]; final, like every failed sync.
+/// [`StoreError::Io`]; final, like every failed fsync.
 pub fn sync_directory(directory: &Path) -> Result<(), StoreError> {
     if !cfg!(unix) {
         return Ok(());

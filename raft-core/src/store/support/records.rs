@@ -8,8 +8,8 @@
 //! | [`stable_name`] | all stable records |
 //!
 //! Each value is followed by a crc32c over its name and its bytes. So every read notices a value that was
-//! altered, or stored under another name. All records exist from the creation of the store on, so a missing
-//! one is damage and never "not yet set". Numbers are little-endian.
+//! altered, or stored under a different name. All records exist from the creation of the store on, so a missing
+//! one is corruption and never "not yet set". Numbers are little-endian.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +51,7 @@ pub fn encode_store(version: u32, commits: u64) -> Vec<u8> {
 /// The number of commits in the value of [`STORE`].
 ///
 /// # Errors
-/// [`StoreError::Damaged`], and [`StoreError::Format`] if the intact record has another version than
+/// [`StoreError::Damaged`], and [`StoreError::Format`] if the intact record has a different version than
 /// `known`.
 pub fn decode_store(place: &str, known: u32, sealed: &[u8]) -> Result<u64, StoreError> {
     let value = unseal(place, STORE, sealed)?;

@@ -11,7 +11,7 @@ use crate::store::{LogBounds, StoreError};
 /// The entry `index`, decoded from the record that the database has for it. The entry must exist.
 ///
 /// # Errors
-/// [`StoreError::Damaged`] if there is no record, if its checksums fail, or if it belongs to another entry.
+/// [`StoreError::Damaged`] if there is no record, if its checksums fail, or if it belongs to a different entry.
 /// [`StoreError::Format`] for an intact record that this build does not know.
 pub fn stored_entry(
     place: &str,
@@ -34,7 +34,7 @@ pub fn stored_entry(
 /// Checks that the log lies where its bounds say. `entry` reads one entry.
 ///
 /// # Errors
-/// [`StoreError::Damaged`] if the first or the last entry is missing or is another one, and the errors of
+/// [`StoreError::Damaged`] if the first or the last entry is missing or is a different one, and the errors of
 /// `entry`.
 pub fn check_ends<E: From<StoreError>>(
     place: &str,
@@ -101,7 +101,7 @@ impl<'a> StoredRange<'a> {
         })
     }
 
-    /// Whether another entry is needed.
+    /// Whether a different entry is needed.
     ///
     /// # Errors
     /// [`StoreError::Misuse`] if it is after the end of the log.

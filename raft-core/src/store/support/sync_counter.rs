@@ -13,7 +13,7 @@ use crate::store::{StoreError, Watermark, WatermarkRecord};
 
 /// The state of the thread that commits to a database, whichever database that is.
 ///
-/// It numbers the commits and raises the [`Watermark`] after each. After a failed commit it refuses all
+/// It numbers the commits and raises the [`Watermark`] after each. After a failed commit it rejects all
 /// others: the state that the failed one has left is unknown until the store is opened again. Dropping this
 /// value makes the watermark durable.
 ///
@@ -34,7 +34,7 @@ pub struct SyncCounter {
 pub struct SyncMark {
     /// The last entry of the log after the commit; `None` if the commit does not change it.
     pub last: Option<ChainLink>,
-    /// Whether to make the watermark durable too. This costs a sync, so it is for rare commits.
+    /// Whether to make the watermark durable too. This costs an fsync, so it is for rare commits.
     pub sync_floor: bool,
 }
 

@@ -71,7 +71,7 @@ impl Watermark {
     ///
     /// # Errors
     /// [`StoreError::Damaged`] if neither slot is intact, [`StoreError::Format`] if an intact one
-    /// has another version.
+    /// has a different version.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         let place = path.display().to_string();
         let mut file = File::options()
