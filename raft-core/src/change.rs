@@ -16,6 +16,7 @@ use crate::membership::{Goal, Member, Membership, Priority};
 /// the [membership](Membership::goal) shows its goal. It is aborted when it has made no progress for 1,000
 /// election timeouts, or when a member that does not answer is removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(alias("ConfChange", "ConfChangeV2", "ChangeMembers"))]
 pub struct MembershipChange {
     steps: Vec<Step>,
     unchanged_since: Option<LogId>,
@@ -103,6 +104,7 @@ impl MembershipChange {
 
     /// Adds a voter. It is a learner until it has caught up.
     #[must_use]
+    #[doc(alias("AddVoter", "AddServer", "AddNode"))]
     pub fn add_voter(mut self, node: impl Into<NodeId>, address: impl Into<String>) -> Self {
         self.steps.push(Step::AddVoter(node.into(), address.into()));
         self
@@ -110,6 +112,7 @@ impl MembershipChange {
 
     /// Adds a learner: it receives the log, and never counts towards a quorum.
     #[must_use]
+    #[doc(alias("AddNonvoter", "AddLearnerNode"))]
     pub fn add_learner(mut self, node: impl Into<NodeId>, address: impl Into<String>) -> Self {
         self.steps
             .push(Step::AddLearner(node.into(), address.into()));
@@ -125,6 +128,7 @@ impl MembershipChange {
 
     /// Makes a voter a learner.
     #[must_use]
+    #[doc(alias = "DemoteVoter")]
     pub fn demote(mut self, node: impl Into<NodeId>) -> Self {
         self.steps.push(Step::Demote(node.into()));
         self
@@ -132,6 +136,7 @@ impl MembershipChange {
 
     /// Removes a member.
     #[must_use]
+    #[doc(alias("RemoveServer", "RemoveNode"))]
     pub fn remove(mut self, node: impl Into<NodeId>) -> Self {
         self.steps.push(Step::Remove(node.into()));
         self

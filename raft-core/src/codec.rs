@@ -69,6 +69,7 @@ pub(crate) fn encode_within<T: Serialize>(
 ///
 /// # Errors
 /// As [`encode`]; part or all of the value may then be in `out`.
+#[cfg_attr(not(api_check), doc(hidden))]
 pub fn encode_into<T: Serialize>(
     what: &'static str,
     value: &T,
@@ -144,6 +145,7 @@ fn decode_as<T: DeserializeOwned>(
 ///
 /// # Errors
 /// [`CodecError::Malformed`], as [`decode`].
+#[cfg_attr(not(api_check), doc(hidden))]
 pub fn decode_grown<T: DeserializeOwned>(
     what: &'static str,
     bytes: &[u8],

@@ -94,8 +94,10 @@ pub struct Config {
     /// The size up to which entries are put into one append message, in bytes. A message always carries at
     /// least one entry. Default 1 MiB.
     #[serde(with = "size")]
+    #[doc(alias = "max_size_per_msg")]
     pub append_bytes_max: usize,
     /// The largest number of unacknowledged append messages to one follower. Default 64.
+    #[doc(alias = "max_inflight_msgs")]
     pub in_flight_messages_max: usize,
     /// The largest size of unacknowledged append messages to one follower, in bytes. Default 16 MiB.
     #[serde(with = "size")]
@@ -104,6 +106,7 @@ pub struct Config {
     /// many bytes. This bound covers slow followers, a slow disk and a slow state machine alike. Default 64
     /// MiB.
     #[serde(with = "size")]
+    #[doc(alias("backpressure", "max_uncommitted_size"))]
     pub unapplied_bytes_max: usize,
     /// The newest entries are kept in memory, up to this many bytes. Default 32 MiB.
     #[serde(with = "size")]
@@ -116,6 +119,7 @@ pub struct Config {
     pub reads_max: usize,
     /// A snapshot is taken when this many entries were applied since the last one. Default
     /// 100,000.
+    #[doc(alias("SnapshotThreshold", "snapshot_policy"))]
     pub snapshot_entries: u64,
     /// A snapshot is also taken when entries of this many bytes were applied since the last one. Default
     /// 256 MiB. Together with [`Config::trailing_bytes`] and [`Config::snapshots_retained`] this bounds the log on
@@ -142,6 +146,7 @@ pub struct Config {
     pub snapshot_interval: Option<Duration>,
     /// The number of entries kept in the log behind a snapshot, for followers that lag a little. Default
     /// 10,000. [`Config::trailing_bytes`] may allow fewer.
+    #[doc(alias("TrailingLogs", "max_in_snapshot_log_to_keep"))]
     pub trailing_entries: u64,
     /// The largest size of the entries kept in the log behind a snapshot, in bytes. Default 64 MiB.
     #[serde(with = "size")]

@@ -78,6 +78,11 @@ impl FormerIncarnations {
         let latest = self.identity.map(|identity| identity.incarnation);
         self.unknown || latest == Some(incarnation) || self.earlier.contains(&incarnation)
     }
+
+    /// Whether the stores were rebuilt after corruption, and the repair is not complete.
+    pub fn is_rebuilding(&self) -> bool {
+        !self.is_repaired && !self.stores_were_empty
+    }
 }
 
 #[cfg(test)]

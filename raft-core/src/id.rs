@@ -39,6 +39,7 @@ pub struct Incarnation(u64);
 /// id, which prevents split brain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
+#[doc(alias = "BootstrapId")]
 pub struct FoundingId(u64);
 
 /// Names the latest recovery of a group from the loss of its quorum; zero if there was none. Nodes of

@@ -1,44 +1,83 @@
 //! An implementation of the Raft consensus algorithm, for services that replicate their state.
 //!
-//! To use it, implement the trait [`StateMachine`](state_machine::StateMachine), choose the stores and a
-//! transport, and start a [`Node`](node::Node). Stores and transports are values, not type parameters, so a
+//! Implement a state machine, choose stores and a transport, and start a [`Node`] on each machine. This example
+//! runs three nodes in one process, with stores and a network in memory:
+//!
+//! ```
+//! use std::io::Read;
+//!
+//! use raft_core::{
+//!     EntryMeta, Membership, MemoryStores, Network, SnapshotView, StateMachineError,
+//!     TypedAdapter, TypedNode, TypedStateMachine,
+//! };
+//!
+//! /// The replicated state: the sum of all proposed numbers.
+//! struct Sum(u64);
+//!
+//! impl TypedStateMachine for Sum {
+//!     type Command = u64;
+//!     type Response = u64;
+//!
+//!     fn apply(&mut self, _: EntryMeta, number: u64) -> u64 {
+//!         self.0 += number;
+//!         self.0
+//!     }
+//!
+//!     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+//!         Ok(SnapshotView::of_bytes(self.0.to_string()))
+//!     }
+//!
+//!     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
+//!         self.0 = std::io::read_to_string(from)?.parse().map_err(StateMachineError::new)?;
+//!         Ok(())
+//!     }
+//! }
+//!
+//! #[tokio::main(flavor = "current_thread")]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let network = Network::new();
+//!     let members = Membership::of_voters([(1, "a"), (2, "b"), (3, "c")])?;
+//!     let mut nodes = Vec::new();
+//!     for id in [1, 2, 3] {
+//!         let (stores, transport) = (MemoryStores::new().open(), network.transport(id));
+//!         let builder = TypedNode::builder(id, stores, transport, TypedAdapter(Sum(0)));
+//!         nodes.push(builder.initial_membership(members.clone()).start().await?);
+//!     }
+//!
+//!     // Only the leader accepts commands, so wait for the election.
+//!     let elected = nodes[0].watch().wait_for(|now| now.leader.is_some()).await?.leader;
+//!     let leader = nodes.iter().find(|node| Some(node.id()) == elected).ok_or("no leader")?;
+//!
+//!     // Returns when a quorum has stored the command, and the leader has applied it.
+//!     let (_entry, sum) = leader.propose(&42).await?;
+//!     assert_eq!(sum, 42);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! A real service takes its [`Stores`] from `raft-store-wal`, `raft-store-redb` or `raft-store-rocksdb`, and its
+//! [`Transport`] from `raft-transport-tcp` or `raft-transport-quic`. Both are values, not type parameters, so a
 //! configuration file can select them.
 //!
-//! # The journey of a command
+//! # Where to look
 //!
-//! Each step names its functions, with their files below `src`.
+//! | to | use |
+//! |---|---|
+//! | write a state machine | [`TypedStateMachine`] for Rust values, [`StateMachine`] for bytes |
+//! | start and tune a node | [`NodeBuilder`], [`Config`] |
+//! | write | [`Node::propose`]; after an error, [`Outcome`] says whether a retry is safe |
+//! | apply retried commands exactly once | [`sessions`] |
+//! | read, linearizably or with bounded staleness | [`Node::read_barrier`], [`ReadMode`] |
+//! | add and remove nodes | [`Node::change_membership`], [`MembershipChange`] |
+//! | monitor a node | [`Node::status`], [`Node::watch`], [`Node::events`] |
+//! | back up and restore | [`Node::create_backup`], [`Node::restore_backup`] |
+//! | recover from a lost quorum | [`recover`] |
+//! | write a store or a transport | [`store`], [`transport`], [`wire`] |
+//! | run the protocol without threads or IO | [`consensus`] |
 //!
-//! 1. The caller's thread computes the checksum of the command, and puts the command into the queue of the
-//!    event loop, with a channel for the answer (`node/propose.rs::admit`,
-//!    `node/propose.rs::send_proposals`).
-//! 2. The event loop takes all waiting commands, and passes them to the core as one batch
-//!    (`node/event_loop/sources.rs::wait`, `node/event_loop/requests.rs::on_requests`).
-//! 3. The leader's core assigns an index in the log to each command
-//!    (`consensus/step.rs::on_proposed`, `consensus/replication/leader.rs::on_proposed`).
-//! 4. The same step requests a write and messages to the followers, so disk and network work at the same
-//!    time (`consensus/all_roles.rs::issue_write`, `consensus/replication/mod.rs::replicate_to_all`).
-//! 5. The event loop passes the write to the log thread, and the messages to the transport
-//!    (`node/event_loop/execute.rs::execute`).
-//! 6. A follower's core compares the entries with its own log, and also requests a write. Its
-//!    acknowledgement waits for that write (`consensus/replication/follower.rs::on_append`,
-//!    `consensus/state/pending.rs::defer`).
-//! 7. The log thread makes all queued writes durable with one sync. The core then sends the messages that
-//!    were waiting for them (`node/workers/log_writer.rs::perform`, `consensus/step.rs::on_persisted`).
-//! 8. The leader counts the durable copies, including its own, and advances the commit index
-//!    (`consensus/replication/commit.rs::advance_commit`).
-//! 9. The state machine applies the committed entries (`consensus/replication/apply.rs::pump_apply`,
-//!    `node/workers/applier.rs::perform`).
-//! 10. The response goes to the caller of the command with that index and term. If the leadership was lost,
-//!     the caller gets an error that says whether the command may still be applied
-//!     (`node/requests/mod.rs::progressed`, `node/requests/pending_proposals.rs::applied`).
-//!
-//! # Where to read on
-//!
-//! The [manual] contains a glossary, a map from the thesis to the code, the rules with their tests, and the
-//! differences from the thesis. The crate has four layers, and a test checks that inner layers do not use
-//! outer ones: the data types ([`id`], [`entry`], [`membership`], [`message`], [`config`]), the protocol
-//! without input and output ([`consensus`]), the contracts ([`store`], [`transport`], [`state_machine`]),
-//! and the node that connects them ([`node`]).
+//! The manual is the folder `docs` of the repository. Begin with `docs/getting-started.md`;
+//! `docs/architecture.md` follows a write through the code. The documentation search also knows the names that
+//! other Raft libraries use, such as `client_write` or `AddVoter`.
 
 pub mod address;
 pub mod change;
@@ -56,6 +95,9 @@ pub mod message;
 pub mod migrate;
 pub mod node;
 pub mod recover;
+// Hides released items that applications do not need. `scripts/check-api.sh` sets `api_check`, so that it still
+// checks them.
+#[cfg_attr(not(api_check), doc(hidden))]
 pub mod restoration;
 pub mod sessions;
 pub mod snapshot;
@@ -73,6 +115,20 @@ mod former_incarnations;
 mod hard_state;
 mod queue;
 
+pub use change::MembershipChange;
+pub use config::{Config, ConfigError};
 pub use deprecated::*;
 pub use former_incarnations::FormerIncarnations;
 pub use hard_state::{HardState, Identity};
+pub use id::NodeId;
+pub use membership::{Membership, MembershipError};
+pub use memory::{MemoryStores, Network};
+pub use node::{
+    ChangeMembershipError, FoundError, Node, NodeBuilder, Outcome, ProposeError, ReadError,
+    ReadMode, RestoreError, SetConfigError, SnapshotError, StartError, StopReason,
+    TransferLeadershipError,
+};
+pub use state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+pub use store::{StoreError, Stores};
+pub use transport::Transport;
+pub use typed::{EntryMeta, TypedAdapter, TypedError, TypedNode, TypedStateMachine};

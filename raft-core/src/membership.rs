@@ -14,6 +14,7 @@ use crate::id::{FoundingId, Incarnation, NodeId};
 /// consensus, thesis §4.3): `outgoing` is the old one, and every decision needs a majority of each.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Unchecked")]
+#[doc(alias("Configuration", "ConfState"))]
 pub struct Membership {
     voters: BTreeSet<NodeId>,
     outgoing: BTreeSet<NodeId>,
@@ -217,6 +218,7 @@ impl Membership {
 
     /// The bootstrap id of the group that this membership belongs to. `None` in an initial membership: no
     /// leader has been elected yet.
+    #[doc(alias = "bootstrap_id")]
     pub fn founding(&self) -> Option<FoundingId> {
         self.founding
     }
@@ -275,6 +277,7 @@ impl Membership {
 
     /// Whether no incarnation is recorded yet. This is so for the membership with which a group is bootstrapped or
     /// recovered.
+    #[doc(alias = "is_bootstrapping")]
     pub fn is_founding(&self) -> bool {
         let mut members = self.members.values();
         members.all(|member| member.incarnation.is_none())

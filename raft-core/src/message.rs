@@ -83,6 +83,7 @@ pub struct Acknowledged {
 
 /// The content of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[doc(alias = "RPC")]
 pub enum Body {
     /// Asks whether the receiver would vote for the sender in this term. Changes nothing at the receiver
     /// (thesis §9.6).
@@ -105,6 +106,7 @@ pub enum Body {
         removed: Option<LogId>,
     },
     /// RequestVote: asks for a vote in this term (thesis §3.4).
+    #[doc(alias("RequestVote", "MsgVote"))]
     Vote {
         /// The candidate's last entry.
         last: LogId,
@@ -118,6 +120,7 @@ pub enum Body {
         granted: bool,
     },
     /// AppendEntries: sends entries, or asks where the logs agree (thesis §3.5).
+    #[doc(alias("AppendEntries", "MsgApp"))]
     Append {
         /// The entry right before `entries`.
         previous: LogId,

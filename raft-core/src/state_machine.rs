@@ -23,6 +23,7 @@ use crate::time::ClusterTime;
 /// the commands after its snapshot again when it starts. So `apply` is the wrong place for an effect that must
 /// happen once, such as an email or a payment. Let the proposer cause it when it has the response, or a
 /// process that reads the machine's state.
+#[doc(alias("FSM", "RaftStateMachine", "IStateMachine"))]
 pub trait StateMachine: Send + 'static {
     /// Applies commands in log order and returns one response for each.
     ///
@@ -129,6 +130,7 @@ pub struct Committed {
 }
 
 /// A frozen state. It can be written once, on any thread.
+#[doc(alias("FSMSnapshot", "RaftSnapshotBuilder"))]
 pub struct SnapshotView {
     write: WriteOnce,
 }

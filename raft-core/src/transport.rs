@@ -38,6 +38,7 @@ use crate::store::SnapshotStore;
 ///
 /// **Lanes.** Messages whose body [is control](crate::message::Body::is_control) never queue behind
 /// entries, and neither kind queues behind a snapshot (rule 7).
+#[doc(alias("RaftNetwork", "RaftNetworkFactory"))]
 pub trait Transport: Send + Sync + 'static {
     /// Begins to listen, and to deliver into `inbox`.
     ///
@@ -82,6 +83,7 @@ pub trait Transport: Send + Sync + 'static {
     /// Each time the receiver confirms more of it, the transport calls [`Inbox::snapshot_progressed`]. At
     /// the end it calls [`Inbox::snapshot_sent`]: success means that the receiver has the snapshot durably,
     /// or does not need it because it has everything that the snapshot contains.
+    #[doc(alias = "InstallSnapshot")]
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot);
 
     /// Limits the snapshot data that is sent per second, to all receivers together. `None` removes the limit. It
@@ -311,6 +313,7 @@ impl Inbox {
     }
 
     /// Sets the node's term and commit index, by which snapshots that the node does not need are rejected.
+    #[cfg_attr(not(api_check), doc(hidden))]
     pub fn set_term_and_commit(&self, term: Term, committed: LogIndex) {
         self.term_and_commit.set(term, committed);
     }

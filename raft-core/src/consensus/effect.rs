@@ -18,6 +18,7 @@ use crate::snapshot::SnapshotMeta;
 /// An output of [`super::Raft::step`]. Each may be executed the moment it is returned, because the core keeps
 /// back every message that must wait for the disk (rule 1).
 #[derive(Clone, Debug)]
+#[doc(alias = "Ready")]
 pub enum Effect {
     /// Perform this write in order with the others, make it durable, then report
     /// [`super::Event::Persisted`]. Writes that wait together may be made durable together.
@@ -250,6 +251,7 @@ pub struct Effects {
 
 /// The role of a node, as others see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[doc(alias("RaftState", "ServerState", "StateRole"))]
 pub enum RoleName {
     /// Follows a leader, or waits for one.
     Follower,
@@ -277,6 +279,7 @@ pub struct Leadership {
 /// The reason why a proposal or a read was rejected. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(alias = "Rejection")]
 pub enum Refusal {
     /// This node does not lead. The named one may.
     NotLeader(Option<NodeId>),

@@ -52,6 +52,7 @@ pub use effect::{
 };
 pub use event::{Conditions, Event, IndexRange, Reader, Sequence, TransferTarget};
 pub use reasons::{LeadershipReason, Obstacle};
+#[cfg_attr(not(api_check), doc(hidden))]
 pub use snapshot::restore::{Backup, Gathered, Gathering};
 pub use status::{PeerStatus, RaftStatus};
 pub use stored_state::{Recovery, RecoveryError};
@@ -71,6 +72,7 @@ use crate::time::Timestamp;
 
 /// One node's part in the protocol.
 #[derive(Clone, Debug, Hash)]
+#[doc(alias = "RawNode")]
 pub struct Raft {
     /// The data that a node has in every role.
     state: NodeState,

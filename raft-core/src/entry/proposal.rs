@@ -59,6 +59,7 @@ impl Proposal {
     }
 
     /// The earliest time that the entry may have, if there is one.
+    #[cfg_attr(not(api_check), doc(hidden))]
     pub fn not_before(&self) -> Option<ClusterTime> {
         match self.payload.as_restoration()? {
             Restoration::End { time, .. } => Some(*time),

@@ -23,6 +23,7 @@ use crate::transport::{Inbox, OutboundSnapshot, SnapshotReceiver, Transport};
 ///
 /// A clone is another handle to the same network. Every method may be called on any thread.
 #[derive(Clone, Default)]
+#[doc(alias = "InmemTransport")]
 pub struct Network {
     switch: Arc<Switch>,
 }

@@ -16,6 +16,7 @@ use crate::store::Stores;
 /// process that has lost its lock. Calls of the log and the stable store never block, so a node makes them on its
 /// event loop.
 #[derive(Clone, Default)]
+#[doc(alias("InmemStore", "MemStorage", "MemoryStorage"))]
 pub struct MemoryStores {
     disk: Arc<Mutex<Disk>>,
 }

@@ -122,6 +122,7 @@ impl<H> NodeBuilder<H> {
     /// A node that has lost its data connects to these members, and so tells the group its address. A node
     /// that joined later, has lost its data and has a new address cannot do so: tell the leader its address
     /// ([`MembershipChange::set_address`](crate::change::MembershipChange::set_address)).
+    #[doc(alias("bootstrap", "BootstrapCluster", "initialize", "initial_cluster"))]
     pub fn initial_membership(mut self, membership: Membership) -> Self {
         self.parts.surroundings.configured = peers_of(&membership);
         self.parts.who.initial_membership = Some(membership);

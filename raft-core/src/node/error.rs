@@ -16,6 +16,7 @@ use crate::store::StoreError;
 /// The reason why a node has stopped. Final: build a new node to continue.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[doc(alias = "Fatal")]
 pub enum StopReason {
     /// [`Node::shutdown`](super::Node::shutdown) was called, or every handle was dropped.
     #[error("the node was shut down")]
@@ -60,6 +61,7 @@ pub enum StopReason {
 /// The reason why [`Node::found`](super::Node::found) did not bootstrap a group.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[doc(alias("BootstrapError", "InitializeError"))]
 pub enum FoundError {
     /// The group exists already.
     #[error("the group exists already: there is nothing to bootstrap")]
@@ -90,9 +92,11 @@ pub enum Outcome {
 /// The reason why a command was not applied, or has no known result. See [`ProposeError::outcome`].
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[doc(alias = "ClientWriteError")]
 pub enum ProposeError {
     /// Another node leads, or none does. Propose the command there, or here again later.
     #[error("this node is not the leader{}", hint(.leader))]
+    #[doc(alias("ErrNotLeader", "ForwardToLeader"))]
     NotLeader {
         /// The node that may lead.
         leader: Option<NodeId>,
@@ -105,6 +109,7 @@ pub enum ProposeError {
     },
     /// Too many proposals are waiting. Propose the command again later.
     #[error("the node is overloaded: too many proposals are waiting; retry with backoff")]
+    #[doc(alias = "backpressure")]
     Overloaded,
     /// The running voters that have space on their disks do not form a quorum. Propose the command again later.
     #[error(
@@ -451,6 +456,7 @@ pub enum StartError {
 impl StopReason {
     /// Whether stored data is corrupt. If so, the stores can be [rebuilt](crate::store::Rebuild), and the
     /// node started again.
+    #[doc(alias = "is_corrupt")]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Store(error) if error.is_damage())
     }

@@ -35,6 +35,7 @@ use crate::transport::Transport;
 /// Every method may be called on any thread and any executor. Every future resolves: with a result, with an
 /// error that says whether anything may have changed, or with the reason why the node stopped (rule 6).
 #[derive(Clone)]
+#[doc(alias("NodeHost", "server", "replica"))]
 pub struct Node {
     pub(super) shared: Arc<Shared>,
     /// The event loop ends the node when the last of these is dropped.
@@ -95,6 +96,14 @@ impl Node {
     ///
     /// # Errors
     /// [`ReadError`]. Nothing was changed, so the read may be tried again.
+    #[doc(alias(
+        "Barrier",
+        "VerifyLeader",
+        "ensure_linearizable",
+        "read_index",
+        "ReadIndex",
+        "SyncRead"
+    ))]
     pub async fn read_barrier(&self, mode: ReadMode) -> Result<LogIndex, ReadError> {
         Ok(self.read_point(mode).await?.index)
     }
@@ -118,6 +127,7 @@ impl Node {
     ///
     /// # Errors
     /// The reason why the node stopped, if the node has stopped.
+    #[doc(alias("metrics", "Stats"))]
     pub async fn status(&self) -> Result<Status, StopReason> {
         let (reply, answer) = oneshot::channel();
         let status = self.ask(Request::Status(reply), answer).await?;
@@ -138,11 +148,13 @@ impl Node {
     ///
     /// A node that stops, for whatever reason, publishes a last value before [`Node::stopped`] resolves: it
     /// is a follower and knows no leader. Then the channel closes.
+    #[doc(alias("LeaderCh", "current_leader", "is_leader"))]
     pub fn watch(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
     }
 
     /// The events of the node from now on.
+    #[doc(alias("Observer", "RegisterObserver"))]
     pub fn events(&self) -> EventStream {
         let events = self.shared.events.subscribe();
         EventStream::new(events, self.shared.stopped.clone())
@@ -153,6 +165,7 @@ impl Node {
     ///
     /// # Errors
     /// [`SnapshotError`]. The node continues, unless the error says that it has stopped.
+    #[doc(alias("compact", "RequestSnapshot"))]
     pub async fn snapshot(&self) -> Result<SnapshotMeta, SnapshotError> {
         let (reply, answer) = oneshot::channel();
         self.ask(Request::Snapshot(reply), answer)
@@ -198,6 +211,7 @@ impl Node {
     ///
     /// # Errors
     /// [`ChangeMembershipError`]. It says whether the change has begun.
+    #[doc(alias("propose_conf_change", "ProposeConfChange", "reconfigure"))]
     pub async fn change_membership(
         &self,
         change: MembershipChange,
@@ -214,6 +228,7 @@ impl Node {
     ///
     /// # Errors
     /// [`TransferLeadershipError`], with the reason why the target does not lead.
+    #[doc(alias("LeadershipTransfer", "transfer_leader", "MoveLeader", "step_down"))]
     pub async fn transfer_leadership(
         &self,
         to: TransferTarget,
@@ -234,6 +249,7 @@ impl Node {
     ///
     /// # Errors
     /// [`FoundError`]; nothing has changed then.
+    #[doc(alias("bootstrap", "BootstrapCluster", "initialize"))]
     pub async fn found(&self) -> Result<(), FoundError> {
         let status = self.status().await?.raft;
         if status.membership.founding().is_some() || status.last.term > Term::ZERO.next() {
@@ -258,6 +274,7 @@ impl Node {
 
     /// Starts an election now, as if no leader had been heard. For operators and tests. Ignored by a
     /// leader, by a node without a vote, and by a node that waits for [`Node::found`].
+    #[doc(alias = "elect")]
     pub fn campaign(&self) {
         // A node that has stopped does not campaign.
         let _ = self.requests.send(Request::Campaign);
@@ -346,6 +363,7 @@ impl Node {
     ///
     /// # Errors
     /// [`SetConfigError`]. Then no setting has changed.
+    #[doc(alias("ReloadConfig", "reload"))]
     pub async fn set_config(&self, config: Config) -> Result<Vec<SettingChange>, SetConfigError> {
         let (reply, answer) = oneshot::channel();
         self.ask(Request::SetConfig(Box::new(config), reply), answer)

@@ -67,6 +67,7 @@ impl Node {
     /// # Errors
     /// [`ProposeError`]. Its [outcome](ProposeError::outcome) says whether the command may still be
     /// applied.
+    #[doc(alias("Apply", "client_write", "SyncPropose", "write"))]
     pub async fn propose(&self, command: impl Into<Bytes>) -> Result<Applied, ProposeError> {
         self.propose_with(command, ProposeOptions::new()).await
     }

@@ -33,6 +33,7 @@ pub enum ReadMode {
     /// the majority that answers first. If one of those voters stalls, reads wait a tenth of
     /// [`heartbeat_interval`](crate::config::Config::heartbeat_interval) before the others are asked.
     #[default]
+    #[doc(alias("ReadIndex", "ReadOnlySafe"))]
     Linearizable,
     /// As [`ReadMode::Linearizable`], and returns the group's time
     /// ([`Node::read_point`](super::Node::read_point)), which is at most `within` old. Use it to judge
@@ -48,6 +49,7 @@ pub enum ReadMode {
     /// leader then answers at once, and any other member after it has asked the leader. This relies on the
     /// clocks of the group: they may not drift more than configured, and must continue while the machine
     /// sleeps (thesis §6.4.1). Without a lease this is a linearizable read.
+    #[doc(alias("LeaseRead", "ReadOnlyLeaseBased"))]
     Lease,
     /// Sees every write that was acknowledged at least `lag` before the read began, by any node. It costs
     /// nothing if this node has begun a linearizable read, or a bounded one with a question to the leader,
@@ -62,6 +64,7 @@ pub enum ReadMode {
     /// and may have to wait.
     AtLeast(LogIndex),
     /// Sees the entries that this node has applied, however old its state is. Costs nothing.
+    #[doc(alias("StaleRead", "serializable"))]
     Local,
 }
 

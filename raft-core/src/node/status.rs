@@ -12,6 +12,7 @@ use crate::hard_state::Identity;
 /// One consistent view of a node, taken between two steps.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[doc(alias = "RaftMetrics")]
 pub struct Status {
     /// The owner of the node's data.
     pub identity: Identity,

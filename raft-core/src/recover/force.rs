@@ -42,6 +42,7 @@ impl RecoveryPlan {
 /// [`RecoverError::NotLost`] if the members that keep their data could decide without a recovery;
 /// [`RecoverError::Overtaken`] or [`RecoverError::OlderEpoch`] if the plan was not made on what is there;
 /// [`RecoverError::Store`], after which the stores must be opened again.
+#[doc(alias("RecoverCluster", "force_new_cluster"))]
 pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), RecoverError> {
     plan.check_lost()?;
     let entry = plan.entry()?;

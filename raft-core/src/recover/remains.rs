@@ -65,7 +65,7 @@ impl Remains {
             directory: directory.to_path_buf(),
             records,
             is_corrupt: false,
-            is_rebuilding: former.is_some_and(|it| !it.is_repaired && !it.stores_were_empty),
+            is_rebuilding: former.is_some_and(|it| it.is_rebuilding()),
         })
     }
 

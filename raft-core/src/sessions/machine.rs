@@ -26,6 +26,7 @@ use crate::state_machine::{
 ///
 /// In [`StateMachine::restore`] the machine reads its own bytes. The description that it gets has the size
 /// of these bytes, but the checksum of the whole snapshot.
+#[doc(alias("idempotent", "exactly_once", "deduplication"))]
 pub struct Sessions<M> {
     machine: M,
     table: Table,

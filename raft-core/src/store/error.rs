@@ -25,6 +25,7 @@ pub enum StoreError {
          it: bring the node back with an intact copy, by the store's `rebuild`, or as a new member with an empty \
          directory. If no member has an intact copy, `raftctl recover --from` joins the intact parts"
     )]
+    #[doc(alias("Corrupt", "corruption"))]
     Damaged {
         /// The file or directory.
         place: String,
@@ -35,6 +36,7 @@ pub enum StoreError {
     },
     /// The entries were purged, because a snapshot has replaced them.
     #[error("entry {requested} was purged, the log begins after {purged}")]
+    #[doc(alias("Compacted", "ErrCompacted"))]
     Purged {
         /// The first requested entry.
         requested: LogIndex,
@@ -145,6 +147,7 @@ impl StoreError {
     }
 
     /// Whether the error says that stored data is corrupt.
+    #[doc(alias = "is_corrupt")]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. })
     }

@@ -25,6 +25,7 @@ use crate::id::{ChainLink, LogIndex};
 ///
 /// **Errors.** After any error the owner drops the store; it may open it again. After an error the effect
 /// of the failed call, and of those since the last sync, is unknown.
+#[doc(alias("RaftLogStorage", "Storage", "WAL"))]
 pub trait LogStore: Send + 'static {
     /// The first and the last index of the log, buffered calls included.
     ///
@@ -63,6 +64,7 @@ pub trait LogStore: Send + 'static {
     ///
     /// # Errors
     /// [`StoreError`] of the medium.
+    #[doc(alias("compact", "DeleteRange"))]
     fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError>;
 
     /// Makes the effect of every earlier call durable.
@@ -70,6 +72,7 @@ pub trait LogStore: Send + 'static {
     /// # Errors
     /// [`StoreError::Io`]; the caller stops the node. A failed sync is never repeated: the system may have
     /// dropped the unwritten pages, and a second sync would report success (rule 4).
+    #[doc(alias = "fsync")]
     fn sync(&mut self) -> Result<(), StoreError>;
 
     /// Opens a reader for another thread. It sees at least the entries that the last sync made durable.
@@ -98,6 +101,7 @@ pub trait LogStore: Send + 'static {
 }
 
 /// Reads a log while another thread writes it.
+#[doc(alias = "RaftLogReader")]
 pub trait LogReader: Send + 'static {
     /// Reads entries from `range.start` on: at least one, then as many as fit into `bytes_max` bytes of
     /// records, and none at or after `range.end`. The range is not empty, and lies within the durable log.

@@ -33,6 +33,7 @@ pub trait SnapshotStore: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`StoreError`] of the medium.
+    #[doc(alias = "corrupt")]
     fn damaged(&self) -> Result<Vec<StoreError>, StoreError> {
         Ok(Vec::new())
     }

@@ -43,6 +43,7 @@ pub enum FrameKind {
     /// A [`crate::message::Message`].
     Message = 3,
     /// A keepalive. Empty.
+    #[doc(alias = "keepalive")]
     Ping = 4,
     /// Begins a snapshot ([`super::SnapshotOffer`]).
     SnapshotOffer = 5,
