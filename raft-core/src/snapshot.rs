@@ -1,6 +1,7 @@
 //! The description of a snapshot, apart from its bytes.
 
 use std::fmt;
+use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -84,5 +85,38 @@ impl SnapshotMeta {
 impl fmt::Display for SnapshotMeta {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "snapshot {} ({} bytes)", self.id(), self.size)
+    }
+}
+
+/// A reader or writer that computes size and checksum of the bytes that pass through it.
+pub(crate) struct Digesting<T> {
+    pub(crate) inner: T,
+    pub(crate) digest: ContentDigest,
+}
+
+impl<T> Digesting<T> {
+    pub(crate) fn new(inner: T) -> Self {
+        let digest = ContentDigest::NOTHING;
+        Self { inner, digest }
+    }
+}
+
+impl<T: Read> Read for Digesting<T> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let read = self.inner.read(into)?;
+        self.digest.add(into.get(..read).unwrap_or(into));
+        Ok(read)
+    }
+}
+
+impl<T: Write> Write for Digesting<T> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.inner.write(bytes)?;
+        self.digest.add(bytes.get(..written).unwrap_or(bytes));
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
     }
 }

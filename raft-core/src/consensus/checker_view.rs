@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Raft;
 use super::effect::RoleName;
 use super::state::Repair;
-use super::state::role::{Leader, Role};
+use super::state::role::Role;
 use super::state::timer::Timer;
 use crate::id::{ChainLink, Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
@@ -93,7 +93,7 @@ impl Raft {
 
     /// The state of `peer`, as this leader believes.
     pub fn belief(&self, peer: NodeId) -> Option<Belief> {
-        let progress = self.as_leader()?.peers.get(&peer)?;
+        let progress = self.role.as_leader()?.peers.get(&peer)?;
         Some(Belief {
             incarnation: progress.incarnation,
             matched: progress.matched,
@@ -104,12 +104,13 @@ impl Raft {
 
     /// The bytes of a leader's proposals that are not applied yet.
     pub fn unapplied(&self) -> usize {
-        self.as_leader().map_or(0, Leader::unapplied_bytes)
+        self.unapplied_bytes()
     }
 
     /// Whether a leader would answer reads by its lease if the time were `now`.
     pub fn has_lease_at(&self, now: Timestamp) -> bool {
-        self.as_leader()
+        self.role
+            .as_leader()
             .is_some_and(|leader| leader.has_lease_at(&self.state, now))
     }
 
@@ -163,13 +164,6 @@ impl Raft {
             is_joint: self.state.membership().is_joint(),
             is_stalled: self.state.has_stalled_disk(),
             is_transferring: self.state.successor().is_some(),
-        }
-    }
-
-    fn as_leader(&self) -> Option<&Leader> {
-        match &self.role {
-            Role::Leader(leader) => Some(leader),
-            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => None,
         }
     }
 }

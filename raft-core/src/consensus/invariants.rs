@@ -24,7 +24,7 @@ impl Mark {
         Self {
             hard_state: state.hard_state,
             committed: state.committed,
-            applied: state.apply.applied(),
+            applied: state.apply.applied,
             base: state.log.base().id,
             last: state.log.last(),
             leads: matches!(raft.role, Role::Leader(_)),
@@ -109,11 +109,11 @@ impl Raft {
             state.log.base().id.index <= committed,
             "purged what is not committed"
         );
-        assert!(state.apply.applied() <= state.apply.handed());
+        assert!(state.apply.applied <= state.apply.handed);
         assert!(
-            state.apply.handed() <= committed,
+            state.apply.handed <= committed,
             "handed {} > committed {committed}",
-            state.apply.handed()
+            state.apply.handed
         );
         if let Some(snapshot) = state.compaction.snapshot {
             assert!(

@@ -105,43 +105,27 @@ impl Raft {
     /// A follower with the contents of its disk. `applied` is the index through which the state machine has
     /// applied the log: the end of its snapshot, or what it has stored itself.
     pub fn new(setup: Setup, recovery: Recovery, applied: LogIndex, now: Timestamp) -> Self {
-        let Setup {
-            id,
-            incarnation,
-            group,
-            config,
-            command_version,
-            seed,
-        } = setup;
         // Everything that the state machine contains is committed (rule 45).
         let committed = recovery.committed().max(applied);
-        let Recovery {
-            hard_state,
-            snapshot,
-            mut log,
-            memberships,
-            committed: _,
-            former,
-            epoch,
-        } = recovery;
+        let mut log = recovery.log;
         // A log can have entries of a later term than the stored one: those of the founding, and those that
         // a received snapshot covers.
-        let hard_state = hard_state.at_least(log.last().id.term);
+        let hard_state = recovery.hard_state.at_least(log.last().id.term);
         log.set_durable(log.last().id.index);
-        let mut timers = Timers::new(seed);
+        let mut timers = Timers::new(setup.seed);
         let first_request = timers.random_number();
         let mut state = NodeState {
-            id,
-            incarnation,
+            id: setup.id,
+            incarnation: setup.incarnation,
             superseded_by: None,
-            repair: former.and_then(Repair::after),
-            epoch,
-            group,
-            config,
-            command_version,
+            repair: recovery.former.and_then(Repair::after),
+            epoch: recovery.epoch,
+            group: setup.group,
+            config: setup.config,
+            command_version: setup.command_version,
             hard_state,
             log,
-            memberships,
+            memberships: recovery.memberships,
             pending: Pending::default(),
             timers,
             committed,
@@ -150,11 +134,12 @@ impl Raft {
             lost_leader: LostLeader::at_start(now),
             group_heard: None,
             has_listened: false,
-            greeting: (ReadId(first_request.wrapping_sub(1)), Vec::new()),
+            greeting: ReadId(first_request.wrapping_sub(1)),
+            greeted_by: Vec::new(),
             may_found_alone: false,
             obstacle: None,
             apply: ApplyQueue::new(applied),
-            compaction: Compaction::after(snapshot.as_ref()),
+            compaction: Compaction::after(recovery.snapshot.as_ref()),
             reads: Reads::new(first_request),
             forwards: Forwards::new(first_request),
             now,

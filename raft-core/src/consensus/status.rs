@@ -7,7 +7,6 @@ use super::Raft;
 use super::effect::Leadership;
 use super::reasons::Obstacle;
 use super::state::Repair;
-use super::state::role::Role;
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
 use crate::id::{Incarnation, LogId, LogIndex, NodeId, Term};
@@ -117,19 +116,13 @@ impl Raft {
 
     /// On a leader: the size of proposals that are not applied yet, in bytes.
     pub fn unapplied_bytes(&self) -> usize {
-        match &self.role {
-            Role::Leader(leader) => leader.unapplied_bytes(),
-            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => 0,
-        }
+        self.role.as_leader().map_or(0, |it| it.unapplied_bytes)
     }
 
     /// The state of the core.
     pub fn status(&self) -> RaftStatus {
         let state = &self.state;
-        let leader = match &self.role {
-            Role::Leader(leader) => Some(leader),
-            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => None,
-        };
+        let leader = self.role.as_leader();
         let peers = leader.iter().flat_map(|leader| &leader.peers);
         let peers = peers.map(|(id, progress)| {
             let (in_flight_messages, in_flight_bytes) = progress.in_flight();
@@ -158,7 +151,7 @@ impl Raft {
             disk_is_full: state.disk_is_full,
             committed: state.committed,
             heard_commit: state.relied_on.index.max(state.committed),
-            applied: state.apply.applied(),
+            applied: state.apply.applied,
             purged: state.log.base().id.index,
             snapshot: state.compaction.snapshot,
             incarnation: state.incarnation,
@@ -169,7 +162,7 @@ impl Raft {
             membership: Arc::clone(state.membership()),
             membership_at: state.memberships.current_at(),
             dropped: state.dropped,
-            reads_waiting: state.reads.waiting(),
+            reads_waiting: state.reads.count,
             cached_bytes: state.log.cached_bytes(),
             unapplied_bytes: self.unapplied_bytes(),
             peers: peers.collect(),
@@ -187,9 +180,7 @@ impl Raft {
         let log = &self.state.log;
         let (base, last) = (log.base().id.index, log.last().id.index);
         let indexes = base.get() + 1..=last.get();
-        indexes
-            .map(LogIndex::new)
-            .filter_map(|index| Some(LogId::new(log.term_at(index)?, index)))
-            .collect()
+        let id_at = |index| log.id_at(LogIndex::new(index));
+        indexes.filter_map(id_at).collect()
     }
 }

@@ -7,16 +7,14 @@ use super::event::{Conditions, Event, Reader, Sequence, TransferTarget};
 use super::invariants::{self, Mark};
 use super::reasons::LeadershipReason;
 use super::replication::admission::DISK_IS_FULL;
-use super::replication::leader::LeaderCheck;
 use super::state::pending::Deferred;
 use super::state::role::{Leader, Role};
 use super::state::timer::Timer;
 use super::state::{Freshness, NodeState, Replica};
 use crate::change::MembershipChange;
-use crate::entry::Proposal;
+use crate::entry::{Entry, Proposal};
 use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::message::{Body, Message, ReadId, Round};
-use crate::snapshot::SnapshotMeta;
 use crate::time::Timestamp;
 
 impl Raft {
@@ -60,30 +58,24 @@ impl Raft {
             Event::BoundedReadsRequested(reads, lag) => {
                 self.on_reads(reads, Freshness::Bounded(lag), out);
             }
-            Event::Responded { to, responses } => self.state.respond(to, responses, out),
+            Event::Responded { to, responses } => {
+                self.state.send(to, Body::Responses { responses }, out);
+            }
             Event::AppliedAwaited(reads, index) => self.on_applied_awaited(reads, index, out),
             Event::Applied(index) => {
                 self.state.on_applied(index, out);
                 self.if_leader(|leader, _| leader.on_applied(index));
             }
             Event::Fetched {
-                reader,
-                from: _,
-                entries,
-            } => match reader {
-                Reader::StateMachine => self.state.on_fetched_to_apply(entries, out),
-                Reader::Peer(to) => {
-                    self.if_leader(|leader, state| leader.on_fetched(state, to, entries, out));
-                }
-            },
-            Event::FetchPurged { reader } => match reader {
-                Reader::StateMachine => self.state.on_fetch_to_apply_purged(out),
-                Reader::Peer(to) => {
-                    self.if_leader(|leader, state| leader.on_fetch_purged(state, to, out));
-                }
-            },
+                reader, entries, ..
+            } => self.on_fetched(reader, entries, out),
+            // A snapshot has replaced the entries, so the reader continues as if none had been read.
+            Event::FetchPurged { reader } => self.on_fetched(reader, Vec::new(), out),
             Event::DiskSpaceChanged { is_full } => self.on_disk_space_changed(is_full, out),
-            Event::SnapshotTaken(meta) => self.on_snapshot_taken(&meta, out),
+            Event::SnapshotTaken(meta) => {
+                let needed_after = self.needed_after();
+                self.state.on_snapshot_taken(&meta, needed_after, out);
+            }
             Event::SnapshotNotTaken => self.state.on_snapshot_not_taken(),
             Event::SnapshotReceived { from, term, meta } => {
                 self.on_snapshot_received(from, term, meta, out);
@@ -151,9 +143,13 @@ impl Raft {
         });
     }
 
-    fn on_snapshot_taken(&mut self, meta: &SnapshotMeta, out: &mut Effects) {
-        let needed = self.needed_after();
-        self.state.on_snapshot_taken(meta, needed, out);
+    fn on_fetched(&mut self, reader: Reader, entries: Vec<Entry>, out: &mut Effects) {
+        match reader {
+            Reader::StateMachine => self.state.on_fetched_to_apply(entries, out),
+            Reader::Peer(to) => {
+                self.if_leader(|leader, state| leader.on_fetched(state, to, entries, out));
+            }
+        }
     }
 
     fn on_disk_space_changed(&mut self, is_full: bool, out: &mut Effects) {
@@ -165,12 +161,8 @@ impl Raft {
     /// The index after which entries must not be purged, because followers need them. Without followers there
     /// is no such index, and every entry may be purged.
     fn needed_after(&self) -> LogIndex {
-        match &self.role {
-            Role::Leader(leader) => leader.needed_after(&self.state),
-            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
-                LogIndex::new(u64::MAX)
-            }
-        }
+        let leader = self.role.as_leader();
+        leader.map_or(LogIndex::new(u64::MAX), |it| it.needed_after(&self.state))
     }
 
     fn on_time_passed(&mut self, out: &mut Effects) {
@@ -183,8 +175,7 @@ impl Raft {
         }
         if let Some(deadline) = self.state.timers.take_due(Timer::Heartbeat, now)
             && let Role::Leader(leader) = &mut self.role
-            && let LeaderCheck::StepDown(reason) =
-                leader.on_heartbeat_due(&mut self.state, deadline, out)
+            && let Some(reason) = leader.on_heartbeat_due(&mut self.state, deadline, out)
         {
             self.note_leader_lost(reason);
             self.become_follower(self.state.term(), None, out);
@@ -233,7 +224,7 @@ impl Raft {
         match message.body {
             // A pre-vote only asks about a term, so this node's term stays.
             Body::PreVote { last, transfer } => {
-                return self.on_pre_vote(&message, (last, transfer), out);
+                return self.on_pre_vote(&message, last, transfer, out);
             }
             Body::PreVoteReply {
                 granted: true,
@@ -258,7 +249,7 @@ impl Raft {
             }
         }
         // Forwarded commands and their answers are valid in every later term.
-        let Some(body) = self.on_forwarding((from, message.term), message.body, out) else {
+        let Some(body) = self.on_forwarding(from, message.term, message.body, out) else {
             return;
         };
         if message.term < self.state.term() {
@@ -282,10 +273,7 @@ impl Raft {
                 lost_after: None,
                 command_version: state.command_version,
             },
-            Body::ReadIndex { read, .. } => Body::ReadIndexReply {
-                read: *read,
-                index: None,
-            },
+            Body::ReadIndex { read, .. } => return state.answer_read(from, *read, None, out),
             // A removed node may have a later term than the group, which ignores it.
             Body::PreVoteReply {
                 removed: Some(at), ..
@@ -344,7 +332,7 @@ impl Raft {
                 acknowledged,
             } => {
                 if let Some((follower, state)) = self.follow(from, out) {
-                    follower.on_heartbeat(state, from, round, (commit, acknowledged), out);
+                    follower.on_heartbeat(state, from, round, commit, acknowledged, out);
                 }
             }
             Body::AppendAccepted { matched } | Body::SnapshotInstalled { through: matched } => {
@@ -370,7 +358,8 @@ impl Raft {
                 if let Some(last) = lost_after {
                     leader.on_loss(state, from, last, out);
                 }
-                leader.on_heartbeat_reply(state, from, round, (verified, command_version), out);
+                leader.on_command_version(from, round, command_version);
+                leader.on_heartbeat_reply(state, from, round, verified, out);
                 leader.on_incarnation_ended(state, from, supersedes, out);
             }),
             Body::TimeoutNow => self.on_timeout_now(from, out),
@@ -378,7 +367,18 @@ impl Raft {
             Body::ReadyToLead => self.on_reply(sender, None, |leader, state| {
                 leader.on_ready_to_lead(state, from, out);
             }),
-            question @ Body::ReadIndex { .. } => self.on_read_index(from, &question, out),
+            Body::ReadIndex {
+                read,
+                lease,
+                time_within,
+            } => match &mut self.role {
+                Role::Leader(leader) => {
+                    leader.on_read_index(&mut self.state, from, read, lease, time_within, out);
+                }
+                Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
+                    self.state.answer_read(from, read, None, out);
+                }
+            },
             Body::ReadIndexReply { read, index } => self.on_read_reply(from, read, index, out),
             Body::MemberMoved { node, address } => self.on_member_moved(from, node, address, out),
         }
@@ -495,34 +495,13 @@ impl Raft {
         index: Option<LogIndex>,
         out: &mut Effects,
     ) {
-        if read == self.state.greeting.0 {
+        if read == self.state.greeting {
             return self.on_greeted(from, out);
         }
         let state = &mut self.state;
         match index.and_then(|index| state.conflict(LogId::new(state.term(), index))) {
             Some(fault) => state.halt(fault, out),
             None => state.on_read_index_reply(read, index, out),
-        }
-    }
-
-    fn on_read_index(&mut self, from: NodeId, question: &Body, out: &mut Effects) {
-        let Body::ReadIndex {
-            read,
-            lease,
-            time_within,
-        } = *question
-        else {
-            return; // The caller passes no other message.
-        };
-        match &mut self.role {
-            Role::Leader(leader) => {
-                let asked = (from, read);
-                leader.on_read_index(&mut self.state, asked, lease, time_within, out);
-            }
-            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
-                self.state
-                    .send(from, Body::ReadIndexReply { read, index: None }, out);
-            }
         }
     }
 }

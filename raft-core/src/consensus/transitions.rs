@@ -1,7 +1,5 @@
 //! The only functions that change a node's role.
 
-use std::collections::BTreeMap;
-
 use super::Raft;
 use super::effect::{Effects, Leadership};
 use super::state::role::{Follower, Leader, Role, VoteTally};
@@ -108,14 +106,9 @@ impl Raft {
     /// term, because only with such an entry it can commit the entries of earlier terms (thesis §3.6.2,
     /// §6.4).
     pub(super) fn become_leader(&mut self, out: &mut Effects) {
-        assert!(
-            matches!(self.role, Role::Candidate(_)),
-            "only a candidate becomes leader, not a {}",
-            self.role.name().as_str()
-        );
-        let voters = match &self.role {
-            Role::Candidate(tally) => tally.granted.clone(),
-            Role::Follower(_) | Role::PreCandidate(_) | Role::Leader(_) => BTreeMap::new(),
+        let Role::Candidate(tally) = &self.role else {
+            let role = self.role.name().as_str();
+            unreachable!("only a candidate becomes leader, not a {role}");
         };
         self.state.timers.stop(Timer::Election);
         // The order matters: `note_predecessor` needs the former leader, which `note_leader` replaces.
@@ -124,7 +117,7 @@ impl Raft {
         self.state.forwards.begin_term(self.state.term());
         self.state.resolve_transfer(self.state.id, out);
         self.state.report_obstacle(None, out);
-        let mut leader = Leader::new(&self.state, &voters, predecessor);
+        let mut leader = Leader::new(&self.state, &tally.granted, predecessor);
         leader.begin(&mut self.state, out);
         self.role = Role::Leader(Box::new(leader));
     }

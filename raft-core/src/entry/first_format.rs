@@ -23,7 +23,8 @@ const WIDENED_VERSION: u8 = 3;
 
 /// The bytes that format 1 lacks: the commit index.
 const LACKING_BYTES: usize = PREVIOUS_AT - COMMITTED_AT;
-const SHORT_HEADER_BYTES: usize = HEADER_BYTES - LACKING_BYTES;
+/// The size of a header of format 1.
+pub(crate) const SHORT_HEADER_BYTES: usize = HEADER_BYTES - LACKING_BYTES;
 
 /// The size that the stored `record` has with the current header.
 pub(crate) fn current_size(record: &[u8]) -> usize {

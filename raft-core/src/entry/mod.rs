@@ -42,6 +42,7 @@ pub use crate::deprecated::entry::*;
 pub(crate) use batches::Batches;
 pub use entries::Entries;
 pub use error::RecordError;
+pub(crate) use first_format::SHORT_HEADER_BYTES;
 pub(crate) use first_format::current_size;
 pub use layout::{HEADER_BYTES, RECORD_VERSION};
 pub use outline::LogOutline;

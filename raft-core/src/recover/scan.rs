@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use crate::entry::{Entry, HEADER_BYTES};
+use crate::entry::{Entry, HEADER_BYTES, SHORT_HEADER_BYTES};
 use crate::hard_state::{HardState, Identity};
 use crate::id::GroupId;
 use crate::store::error::is_unreadable;
@@ -30,8 +30,6 @@ pub(super) struct Records {
 
 /// The name of every store's database begins with this.
 const DATABASE_PREFIX: &str = "raft.";
-/// The header of an entry of format 1, with its checksum.
-const FIRST_HEADER_BYTES: usize = 44;
 const BOUNDS_BYTES: usize = 44;
 /// More than the records of an identity and of a vote have.
 const STABLE_BYTES_MAX: usize = 96;
@@ -96,7 +94,7 @@ impl Records {
 /// The entry at the beginning of `bytes`, and the length of its record.
 fn entry_at(bytes: &[u8]) -> Option<(Entry, usize)> {
     let (header_bytes, length) = match bytes {
-        [1, 0..=3, 0, 0, length @ ..] => (FIRST_HEADER_BYTES, length),
+        [1, 0..=3, 0, 0, length @ ..] => (SHORT_HEADER_BYTES, length),
         [2 | 3, 0..=3, _, _, length @ ..] => (HEADER_BYTES, length),
         _ => return None,
     };

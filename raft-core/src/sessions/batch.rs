@@ -161,7 +161,7 @@ impl Batch {
         command: Bytes,
     ) -> Pending {
         let id = SessionId::new(committed.id.index);
-        let named = table.open_once(id, (once, &command), committed.time);
+        let named = table.open_once(id, once, &command, committed.time);
         let named = match named.and_then(|id| table.named(id).ok_or(Reply::Expired)) {
             Ok(named) => named,
             Err(reply) => return Pending::Ready(reply),

@@ -29,7 +29,7 @@ use super::reply::Answer;
 use super::table::{FrozenTable, Saved, Session, Table};
 use super::{Sequence, SessionId, SessionRecord};
 use crate::id::LogIndex;
-use crate::snapshot::SnapshotMeta;
+use crate::snapshot::{Digesting, SnapshotMeta};
 use crate::state_machine::{SnapshotView, StateMachineError};
 use crate::time::ClusterTime;
 
@@ -167,11 +167,7 @@ impl Write for WithoutTable<'_> {
 }
 
 pub(super) fn write_table(table: &FrozenTable, out: &mut dyn Write) -> io::Result<()> {
-    let mut out = Summed {
-        inner: out,
-        sum: 0,
-        bytes: 0,
-    };
+    let mut out = Digesting::new(out);
     let count = table.sessions.len() + table.named.len();
     out.write_all(MAGIC)?;
     out.write_all(&VERSION.to_le_bytes())?;
@@ -181,7 +177,7 @@ pub(super) fn write_table(table: &FrozenTable, out: &mut dyn Write) -> io::Resul
         out.write_all(&length(record.len())?.to_le_bytes())?;
         out.write_all(&record)?;
     }
-    let sum = out.sum;
+    let sum = out.digest.checksum;
     out.inner.write_all(&sum.to_le_bytes())
 }
 
@@ -202,11 +198,7 @@ fn encode_all(table: &FrozenTable) -> impl Iterator<Item = (SessionId, io::Resul
 
 /// Reads the table, and returns it with the number of its bytes.
 fn read_table(from: &mut dyn Read) -> Result<(Table, u64), StateMachineError> {
-    let mut from = Summed {
-        inner: from,
-        sum: 0,
-        bytes: 0,
-    };
+    let mut from = Digesting::new(from);
     let head: [u8; HEAD_BYTES] = array(&mut from)?;
     let [.., a, b, c, d] = head;
     let version = u32::from_le_bytes([a, b, c, d]);
@@ -235,7 +227,7 @@ fn read_table(from: &mut dyn Read) -> Result<(Table, u64), StateMachineError> {
             return Err(damaged(&text));
         }
     }
-    let (sum, bytes) = (from.sum, from.bytes);
+    let (sum, bytes) = (from.digest.checksum, from.digest.size);
     let mut expected = [0; 4];
     from.inner.read_exact(&mut expected)?;
     if sum != u32::from_le_bytes(expected) {
@@ -370,40 +362,6 @@ fn decode(record: &Bytes) -> Option<(SessionId, Saved)> {
     };
     // A named request has one command, and no client that could acknowledge it.
     (floor == Sequence(1) && fields.0.is_empty()).then_some((id, Saved::Named(named)))
-}
-
-/// Computes the checksum of the bytes that pass through.
-struct Summed<'a, T: ?Sized> {
-    inner: &'a mut T,
-    sum: u32,
-    bytes: u64,
-}
-
-impl<T: ?Sized> Summed<'_, T> {
-    fn saw(&mut self, bytes: &[u8]) {
-        self.sum = crc32c::crc32c_append(self.sum, bytes);
-        self.bytes += bytes.len() as u64;
-    }
-}
-
-impl<T: Write + ?Sized> Write for Summed<'_, T> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.inner.write(bytes)?;
-        self.saw(bytes.get(..written).unwrap_or(bytes));
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.inner.flush()
-    }
-}
-
-impl<T: Read + ?Sized> Read for Summed<'_, T> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let read = self.inner.read(into)?;
-        self.saw(into.get(..read).unwrap_or_default());
-        Ok(read)
-    }
 }
 
 fn array<const N: usize>(from: &mut dyn Read) -> io::Result<[u8; N]> {

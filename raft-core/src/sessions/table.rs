@@ -101,7 +101,8 @@ impl Table {
     pub(super) fn open_once(
         &mut self,
         id: SessionId,
-        (once, command): (&Once, &[u8]),
+        once: &Once,
+        command: &[u8],
         now: ClusterTime,
     ) -> Result<SessionId, Reply> {
         if once.until <= now {
@@ -389,15 +390,15 @@ mod tests {
             response_bytes_max: 4,
         };
         let other = Once { token: 8, ..once };
-        assert_eq!(table.open_once(id(1), (&once, b""), at(0)), Ok(id(1)));
-        assert_eq!(table.open_once(id(2), (&once, b""), at(4)), Ok(id(1)));
+        assert_eq!(table.open_once(id(1), &once, b"", at(0)), Ok(id(1)));
+        assert_eq!(table.open_once(id(2), &once, b"", at(4)), Ok(id(1)));
         assert_eq!(table.judge(call(1, 1, 1), at(4)), Verdict::Expired);
         assert!(!table.close(id(1)) && !table.renew(id(1), at(4)));
         let full = Err(Reply::TooManySessions);
-        assert_eq!(table.open_once(id(3), (&other, b""), at(4)), full);
+        assert_eq!(table.open_once(id(3), &other, b"", at(4)), full);
         table.expire(at(5));
         assert_eq!(
-            table.open_once(id(4), (&once, b""), at(5)),
+            table.open_once(id(4), &once, b"", at(5)),
             Err(Reply::Expired)
         );
         assert_eq!(table, {

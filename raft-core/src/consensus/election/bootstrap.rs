@@ -54,13 +54,6 @@ impl NodeState {
         self.membership().founding()
     }
 
-    /// Whether this node and a node with data of the founding `theirs` belong to two groups that were founded
-    /// separately. Such groups ignore each other, although their members have the same ids.
-    pub(crate) fn is_of_another_founding(&self, theirs: Option<FoundingId>) -> bool {
-        let differ = |(ours, theirs)| ours != theirs;
-        self.founding().zip(theirs).is_some_and(differ)
-    }
-
     /// Records that `from` has data of a founded group, if this node has none.
     pub(crate) fn note_founding(&mut self, from: NodeId, theirs: Option<FoundingId>) {
         if theirs.is_some() && self.founding().is_none() {
@@ -107,26 +100,25 @@ impl NodeState {
         are_initial && theirs != ours && self.committed == ours.index && self.is_founding()
     }
 
-    /// Reports a message from a member of another founding as invalid. Returns whether it is one, and must be
-    /// dropped.
+    /// Reports a message as invalid if its sender's group was bootstrapped separately. Returns whether it must be
+    /// dropped: such groups ignore each other, although their members have the same ids.
     pub(crate) fn drop_other_founding(
         &mut self,
         from: NodeId,
         theirs: Option<FoundingId>,
         out: &mut Effects,
     ) -> bool {
-        let is_foreign = self.is_of_another_founding(theirs);
-        if let (true, Some(ours), Some(theirs)) = (is_foreign, self.founding(), theirs) {
-            let invalid_message = InvalidMessage::OtherFounding { from, ours, theirs };
-            self.drop_invalid(invalid_message, out);
+        let foreign = self.founding().zip(theirs).filter(|(a, b)| a != b);
+        if let Some((ours, theirs)) = foreign {
+            self.drop_invalid(InvalidMessage::OtherFounding { from, ours, theirs }, out);
         }
-        is_foreign
+        foreign.is_some()
     }
 
     /// Removes this node's initial membership if the leader's log begins with another one. This node was then
     /// started with another initial membership than the group, and that of the group counts. Does nothing if
     /// this node has data of a founded group.
-    pub(crate) fn give_up_other_beginning(
+    pub(crate) fn discard_conflicting_bootstrap_entry(
         &mut self,
         previous: LogId,
         entries: &[Entry],
@@ -153,26 +145,20 @@ impl NodeState {
             self.truncate(last.id.index, out);
         }
     }
-}
 
-impl NodeState {
     /// Whether this node must learn the present term of `voter` before it can be elected, because it started on
     /// empty stores and votes count by name. Otherwise it could take late votes for its former incarnation as
     /// its own, and lead that term a second time. Votes do not name a question, so it asks for a read index:
     /// every node answers that, with its term and the question's random number.
     pub(crate) fn must_greet(&self, voter: NodeId) -> bool {
         let is_new = self.repair.is_some() && self.is_founding();
-        is_new && voter != self.id && !self.greeting.1.contains(&voter)
+        is_new && voter != self.id && !self.greeted_by.contains(&voter)
     }
 
     /// Asks `voter` for its term, if that is necessary.
     pub(crate) fn greet(&self, voter: NodeId, out: &mut Effects) {
         if self.must_greet(voter) {
-            self.send(
-                voter,
-                Freshness::Linearizable.question(self.greeting.0),
-                out,
-            );
+            self.send(voter, Freshness::Linearizable.question(self.greeting), out);
         }
     }
 }
@@ -181,7 +167,7 @@ impl Raft {
     /// `from` has answered the greeting, in this node's term.
     pub(in crate::consensus) fn on_greeted(&mut self, from: NodeId, out: &mut Effects) {
         if self.state.must_greet(from) && self.state.membership().contains(from) {
-            self.state.greeting.1.push(from);
+            self.state.greeted_by.push(from);
             self.count_pre_vote(self.state.own(), true, out);
         }
     }

@@ -70,9 +70,7 @@ impl Raft {
                 // With leases, this node has promised the leader not to vote for others. That promise still
                 // holds.
                 if !state.config.lease_reads && follower.last_contact.take().is_some() {
-                    let most = state.config.heartbeat_interval / EARLY_CAMPAIGN_DIVISOR;
-                    let soon = state.now + state.timers.random_up_to(most);
-                    state.timers.bring_forward(Timer::Election, soon);
+                    state.campaign_soon();
                 }
             }
             // The peer is not this node's leader.
@@ -130,9 +128,7 @@ impl Raft {
     fn campaign_instead(&mut self) {
         if !matches!(self.role, Role::Candidate(_)) && self.state.may_campaign() {
             self.state.stop_deferring();
-            let most = self.state.config.heartbeat_interval / EARLY_CAMPAIGN_DIVISOR;
-            let soon = self.state.now + self.state.timers.random_up_to(most);
-            self.state.timers.bring_forward(Timer::Election, soon);
+            self.state.campaign_soon();
         }
     }
 
@@ -200,12 +196,9 @@ impl Raft {
 
     /// The other voters of the membership in force.
     fn voting_peers(&self) -> Vec<NodeId> {
-        let membership = self.state.membership();
-        self.state
-            .peers()
-            .into_iter()
-            .filter(|peer| membership.is_voter(*peer))
-            .collect()
+        let mut peers = self.state.peers();
+        peers.retain(|peer| self.state.membership().is_voter(*peer));
+        peers
     }
 
     /// Reports why no leader is elected, if the answers to this node's last campaign show a reason. Called
@@ -234,6 +227,12 @@ impl NodeState {
             out.push(Effect::Obstructed(obstacle.clone()));
         }
         self.obstacle = obstacle;
+    }
+
+    fn campaign_soon(&mut self) {
+        let most = self.config.heartbeat_interval / EARLY_CAMPAIGN_DIVISOR;
+        let soon = self.now + self.timers.random_up_to(most);
+        self.timers.bring_forward(Timer::Election, soon);
     }
 }
 

@@ -9,9 +9,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use crate::consensus::Raft;
 use crate::consensus::effect::Effects;
 use crate::consensus::reasons::LeadershipReason;
-use crate::consensus::state::role::{Leader, PreferredLeader, Role};
+use crate::consensus::state::role::{Leader, Role};
 use crate::consensus::state::{NodeState, PriorityBackoff};
 use crate::id::{LogIndex, NodeId};
 use crate::membership::Priority;
@@ -95,7 +96,7 @@ impl NodeState {
     }
 }
 
-impl crate::consensus::Raft {
+impl Raft {
     /// As [`NodeState::defer_timeout`], for a follower. It no longer knows a leader then, and waits for
     /// another election timeout.
     pub(in crate::consensus) fn defer_to_preferred(&mut self) -> bool {
@@ -108,19 +109,6 @@ impl crate::consensus::Raft {
         follower.leader = None;
         self.state.restart_election_timer();
         true
-    }
-}
-
-impl PreferredLeader {
-    /// `inherited` is the last entry of the new leader's log. `predecessor` has transferred its leadership to
-    /// it.
-    pub(crate) fn new(inherited: LogIndex, predecessor: Option<NodeId>) -> Self {
-        Self {
-            successor: None,
-            caught_up_from: inherited,
-            unable_to_lead: BTreeSet::new(),
-            predecessor,
-        }
     }
 }
 
@@ -166,7 +154,7 @@ impl Leader {
     pub(crate) fn transfer_to_able(&mut self, state: &mut NodeState, out: &mut Effects) {
         // Compares with the entries that the state machine was given. Others only wait for the disk, which
         // has its own limit (`has_stalled_disk`).
-        state.apply.check_lag(state.now, state.apply.handed());
+        state.apply.check_lag(state.now, state.apply.handed);
         let patience = STALL_TIMEOUTS * state.config.election_timeout;
         let serves = state.apply.lag(state.now) < patience && !state.disk_is_full;
         if serves || state.transfer.is_some() {

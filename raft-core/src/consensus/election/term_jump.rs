@@ -41,12 +41,8 @@ impl Raft {
             } => self.hears_a_leader_other_than(message.from),
             _ => false,
         };
-        let backing = if is_ignored {
-            None
-        } else {
-            Some(latest_named(&message.body))
-        };
-        self.accept_backed_term((message.from, message.term), backing, out)
+        let backing = (!is_ignored).then(|| latest_named(&message.body));
+        self.accept_backed_term(message.from, message.term, backing, out)
     }
 
     /// As [`Raft::accept_term`], for the term of a message that names an entry of the term `backing`. An
@@ -54,7 +50,8 @@ impl Raft {
     /// node's term is not raised.
     pub(in crate::consensus) fn accept_backed_term(
         &mut self,
-        (from, term): (NodeId, Term),
+        from: NodeId,
+        term: Term,
         backing: Option<Term>,
         out: &mut Effects,
     ) -> bool {

@@ -131,15 +131,9 @@ impl Leader {
 
     /// Repeats the last message to the target with every heartbeat, because it may have been lost.
     pub(crate) fn repeat_transfer(&mut self, state: &mut NodeState, out: &mut Effects) {
-        match state.transfer {
-            Some(Transfer {
-                to,
-                stage: TransferStage::Asking,
-            }) => state.send(to, Body::PrepareToLead, out),
-            Some(Transfer {
-                to,
-                stage: TransferStage::Ordered,
-            }) => state.send(to, Body::TimeoutNow, out),
+        match state.transfer.map(|transfer| (transfer.to, transfer.stage)) {
+            Some((to, TransferStage::Asking)) => state.send(to, Body::PrepareToLead, out),
+            Some((to, TransferStage::Ordered)) => state.send(to, Body::TimeoutNow, out),
             Some(_) | None => {}
         }
     }
@@ -224,14 +218,8 @@ impl Raft {
 impl NodeState {
     /// The node that is about to take over the leadership. While there is one, the leader refuses proposals.
     pub(crate) fn successor(&self) -> Option<NodeId> {
-        let is_near = |transfer: &Transfer| {
-            matches!(
-                transfer.stage,
-                TransferStage::HandingOver | TransferStage::Ordered
-            )
-        };
-        let transfer = self.transfer.filter(is_near);
-        transfer.map(|transfer| transfer.to)
+        let Transfer { to, stage } = self.transfer?;
+        matches!(stage, TransferStage::HandingOver | TransferStage::Ordered).then_some(to)
     }
 
     /// A leader is known, so a transfer that this node has begun is over. It has succeeded if `leader` is its

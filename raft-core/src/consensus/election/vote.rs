@@ -18,9 +18,8 @@ impl Raft {
         };
         let refuses = self.state.must_abstain() || self.state.refuses_founder(last);
         if !is_free || refuses || !self.state.is_up_to_date(last) {
-            return self
-                .state
-                .send(from, Body::VoteReply { granted: false }, out);
+            let reply = Body::VoteReply { granted: false };
+            return self.state.send(from, reply, out);
         }
         if self.state.hard_state.vote.is_none() {
             self.state.set_hard_state(self.state.term(), Some(from));
@@ -41,7 +40,8 @@ impl Raft {
     pub(in crate::consensus) fn on_pre_vote(
         &mut self,
         message: &Message,
-        (last, transfer): (LogId, bool),
+        last: LogId,
+        transfer: bool,
         out: &mut Effects,
     ) {
         let is_new = message.term > self.state.term();
@@ -62,14 +62,12 @@ impl Raft {
             transfer,
             removed: self.state.removal_of(message.from),
         };
-        let reply = self.state.message(message.from, answer);
+        let mut reply = self.state.message(message.from, answer);
         // A grant carries the term that was asked about, because it says nothing about this node's term.
-        let term = if granted {
-            message.term
-        } else {
-            self.state.term()
-        };
-        out.push(Effect::Send(Message { term, ..reply }));
+        if granted {
+            reply.term = message.term;
+        }
+        out.push(Effect::Send(reply));
     }
 
     /// Whether this node has heard another leader than `candidate` within an election timeout, or is bound to

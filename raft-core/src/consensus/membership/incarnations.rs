@@ -155,12 +155,8 @@ impl Leader {
         peer: NodeId,
         before: &Membership,
     ) {
-        let (was, is) = (
-            before.incarnation(peer),
-            state.membership().incarnation(peer),
-        );
-        if was.is_some()
-            && is.is_none()
+        if before.incarnation(peer).is_some()
+            && state.membership().incarnation(peer).is_none()
             && let Some(progress) = self.peers.get_mut(&peer)
         {
             *progress = progress

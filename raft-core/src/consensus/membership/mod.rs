@@ -20,7 +20,7 @@ use super::state::progress::Progress;
 use super::state::role::{CatchUp, Leader};
 use super::state::{NodeState, quorum};
 use crate::change::{ChangeError, MembershipChange};
-use crate::entry::{Payload, Proposal};
+use crate::entry::Payload;
 use crate::id::{LogId, LogIndex, NodeId};
 use crate::membership::Membership;
 
@@ -185,10 +185,8 @@ impl Leader {
         let before = state.membership().clone();
         let payload = Payload::membership(membership);
         let payload = payload.map_err(|error| ChangeRefusal::TooLarge(error.to_string()))?;
-        let time = self.cluster_time(state);
-        let entry = self.entry(state, state.log.last(), time, Proposal::new(payload));
-        let at = entry.id();
-        state.append([entry].into(), out);
+        self.append_own(state, payload, out);
+        let at = state.log.last().id;
         Self::end_rest(state);
         self.track_members(state, &before);
         self.replicate_to_all(state, out);

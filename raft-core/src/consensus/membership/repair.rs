@@ -86,13 +86,6 @@ impl NodeState {
         }
     }
 
-    /// Records whether this node has everything that the leader has reported to be committed.
-    pub(crate) fn note_contents(&mut self, has_all: bool) {
-        if let Some(repair) = &mut self.repair {
-            repair.has_all = has_all;
-        }
-    }
-
     /// Ends or suspends the repair if that is possible now.
     ///
     /// The repair of a voter ends when the membership that records its incarnation is committed, and durable

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::consensus::effect::Effects;
 use crate::consensus::state::NodeState;
 use crate::consensus::state::role::Leader;
-use crate::entry::{Payload, Proposal};
+use crate::entry::Payload;
 use crate::id::LogIndex;
 use crate::time::ClusterTime;
 
@@ -35,11 +35,8 @@ impl Leader {
         if state.successor().is_some() {
             return None;
         }
-        let time = self.cluster_time(state);
-        if time > state.log.last_time().plus(within) {
-            let blank = Proposal::new(Payload::Blank);
-            let entry = self.entry(state, state.log.last(), time, blank);
-            state.append([entry].into(), out);
+        if self.cluster_time(state) > state.log.last_time().plus(within) {
+            self.append_own(state, Payload::Blank, out);
             Self::end_rest(state);
             self.replicate_to_all(state, out);
         }

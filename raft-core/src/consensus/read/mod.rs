@@ -16,7 +16,6 @@ mod group_time;
 mod lease;
 mod read_quorum;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::effect::{Effect, Effects, Refusal};
@@ -36,17 +35,9 @@ impl Reads {
     /// a late reply to an old request could confirm a new read, which would then miss later entries.
     pub(super) fn new(first_request: u64) -> Self {
         Self {
-            confirmed: BTreeMap::new(),
-            forwarded: BTreeMap::new(),
             next_request: ReadId(first_request),
-            count: 0,
-            complete_as_of: None,
+            ..Self::default()
         }
-    }
-
-    /// The number of waiting reads, in every stage.
-    pub(super) fn waiting(&self) -> usize {
-        self.count
     }
 }
 
@@ -131,13 +122,7 @@ impl UnconfirmedReads {
         for read in self.uncommitted.extract_if(.., is_due) {
             match read.origin {
                 ReadOrigin::Local(reads) => state.await_applied(reads, read.index),
-                ReadOrigin::Remote(node, id) => {
-                    let body = Body::ReadIndexReply {
-                        read: id,
-                        index: Some(read.index),
-                    };
-                    state.send(node, body, out);
-                }
+                ReadOrigin::Remote(node, id) => state.answer_read(node, id, Some(read.index), out),
             }
         }
         state.release_reads(out);
@@ -148,13 +133,7 @@ impl UnconfirmedReads {
         for read in self.uncommitted.into_iter().chain(self.queue) {
             match read.origin {
                 ReadOrigin::Local(reads) => state.keep_or_fail_reads(reads, out),
-                ReadOrigin::Remote(node, id) => {
-                    let body = Body::ReadIndexReply {
-                        read: id,
-                        index: None,
-                    };
-                    state.send(node, body, out);
-                }
+                ReadOrigin::Remote(node, id) => state.answer_read(node, id, None, out),
             }
         }
     }
@@ -173,7 +152,7 @@ impl NodeState {
         if let Freshness::Bounded(lag) = freshness
             && self.is_complete_within(lag)
         {
-            let index = self.apply.applied();
+            let index = self.apply.applied;
             out.push(Effect::ReadReady { reads, index });
             return None;
         }
@@ -306,7 +285,7 @@ impl NodeState {
 
     /// Serves the confirmed reads whose index has been applied.
     pub(super) fn release_reads(&mut self, out: &mut Effects) {
-        let applied = self.apply.applied();
+        let applied = self.apply.applied;
         let mut ready = Vec::new();
         while let Some(first) = self.reads.confirmed.first_entry() {
             if *first.key() > applied {
@@ -336,7 +315,7 @@ impl NodeState {
     pub(super) fn await_applied(&mut self, mut batch: ReadBatch, index: LogIndex) {
         batch.stage_since = self.now;
         self.reads.confirmed.entry(index).or_default().push(batch);
-        if index > self.apply.applied() && self.timers.deadline(Timer::Reads).is_none() {
+        if index > self.apply.applied && self.timers.deadline(Timer::Reads).is_none() {
             self.restart_reads_timer();
         }
     }
@@ -349,6 +328,17 @@ impl NodeState {
     fn restart_reads_timer(&mut self) {
         let again = self.now + 2 * self.config.heartbeat_interval;
         self.timers.set(Timer::Reads, again);
+    }
+
+    /// Answers another member's question for a read index. `None` says that this node does not lead.
+    pub(super) fn answer_read(
+        &self,
+        to: NodeId,
+        read: ReadId,
+        index: Option<LogIndex>,
+        out: &mut Effects,
+    ) {
+        self.send(to, Body::ReadIndexReply { read, index }, out);
     }
 }
 
@@ -371,7 +361,8 @@ impl Leader {
     pub(super) fn on_read_index(
         &mut self,
         state: &mut NodeState,
-        (from, read): (NodeId, ReadId),
+        from: NodeId,
+        read: ReadId,
         lease: bool,
         time_within: Option<Duration>,
         out: &mut Effects,
@@ -383,8 +374,7 @@ impl Leader {
                 self.add_commit_notice(from, state.committed);
                 self.send_commit_notices(state, out);
             }
-            let index = Some(state.committed);
-            return state.send(from, Body::ReadIndexReply { read, index }, out);
+            return state.answer_read(from, read, Some(state.committed), out);
         }
         if self.unconfirmed_reads.len() >= state.config.reads_max {
             return; // Overload. The follower asks again.

@@ -1,6 +1,5 @@
 //! Passes committed entries to the state machine: in order, each once, and a bounded amount at a time.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::consensus::effect::{Effect, Effects};
@@ -17,21 +16,8 @@ impl ApplyQueue {
         Self {
             handed: applied,
             applied,
-            outstanding: VecDeque::new(),
-            outstanding_bytes: 0,
-            fetching: false,
-            restoring: None,
-            bytes_since_snapshot: 0,
-            behind: None,
+            ..Self::default()
         }
-    }
-
-    pub(crate) fn applied(&self) -> LogIndex {
-        self.applied
-    }
-
-    pub(crate) fn handed(&self) -> LogIndex {
-        self.handed
     }
 
     /// Notes `committed` with the present time, if the state machine has applied everything through the index
@@ -127,13 +113,6 @@ impl NodeState {
         if !self.apply.is_restoring() && is_next {
             self.apply.hand_over(entries.into(), out);
         }
-        self.pump_apply(out);
-    }
-
-    /// Entries for the state machine were purged before they could be read. This happens only when a received
-    /// snapshot replaces them.
-    pub(crate) fn on_fetch_to_apply_purged(&mut self, out: &mut Effects) {
-        self.apply.fetching = false;
         self.pump_apply(out);
     }
 

@@ -69,7 +69,9 @@ impl Follower {
         let cap = self.verified.max(state.committed);
         state.commit_through(commit.min(cap), out);
         state.note_other_incarnation(commit <= cap, out);
-        state.note_contents(commit <= cap);
+        if let Some(repair) = &mut state.repair {
+            repair.has_all = commit <= cap;
+        }
     }
 }
 

@@ -58,7 +58,7 @@ impl Raft {
         if self.state.drop_other_founding(from, founding, out) {
             return;
         }
-        if !self.accept_backed_term((from, term), Some(meta.id().term), out) {
+        if !self.accept_backed_term(from, term, Some(meta.id().term), out) {
             return;
         }
         if !meta.is_possible_in(term) {
@@ -99,7 +99,7 @@ impl Follower {
         if is_probe && let Some(fault) = state.conflict(previous) {
             return state.halt(fault, out);
         }
-        state.give_up_other_beginning(previous, &entries, out);
+        state.discard_conflicting_bootstrap_entry(previous, &entries, out);
         // The last entry that the message covers.
         let covered = entries.last().map_or(previous, Entry::id);
         // Entries that are committed here are also in the leader's log. So they need no comparison, which
@@ -160,7 +160,8 @@ impl Follower {
         state: &mut NodeState,
         from: NodeId,
         round: Round,
-        (commit, acknowledged): (ChainLink, Option<Acknowledged>),
+        commit: ChainLink,
+        acknowledged: Option<Acknowledged>,
         out: &mut Effects,
     ) {
         let through = commit.id.index;
@@ -177,18 +178,15 @@ impl Follower {
         let lost_after = self.note_loss(state, from, commit.id, out);
         let lost_after = lost_after.or(state.disk_is_full.then_some(DISK_IS_FULL));
         let may_lead = state.could_lead() && !Self::lags(state) && !state.disk_is_full;
-        state.send(
-            from,
-            Body::HeartbeatReply {
-                round,
-                verified: self.verified,
-                may_lead,
-                supersedes: state.ended_incarnation_with_vote(),
-                lost_after,
-                command_version: state.command_version,
-            },
-            out,
-        );
+        let reply = Body::HeartbeatReply {
+            round,
+            verified: self.verified,
+            may_lead,
+            supersedes: state.ended_incarnation_with_vote(),
+            lost_after,
+            command_version: state.command_version,
+        };
+        state.send(from, reply, out);
     }
 
     /// Whether the state machine lacks entries that were committed an election timeout ago. If this node led,

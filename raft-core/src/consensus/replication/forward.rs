@@ -12,10 +12,7 @@
 //! After each start a node numbers its messages from another random number, so an answer to a message from
 //! before does not fit a new one.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
-
-use bytes::Bytes;
 
 use crate::config::Config;
 use crate::consensus::Raft;
@@ -24,19 +21,19 @@ use crate::consensus::state::role::{Leader, Role};
 use crate::consensus::state::timer::Timer;
 use crate::consensus::state::{Forwards, NodeState, SentForward};
 use crate::entry::{HEADER_BYTES, Proposal};
-use crate::id::{LogId, LogIndex, NodeId, Term};
+use crate::id::{LogIndex, NodeId, Term};
 use crate::message::{Body, ForwardId, Rejection};
 
 /// The leader's answer.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Answer {
-    pub(crate) forward: ForwardId,
+struct Answer {
+    forward: ForwardId,
     /// The index of the first command.
-    pub(crate) first: LogIndex,
+    first: LogIndex,
     /// The number of commands that were appended.
-    pub(crate) count: u32,
+    count: u32,
     /// The reason why the others were refused, if any were.
-    pub(crate) refused: Option<Rejection>,
+    refused: Option<Rejection>,
 }
 
 /// The largest number of commands in one message, whatever their size.
@@ -51,10 +48,7 @@ impl Forwards {
     pub(crate) fn new(first: u64) -> Self {
         Self {
             next: ForwardId(first),
-            waiting: BTreeMap::new(),
-            waiting_bytes: 0,
-            led: Term::default(),
-            taken: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
@@ -72,16 +66,19 @@ impl Forwards {
 }
 
 impl Raft {
-    /// Handles the messages about forwarded commands, which come from the node and the term `of`. They are
+    /// Handles the messages about forwarded commands, which `from` has sent in `term`. They are
     /// valid although this node may have a later term now. Returns the body of any other message.
     pub(in crate::consensus) fn on_forwarding(
         &mut self,
-        of: (NodeId, Term),
+        from: NodeId,
+        term: Term,
         body: Body,
         out: &mut Effects,
     ) -> Option<Body> {
         match body {
-            Body::Propose { forward, commands } => self.on_forwarded(of, forward, commands, out),
+            Body::Propose { forward, commands } => {
+                self.on_forwarded(from, term, forward, commands, out)
+            }
             Body::ProposeReply {
                 forward,
                 first,
@@ -94,7 +91,7 @@ impl Raft {
                     count,
                     refused,
                 };
-                self.state.on_forward_answer(of, answer, out);
+                self.state.on_forward_answer(from, term, answer, out);
             }
             Body::Responses { responses } => out.push(Effect::ForwardResponded { responses }),
             other => return Some(other),
@@ -106,7 +103,8 @@ impl Raft {
     /// one.
     fn on_forwarded(
         &mut self,
-        (from, term): (NodeId, Term),
+        from: NodeId,
+        term: Term,
         forward: ForwardId,
         commands: Vec<Proposal>,
         out: &mut Effects,
@@ -119,16 +117,16 @@ impl Raft {
         }
         match &mut self.role {
             Role::Leader(role) if role.term == term => {
-                role.take_forwarded(&mut self.state, (from, forward), commands, out);
+                role.take_forwarded(&mut self.state, from, forward, commands, out);
             }
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_) => {
-                let answer = Answer {
+                let answer = Body::ProposeReply {
                     forward,
                     first: LogIndex::ZERO,
                     count: 0,
                     refused: Some(Rejection::NotLeader(leader)),
                 };
-                self.state.send(from, answer.into(), out);
+                self.state.send(from, answer, out);
             }
         }
     }
@@ -140,7 +138,8 @@ impl Leader {
     fn take_forwarded(
         &mut self,
         state: &mut NodeState,
-        (from, forward): (NodeId, ForwardId),
+        from: NodeId,
+        forward: ForwardId,
         mut commands: Vec<Proposal>,
         out: &mut Effects,
     ) {
@@ -154,19 +153,20 @@ impl Leader {
             count += 1;
         }
         commands.truncate(count as usize);
-        let answer = Answer {
+        let first = state.log.last().id.index.next();
+        let answer = Body::ProposeReply {
             forward,
-            first: state.log.last().id.index.next(),
+            first,
             count,
             refused,
         };
         // Sent before the entries, so that the node usually knows its indexes before it applies them.
-        state.send(from, answer.into(), out);
+        state.send(from, answer, out);
         if count > 0 {
             out.push(Effect::TakenFrom {
                 node: from,
                 term: self.term,
-                indexes: answer.first..answer.first.plus(count.into()),
+                indexes: first..first.plus(count.into()),
             });
         }
         self.append_commands(state, commands, bytes, out);
@@ -175,11 +175,6 @@ impl Leader {
 }
 
 impl NodeState {
-    /// Sends the state machine's responses to the node that had forwarded the commands.
-    pub(crate) fn respond(&self, to: NodeId, responses: Vec<(LogId, Bytes)>, out: &mut Effects) {
-        self.send(to, Body::Responses { responses }, out);
-    }
-
     /// Sends commands to the leader, in messages of limited size. Refuses those that are too large for an
     /// entry.
     pub(crate) fn forward(&mut self, leader: NodeId, batch: Vec<Proposal>, out: &mut Effects) {
@@ -236,7 +231,7 @@ impl NodeState {
             // A message has at most `COMMANDS_MAX` commands.
             count: u32::try_from(count).unwrap_or(u32::MAX),
             bytes,
-            until: self.now + forward_patience(&self.config) + Duration::from_secs(travel),
+            until: self.now + forward_timeout(&self.config) + Duration::from_secs(travel),
         };
         forwards.waiting.insert(forward, sent);
         self.timers.bring_forward(Timer::Forwards, sent.until);
@@ -246,28 +241,15 @@ impl NodeState {
     }
 
     /// The leader of `term` has answered. The answer is valid even if this node has a later term now.
-    pub(crate) fn on_forward_answer(
-        &mut self,
-        (from, term): (NodeId, Term),
-        answer: Answer,
-        out: &mut Effects,
-    ) {
+    fn on_forward_answer(&mut self, from: NodeId, term: Term, answer: Answer, out: &mut Effects) {
         let forward = answer.forward;
         let Some(sent) = self.forwards.waiting.get(&forward).copied() else {
             return; // The answer is repeated, or the question was given up.
         };
-        let Answer {
-            first,
-            count,
-            refused,
-            ..
-        } = answer;
-        let end = first.get().checked_add(u64::from(count));
-        let all = count == sent.count;
-        let (Some(end), true) = (
-            end,
-            sent.to == from && count <= sent.count && all != refused.is_some(),
-        ) else {
+        let all = answer.count == sent.count;
+        let fits = sent.to == from && answer.count <= sent.count && all != answer.refused.is_some();
+        let end = answer.first.get().checked_add(answer.count.into());
+        let Some(end) = end.filter(|_| fits) else {
             let claim = "to have taken proposals that it was not sent";
             return self.drop_invalid(InvalidMessage::Impossible { from, claim }, out);
         };
@@ -276,15 +258,15 @@ impl NodeState {
         out.push(Effect::ForwardAnswered {
             forward,
             term,
-            indexes: first..LogIndex::new(end),
-            refused: refused.map(|reason| refusal(from, reason)),
+            indexes: answer.first..LogIndex::new(end),
+            refused: answer.refused.map(|reason| refusal(from, reason)),
         });
     }
 
     /// Shortens the wait for answers of the nodes for which `is_doubtful` is true, because such an answer
     /// comes soon or not at all: the connection broke, or the node no longer leads.
     pub(crate) fn shorten_forward_waits(&mut self, is_doubtful: impl Fn(NodeId) -> bool) {
-        let soon = self.now + forward_patience(&self.config);
+        let soon = self.now + forward_timeout(&self.config);
         for sent in self.forwards.waiting.values_mut() {
             if is_doubtful(sent.to) {
                 sent.until = sent.until.min(soon);
@@ -317,19 +299,8 @@ impl NodeState {
 }
 
 /// The time that an answer may take, besides the time that the commands travel.
-fn forward_patience(config: &Config) -> Duration {
+fn forward_timeout(config: &Config) -> Duration {
     2 * config.election_timeout
-}
-
-impl From<Answer> for Body {
-    fn from(answer: Answer) -> Self {
-        Self::ProposeReply {
-            forward: answer.forward,
-            first: answer.first,
-            count: answer.count,
-            refused: answer.refused,
-        }
-    }
 }
 
 /// The form of a leader's refusal in a message.

@@ -1,31 +1,20 @@
 //! How a leader appends proposals, sends heartbeats, and decides whether it still leads (thesis §3.5, §6.2).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::consensus::effect::{Effect, Effects, InvalidMessage};
 use crate::consensus::event::IndexRange;
 use crate::consensus::reasons::LeadershipReason;
 use crate::consensus::state::progress::{Progress, Replication};
-use crate::consensus::state::role::{
-    Leader, PreferredLeader, ReadOrigin, ReadQuorum, UnconfirmedReads,
-};
-use crate::consensus::state::snapshot_attempts::SnapshotAttempts;
+use crate::consensus::state::role::{Leader, PreferredLeader, ReadOrigin};
 use crate::consensus::state::timer::Timer;
 use crate::consensus::state::{NodeState, quorum};
-use crate::entry::{Entries, Entry, Proposal};
+use crate::entry::{Entries, Entry, Payload, Proposal};
 use crate::id::{ChainLink, Incarnation, LogIndex, NodeId};
 use crate::message::{Acknowledged, Body, Round};
 use crate::queue::pop_front_if;
 use crate::time::{ClusterTime, Timestamp};
-
-/// The decision of a leader whether to continue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LeaderCheck {
-    Stay,
-    /// The leader steps down for this reason.
-    StepDown(LeadershipReason),
-}
 
 /// A group is at rest if nothing was written for this many election timeouts.
 const REST_AFTER_TIMEOUTS: u32 = 10;
@@ -55,38 +44,26 @@ impl Leader {
             first: next,
             is_first_leader: state.is_founding(),
             peers: peers.map(|peer| (peer, progress(peer))).collect(),
-            snapshots: SnapshotAttempts::default(),
-            round: Round::default(),
-            unconfirmed_reads: UnconfirmedReads::default(),
-            read_quorum: ReadQuorum::default(),
-            unapplied: VecDeque::new(),
-            unapplied_bytes: 0,
             elected_at: state.now,
             time_at_election: state.log.last_time(),
             grace_until: state.now,
-            sent_rounds: VecDeque::new(),
-            catching_up: BTreeMap::new(),
             change_waits_since: state.now,
-            full_disks: Vec::new(),
-            commit_notices: BTreeMap::new(),
-            preferred: PreferredLeader::new(next.previous(), predecessor),
+            preferred: PreferredLeader {
+                caught_up_from: next.previous(),
+                predecessor,
+                ..PreferredLeader::default()
+            },
             last_settled: state.memberships.current_at(),
-            complete_at: None,
-            has_tried_transfer: false,
-            steps_down_when_committed: false,
+            ..Self::default()
         }
     }
 
     /// Begins to lead: appends the first entry of the term, and sends a heartbeat at once.
     pub(crate) fn begin(&mut self, state: &mut NodeState, out: &mut Effects) {
         let first = self.first_payload(state);
-        let time = self.cluster_time(state);
-        let first = self.entry(state, state.log.last(), time, Proposal::new(first));
-        state.append([first].into(), out);
-        state.timers.set(
-            Timer::Heartbeat,
-            state.now + state.config.heartbeat_interval,
-        );
+        self.append_own(state, first, out);
+        let heartbeat = state.now + state.config.heartbeat_interval;
+        state.timers.set(Timer::Heartbeat, heartbeat);
         // This node now confirms the reads for which it has asked other leaders.
         let next = Round(self.round.0 + 1);
         for reads in state.take_forwarded_reads() {
@@ -157,9 +134,16 @@ impl Leader {
         self.replicate_to_all(state, out);
     }
 
+    /// Appends an entry that no client has proposed.
+    pub(crate) fn append_own(&self, state: &mut NodeState, payload: Payload, out: &mut Effects) {
+        let time = self.cluster_time(state);
+        let entry = self.entry(state, state.log.last(), time, Proposal::new(payload));
+        state.append([entry].into(), out);
+    }
+
     /// Makes an entry of this leader, which follows `previous`. It contains the commit index, so that every
     /// node that stores it knows after a restart what was committed (rule 45).
-    pub(crate) fn entry(
+    fn entry(
         &self,
         state: &NodeState,
         previous: ChainLink,
@@ -218,17 +202,17 @@ impl Leader {
         }
     }
 
-    /// Sends a heartbeat, unless this node has to step down. Also does everything that a leader does
-    /// regularly. `deadline` is the time at which the heartbeat was due.
+    /// Sends a heartbeat, and does everything that a leader does regularly. Returns the reason instead if this node
+    /// has to step down. `deadline` is the time at which the heartbeat was due.
     pub(crate) fn on_heartbeat_due(
         &mut self,
         state: &mut NodeState,
         deadline: Timestamp,
         out: &mut Effects,
-    ) -> LeaderCheck {
+    ) -> Option<LeadershipReason> {
         if state.has_stalled_disk() {
             let stall = LeadershipReason::DiskStalled(state.disk_waits());
-            return LeaderCheck::StepDown(stall); // rule 7
+            return Some(stall); // rule 7
         }
         // After a pause of this process, replies of the followers may wait in the inbox. So the check of the
         // quorum is suspended for an election timeout. This happens again only if a quorum has answered
@@ -238,7 +222,7 @@ impl Leader {
             self.grace_until = state.now + state.config.election_timeout;
         }
         if state.now >= self.grace_until && self.has_lost_its_quorum(state) {
-            return LeaderCheck::StepDown(LeadershipReason::QuorumLost);
+            return Some(LeadershipReason::QuorumLost);
         }
         let pause = self.heartbeat_pause(state);
         state.timers.set(Timer::Heartbeat, state.now + pause);
@@ -257,16 +241,14 @@ impl Leader {
         self.transfer_to_preferred(state, out);
         self.transfer_to_able(state, out);
         self.confirm_reads(state, out);
-        LeaderCheck::Stay
+        None
     }
 
     /// The time until the next heartbeat. While nothing is written it is longer, so that idle groups cost little. Two such
     /// pauses are still shorter than an election timeout, so the loss of one heartbeat makes no follower campaign.
     fn heartbeat_pause(&self, state: &NodeState) -> Duration {
-        let (interval, timeout) = (
-            state.config.heartbeat_interval,
-            state.config.election_timeout,
-        );
+        let interval = state.config.heartbeat_interval;
+        let timeout = state.config.election_timeout;
         let unwritten = self.cluster_time(state).since(state.log.last_time());
         // The steps of a transfer are repeated with each heartbeat, and a stalled disk is noticed then.
         let is_busy = state.transfer.is_some() || state.pending.waiting_since().is_some();
@@ -305,16 +287,15 @@ impl Leader {
     }
 
     /// A follower has answered a round of heartbeats. `verified` is the index through which it has compared
-    /// its log with this one, and `command_version` the latest version of commands that it knows.
+    /// its log with this one.
     pub(crate) fn on_heartbeat_reply(
         &mut self,
         state: &mut NodeState,
         from: NodeId,
         round: Round,
-        (verified, command_version): (LogIndex, u16),
+        verified: LogIndex,
         out: &mut Effects,
     ) {
-        self.on_command_version(from, round, command_version);
         let Some(progress) = self.peers.get_mut(&from) else {
             return;
         };
@@ -356,11 +337,6 @@ impl Leader {
     pub(crate) fn resign(self, state: &mut NodeState, out: &mut Effects) {
         out.push(Effect::LeadershipLost { term: self.term });
         self.unconfirmed_reads.fail(state, out);
-    }
-
-    /// The size of the proposals that are not applied yet, in bytes.
-    pub(crate) fn unapplied_bytes(&self) -> usize {
-        self.unapplied_bytes
     }
 }
 

@@ -5,7 +5,7 @@ mod apply;
 mod commit;
 mod follower;
 mod forward;
-pub(super) mod leader;
+mod leader;
 
 use super::effect::{Effect, Effects};
 use super::event::Reader;
@@ -60,10 +60,7 @@ impl Leader {
                     return;
                 }
                 Next::Snapshot => {
-                    let through = state
-                        .compaction
-                        .snapshot
-                        .map_or(LogIndex::ZERO, |id| id.index);
+                    let through = state.snapshot_end();
                     progress.become_snapshot(through);
                     self.snapshots.begin(to, through);
                     out.push(Effect::SendSnapshot {
@@ -145,21 +142,15 @@ impl Leader {
             progress.verified = verified;
             progress.note_progress(state.now);
         }
-        let (patience, pause) = (
-            2 * state.config.heartbeat_interval,
-            state.config.election_timeout,
-        );
-        if !progress.is_overdue(state.now, patience, pause) {
+        let timeout = 2 * state.config.heartbeat_interval;
+        if !progress.is_overdue(state.now, timeout, state.config.election_timeout) {
             return;
         }
         progress.asked_at = Some(state.now);
         // If even the last entry in flight is purged by now, the follower is asked for the last purged entry.
         // If it lacks that one, it needs a snapshot.
         let sent = progress.next.previous();
-        let previous = match state.log.term_at(sent) {
-            Some(term) => LogId::new(term, sent),
-            None => state.log.base().id,
-        };
+        let previous = state.log.id_at(sent).unwrap_or(state.log.base().id);
         let body = Body::Append {
             previous,
             entries: Entries::default(),
@@ -194,27 +185,14 @@ impl Leader {
             Replication::Replicate(in_flight) => !is_full(in_flight, &state.config),
             Replication::Probe { .. } | Replication::Snapshot { .. } => false,
         };
-        if is_next && is_ours && has_room {
-            let previous = progress.next.previous();
-            if let Some(term) = state.log.term_at(previous) {
-                send_append(
-                    progress,
-                    state,
-                    to,
-                    LogId::new(term, previous),
-                    entries.into(),
-                    out,
-                );
-            }
+        if is_next
+            && is_ours
+            && has_room
+            && let Some(previous) = state.log.id_at(progress.next.previous())
+        {
+            send_append(progress, state, to, previous, entries.into(), out);
         }
         self.replicate_to(to, state, out);
-    }
-
-    pub(super) fn on_fetch_purged(&mut self, state: &mut NodeState, to: NodeId, out: &mut Effects) {
-        if let Some(progress) = self.peers.get_mut(&to) {
-            progress.fetching = false;
-            self.replicate_to(to, state, out);
-        }
     }
 
     /// The follower has stored the snapshot, and is about to install it. The leader asks whether it has the
@@ -256,14 +234,8 @@ impl Leader {
         }
     }
 
-    /// The snapshot for `to` cannot be read. No stream may have begun, so no report of its end is awaited.
-    pub(super) fn give_up_snapshot(&mut self, state: &NodeState, to: NodeId) {
-        self.snapshots.forget(to);
-        self.fail_snapshot(state, to);
-    }
-
     /// Sends no snapshot to the follower for a while, because the last one has failed.
-    fn fail_snapshot(&mut self, state: &NodeState, to: NodeId) {
+    pub(super) fn fail_snapshot(&mut self, state: &NodeState, to: NodeId) {
         if let Some(progress) = self.peers.get_mut(&to)
             && matches!(progress.state, Replication::Snapshot { .. })
         {
@@ -312,8 +284,7 @@ fn next_for(progress: &Progress, state: &NodeState) -> Next {
             (false, false)
         }
     };
-    let previous = progress.next.previous();
-    let Some(term) = state.log.term_at(previous) else {
+    let Some(previous) = state.log.id_at(progress.next.previous()) else {
         // A snapshot is sent only to a follower that was heard recently.
         return if state.has_heard(progress) && progress.may_have_snapshot(state.now) {
             Next::Snapshot
@@ -321,7 +292,6 @@ fn next_for(progress: &Progress, state: &NodeState) -> Next {
             Next::Nothing
         };
     };
-    let previous = LogId::new(term, previous);
     if without_entries {
         return Next::Append(previous, Entries::default());
     }
@@ -339,11 +309,6 @@ fn next_for(progress: &Progress, state: &NodeState) -> Next {
     }
 }
 
-/// Whether another append has to wait.
-fn is_full(in_flight: &InFlight, config: &Config) -> bool {
-    in_flight.is_full(config.in_flight_messages_max, config.in_flight_bytes_max)
-}
-
 fn send_append(
     progress: &mut Progress,
     state: &NodeState,
@@ -355,13 +320,15 @@ fn send_append(
     let last = entries.last().map_or(previous.index, Entry::index);
     let bytes = entries.iter().map(Entry::record_bytes).sum();
     progress.sent(last, bytes, state.now);
-    state.send(
-        to,
-        Body::Append {
-            previous,
-            entries,
-            commit: state.committed,
-        },
-        out,
-    );
+    let body = Body::Append {
+        previous,
+        entries,
+        commit: state.committed,
+    };
+    state.send(to, body, out);
+}
+
+/// Whether another append has to wait.
+fn is_full(in_flight: &InFlight, config: &Config) -> bool {
+    in_flight.is_full(config.in_flight_messages_max, config.in_flight_bytes_max)
 }

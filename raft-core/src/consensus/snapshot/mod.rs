@@ -36,7 +36,7 @@ impl NodeState {
     /// Requests a snapshot if enough was applied since the last one, in entries or in bytes.
     pub(super) fn consider_snapshot(&mut self, out: &mut Effects) {
         let last = self.snapshot_end().max(self.compaction.failed_at);
-        let entries = self.apply.applied().distance_from(last);
+        let entries = self.apply.applied.distance_from(last);
         let bytes = self.apply.bytes_since_snapshot;
         let makes_room =
             self.disk_is_full && bytes > self.compaction.snapshot_bytes.max(WORTH_PURGING_BYTES);
@@ -50,7 +50,7 @@ impl NodeState {
 
     /// The time for a snapshot has come: an entry that no snapshot contains was applied long enough ago.
     pub(super) fn on_snapshot_due(&mut self, out: &mut Effects) {
-        if self.apply.applied() > self.snapshot_end() {
+        if self.apply.applied > self.snapshot_end() {
             self.ask_for_snapshot(out);
         }
     }
@@ -70,14 +70,14 @@ impl NodeState {
         let Some(interval) = self.config.snapshot_interval else {
             return;
         };
-        let is_wanted = self.apply.applied() > self.snapshot_end() && !self.compaction.is_taking;
+        let is_wanted = self.apply.applied > self.snapshot_end() && !self.compaction.is_taking;
         if is_wanted && self.timers.deadline(Timer::Snapshot).is_none() {
             self.timers.set(Timer::Snapshot, self.now + interval);
         }
     }
 
     /// The last index of the newest snapshot, or zero.
-    fn snapshot_end(&self) -> LogIndex {
+    pub(super) fn snapshot_end(&self) -> LogIndex {
         let newest = self.compaction.snapshot;
         newest.map_or(LogIndex::ZERO, |last| last.index)
     }
@@ -151,7 +151,7 @@ impl NodeState {
     }
 
     fn count_bytes_since_snapshot(&mut self) {
-        let (end, applied) = (self.snapshot_end(), self.apply.applied());
+        let (end, applied) = (self.snapshot_end(), self.apply.applied);
         self.apply.bytes_since_snapshot = self.log.bytes_between(end, applied);
     }
 
@@ -168,7 +168,7 @@ impl NodeState {
     /// No snapshot could be taken. Tries again after the usual number of entries, or the usual time.
     pub(super) fn on_snapshot_not_taken(&mut self) {
         self.compaction.is_taking = false;
-        self.compaction.failed_at = self.apply.applied();
+        self.compaction.failed_at = self.apply.applied;
         self.apply.bytes_since_snapshot = 0;
         self.timers.stop(Timer::Snapshot);
         self.await_snapshot();
@@ -206,11 +206,12 @@ impl Leader {
     /// is transferred to the best one that keeps up. If there is none, no node could do better, and this
     /// one continues with the snapshot that is being taken.
     fn on_snapshot_unreadable(&mut self, state: &mut NodeState, to: NodeId, out: &mut Effects) {
-        self.give_up_snapshot(state, to);
+        // No stream may have begun, so no report of its end is awaited.
+        self.snapshots.forget(to);
+        self.fail_snapshot(state, to);
         let keeps_up = |peer: &NodeId| {
             self.counted_progress(state, *peer).is_some_and(|progress| {
-                matches!(progress.state, Replication::Replicate(_))
-                    && state.now.since(progress.last_contact) < state.config.election_timeout
+                matches!(progress.state, Replication::Replicate(_)) && state.has_heard(progress)
             })
         };
         let voters = state.membership().voters().iter().copied();

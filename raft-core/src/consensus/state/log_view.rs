@@ -107,6 +107,12 @@ impl LogView {
         self.terms.get(run.checked_sub(1)?).map(|(_, term)| *term)
     }
 
+    /// As [`term_at`](Self::term_at), with the index.
+    #[inline]
+    pub(crate) fn id_at(&self, index: LogIndex) -> Option<LogId> {
+        Some(LogId::new(self.term_at(index)?, index))
+    }
+
     /// Identity and checksum of the entry at `index`, including the base.
     pub(crate) fn link_at(&self, index: LogIndex) -> Option<ChainLink> {
         if index == self.base.id.index {

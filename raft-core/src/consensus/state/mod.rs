@@ -90,8 +90,10 @@ pub(crate) struct NodeState {
     /// Whether this node has let one election timeout pass since its start to hear members of an existing
     /// group.
     pub(crate) has_listened: bool,
-    /// The number of this node's question for the terms of the other founders, and those that have answered.
-    pub(crate) greeting: (ReadId, Vec<NodeId>),
+    /// The number of this node's question for the terms of the other initial members (`bootstrap`).
+    pub(crate) greeting: ReadId,
+    /// The members that have answered that question.
+    pub(crate) greeted_by: Vec<NodeId>,
     /// Whether an operator has told this node to found a group of one.
     pub(crate) may_found_alone: bool,
     /// The entry since which this node no longer belongs to the group, if it knows of one.
@@ -110,7 +112,7 @@ pub(crate) struct NodeState {
 }
 
 /// The entries that the state machine has, and those on their way to it (`apply`).
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct ApplyQueue {
     /// The index through which entries were given to the state machine.
     pub(crate) handed: LogIndex,
@@ -155,7 +157,7 @@ pub(crate) struct Compaction {
 
 /// The messages by which this node has forwarded commands to a leader, and those that it has received as a
 /// leader (`forward`).
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Forwards {
     /// The number of the next message with commands.
     pub(crate) next: ForwardId,
@@ -183,7 +185,7 @@ pub(crate) struct SentForward {
 
 /// Reads that were requested on this node (`read`). Those that it has to confirm as the leader are in
 /// `UnconfirmedReads`.
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Reads {
     /// Confirmed reads that wait until the state machine has applied this index.
     pub(crate) confirmed: BTreeMap<LogIndex, Vec<ReadBatch>>,
@@ -316,11 +318,7 @@ impl NodeState {
 
     /// Every other member.
     pub(crate) fn peers(&self) -> Vec<NodeId> {
-        self.membership()
-            .members()
-            .keys()
-            .copied()
-            .filter(|peer| *peer != self.id)
-            .collect()
+        let members = self.membership().members().keys().copied();
+        members.filter(|peer| *peer != self.id).collect()
     }
 }

@@ -10,7 +10,7 @@ use crate::queue::pop_front_if;
 use crate::time::Timestamp;
 
 /// One follower, as its leader sees it.
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Progress {
     /// The incarnation of the follower that the other fields describe. `None` until the follower has been
     /// heard.
@@ -110,27 +110,10 @@ impl Progress {
     /// down at once, for want of a quorum.
     pub(crate) fn new(next: LogIndex, now: Timestamp) -> Self {
         Self {
-            incarnation: None,
-            incarnation_round: Round::default(),
-            is_alive: false,
-            awaits_reply: false,
-            state: Replication::PROBE,
-            probed: None,
-            matched: LogIndex::ZERO,
             next,
             last_contact: now,
-            round: Round::default(),
-            verified: LogIndex::ZERO,
-            noticed: LogIndex::ZERO,
-            command_version: None,
-            last_progress: Timestamp::ZERO,
-            asked_at: None,
-            catches_up: false,
-            fetching: false,
-            snapshot_failures: 0,
-            snapshot_confirmed: 0,
             snapshot_at: now,
-            removed_at: None,
+            ..Self::default()
         }
     }
 
@@ -193,7 +176,7 @@ impl Progress {
     /// Searches for the last common entry of the logs, from the entry before `next` backwards.
     pub(crate) fn become_probe(&mut self, next: LogIndex) {
         self.next = next.max(self.matched.next());
-        self.state = Replication::PROBE;
+        self.state = Replication::default();
         self.probed = None;
     }
 
@@ -362,13 +345,17 @@ impl Progress {
     }
 }
 
-impl Replication {
+impl Default for Replication {
     /// A probe with entries can be sent at once.
-    const PROBE: Self = Self::Probe {
-        awaiting_reply: false,
-        without_entries: false,
-    };
+    fn default() -> Self {
+        Self::Probe {
+            awaiting_reply: false,
+            without_entries: false,
+        }
+    }
+}
 
+impl Replication {
     /// The name of the state, for people.
     pub(crate) fn name(&self) -> &'static str {
         match self {

@@ -56,7 +56,7 @@ pub(crate) struct VoteTally {
 }
 
 /// Leads one term.
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Leader {
     /// The term in which the leader was elected. All its entries have this term (rule 3).
     pub(crate) term: Term,
@@ -117,7 +117,7 @@ pub(crate) struct Leader {
 }
 
 /// The search of a leader for a voter of higher priority that is ready to lead (`priority`).
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct PreferredLeader {
     /// The best voter of higher priority that is ready to lead, and the time since which this has been so.
     pub(crate) successor: Option<(NodeId, Timestamp)>,
@@ -189,6 +189,13 @@ impl Role {
             Self::PreCandidate(_) => RoleName::PreCandidate,
             Self::Candidate(_) => RoleName::Candidate,
             Self::Leader(_) => RoleName::Leader,
+        }
+    }
+
+    pub(crate) fn as_leader(&self) -> Option<&Leader> {
+        match self {
+            Self::Leader(leader) => Some(leader),
+            Self::Follower(_) | Self::PreCandidate(_) | Self::Candidate(_) => None,
         }
     }
 }

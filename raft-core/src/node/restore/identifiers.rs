@@ -18,7 +18,7 @@ use crate::node::requests::pending_proposals::Responder;
 use crate::node::requests::request::Request;
 use crate::node::results::ProposeResult;
 use crate::restoration::Restoration;
-use crate::snapshot::{ContentDigest, SnapshotMeta};
+use crate::snapshot::{Digesting, SnapshotMeta};
 use crate::state_machine::{RestoreCheck, StateMachineError};
 use crate::time::Timestamp;
 
@@ -75,9 +75,9 @@ pub(super) fn without_sessions(
     meta: &mut SnapshotMeta,
     data: &mut Box<dyn Read + Send>,
 ) -> Result<(), StateMachineError> {
-    let mut former = Summing(data.as_mut(), ContentDigest::NOTHING);
+    let mut former = Digesting::new(data.as_mut());
     let head = check.rewrite_head(&mut former)?;
-    let former = former.1;
+    let former = former.digest;
     let rest = meta.size.checked_sub(former.size).map(usize::try_from);
     let Some(Ok(rest)) = rest else {
         return Err(StateMachineError::new(format!("it is longer than {meta}")));
@@ -89,15 +89,4 @@ pub(super) fn without_sessions(
     let rest = std::mem::replace(data, Box::new(io::empty()));
     *data = Box::new(Cursor::new(head).chain(rest));
     Ok(())
-}
-
-/// A reader, with size and checksum of the bytes so far.
-struct Summing<'a>(&'a mut dyn Read, ContentDigest);
-
-impl Read for Summing<'_> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let count = self.0.read(out)?;
-        self.1.add(out.get(..count).unwrap_or(out));
-        Ok(count)
-    }
 }

@@ -149,7 +149,8 @@ async fn serve(
         config,
         &surroundings,
         &mut threads,
-        (completions, timer()),
+        completions,
+        timer(),
         &stop_notifier,
     );
     let (transport, mut failed_start) = (surroundings.transport, None);
@@ -195,7 +196,8 @@ fn assemble(
     config: Config,
     surroundings: &Surroundings,
     threads: &mut Threads,
-    (completions, timer): (mpsc::UnboundedReceiver<Completion>, Timer),
+    completions: mpsc::UnboundedReceiver<Completion>,
+    timer: Timer,
     stop_notifier: &StopNotifier,
 ) -> Result<(Node, EventLoop), StartError> {
     let (identity, transport) = (recovered.identity, &surroundings.transport);

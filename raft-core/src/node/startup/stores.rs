@@ -113,8 +113,8 @@ pub(crate) fn recover(
     let identity = claim(who, stable.as_mut(), what, damaged)?;
     let former = FormerIncarnations::load(stable.as_ref())?;
     if contents.is_none() && damaged_before.is_none() {
-        let (who, snapshots, log) = ((who, identity.epoch), snapshots.as_ref(), log.as_mut());
-        let founded = bootstrap(who, initial_state, machine.as_ref(), snapshots, log)?;
+        let (machine, snapshots, log) = (machine.as_ref(), snapshots.as_ref(), log.as_mut());
+        let founded = bootstrap(who, identity.epoch, initial_state, machine, snapshots, log)?;
         list.extend(founded);
     }
     let purged = log.bounds()?.purged;
@@ -244,7 +244,8 @@ fn claim(
 /// Makes the initial membership the first entry of an empty log, or, with an initial state, a snapshot of
 /// that entry. `epoch` is that of the stores, whatever the configuration says now.
 fn bootstrap(
-    (who, epoch): (&Who, RecoveryEpoch),
+    who: &Who,
+    epoch: RecoveryEpoch,
     initial_state: Option<InitialState>,
     machine: &dyn StateMachine,
     snapshots: &dyn SnapshotStore,
