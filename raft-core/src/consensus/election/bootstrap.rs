@@ -165,7 +165,7 @@ impl NodeState {
 
 impl Raft {
     /// `from` has answered the greeting, in this node's term.
-    pub(in crate::consensus) fn on_greeted(&mut self, from: NodeId, out: &mut Effects) {
+    pub(crate) fn on_greeted(&mut self, from: NodeId, out: &mut Effects) {
         if self.state.must_greet(from) && self.state.membership().contains(from) {
             self.state.greeted_by.push(from);
             self.count_pre_vote(self.state.own(), true, out);

@@ -40,7 +40,7 @@ impl NodeState {
 impl Raft {
     /// Records the reason why this node is about to lose the leader that it knows, which may be the node
     /// itself. Must be called before the role changes. If no leader is known, the last reason stays.
-    pub(in crate::consensus) fn note_leader_lost(&mut self, reason: LeadershipReason) {
+    pub(crate) fn note_leader_lost(&mut self, reason: LeadershipReason) {
         if self.leader().is_some() {
             self.state.lost_leader = LostLeader {
                 reason,
@@ -50,7 +50,7 @@ impl Raft {
     }
 
     /// Records the loss of the leader if a message has a greater term, which ends the present one.
-    pub(in crate::consensus) fn note_greater_term(&mut self, message: &Message) {
+    pub(crate) fn note_greater_term(&mut self, message: &Message) {
         if message.term <= self.state.term() {
             return;
         }
@@ -62,7 +62,7 @@ impl Raft {
 
     /// An election timeout has passed without a message of a leader. Records the loss of a leader that was
     /// known until now, or counts the timeout.
-    pub(in crate::consensus) fn note_silent_leader(&mut self, out: &mut Effects) {
+    pub(crate) fn note_silent_leader(&mut self, out: &mut Effects) {
         match &self.role {
             Role::Follower(follower) if follower.leader.is_some() => {
                 self.note_leader_lost(LeadershipReason::LeaderSilent);

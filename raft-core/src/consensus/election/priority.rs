@@ -99,7 +99,7 @@ impl NodeState {
 impl Raft {
     /// As [`NodeState::defer_timeout`], for a follower. It no longer knows a leader then, and waits for
     /// another election timeout.
-    pub(in crate::consensus) fn defer_to_preferred(&mut self) -> bool {
+    pub(crate) fn defer_to_preferred(&mut self) -> bool {
         let Role::Follower(follower) = &mut self.role else {
             return false;
         };

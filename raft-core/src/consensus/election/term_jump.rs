@@ -28,11 +28,7 @@ const MISSED_JUMPS_MAX: u64 = 16;
 impl Raft {
     /// Returns whether the term of a message is accepted. If not, this node's term may have been raised
     /// towards it.
-    pub(in crate::consensus) fn accept_term(
-        &mut self,
-        message: &Message,
-        out: &mut Effects,
-    ) -> bool {
+    pub(crate) fn accept_term(&mut self, message: &Message, out: &mut Effects) -> bool {
         // A follower that hears a leader ignores a candidate, and so also the candidate's term.
         let is_ignored = match &message.body {
             Body::PreVote { .. }
@@ -48,7 +44,7 @@ impl Raft {
     /// As [`Raft::accept_term`], for the term of a message that names an entry of the term `backing`. An
     /// entry of about the same term shows that a leader was elected there. If `backing` is `None`, this
     /// node's term is not raised.
-    pub(in crate::consensus) fn accept_backed_term(
+    pub(crate) fn accept_backed_term(
         &mut self,
         from: NodeId,
         term: Term,

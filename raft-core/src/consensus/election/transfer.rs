@@ -162,7 +162,7 @@ impl Leader {
 impl Raft {
     /// The leader wants to transfer its leadership to this node. So this node asks the voters whether they
     /// would follow it.
-    pub(in crate::consensus) fn on_prepare_to_lead(&mut self, from: NodeId, out: &mut Effects) {
+    pub(crate) fn on_prepare_to_lead(&mut self, from: NodeId, out: &mut Effects) {
         if self.leader() != Some(from) || !self.state.could_lead() {
             return; // The leader gives the transfer up after a while.
         }
@@ -181,7 +181,7 @@ impl Raft {
     }
 
     /// A voter would follow this node after a transfer of leadership.
-    pub(in crate::consensus) fn count_readiness(&mut self, from: Replica, out: &mut Effects) {
+    pub(crate) fn count_readiness(&mut self, from: Replica, out: &mut Effects) {
         let Role::Follower(follower) = &mut self.role else {
             return;
         };
@@ -198,7 +198,7 @@ impl Raft {
     /// The transfer has taken too long, and is given up. A leader accepts proposals again. If its order to
     /// campaign is still on its way, the target may begin an election in a later term, which is safe (rule
     /// 68).
-    pub(in crate::consensus) fn on_transfer_timeout(&mut self, out: &mut Effects) {
+    pub(crate) fn on_transfer_timeout(&mut self, out: &mut Effects) {
         let Some(transfer) = self.state.transfer.take() else {
             return;
         };

@@ -11,7 +11,7 @@ impl Raft {
     /// Grants this node's vote under three conditions: it has voted for no other candidate in this term; it
     /// knows no other leader of this term (rule 13); and the candidate's log, which ends with `last`, is at
     /// least as up-to-date as its own. The vote is sent when it is durable (thesis §3.8).
-    pub(in crate::consensus) fn on_vote(&mut self, from: NodeId, last: LogId, out: &mut Effects) {
+    pub(crate) fn on_vote(&mut self, from: NodeId, last: LogId, out: &mut Effects) {
         let is_free = match self.state.hard_state.vote {
             Some(candidate) => candidate == from,
             None => self.leader().is_none_or(|leader| leader == from),
@@ -37,7 +37,7 @@ impl Raft {
     /// not matter what the sender's log lacks, because the leader first sends the rest. But this node must hear
     /// the leader: otherwise its own log may lack so much that the sender, with its vote, could commit nothing
     /// for a long time.
-    pub(in crate::consensus) fn on_pre_vote(
+    pub(crate) fn on_pre_vote(
         &mut self,
         message: &Message,
         last: LogId,
@@ -74,7 +74,7 @@ impl Raft {
     /// one by a promise. Then it ignores the candidate's request for a vote, and also its term, because the
     /// candidate is cut off or removed (thesis §4.2.3). If the candidate is the leader itself, that has
     /// already stepped down.
-    pub(in crate::consensus) fn hears_a_leader_other_than(&self, candidate: NodeId) -> bool {
+    pub(crate) fn hears_a_leader_other_than(&self, candidate: NodeId) -> bool {
         if self.state.is_bound_against(candidate) {
             return true;
         }

@@ -46,7 +46,7 @@ impl Raft {
     /// this node accepts that. If its log has a later membership, the member's knowledge is old. If it hears a
     /// leader, the refusal is late, and it must go on refusing to vote against that leader. A node that accepts the
     /// removal stops its campaign.
-    pub(in crate::consensus) fn on_removal(&mut self, at: LogId, out: &mut Effects) -> bool {
+    pub(crate) fn on_removal(&mut self, at: LogId, out: &mut Effects) -> bool {
         let is_news = at > self.state.memberships.current_at();
         if !is_news || self.hears_a_leader_other_than(self.state.id) {
             return false;

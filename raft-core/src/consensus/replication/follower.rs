@@ -17,7 +17,7 @@ use crate::snapshot::SnapshotMeta;
 impl Raft {
     /// Becomes a follower of the sender, which leads the present term. Returns the parts that the message is
     /// passed to, or `None` if the sender cannot lead, because the term has another leader.
-    pub(in crate::consensus) fn follow(
+    pub(crate) fn follow(
         &mut self,
         from: NodeId,
         out: &mut Effects,
@@ -47,7 +47,7 @@ impl Raft {
     }
 
     /// A leader's snapshot is durable in this node's store (thesis §5.3, rule 102).
-    pub(in crate::consensus) fn on_snapshot_received(
+    pub(crate) fn on_snapshot_received(
         &mut self,
         from: NodeId,
         term: Term,

@@ -68,7 +68,7 @@ impl Forwards {
 impl Raft {
     /// Handles the messages about forwarded commands, which `from` has sent in `term`. They are
     /// valid although this node may have a later term now. Returns the body of any other message.
-    pub(in crate::consensus) fn on_forwarding(
+    pub(crate) fn on_forwarding(
         &mut self,
         from: NodeId,
         term: Term,
@@ -77,7 +77,7 @@ impl Raft {
     ) -> Option<Body> {
         match body {
             Body::Propose { forward, commands } => {
-                self.on_forwarded(from, term, forward, commands, out)
+                self.on_forwarded(from, term, forward, commands, out);
             }
             Body::ProposeReply {
                 forward,
