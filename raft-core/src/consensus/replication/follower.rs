@@ -54,6 +54,10 @@ impl Raft {
         meta: SnapshotMeta,
         out: &mut Effects,
     ) {
+        if from == self.state.id {
+            let invalid = InvalidMessage::WrongAddressee { from };
+            return self.state.drop_invalid(invalid, out);
+        }
         let founding = meta.header.membership.founding();
         if self.state.drop_other_founding(from, founding, out) {
             return;
