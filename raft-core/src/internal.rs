@@ -5,8 +5,9 @@
 use std::io;
 
 use crate::config::Config;
-use crate::node::StartError;
+use crate::node::restore::InitialState;
 use crate::node::startup::stores;
+use crate::node::{BackupMeta, StartError};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::StateMachine;
 use crate::store::Stores;
@@ -42,6 +43,24 @@ pub fn recover(
     machine: Box<dyn StateMachine>,
 ) -> Result<Recovered, StartError> {
     stores::recover(who, config, stores, machine, None)
+}
+
+/// As [`recover`]. Empty stores with an initial membership begin with this backup as their state.
+///
+/// # Errors
+/// The reason why the node does not start.
+pub fn recover_with_state(
+    who: &Who,
+    config: &Config,
+    stores: Stores,
+    machine: Box<dyn StateMachine>,
+    state: Option<(BackupMeta, bytes::Bytes)>,
+) -> Result<Recovered, StartError> {
+    let state = state.map(|(meta, data)| InitialState {
+        meta,
+        data: Box::new(io::Cursor::new(data)),
+    });
+    stores::recover(who, config, stores, machine, state)
 }
 
 /// Ends a snapshot that has arrived, without telling the node.

@@ -48,7 +48,7 @@ mod handle;
 mod latency;
 mod propose;
 pub(crate) mod requests;
-mod restore;
+pub(crate) mod restore;
 pub(crate) mod results;
 pub(crate) mod startup;
 mod status;

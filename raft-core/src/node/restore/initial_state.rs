@@ -26,8 +26,8 @@ const PIECE_BYTES: usize = 64 << 10;
 
 /// The bytes that a state machine has written, with their description.
 pub(crate) struct InitialState {
-    pub(in crate::node) meta: BackupMeta,
-    pub(in crate::node) data: Box<dyn Read + Send>,
+    pub(crate) meta: BackupMeta,
+    pub(crate) data: Box<dyn Read + Send>,
 }
 
 impl InitialState {
