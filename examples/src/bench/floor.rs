@@ -7,7 +7,7 @@
 //! It is the plain way, and no proven limit: one batch is in flight, and writes go through the cache of the system.
 
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::{self, Seek as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
 
@@ -21,7 +21,6 @@ use super::load::{CallError, Measured, Operation, measure};
 use super::report::Subject;
 use super::thread::RuntimeThread;
 use crate::failure::{Failure, OrFail};
-use crate::file_ext::FileExt as _;
 
 /// One write at the leader.
 struct Write {
@@ -165,14 +164,16 @@ impl Ring {
             file.write_all(&[0; PAGE_BYTES])?;
         }
         file.sync_all()?;
+        file.rewind()?;
         Ok(Self { file, position: 0 })
     }
 
     fn store(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.position + bytes.len() as u64 > RING_BYTES {
+            self.file.rewind()?;
             self.position = 0;
         }
-        self.file.write_all_at(bytes, self.position)?;
+        self.file.write_all(bytes)?;
         self.position += bytes.len() as u64;
         self.file.sync_data()
     }
