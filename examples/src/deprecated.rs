@@ -1,4 +1,4 @@
-//! The former names of renamed items. Programs that use them still compile.
+//! The former paths of moved and renamed items. Programs that use them still compile.
 
 pub(crate) mod modules {
     // The compiler does not warn of a deprecated re-export.
@@ -7,9 +7,19 @@ pub(crate) mod modules {
     pub use raft_admin::certs;
     #[doc(hidden)]
     pub use raft_admin::{failure, inspect, terminal};
+    #[doc(hidden)]
+    pub use raft_bench as bench;
+    #[doc(hidden)]
+    pub use raft_kv::{api, client, demo, kv, local, server, session};
+
+    #[doc(hidden)]
+    pub use super::{cli, config};
 }
 
-pub(crate) mod cli {
+/// [`raft_kv::cli`], with the items that are now in `raft_admin`.
+pub mod cli {
+    pub use raft_kv::cli::*;
+
     #[doc(hidden)]
     #[deprecated(note = "use `raft_admin::migrate::MigrateOptions`")]
     pub type MigrateOptions = raft_admin::migrate::MigrateOptions;
@@ -21,12 +31,15 @@ pub(crate) mod cli {
     #[deprecated(note = "use `raft_admin::recover::run`")]
     pub fn recover(
         options: &raft_admin::recover::RecoverOptions,
-    ) -> Result<(), crate::failure::Failure> {
+    ) -> Result<(), raft_admin::failure::Failure> {
         raft_admin::recover::run(options)
     }
 }
 
-pub(crate) mod config {
+/// [`raft_kv::config`], with the items that are now in `raft_backends`.
+pub mod config {
+    pub use raft_kv::config::*;
+
     #[doc(hidden)]
     #[deprecated(note = "use `raft_backends::TransportConfig`")]
     pub type NetworkSection = raft_backends::TransportConfig;

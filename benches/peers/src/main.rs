@@ -1,15 +1,15 @@
-//! Measures other Raft libraries, as `bench` of `raft-examples` measures this one: the same load, the same
+//! Measures other Raft libraries, as `bench` measures this one: the same load, the same
 //! number of runtime threads, in memory and without a network. `bench --peers` builds and runs this program,
 //! once for each measurement, and reads the JSON that it prints.
 
-#[path = "../../../examples/src/bench/load.rs"]
+#[path = "../../bench/src/load.rs"]
 mod load;
 mod log;
 mod openraft_0_10;
 mod openraft_0_9;
-#[path = "../../../examples/src/bench/thread.rs"]
+#[path = "../../bench/src/thread.rs"]
 mod thread;
-#[path = "../../../examples/src/bench/usage.rs"]
+#[path = "../../bench/src/usage.rs"]
 mod usage;
 
 use std::io::Write as _;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use raft_examples::bench::{BenchOptions, run};
+use raft_bench::{BenchOptions, run};
 
 fn main() -> ExitCode {
     run(&BenchOptions::parse())

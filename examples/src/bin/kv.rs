@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use raft_examples::cli::{KvOptions, run};
+use raft_kv::cli::{KvOptions, run};
 
 fn main() -> ExitCode {
     run(KvOptions::parse())

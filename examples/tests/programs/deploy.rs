@@ -9,7 +9,10 @@ use tokio::time::Instant;
 
 use super::common::{KV, PATIENCE, await_status, kv};
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/start-node.sh");
+const SCRIPT: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../raft-kv/deploy/start-node.sh"
+);
 /// Addresses of this machine that no other test uses, so that all nodes can have the same ports.
 const NODES: [&str; 3] = ["127.0.71.1", "127.0.71.2", "127.0.71.3"];
 const FOURTH: &str = "127.0.71.4";
@@ -133,12 +136,12 @@ fn names_after<'a>(file: &'a str, word: &str) -> Vec<&'a str> {
 
 #[test]
 fn the_files_name_the_nodes_as_their_containers_are_named() {
-    let kubernetes = include_str!("../../deploy/kubernetes.yaml");
+    let kubernetes = include_str!("../../../raft-kv/deploy/kubernetes.yaml");
     assert!(kubernetes.contains("replicas: 3") && kubernetes.contains("serviceName: kv"));
     let pods = (0..3).map(|at| format!("kv-{at}.kv"));
     let listed = names_after(kubernetes, "name: NODES, value: ");
     assert_eq!(listed, pods.collect::<Vec<_>>());
-    let compose = include_str!("../../deploy/compose.yaml");
+    let compose = include_str!("../../../raft-kv/deploy/compose.yaml");
     let hosts = compose
         .lines()
         .filter_map(|line| line.split_once("hostname: "));

@@ -5,6 +5,7 @@
 
 mod command_lines;
 mod configuration;
+mod paths;
 mod services;
 
 use std::collections::BTreeSet;

@@ -1,0 +1,172 @@
+//! `bench`: how many calls a group of nodes answers, how long each takes, and what it costs.
+
+mod budget;
+mod catch_up;
+mod chart;
+mod cluster;
+mod failover;
+mod figures;
+mod floor;
+mod html;
+mod idle;
+mod load;
+mod machine;
+mod options;
+mod peers;
+mod process;
+mod reads;
+mod report;
+mod restart;
+mod setting;
+mod side_load;
+mod sink;
+mod snapshot;
+mod thread;
+mod usage;
+mod writes;
+
+pub use options::{BenchOptions, Work};
+pub use setting::Setting;
+
+use std::process::ExitCode;
+
+use clap::ValueEnum as _;
+use raft_admin::failure::{Failure, OrFail};
+use raft_admin::terminal::{complain, say};
+use tokio::time::Instant;
+
+use self::budget::budget;
+use self::catch_up::catch_up;
+use self::failover::failover;
+use self::figures::{Figure, noise};
+use self::floor::measure_floor;
+use self::idle::idle;
+use self::peers::{PEERS, Peers};
+use self::process::run_node;
+use self::reads::reads;
+use self::report::{FLOOR, Fact, OURS, Report, Subject};
+use self::restart::restart;
+use self::snapshot::snapshot;
+use self::usage::Usage;
+use self::writes::{measure_writes, subjects};
+
+/// Runs the benchmark, and prints its figures.
+pub fn run(options: &BenchOptions) -> ExitCode {
+    let done = match &options.node {
+        Some(place) => in_runtime(run_node(place)),
+        None => measure_all(options),
+    };
+    match done {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            complain(format_args!("bench: {failure}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn measure_all(options: &BenchOptions) -> Result<(), Failure> {
+    if usage::cpu().is_none() {
+        return Err(Failure::new(
+            "cannot measure CPU time on this system: run the benchmark on Linux or macOS",
+        ));
+    }
+    let peers = options.peers.then(Peers::build).transpose()?;
+    let mut report = Report::begin(options);
+    if options.includes(Work::Writes) {
+        for subject in subjects(options) {
+            announce(format_args!("{subject}"));
+            let measured = measure_in_turn(&subject, peers.as_ref(), options, &mut report);
+            report.note(&subject.to_string(), measured);
+        }
+    }
+    other_work(options, &mut report);
+    let text = match options.json {
+        true => report.json()?,
+        false => report.to_string(),
+    };
+    say(format_args!("{text}"));
+    if let Some(path) = &options.html {
+        std::fs::write(path, html::page(&report)).or_fail(|| path.display().to_string())?;
+    }
+    match report.failures.len() {
+        0 => Ok(()),
+        failed => Err(Failure::new(format!("{failed} measurements failed"))),
+    }
+}
+
+/// Measures every library in each run, so that a noisy minute meets all of them.
+fn measure_in_turn(
+    subject: &Subject,
+    peers: Option<&Peers>,
+    options: &BenchOptions,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    for _ in 0..options.runs {
+        let measured = in_runtime(measure_writes(subject, options))?;
+        report.add(subject, OURS, measured);
+        if subject.setting.is_durable() && !subject.processes {
+            let measured = in_runtime(measure_floor(subject, options.time()))?;
+            report.add(subject, FLOOR, measured);
+        }
+        if let Some(peers) = peers
+            && Peers::take_part_in(subject)
+        {
+            for peer in PEERS {
+                let measured = peers.measure(peer, subject, options.time())?;
+                report.add(subject, peer, measured);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Everything but writes.
+fn other_work(options: &BenchOptions, report: &mut Report) {
+    for &work in Work::value_variants() {
+        let name = work.to_possible_value().map(|it| it.get_name().to_owned());
+        let name = name.unwrap_or_default();
+        for setting in options.settings_for(work) {
+            announce(format_args!("{name}; {}", setting.title()));
+            let (begun, usage) = (Instant::now(), Usage::now());
+            let done = in_runtime(measure_work(work, setting, options, report));
+            report.note(&name, done);
+            // Reads have a column for the noise, and a failover has a node in a process of its own.
+            if Figure::Others.is_available() && !matches!(work, Work::Reads | Work::Failover) {
+                let cores = noise(Usage::now().since(usage), begun.elapsed());
+                report.add_fact(Fact::of(&name, setting, "noise", "cores", [cores]));
+            }
+        }
+    }
+}
+
+async fn measure_work(
+    work: Work,
+    setting: Setting,
+    options: &BenchOptions,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    match work {
+        Work::Budget => budget(setting, options, report).await,
+        Work::Reads => reads(setting, options, report).await,
+        Work::Failover => failover(setting, options, report).await,
+        Work::Idle => idle(setting, options, report).await,
+        Work::Restart => restart(setting, options, report).await,
+        Work::CatchUp => catch_up(setting, options, report).await,
+        Work::Snapshot => snapshot(setting, options, report).await,
+        Work::Writes | Work::All => Ok(()),
+    }
+}
+
+/// Runs a measurement in a runtime of its own, so that no task of the last one is left.
+fn in_runtime<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    runtime.or_fail(|| "cannot start".into())?.block_on(work)
+}
+
+/// Shows the progress on the standard error, so that the standard output is only JSON with `--json`.
+fn announce(work: std::fmt::Arguments<'_>) {
+    complain(format_args!("{work} ..."));
+}

@@ -1,0 +1,68 @@
+//! Writes at a fixed rate, whose latency shows how much other work disturbs a group.
+
+use std::fmt;
+use std::time::Duration;
+
+use raft_admin::failure::Failure;
+use tokio::time::{Instant, sleep_until};
+
+use super::cluster::Cluster;
+use super::load::{Load, Measured, measure, measure_during};
+use super::options::BenchOptions;
+use super::writes::Write;
+
+/// The rate and the size of the writes.
+#[derive(Clone, Copy)]
+pub(super) struct SideLoad {
+    load: Load,
+    payload: usize,
+}
+
+impl SideLoad {
+    pub(super) fn of(options: &BenchOptions) -> Self {
+        Self {
+            load: Load::Rate(options.rate.first().copied().unwrap_or(RATE)),
+            payload: options.first_payload(),
+        }
+    }
+
+    /// Measures the writes while the group does nothing else.
+    pub(super) async fn alone(
+        self,
+        cluster: &Cluster,
+        time: Duration,
+    ) -> Result<Measured, Failure> {
+        let write = Write::at_leader(cluster, self.payload).await?;
+        measure(write, self.load, time).await.map_err(Failure::new)
+    }
+
+    /// Measures the writes that begin during `work`, and the time of the work.
+    pub(super) async fn during(
+        self,
+        cluster: &Cluster,
+        work: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(Measured, Duration), Failure> {
+        let write = Write::at_leader(cluster, self.payload).await?;
+        let timed = async {
+            let begun = Instant::now();
+            let took = work.await.map(|()| begun.elapsed());
+            sleep_until(begun + MEASURED_MIN).await;
+            took
+        };
+        let measured = measure_during(write, self.load, WARM_UP, timed).await;
+        let (measured, took) = measured.map_err(Failure::new)?;
+        Ok((measured, took?))
+    }
+}
+
+impl fmt::Display for SideLoad {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.load.fmt(f)
+    }
+}
+
+/// Writes each second, if the options say nothing: far below the capacity of every store.
+const RATE: u32 = 2000;
+const WARM_UP: Duration = Duration::from_millis(500);
+/// The writes are measured for at least this long, so that there are enough for a p99.
+const MEASURED_MIN: Duration = Duration::from_secs(1);

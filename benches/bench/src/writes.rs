@@ -1,0 +1,148 @@
+//! Writes at the leader.
+
+use bytes::Bytes;
+use raft_admin::failure::Failure;
+use raft_core::entry::HEADER_BYTES;
+use raft_core::node::Node;
+use tokio::sync::Mutex;
+
+use super::cluster::{Cluster, Shape, counts};
+use super::load::{CallError, Counts, Load, Measured, Operation, measure};
+use super::options::{BenchOptions, Work};
+use super::process::{LEADER, NodeProcess};
+use super::report::Subject;
+use super::restart::fill;
+use super::setting::Setting;
+
+/// One write at the leader.
+pub(super) struct Write {
+    leader: Node,
+    nodes: Vec<Node>,
+    /// The nodes that do not run in this process.
+    processes: Mutex<Vec<NodeProcess>>,
+    payload: Bytes,
+}
+
+/// The writes that the options ask for.
+pub(super) fn subjects(options: &BenchOptions) -> Vec<Subject> {
+    let of = |setting, nodes, payload, load| Subject {
+        calls: "writes",
+        kind: String::new(),
+        setting,
+        nodes,
+        payload,
+        processes: options.processes,
+        load,
+    };
+    let can_use = |setting: Setting| setting.has_network() || !options.processes;
+    let loads: Vec<Load> = match (options.rate.as_slice(), options.writers.as_slice()) {
+        ([], []) => WRITERS.map(Load::Callers).to_vec(),
+        ([], writers) => writers.iter().copied().map(Load::Callers).collect(),
+        (rates, _) => rates.iter().copied().map(Load::Rate).collect(),
+    };
+    let mut subjects = Vec::new();
+    for setting in options.settings(can_use) {
+        for &nodes in &options.nodes {
+            for &payload in &options.payload {
+                let subjects_here = loads.iter().map(|load| of(setting, nodes, payload, *load));
+                subjects.extend(subjects_here);
+            }
+        }
+    }
+    if !options.work.contains(&Work::All) {
+        return subjects;
+    }
+    let varied = options.settings(|setting| VARIED.contains(&setting) && can_use(setting));
+    let payloads = [16, 4096, 65_536];
+    for setting in varied {
+        subjects.push(of(setting, 3, 256, Load::Rate(10_000)));
+        subjects.extend(payloads.map(|payload| of(setting, 3, payload, Load::Callers(64))));
+        subjects.extend([5, 7].map(|nodes| of(setting, nodes, 256, Load::Callers(64))));
+        if setting.has_network() && !options.processes {
+            subjects.extend([1, 64, 1024].map(|writers| Subject {
+                processes: true,
+                ..of(setting, 3, 256, Load::Callers(writers))
+            }));
+        }
+    }
+    subjects
+}
+
+/// Measures one run of writes.
+pub(super) async fn measure_writes(
+    subject: &Subject,
+    options: &BenchOptions,
+) -> Result<Measured, Failure> {
+    let shape = Shape::new(subject.setting, subject.nodes, options);
+    let (cluster, processes) = match subject.processes && subject.nodes > 1 {
+        true => start_processes(shape).await?,
+        false => (Cluster::start(shape).await?, Vec::new()),
+    };
+    let write = Write {
+        processes: Mutex::new(processes),
+        ..Write::at_leader(&cluster, subject.payload).await?
+    };
+    if options.aged && subject.setting.is_durable() {
+        age(&write.leader, subject.payload).await?;
+    }
+    let measured = measure(write, subject.load, options.time()).await;
+    cluster.stop().await?;
+    measured.map_err(Failure::new)
+}
+
+/// Writes the entries of several snapshots, so that the files of the store have reached their size.
+pub(super) async fn age(leader: &Node, payload: usize) -> Result<(), Failure> {
+    let config = leader.config();
+    let by_size = config.snapshot_bytes / (HEADER_BYTES + payload) as u64;
+    let between_snapshots = config.snapshot_entries.min(by_size);
+    fill(leader.clone(), between_snapshots * AGE_SNAPSHOTS, payload).await?;
+    Ok(())
+}
+
+/// Starts the future leader in this process, and each of the others in a process of its own.
+async fn start_processes(shape: Shape) -> Result<(Cluster, Vec<NodeProcess>), Failure> {
+    let others = LEADER + 1..=u64::from(shape.nodes);
+    let mut cluster = Cluster::prepare(shape)?;
+    cluster.start_node(LEADER).await?;
+    let processes = others.map(|id| NodeProcess::start(&cluster.place(id)?));
+    let processes = processes.collect::<Result<_, _>>()?;
+    Ok((cluster, processes))
+}
+
+impl Write {
+    pub(super) async fn at_leader(cluster: &Cluster, payload: usize) -> Result<Self, Failure> {
+        Ok(Self {
+            leader: cluster.leader().await?,
+            nodes: cluster.nodes(),
+            processes: Mutex::default(),
+            payload: Bytes::from(vec![0x5a; payload]),
+        })
+    }
+}
+
+impl Operation for Write {
+    async fn call(&self) -> Result<(), CallError> {
+        match self.leader.propose(self.payload.clone()).await {
+            Ok(_) => Ok(()),
+            Err(error) if error.is_retryable() => Err(CallError::Retryable(error.to_string())),
+            Err(error) => Err(CallError::Final(error.to_string())),
+        }
+    }
+
+    async fn counts(&self) -> Result<Counts, String> {
+        let mut all = counts(&self.nodes).await;
+        for process in self.processes.lock().await.iter_mut() {
+            let one = process.counts();
+            let one = one.map_err(|error| format!("the process of a node has failed: {error}"))?;
+            all.syncs += one.syncs;
+            all.messages += one.messages;
+            all.other_processes = all.other_processes.with(one.other_processes);
+        }
+        Ok(all)
+    }
+}
+
+const AGE_SNAPSHOTS: u64 = 6;
+const WRITERS: [u16; 5] = [1, 16, 64, 256, 1024];
+/// The settings in which everything is measured also with other payloads and larger groups.
+const VARIED: [Setting; 2] = [Setting::MemoryTwoThreads, Setting::Wal];

@@ -1,0 +1,71 @@
+# Three nodes, each on a machine of its own if there are as many:
+#   kv certs --cluster orders --node 1,2,3 --operator ann --directory certs
+#   kubectl create secret generic kv-certs $(ls certs/authority.pem certs/node-* | sed 's/^/--from-file=/')
+#   kubectl apply -f raft-kv/deploy/kubernetes.yaml
+# More nodes join by themselves: put their certificates (--node 4,5) into the secret, and scale the set to 5. Before you
+# scale it down, remove its last nodes: raftctl remove 5
+apiVersion: v1
+kind: Service
+metadata: { name: kv }
+spec:
+  clusterIP: None # Each node has a name of its own.
+  publishNotReadyAddresses: true # The nodes find each other before any of them can serve.
+  selector: { app: kv }
+  ports:
+    - { name: raft, port: 7001 }
+    - { name: http, port: 8001 }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: { name: kv }
+spec:
+  maxUnavailable: 1
+  selector: { matchLabels: { app: kv } }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: { name: kv }
+spec:
+  serviceName: kv
+  replicas: 3
+  podManagementPolicy: Parallel # A node is ready only when a majority runs.
+  selector: { matchLabels: { app: kv } }
+  template:
+    metadata: { labels: { app: kv } }
+    spec:
+      terminationGracePeriodSeconds: 30
+      securityContext: { fsGroup: 1000 }
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector: { matchLabels: { app: kv } }
+      containers:
+        - name: kv
+          image: kv
+          env:
+            - { name: CLUSTER, value: orders }
+            - { name: NODES, value: kv-0.kv kv-1.kv kv-2.kv }
+            - { name: OPERATORS, value: '"ann"' }
+            # For the page of each node: kubectl create secret generic kv-token --from-literal=token=...
+            - { name: TOKEN, valueFrom: { secretKeyRef: { name: kv-token, key: token, optional: true } } }
+          ports:
+            - { name: raft, containerPort: 7001 }
+            - { name: http, containerPort: 8001 }
+          readinessProbe: { httpGet: { path: /raft/readyz, port: http, scheme: HTTPS } }
+          # A node answers when it has verified its log, which takes long if the log is large.
+          startupProbe: { httpGet: { path: /raft/healthz, port: http, scheme: HTTPS }, failureThreshold: 360 }
+          livenessProbe: { httpGet: { path: /raft/healthz, port: http, scheme: HTTPS } }
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            - { name: certs, mountPath: /certs, readOnly: true }
+      volumes:
+        - name: certs
+          secret: { secretName: kv-certs, defaultMode: 0440 }
+  volumeClaimTemplates:
+    - metadata: { name: data }
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: { requests: { storage: 10Gi } }

@@ -1,0 +1,120 @@
+//! The operations of the clients, with their results.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use raft_admin::failure::{Failure, OrFail};
+use raft_core::id::LogId;
+
+/// A position in the order of all actions of the clients.
+pub(super) type Moment = u64;
+
+/// The value of a write. No two writes have the same.
+pub(super) type Value = u64;
+
+/// The operations so far, and a clock that returns each moment once. All clients share it.
+#[derive(Debug)]
+pub(super) struct History {
+    operations: Mutex<Vec<Operation>>,
+    next_moment: AtomicU64,
+    next_value: AtomicU64,
+}
+
+/// One operation of one client. It has ended as far as the client knows.
+#[derive(Clone, Debug)]
+pub(super) struct Operation {
+    pub(super) key: Arc<str>,
+    pub(super) began: Moment,
+    /// The moment at which the client got the result, or gave up.
+    pub(super) ended: Moment,
+    pub(super) told: Told,
+}
+
+/// The result for the client. A read without an answer tells nothing, and is not recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Told {
+    /// The value was written, by this entry.
+    Written { value: Value, by: LogId },
+    /// The value may have been written, or may still be.
+    Unknown { value: Value },
+    /// The value was never written.
+    NotWritten { value: Value },
+    /// The key had this value; `None` if it did not exist.
+    Read { value: Option<Value> },
+}
+
+impl History {
+    pub(super) fn new() -> Self {
+        Self {
+            operations: Mutex::default(),
+            // No key has a value at moment zero.
+            next_moment: AtomicU64::new(1),
+            next_value: AtomicU64::new(1),
+        }
+    }
+
+    /// The present moment. Each call returns a later one.
+    pub(super) fn now(&self) -> Moment {
+        self.next_moment.fetch_add(1, Ordering::SeqCst)
+    }
+
+    /// A value that was never used before.
+    pub(super) fn new_value(&self) -> Value {
+        self.next_value.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Adds an operation that began at `began` and ends now.
+    pub(super) fn add(&self, key: &Arc<str>, began: Moment, told: Told) {
+        let operation = Operation {
+            key: Arc::clone(key),
+            began,
+            ended: self.now(),
+            told,
+        };
+        self.lock().push(operation);
+    }
+
+    /// Adds a read that began at `began` and ends now.
+    ///
+    /// # Errors
+    /// [`Failure`] if the bytes are no value of a write.
+    pub(super) fn add_read(
+        &self,
+        key: &Arc<str>,
+        began: Moment,
+        read: Option<Bytes>,
+    ) -> Result<(), Failure> {
+        let value = read.map(|bytes| {
+            let text = String::from_utf8_lossy(&bytes);
+            let value = text.parse();
+            value.or_fail(|| format!("{key:?} has the value {text:?}, which nobody wrote"))
+        });
+        let value = value.transpose()?;
+        self.add(key, began, Told::Read { value });
+        Ok(())
+    }
+
+    /// All operations.
+    pub(super) fn operations(&self) -> Vec<Operation> {
+        self.lock().clone()
+    }
+
+    /// The highest index of an entry that was acknowledged.
+    pub(super) fn last_acknowledged(&self) -> u64 {
+        let operations = self.lock();
+        let indices = operations
+            .iter()
+            .filter_map(|operation| match operation.told {
+                Told::Written { by, .. } => Some(by.index.get()),
+                Told::Unknown { .. } | Told::NotWritten { .. } | Told::Read { .. } => None,
+            });
+        indices.max().unwrap_or(0)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Operation>> {
+        self.operations
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}

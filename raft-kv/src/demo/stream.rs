@@ -1,0 +1,164 @@
+//! Streams the entries in with many writers, and measures the time.
+
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use hdrhistogram::Histogram;
+use indicatif::ProgressBar;
+use raft_admin::failure::{Failure, OrFail};
+use raft_admin::terminal::say;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::input::Input;
+use crate::client::Client;
+
+/// The running stream. Its writers share it.
+#[derive(Debug)]
+pub(super) struct Stream {
+    input: Arc<Input>,
+    client: Arc<Client>,
+    bar: ProgressBar,
+    next: AtomicU64,
+    acknowledged: AtomicU64,
+    half: Notify,
+    three_quarters: Notify,
+    outage: Mutex<Option<Outage>>,
+    recovered: OnceLock<Duration>,
+    latency: Mutex<Histogram<u64>>,
+}
+
+/// The measurements.
+#[derive(Debug)]
+pub(super) struct Measured {
+    /// The time of the whole stream.
+    pub(super) took: Duration,
+    /// The latency of each write in microseconds, including repetitions.
+    pub(super) latency: Histogram<u64>,
+    /// The time from the kill to the first acknowledgement by another leader.
+    pub(super) outage: Option<Duration>,
+}
+
+/// A leader that was killed.
+#[derive(Debug)]
+struct Outage {
+    began: Instant,
+    /// Its term.
+    term: u64,
+}
+
+impl Stream {
+    pub(super) fn new(
+        input: Arc<Input>,
+        client: Arc<Client>,
+        bar: ProgressBar,
+    ) -> Result<Arc<Self>, Failure> {
+        // In microseconds, up to two minutes, with three digits.
+        let latency = Histogram::new_with_bounds(1, 120_000_000, 3);
+        Ok(Arc::new(Self {
+            input,
+            client,
+            bar,
+            next: AtomicU64::new(0),
+            acknowledged: AtomicU64::new(0),
+            half: Notify::new(),
+            three_quarters: Notify::new(),
+            outage: Mutex::new(None),
+            recovered: OnceLock::new(),
+            latency: Mutex::new(latency.or_fail(|| "latencies".into())?),
+        }))
+    }
+
+    /// Writes everything with `writers` concurrent writers.
+    pub(super) async fn run(self: Arc<Self>, writers: u16) -> Result<Measured, Failure> {
+        let started = Instant::now();
+        let mut tasks = JoinSet::new();
+        for _ in 0..writers {
+            tasks.spawn(Arc::clone(&self).write());
+        }
+        while let Some(writer) = tasks.join_next().await {
+            writer.or_fail(|| "a writer failed".into())??;
+        }
+        let took = started.elapsed();
+        self.bar.finish_and_clear();
+        let outage = self.recovered.get().copied();
+        let latency = self.latency.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(Measured {
+            took,
+            latency: latency.clone(),
+            outage,
+        })
+    }
+
+    /// Prints a line without disturbing the progress bar.
+    pub(super) fn tell(&self, words: fmt::Arguments<'_>) {
+        self.bar.suspend(|| say(words));
+    }
+
+    /// Waits until half of the entries are acknowledged.
+    pub(super) async fn half_done(&self) {
+        self.half.notified().await;
+    }
+
+    /// Waits until three quarters of the entries are acknowledged.
+    pub(super) async fn three_quarters_done(&self) {
+        self.three_quarters.notified().await;
+    }
+
+    /// The number of acknowledged entries.
+    pub(super) fn acknowledged(&self) -> u64 {
+        self.acknowledged.load(Ordering::Relaxed)
+    }
+
+    /// Records that the leader is killed now.
+    pub(super) fn leader_killed(&self) {
+        let (began, term) = (Instant::now(), self.client.acknowledged_term());
+        let mut outage = self.outage.lock().unwrap_or_else(PoisonError::into_inner);
+        *outage = Some(Outage { began, term });
+    }
+
+    /// One writer: takes the next entry, writes it, waits for the answer, and repeats this.
+    async fn write(self: Arc<Self>) -> Result<(), Failure> {
+        loop {
+            let number = self.next.fetch_add(1, Ordering::Relaxed);
+            let Some((key, value)) = self.input.entry(number) else {
+                return Ok(());
+            };
+            let asked = Instant::now();
+            let changed = self.client.put(&key, &value, WRITE_WITHIN).await;
+            changed.or_fail(|| format!("entry {number} could not be written"))?;
+            self.count(asked.elapsed(), self.client.acknowledged_term());
+        }
+    }
+
+    fn count(&self, took: Duration, term: u64) {
+        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        self.latency
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .saturating_record(micros);
+        let acknowledged = self.acknowledged.fetch_add(1, Ordering::Relaxed) + 1;
+        let entries = self.input.entries();
+        if acknowledged == entries / 2 {
+            self.half.notify_one();
+        }
+        if acknowledged == entries - entries / 4 {
+            self.three_quarters.notify_one();
+        }
+        self.bar.inc(1);
+        if self.recovered.get().is_none() {
+            let outage = self.outage.lock().unwrap_or_else(PoisonError::into_inner);
+            // Answers that the killed leader had sent may still arrive.
+            if let Some(outage) = outage.as_ref().filter(|outage| outage.term < term) {
+                // Only one task runs at a time here, and the first one counts.
+                let _ = self.recovered.set(outage.began.elapsed());
+            }
+        }
+    }
+}
+
+/// An election takes well below a second, so half a minute shows a fault.
+const WRITE_WITHIN: Duration = Duration::from_secs(30);

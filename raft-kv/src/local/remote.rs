@@ -1,0 +1,218 @@
+//! Simulates a server behind a slow or a long link.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use raft_admin::failure::{Failure, OrFail};
+use raft_core::wire::{Frame, HANDSHAKE_LIMITS};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+use crate::config::{Address, NodeName, ServerConfig};
+
+/// Connects all servers of a cluster to each other. The data to and from one of them, the remote one,
+/// passes a link with these limits; the others are not affected. Only for the transport `"tcp"`, because
+/// the first frame of a connection must tell the dialer.
+#[derive(Debug)]
+pub struct RemoteServer {
+    addresses: BTreeMap<u64, Address>,
+    shared: Arc<Shared>,
+    _tasks: JoinSet<()>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    remote: u64,
+    delay: Duration,
+    /// The link to the remote server, and the link from it.
+    there: Direction,
+    back: Direction,
+    /// The addresses of the servers.
+    servers: Mutex<BTreeMap<u64, Address>>,
+}
+
+/// One direction of the link. All connections share it.
+#[derive(Debug)]
+struct Direction {
+    bytes_per_second: u64,
+    /// The time at which the next bytes may enter.
+    next: Mutex<Instant>,
+    bytes: AtomicU64,
+}
+
+/// The largest number of bytes that enter the link at once.
+const PART_BYTES: usize = 16 << 10;
+/// The longest unused time that an idle link saves up.
+const LATE_MAX: Duration = Duration::from_millis(50);
+/// The largest number of parts of one connection on the link. It is more than the delay holds.
+const PARTS_MAX: usize = 256;
+
+impl RemoteServer {
+    /// Puts server `remote` of a cluster of `count` behind a link. Called within a tokio runtime.
+    ///
+    /// # Errors
+    /// [`Failure`] if there are no free ports.
+    pub async fn new(
+        remote: u64,
+        count: u16,
+        bytes_per_second: u64,
+        delay: Duration,
+    ) -> Result<Self, Failure> {
+        let direction = || Direction {
+            bytes_per_second,
+            next: Mutex::new(Instant::now()),
+            bytes: AtomicU64::new(0),
+        };
+        let shared = Arc::new(Shared {
+            remote,
+            delay,
+            there: direction(),
+            back: direction(),
+            servers: Mutex::default(),
+        });
+        let (mut addresses, mut tasks) = (BTreeMap::new(), JoinSet::new());
+        for id in 1..=u64::from(count) {
+            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
+            let listener = listener.or_fail(|| "no free port".into())?;
+            let address = listener.local_addr().or_fail(|| "no address".into())?;
+            let address = address.to_string().parse::<Address>();
+            let address = address.or_fail(|| "no address".into())?;
+            addresses.insert(id, address);
+            tasks.spawn(accept(listener, id, Arc::clone(&shared)));
+        }
+        Ok(Self {
+            addresses,
+            shared,
+            _tasks: tasks,
+        })
+    }
+
+    /// Makes a server reachable through the link. Call this for each server.
+    pub fn lead_to(&self, config: &mut ServerConfig) {
+        let listen = config.raft.listen.clone();
+        lock(&self.shared.servers).insert(config.id, listen);
+        for (id, address) in &self.addresses {
+            if let Some(peer) = config.peers.get_mut(&NodeName(*id)) {
+                peer.raft = address.clone();
+            }
+        }
+    }
+
+    /// The number of bytes that were sent to the remote server.
+    pub fn bytes_sent(&self) -> u64 {
+        self.shared.there.bytes.load(Ordering::Relaxed)
+    }
+}
+
+impl Direction {
+    /// Waits until the link has room for `bytes`.
+    async fn enter(&self, bytes: usize) {
+        let bytes = bytes as u64;
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let turn = {
+            let mut next = lock(&self.next);
+            // A delay of the timer is made up for.
+            let earliest = Instant::now().checked_sub(LATE_MAX);
+            let begins = earliest.map_or(*next, |earliest| earliest.max(*next));
+            *next = begins + Duration::from_micros(bytes * 1_000_000 / self.bytes_per_second);
+            *next
+        };
+        sleep_until(turn).await;
+    }
+}
+
+async fn accept(listener: TcpListener, id: u64, shared: Arc<Shared>) {
+    let mut connections = JoinSet::new();
+    while let Ok((caller, _)) = listener.accept().await {
+        let shared = Arc::clone(&shared);
+        connections.spawn(async move {
+            // In any case both servers see the end of their connection.
+            let _ = connect(caller, id, &shared).await;
+        });
+        while connections.try_join_next().is_some() {}
+    }
+}
+
+async fn connect(mut caller: TcpStream, id: u64, shared: &Shared) -> io::Result<()> {
+    let address = lock(&shared.servers).get(&id).cloned();
+    let address = address.ok_or(io::ErrorKind::NotFound)?;
+    let (first, from) = first_frame(&mut caller).await?;
+    let mut called = TcpStream::connect(address.as_str()).await?;
+    if id != shared.remote && from != shared.remote {
+        called.write_all(&first).await?;
+        copy_bidirectional(&mut caller, &mut called).await?;
+        return Ok(());
+    }
+    let (asks, answers) = match id == shared.remote {
+        true => (&shared.there, &shared.back),
+        false => (&shared.back, &shared.there),
+    };
+    let ((from, back), (answer, to)) = (caller.into_split(), called.into_split());
+    tokio::select! {
+        ended = carry(first, from, to, asks, shared.delay) => ended,
+        ended = carry(Bytes::new(), answer, back, answers, shared.delay) => ended,
+    }
+}
+
+/// The first frame of a connection, and the node that has sent it.
+async fn first_frame(caller: &mut TcpStream) -> io::Result<(Bytes, u64)> {
+    let mut read = BytesMut::new();
+    loop {
+        if caller.read_buf(&mut read).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let frame = Frame::take(&mut read.clone(), HANDSHAKE_LIMITS).map_err(io::Error::other)?;
+        if let Some(frame) = frame {
+            let hello = frame.hello().map_err(io::Error::other)?;
+            return Ok((read.freeze(), hello.from.node.get()));
+        }
+    }
+}
+
+/// Copies bytes in one direction until they end.
+async fn carry(
+    first: Bytes,
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    link: &Direction,
+    delay: Duration,
+) -> io::Result<()> {
+    let (on_its_way, mut arriving) = mpsc::channel::<(Instant, Bytes)>(PARTS_MAX);
+    let enter = async {
+        let mut part = first;
+        loop {
+            link.enter(part.len()).await;
+            // Fails when the other half has ended.
+            let _ = on_its_way.send((Instant::now() + delay, part)).await;
+            let mut next = BytesMut::with_capacity(PART_BYTES);
+            if from.read_buf(&mut next).await? == 0 {
+                return Ok(());
+            }
+            part = next.freeze();
+        }
+    };
+    let leave = async {
+        while let Some((arrives, part)) = arriving.recv().await {
+            sleep_until(arrives).await;
+            to.write_all(&part).await?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ended = enter => ended,
+        ended = leave => ended,
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

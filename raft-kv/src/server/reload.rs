@@ -1,0 +1,112 @@
+//! SIGHUP: the server reads its configuration file again, and uses what may change while it runs.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+
+use raft_admin::failure::{Failure, OrFail};
+use raft_admin::reload::{Reloaded, line, reload};
+use raft_core::node::Node;
+use toml::Value;
+
+use super::listen::LiveSettings;
+use crate::config::ServerConfig;
+
+/// A running server that takes new settings.
+pub(super) struct Reload<'a> {
+    /// The configuration file.
+    pub(super) path: &'a Path,
+    /// The configuration in use, except `raft.tuning`, which the node knows.
+    pub(super) config: ServerConfig,
+    pub(super) node: &'a Node,
+    pub(super) api: LiveSettings,
+}
+
+impl Reload<'_> {
+    /// Reads the file at each signal, and logs one line about it. Never ends.
+    pub(super) async fn at_each(mut self, hangups: &mut Hangups) {
+        while hangups.next().await.is_some() {
+            let reloaded = self.reload().await;
+            let line = line(self.config.id, &reloaded);
+            match reloaded {
+                Ok(_) => tracing::info!("{line}"),
+                Err(_) => tracing::warn!("{line}"),
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+
+    async fn reload(&mut self) -> Result<Reloaded, Failure> {
+        let file = ServerConfig::read(self.path)?;
+        let reloaded = reload(self.node, &file.raft.tuning).await;
+        let mut reloaded = reloaded.map_err(|error| Failure::of(&error))?;
+        self.config.raft.tuning = file.raft.tuning.clone();
+        let mut next = ServerConfig {
+            access: file.access.clone(),
+            limits: file.limits.clone(),
+            ..self.config.clone()
+        };
+        let rate = file.raft.network.snapshot_rate;
+        next.raft.network.snapshot_rate = rate;
+        self.api.set(&next);
+        self.node.set_snapshot_rate(rate.map(|rate| rate.0));
+        // Tokens are secret, so only the names are logged.
+        let mut changed = differences(&self.config, &next)?;
+        let mut fixed = differences(&next, &file)?;
+        self.config = next;
+        reloaded.changed.append(&mut changed);
+        reloaded.needs_restart.append(&mut fixed);
+        Ok(reloaded)
+    }
+}
+
+/// The SIGHUP signals of this process. Windows has none, so a server there reads its file only when it starts.
+pub(super) struct Hangups {
+    #[cfg(unix)]
+    signal: tokio::signal::unix::Signal,
+}
+
+impl Hangups {
+    /// From this call on, the signal no longer ends the process.
+    pub(super) fn take() -> io::Result<Self> {
+        Ok(Self {
+            #[cfg(unix)]
+            signal: tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?,
+        })
+    }
+
+    /// Waits for the next signal. `None` if no more can come.
+    async fn next(&mut self) -> Option<()> {
+        #[cfg(unix)]
+        return self.signal.recv().await;
+        #[cfg(not(unix))]
+        None
+    }
+}
+
+/// The names of the values and tables that differ, for example `raft.network.snapshot_rate`.
+fn differences(one: &ServerConfig, other: &ServerConfig) -> Result<Vec<String>, Failure> {
+    let table = |config| Value::try_from(config).or_fail(|| "cannot compare the files".into());
+    let mut names = Vec::new();
+    compare("", Some(&table(one)?), Some(&table(other)?), &mut names);
+    Ok(names)
+}
+
+fn compare(name: &str, one: Option<&Value>, other: Option<&Value>, names: &mut Vec<String>) {
+    if one == other {
+        return;
+    }
+    let tables = [one, other].map(|value| value.and_then(Value::as_table));
+    // A table without other values than the default ones is left out.
+    let [Some(one), Some(other)] = tables else {
+        return names.push(name.to_owned());
+    };
+    let keys: BTreeSet<&String> = one.keys().chain(other.keys()).collect();
+    for key in keys {
+        let name = match name {
+            "" => key.clone(),
+            name => format!("{name}.{key}"),
+        };
+        compare(&name, one.get(key), other.get(key), names);
+    }
+}
