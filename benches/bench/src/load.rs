@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::usage::Usage;
 
 /// The work of a caller, for example one write.
-pub(super) trait Operation: Send + Sync + 'static {
+pub(crate) trait Operation: Send + Sync + 'static {
     /// Does it once, and waits for the answer.
     fn call(&self) -> impl Future<Output = Result<(), CallError>> + Send;
 
@@ -28,7 +28,7 @@ pub(super) trait Operation: Send + Sync + 'static {
 
 /// The reason why a call failed.
 #[derive(Debug)]
-pub(super) enum CallError {
+pub(crate) enum CallError {
     /// Another attempt may succeed.
     Retryable(String),
     /// No later attempt can succeed.
@@ -37,19 +37,19 @@ pub(super) enum CallError {
 
 /// Counters of all nodes together.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
-pub(super) struct Counts {
+pub(crate) struct Counts {
     /// Syncs of logs.
-    pub(super) syncs: u64,
+    pub(crate) syncs: u64,
     /// Messages between the nodes.
-    pub(super) messages: u64,
+    pub(crate) messages: u64,
     /// The costs of nodes that have processes of their own.
-    pub(super) other_processes: Usage,
+    pub(crate) other_processes: Usage,
 }
 
 /// When calls begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Load {
+pub(crate) enum Load {
     /// So many callers call again as soon as they have their answer. This shows the capacity.
     Callers(u16),
     /// So many calls begin each second, whether earlier ones are answered or not. This shows the latency:
@@ -59,18 +59,18 @@ pub(super) enum Load {
 
 /// One measurement.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-pub(super) struct Measured {
-    pub(super) took: Duration,
+pub(crate) struct Measured {
+    pub(crate) took: Duration,
     /// The number of calls that have succeeded within `took`.
-    pub(super) calls: u64,
+    pub(crate) calls: u64,
     /// The number of failed calls, for instance because the leader changed.
-    pub(super) failed: u64,
-    pub(super) p50: Duration,
-    pub(super) p99: Duration,
-    pub(super) p99_9: Duration,
+    pub(crate) failed: u64,
+    pub(crate) p50: Duration,
+    pub(crate) p99: Duration,
+    pub(crate) p99_9: Duration,
     /// The costs of all nodes and all callers.
-    pub(super) usage: Usage,
-    pub(super) counts: Counts,
+    pub(crate) usage: Usage,
+    pub(crate) counts: Counts,
 }
 
 /// The state that the callers share.
@@ -88,7 +88,7 @@ struct Shared<O> {
 ///
 /// # Errors
 /// The reason why a call cannot succeed.
-pub(super) async fn measure(
+pub(crate) async fn measure(
     operation: impl Operation,
     load: Load,
     time: Duration,
@@ -101,7 +101,7 @@ pub(super) async fn measure(
 ///
 /// # Errors
 /// The reason why a call cannot succeed.
-pub(super) async fn measure_during<T>(
+pub(crate) async fn measure_during<T>(
     operation: impl Operation,
     load: Load,
     warm_up: Duration,

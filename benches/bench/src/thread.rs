@@ -9,14 +9,14 @@ use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
 
 /// A runtime on one thread. Several nodes may share it.
-pub(super) struct RuntimeThread {
+pub(crate) struct RuntimeThread {
     handle: Handle,
     end: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
 
 impl RuntimeThread {
-    pub(super) fn start(name: &str) -> io::Result<Self> {
+    pub(crate) fn start(name: &str) -> io::Result<Self> {
         let runtime = runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
@@ -33,12 +33,12 @@ impl RuntimeThread {
         })
     }
 
-    pub(super) fn handle(&self) -> Handle {
+    pub(crate) fn handle(&self) -> Handle {
         self.handle.clone()
     }
 
     /// Ends the thread. Blocks until it has ended.
-    pub(super) fn stop(self) {
+    pub(crate) fn stop(self) {
         // Fails if the thread has panicked, which was reported already.
         let _ = self.end.send(());
         let _ = self.thread.join();

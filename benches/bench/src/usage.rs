@@ -10,24 +10,24 @@ use serde::{Deserialize, Serialize};
 /// Costs of all threads of this process together. Only Linux counts more than `cpu`, and only Unix
 /// counts that. A cost that is not counted is zero, and must not be reported.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
-pub(super) struct Usage {
+pub(crate) struct Usage {
     /// CPU time in user and system mode.
-    pub(super) cpu: Duration,
+    pub(crate) cpu: Duration,
     /// CPU time of all processes of the machine, with that which the host gave to other machines.
-    pub(super) machine_cpu: Duration,
+    pub(crate) machine_cpu: Duration,
     /// How often a thread has stopped running, because it waited or because another one took its core.
-    pub(super) switches: u64,
+    pub(crate) switches: u64,
     /// The system calls that read or write, except `send` and `recv`. Other calls, such as those that wait or
     /// sync, are not counted.
-    pub(super) calls: u64,
+    pub(crate) calls: u64,
     /// The bytes that all programs wrote to the disk of the temporary files. The system's count for one process
     /// is no use: it counts a whole group of pages when one of them changes.
-    pub(super) disk_bytes: u64,
+    pub(crate) disk_bytes: u64,
 }
 
 impl Usage {
     /// The costs until now.
-    pub(super) fn now() -> Self {
+    pub(crate) fn now() -> Self {
         let io = read_to_string("/proc/self/io").unwrap_or_default();
         Self {
             cpu: cpu().unwrap_or_default(),
@@ -39,7 +39,7 @@ impl Usage {
     }
 
     /// Adds the costs of another process. The figures of the whole machine contain those already.
-    pub(super) fn with(self, other: Self) -> Self {
+    pub(crate) fn with(self, other: Self) -> Self {
         Self {
             cpu: self.cpu + other.cpu,
             switches: self.switches + other.switches,
@@ -49,7 +49,7 @@ impl Usage {
     }
 
     /// The costs since `earlier`.
-    pub(super) fn since(self, earlier: Self) -> Self {
+    pub(crate) fn since(self, earlier: Self) -> Self {
         Self {
             cpu: self.cpu.saturating_sub(earlier.cpu),
             machine_cpu: self.machine_cpu.saturating_sub(earlier.machine_cpu),
@@ -61,7 +61,7 @@ impl Usage {
 }
 
 /// The CPU time of this process, if the system counts it.
-pub(super) fn cpu() -> Option<Duration> {
+pub(crate) fn cpu() -> Option<Duration> {
     #[cfg(unix)]
     return rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime)
         .try_into()

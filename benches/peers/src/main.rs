@@ -2,15 +2,11 @@
 //! number of runtime threads, in memory and without a network. `bench --peers` builds and runs this program,
 //! once for each measurement, and reads the JSON that it prints.
 
-#[path = "../../bench/src/load.rs"]
-mod load;
 mod log;
 mod openraft_0_10;
 mod openraft_0_9;
-#[path = "../../bench/src/thread.rs"]
-mod thread;
-#[path = "../../bench/src/usage.rs"]
-mod usage;
+mod settings;
+mod shared;
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -19,8 +15,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::{Parser, ValueEnum};
 
-use self::load::{Load, Measured, measure};
-use self::thread::RuntimeThread;
+use self::settings::NODES_MAX;
+use self::shared::load::{Load, Measured, measure};
+use self::shared::thread::RuntimeThread;
 
 /// Measures one peer, and prints the measurement as JSON.
 #[derive(Debug, Parser)]
@@ -113,12 +110,3 @@ async fn spawned<T: Send + 'static>(
 fn load(text: &str) -> Result<Load, String> {
     serde_json::from_str(text).map_err(|error| error.to_string())
 }
-
-/// The largest group.
-const NODES_MAX: usize = 7;
-/// How many entries one message may have. Larger than the defaults, which slow many writers down.
-const BATCH_ENTRIES_MAX: u64 = 4096;
-/// A node takes a snapshot, and so shortens its log, after so many entries.
-const SNAPSHOT_ENTRIES: u64 = 50_000;
-/// How many entries the log keeps then, for followers that are behind.
-const KEPT_ENTRIES: u64 = 10_000;

@@ -22,8 +22,9 @@ use openraft::{
 };
 use openraft_0_9 as openraft;
 
-use crate::load::{CallError, Operation};
 use crate::log::MemoryLog;
+use crate::settings::{BATCH_ENTRIES_MAX, KEPT_ENTRIES, NODES_MAX, SNAPSHOT_ENTRIES};
+use crate::shared::load::{CallError, Operation};
 
 openraft::declare_raft_types!(
     pub(crate) Types:
@@ -42,9 +43,9 @@ pub(crate) async fn start(nodes: u64) -> Result<Write, String> {
         heartbeat_interval: 500,
         election_timeout_min: 2_000,
         election_timeout_max: 4_000,
-        max_payload_entries: crate::BATCH_ENTRIES_MAX,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(crate::SNAPSHOT_ENTRIES),
-        max_in_snapshot_log_to_keep: crate::KEPT_ENTRIES,
+        max_payload_entries: BATCH_ENTRIES_MAX,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
+        max_in_snapshot_log_to_keep: KEPT_ENTRIES,
         ..Default::default()
     };
     let config = Arc::new(config.validate().map_err(|error| error.to_string())?);
@@ -95,7 +96,7 @@ impl Operation for Write {
 
 /// Finds every node by its id.
 #[derive(Clone, Default)]
-struct Network(Arc<[OnceLock<Node>; crate::NODES_MAX]>);
+struct Network(Arc<[OnceLock<Node>; NODES_MAX]>);
 
 impl Network {
     fn attach(&self, id: u64, node: Node) {

@@ -1,69 +1,52 @@
 //! `kv put`, `kv get` and `kv del`.
 
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::process::ExitCode;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::terminal::{complain, say};
 
 use super::options::ServersOptions;
-use super::{failed, not_done, put_out};
+use crate::client::ClientError;
 use crate::kv::Freshness;
 
-pub(super) async fn put(key: &str, value: &str, servers: &ServersOptions) -> ExitCode {
-    let prepared = servers
-        .client()
-        .and_then(|client| Ok((client, bytes_of(value)?)));
-    let (client, value) = match prepared {
-        Ok(prepared) => prepared,
-        Err(failure) => return failed(&failure),
-    };
+pub(super) async fn put(
+    key: &str,
+    value: &str,
+    servers: &ServersOptions,
+) -> Result<ExitCode, Failure> {
+    let (client, value) = (servers.client()?, bytes_of(value)?);
     match client.put(key, &value, servers.within()).await {
-        Ok(changed) => {
-            say(format_args!("stored as entry {}", changed.index));
-            ExitCode::SUCCESS
-        }
-        Err(error) => not_done(&error),
+        Ok(changed) => say(format_args!("stored as entry {}", changed.index)),
+        Err(error) => return Ok(not_done(&error)),
     }
+    Ok(ExitCode::SUCCESS)
 }
 
-pub(super) async fn delete(key: &str, servers: &ServersOptions) -> ExitCode {
-    let client = match servers.client() {
-        Ok(client) => client,
-        Err(failure) => return failed(&failure),
+pub(super) async fn delete(key: &str, servers: &ServersOptions) -> Result<ExitCode, Failure> {
+    let changed = match servers.client()?.delete(key, servers.within()).await {
+        Ok(changed) => changed,
+        Err(error) => return Ok(not_done(&error)),
     };
-    match client.delete(key, servers.within()).await {
-        Ok(changed) => {
-            let what = match changed.existed {
-                true => "removed",
-                false => "was not there: noted",
-            };
-            say(format_args!("{what} as entry {}", changed.index));
-            ExitCode::SUCCESS
-        }
-        Err(error) => not_done(&error),
-    }
+    let what = match changed.existed {
+        true => "removed",
+        false => "was not there: noted",
+    };
+    say(format_args!("{what} as entry {}", changed.index));
+    Ok(ExitCode::SUCCESS)
 }
 
-pub(super) async fn get(key: &str, read: Freshness, servers: &ServersOptions) -> ExitCode {
-    let client = match servers.client() {
-        Ok(client) => client,
-        Err(failure) => return failed(&failure),
-    };
-    match client.get_as(key, read, servers.within()).await {
-        Ok(Some(value)) => {
-            let line = [value.as_ref(), b"\n"].concat();
-            match put_out(&line) {
-                Ok(()) => ExitCode::SUCCESS,
-                Err(failure) => failed(&failure),
-            }
-        }
-        Ok(None) => {
-            complain(format_args!("kv: there is no key {key:?}"));
-            ExitCode::FAILURE
-        }
-        Err(error) => not_done(&error),
+pub(super) async fn get(
+    key: &str,
+    read: Freshness,
+    servers: &ServersOptions,
+) -> Result<ExitCode, Failure> {
+    match servers.client()?.get_as(key, read, servers.within()).await {
+        Ok(Some(value)) => put_out(&[value.as_ref(), b"\n"].concat())?,
+        Ok(None) => return Err(Failure::new(format!("there is no key {key:?}"))),
+        Err(error) => return Ok(not_done(&error)),
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn bytes_of(value: &str) -> Result<Vec<u8>, Failure> {
@@ -77,3 +60,22 @@ fn bytes_of(value: &str) -> Result<Vec<u8>, Failure> {
         .or_fail(|| "cannot read the value from the standard input".into())?;
     Ok(bytes)
 }
+
+/// The exit code if nothing was done, or the outcome is unknown.
+fn not_done(error: &ClientError) -> ExitCode {
+    complain(format_args!("kv: {error}"));
+    match error {
+        ClientError::Unknown { .. } => ExitCode::from(OUTCOME_UNKNOWN),
+        ClientError::Refused(_) | ClientError::NotDone { .. } => ExitCode::FAILURE,
+    }
+}
+
+/// Writes bytes unchanged.
+fn put_out(bytes: &[u8]) -> Result<(), Failure> {
+    let mut out = std::io::stdout().lock();
+    out.write_all(bytes)
+        .and_then(|()| out.flush())
+        .or_fail(|| "cannot write the output".into())
+}
+
+const OUTCOME_UNKNOWN: u8 = 3;

@@ -8,14 +8,12 @@ mod options;
 pub use logging::LogFormat;
 pub use options::{KvCommand, KvOptions, ServersOptions};
 
-use std::io::Write as _;
 use std::process::ExitCode;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::online::{AdminClient, OnlineCommand};
 use raft_admin::terminal::complain;
 
-use crate::client::ClientError;
 use crate::demo;
 use crate::kv::{Change, Command};
 use crate::server::{ServeOptions, serve};
@@ -28,17 +26,19 @@ pub fn run(options: KvOptions) -> ExitCode {
         .enable_all()
         .build()
         .or_fail(|| "cannot start".into());
-    let runtime = match runtime {
-        Ok(runtime) => runtime,
-        Err(failure) => return failed(&failure),
-    };
-    let code = runtime.block_on(carry_out(options.command));
-    // A thread may still wait for the standard input.
-    runtime.shutdown_background();
-    code
+    let code = runtime.and_then(|runtime| {
+        let code = runtime.block_on(carry_out(options.command));
+        // A thread may still wait for the standard input.
+        runtime.shutdown_background();
+        code
+    });
+    code.unwrap_or_else(|failure| {
+        complain(format_args!("kv: {failure}"));
+        ExitCode::FAILURE
+    })
 }
 
-async fn carry_out(command: KvCommand) -> ExitCode {
+async fn carry_out(command: KvCommand) -> Result<ExitCode, Failure> {
     let done = match command {
         KvCommand::Serve {
             config,
@@ -48,7 +48,7 @@ async fn carry_out(command: KvCommand) -> ExitCode {
             let served = serve(&config, ServeOptions { stop_with_parent }).await;
             if let (Err(failure), LogFormat::Json) = (&served, log_format) {
                 tracing::error!("{failure}");
-                return ExitCode::FAILURE;
+                return Ok(ExitCode::FAILURE);
             }
             served
         }
@@ -69,10 +69,7 @@ async fn carry_out(command: KvCommand) -> ExitCode {
         KvCommand::Demo(options) => demo::run(options).await,
         KvCommand::Offline(command) => command.run(describe),
     };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failed(&failure),
-    }
+    done.map(|()| ExitCode::SUCCESS)
 }
 
 /// Carries out a command of `raftctl` on these servers.
@@ -92,27 +89,3 @@ fn describe(command: &[u8]) -> Option<String> {
     });
     Some(each.collect::<Vec<_>>().join("; "))
 }
-
-fn failed(failure: &Failure) -> ExitCode {
-    complain(format_args!("kv: {failure}"));
-    ExitCode::FAILURE
-}
-
-/// The exit code if nothing was done, or the outcome is unknown.
-fn not_done(error: &ClientError) -> ExitCode {
-    complain(format_args!("kv: {error}"));
-    match error {
-        ClientError::Unknown { .. } => ExitCode::from(OUTCOME_UNKNOWN),
-        ClientError::Refused(_) | ClientError::NotDone { .. } => ExitCode::FAILURE,
-    }
-}
-
-/// Writes bytes unchanged.
-fn put_out(bytes: &[u8]) -> Result<(), Failure> {
-    let mut out = std::io::stdout().lock();
-    out.write_all(bytes)
-        .and_then(|()| out.flush())
-        .or_fail(|| "cannot write the output".into())
-}
-
-const OUTCOME_UNKNOWN: u8 = 3;

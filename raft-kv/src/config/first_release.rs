@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use raft_backends::{RedbSection, RocksdbSection, TransportConfig};
+use raft_backends::{
+    Address, BackendConfig, RedbSection, RocksdbSection, StoreKind, TlsSection, TransportConfig,
+    TransportKind,
+};
 use raft_core::units::{ByteSize, HumanDuration};
 use serde::Deserialize;
 
-use super::{
-    Address, BackendConfig, NodeName, PeerConfig, ServerConfig, StoreKind, TlsSection,
-    TransportKind, is_of_this_machine, yes,
-};
+use super::server_config::{NodeName, PeerConfig, ServerConfig, is_of_this_machine, yes};
 
 /// The edits that make a file of the current form.
 pub(super) const NEW_KEYS: &str = "rename `clients` to `http`, also in [peers.N], and add `open = true` \

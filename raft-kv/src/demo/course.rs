@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::input::Input;
 use super::options::DemoOptions;
-use super::report::Report;
+use super::report::{Casualty, Report};
 use super::stream::{Measured, Stream};
 use super::verify::verify;
 use crate::api::DigestReport;
@@ -25,15 +25,6 @@ pub(super) struct Course {
     input: Arc<Input>,
     cluster: LocalCluster,
     client: Arc<Client>,
-}
-
-/// The leader that was killed, and the time that it took to catch up after its restart.
-pub(super) struct Casualty {
-    pub(super) id: u64,
-    pub(super) acknowledged: u64,
-    /// The leader after the kill.
-    pub(super) successor: u64,
-    pub(super) caught_up_after: Duration,
 }
 
 impl Course {

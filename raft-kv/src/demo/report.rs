@@ -6,7 +6,6 @@ use std::time::Duration;
 use raft_admin::failure::Failure;
 use raft_admin::terminal::{Table, thousands};
 
-use super::course::Casualty;
 use super::input::Input;
 use super::stream::Measured;
 use crate::api::DigestReport;
@@ -19,6 +18,15 @@ pub(super) struct Report<'a> {
     /// The time that reading everything back took.
     pub(super) reading: Duration,
     pub(super) digests: &'a [DigestReport],
+}
+
+/// The leader that was killed, and the time that it took to catch up after its restart.
+pub(super) struct Casualty {
+    pub(super) id: u64,
+    pub(super) acknowledged: u64,
+    /// The leader after the kill.
+    pub(super) successor: u64,
+    pub(super) caught_up_after: Duration,
 }
 
 impl Report<'_> {

@@ -10,8 +10,7 @@ use raft_core::node::Node;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::open_files::connections_max;
-use super::readiness::{READY, STOPPING, notify};
+use super::process::{READY, STOPPING, connections_max, notify};
 use super::service::Service;
 use crate::config::ServerConfig;
 use crate::kv::SharedState;

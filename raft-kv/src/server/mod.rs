@@ -3,15 +3,14 @@
 mod changes;
 mod known_addresses;
 mod listen;
-mod open_files;
-mod readiness;
+mod process;
 mod reads;
 mod reload;
+mod routes;
 mod run;
 mod service;
 mod watch;
-mod watch_parent;
 
+pub use process::GO_ON;
 pub use run::{ServeOptions, serve};
 pub use service::Service;
-pub use watch_parent::GO_ON;

@@ -1,7 +1,6 @@
 //! SIGHUP: the server reads its configuration file again, and uses what may change while it runs.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::path::Path;
 
 use raft_admin::failure::{Failure, OrFail};
@@ -10,6 +9,7 @@ use raft_core::node::Node;
 use toml::Value;
 
 use super::listen::LiveSettings;
+use super::process::Hangups;
 use crate::config::ServerConfig;
 
 /// A running server that takes new settings.
@@ -57,30 +57,6 @@ impl Reload<'_> {
         reloaded.changed.append(&mut changed);
         reloaded.needs_restart.append(&mut fixed);
         Ok(reloaded)
-    }
-}
-
-/// The SIGHUP signals of this process. Windows has none, so a server there reads its file only when it starts.
-pub(super) struct Hangups {
-    #[cfg(unix)]
-    signal: tokio::signal::unix::Signal,
-}
-
-impl Hangups {
-    /// From this call on, the signal no longer ends the process.
-    pub(super) fn take() -> io::Result<Self> {
-        Ok(Self {
-            #[cfg(unix)]
-            signal: tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?,
-        })
-    }
-
-    /// Waits for the next signal. `None` if no more can come.
-    async fn next(&mut self) -> Option<()> {
-        #[cfg(unix)]
-        return self.signal.recv().await;
-        #[cfg(not(unix))]
-        None
     }
 }
 

@@ -16,8 +16,8 @@ use tokio::time::{Instant, sleep};
 
 use super::known_addresses::difference;
 use super::listen::api;
-use super::reload::{Hangups, Reload};
-use super::watch_parent::parent_gone;
+use super::process::{Hangups, parent_gone};
+use super::reload::Reload;
 use crate::config::ServerConfig;
 use crate::kv::{KvMachine, SharedState};
 

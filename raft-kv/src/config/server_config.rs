@@ -1,0 +1,329 @@
+//! The keys of the configuration file, and their checks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{self, Display};
+use std::net::IpAddr;
+
+use raft_admin::autopilot::Autopilot;
+use raft_admin::failure::{Failure, OrFail};
+use raft_admin::http::{HttpLimits, TlsConfig};
+use raft_admin::online::ClientProof;
+use raft_admin::server::{Access, AccessConfig, NeedsTls};
+use raft_backends::{Address, BackendConfig};
+use raft_core::config::Config;
+use raft_core::id::ClusterId;
+use raft_core::membership::Membership;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// The configuration of one node of the key-value store. Unknown keys are refused.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ServerConfig {
+    /// The cluster's name: nodes of other clusters are refused, on the wire and on disk.
+    pub cluster: String,
+    /// This node's number.
+    pub id: u64,
+    /// The address of the HTTP API for clients, with the admin API below `/raft`.
+    pub http: Address,
+    /// Whether clients are served by HTTPS, with the certificate of `[raft.tls]`. The same on every node.
+    #[serde(default, skip_serializing_if = "is_no")]
+    pub https: bool,
+    /// Whether anybody who reaches the address may read and change all keys. Otherwise the address must be one
+    /// that only this machine can reach, or `https` must be on.
+    #[serde(default, skip_serializing_if = "is_no")]
+    pub open: bool,
+    /// The rights of the clients that use HTTPS. The nodes have every right.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub access: AccessConfig,
+    /// Replaces or removes nodes that are dead for long, if its mode is `on`. By default it only advises.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub autopilot: Autopilot,
+    /// The recovery epoch of the cluster that a new node joins; zero if it was never recovered. It is used
+    /// only if the directory has no data. Without it, such a node learns the epoch when the cluster reaches it.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub recovery_epoch: u64,
+    /// Whether a node that finds its data damaged repairs itself. It moves the damaged files to `damaged-1`
+    /// (then `-2`, `-3`) in its directory, gets all data from the others, and then is a voter again.
+    /// Otherwise the server ends, and says what is damaged. With fewer than three peers it always ends,
+    /// because the others are no majority.
+    #[serde(default = "yes", skip_serializing_if = "is_yes")]
+    pub self_repair: bool,
+    /// The limits for the connections of clients.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub limits: HttpLimits,
+    /// For a node that joins a running cluster: the addresses of any members for clients. A node without data asks
+    /// them to add it. One host name may stand for all members, as a headless service of Kubernetes does.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub join: Vec<Address>,
+    /// The store, the transport and their settings.
+    pub raft: BackendConfig,
+    /// The nodes that found the cluster by their numbers, including this one. They must be the same in the file of
+    /// each, so that there is never a second cluster. Later the cluster itself knows its members and their
+    /// addresses. Then this node's own table tells the cluster the node's address, and the others are tried if the
+    /// addresses that the cluster knows fail.
+    ///
+    /// A node that joins a running cluster needs no table, or only its own. Without one, the node is reached where it
+    /// listens.
+    #[serde(default)]
+    pub peers: BTreeMap<NodeName, PeerConfig>,
+}
+
+/// The addresses of one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PeerConfig {
+    /// The address for the other nodes.
+    pub raft: Address,
+    /// The address for clients.
+    pub http: Address,
+}
+
+/// A node's number as the name of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NodeName(pub u64);
+
+impl<'de> Deserialize<'de> for NodeName {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        let number = text.parse().map_err(|_| {
+            D::Error::custom(format!(
+                "[peers.{text}]: a node is named by its number, for example [peers.1]"
+            ))
+        })?;
+        Ok(Self(number))
+    }
+}
+
+impl Serialize for NodeName {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&self.0)
+    }
+}
+
+impl ServerConfig {
+    /// The nodes of the file as the cluster's first membership. `None` if this node joins a cluster.
+    ///
+    /// # Errors
+    /// [`Failure`] if they cannot form a cluster.
+    pub fn membership(&self) -> Result<Option<Membership>, Failure> {
+        if !self.join.is_empty() {
+            return Ok(None);
+        }
+        let voters = self
+            .peers
+            .iter()
+            .map(|(name, peer)| (name.0, peer.raft.to_string()));
+        let founders = Membership::of_voters(voters);
+        founders.map(Some).or_fail(|| "the [peers] tables".into())
+    }
+
+    /// The addresses at which others reach this node.
+    pub fn own(&self) -> PeerConfig {
+        let own = self.peers.get(&NodeName(self.id)).cloned();
+        own.unwrap_or_else(|| PeerConfig {
+            raft: self.raft.listen.clone(),
+            http: self.http.clone(),
+        })
+    }
+
+    /// The section `[raft]`. The node's own address is added to it, unless `[raft.network]` has one.
+    pub fn backends(&self) -> BackendConfig {
+        let mut backends = self.raft.clone();
+        let advertise = &mut backends.network.advertise;
+        if advertise.is_empty() {
+            *advertise = self.own().raft.to_string();
+        }
+        backends
+    }
+
+    /// Whether the node repairs damage itself.
+    pub fn repairs_itself(&self) -> bool {
+        self.self_repair && (self.peers.len() > 2 || !self.join.is_empty())
+    }
+
+    /// The URL of a node for clients. `None` if the node is not listed.
+    pub fn url(&self, id: u64) -> Option<String> {
+        let peer = self.peers.get(&NodeName(id));
+        peer.map(|peer| self.url_at(&peer.http))
+    }
+
+    /// The URL of this node for clients.
+    pub fn own_url(&self) -> String {
+        self.url_at(&self.own().http)
+    }
+
+    /// The URL of each other listed node for clients. One may stand for several nodes.
+    pub fn other_urls(&self) -> impl Iterator<Item = String> + '_ {
+        let peers = self.peers.iter().filter(|(name, _)| name.0 != self.id);
+        let peers = peers.map(|(_, peer)| &peer.http);
+        peers.chain(&self.join).map(|address| self.url_at(address))
+    }
+
+    fn url_at(&self, address: &Address) -> String {
+        let scheme = if self.https { "https" } else { "http" };
+        format!("{scheme}://{address}")
+    }
+
+    /// The certificate with which this node proves its name. `None` if it has none.
+    #[cfg(any(feature = "tls", feature = "quic"))]
+    pub fn certificate_files(&self) -> Option<&TlsConfig> {
+        self.raft.tls.as_ref()
+    }
+
+    /// The certificate with which this node proves its name. This build has none, and refuses a section
+    /// `[raft.tls]`.
+    #[cfg(not(any(feature = "tls", feature = "quic")))]
+    pub fn certificate_files(&self) -> Option<&TlsConfig> {
+        None
+    }
+
+    /// The clients that may use the API.
+    pub fn client_access(&self) -> Access {
+        // The file was refused if it gives rights without HTTPS.
+        self.access_rule().unwrap_or(Access::Loopback)
+    }
+
+    fn access_rule(&self) -> Result<Access, NeedsTls> {
+        let cluster = ClusterId::from_name(&self.cluster);
+        self.access.rule(cluster, self.https)
+    }
+
+    /// The proof by which this node, and an operator on its machine, may use the API of the others.
+    pub fn client_proof(&self) -> ClientProof {
+        let files = self.certificate_files().filter(|_| self.https);
+        files.map(ClientProof::of_node).unwrap_or_default()
+    }
+
+    /// The URL of each listed node for clients, that of this node first.
+    pub fn urls(&self) -> impl Iterator<Item = String> + '_ {
+        [self.own_url()].into_iter().chain(self.other_urls())
+    }
+
+    pub(super) fn check(&self) -> Result<(), String> {
+        if self.cluster.trim().is_empty() {
+            return Err("cluster is empty: give the cluster a name, the same on every node".into());
+        }
+        self.check_own_address()?;
+        if self.raft.listen == self.http {
+            return Err(format!(
+                "raft.listen and http are both {}: nodes and clients need a port each",
+                self.http
+            ));
+        }
+        if self.https && self.certificate_files().is_none() {
+            return Err("https = true needs a certificate: add the section [raft.tls]".into());
+        }
+        self.access_rule().map_err(|error| error.to_string())?;
+        if !self.https && !self.open && !is_of_this_machine(&self.http) {
+            return Err(format!(
+                "http is {}, where others can reach it and change everything: use 127.0.0.1, or write https = \
+                 true, or write open = true if anybody may do that",
+                self.http
+            ));
+        }
+        self.check_peers()
+    }
+
+    /// Checks that others can know where this node is.
+    fn check_own_address(&self) -> Result<(), String> {
+        let id = self.id;
+        let is_listed = self.peers.contains_key(&NodeName(id));
+        if self.join.is_empty() && !is_listed {
+            return Err(format!(
+                "id is {id}, and there is no [peers.{id}]: list every founder, this node included, or correct the \
+                 id. If the cluster runs already, write join = [\"HOST:PORT\"] with the address of any member for \
+                 clients"
+            ));
+        }
+        let other = self.peers.keys().find(|name| name.0 != id);
+        if let Some(other) = other.filter(|_| !self.join.is_empty()) {
+            return Err(format!(
+                "join is for a cluster that runs already, and [peers.{}] for the founders of a new one: delete one \
+                 of them",
+                other.0
+            ));
+        }
+        let own = self.own();
+        let vague = [&own.raft, &own.http].into_iter().find(|own| is_any(own));
+        vague.map_or(Ok(()), |vague| {
+            Err(format!(
+                "others cannot reach this node at {vague}: add its addresses, with the name of this machine:\n\
+                 [peers.{id}]\nraft = \"HOST:PORT\"\nhttp = \"HOST:PORT\""
+            ))
+        })
+    }
+
+    fn check_peers(&self) -> Result<(), String> {
+        let mut taken = BTreeSet::new();
+        for (name, peer) in &self.peers {
+            for address in [&peer.raft, &peer.http] {
+                if !taken.insert(address) {
+                    return Err(format!(
+                        "[peers.{}] uses {address} again: every address stands once",
+                        name.0
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Display for ServerConfig {
+    /// Writes a file that [`ServerConfig::parse`] reads as this configuration. Settings with their default
+    /// value are left out.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let file = toml::to_string(self).map_err(|_| fmt::Error)?;
+        let defaults = toml::to_string(&Config::default()).map_err(|_| fmt::Error)?;
+        let mut is_tuning = false;
+        for line in file.lines() {
+            if line.starts_with('[') {
+                is_tuning = line == "[raft.tuning]";
+            }
+            // An earlier build refuses a setting that it does not know, even with its default value.
+            if !is_tuning || defaults.lines().all(|default| default != line) {
+                writeln!(f, "{line}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether only programs on this machine can reach an address.
+pub(super) fn is_of_this_machine(address: &Address) -> bool {
+    address.as_str().starts_with("localhost:") || ip(address).is_some_and(|ip| ip.is_loopback())
+}
+
+/// Whether a server listens there on all addresses of its machine.
+fn is_any(address: &Address) -> bool {
+    ip(address).is_some_and(|ip| ip.is_unspecified())
+}
+
+fn ip(address: &Address) -> Option<IpAddr> {
+    let (host, _) = address.as_str().rsplit_once(':')?;
+    host.trim_matches(['[', ']']).parse().ok()
+}
+
+pub(super) const fn yes() -> bool {
+    true
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
+const fn is_yes(setting: &bool) -> bool {
+    *setting
+}
+
+fn is_default<T: Default + PartialEq>(section: &T) -> bool {
+    *section == T::default()
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
+const fn is_no(setting: &bool) -> bool {
+    !*setting
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
+const fn is_zero(setting: &u64) -> bool {
+    *setting == 0
+}
