@@ -9,7 +9,6 @@
 //! This package also builds the programs `kv` and `bench`, whose code is in [`raft_kv`] and [`raft_bench`].
 
 mod deprecated;
-mod file_ext;
 pub mod own;
 #[cfg(doctest)]
 mod pages;
