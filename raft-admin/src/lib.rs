@@ -16,12 +16,13 @@
 //! raftctl status                                       shows the health, and how to fix each problem
 //! raftctl replace 2 4 10.0.0.4:7000                    moves a voter to a different machine
 //! raftctl drain 3                                      keeps the leadership away from a machine to be stopped
+//! raftctl can-stop 3                                   succeeds if the group keeps its quorum without node 3
 //! raftctl backup state.backup                          writes the state of the group to a file
 //! raftctl settings snapshot_entries=1000000 --all      changes a setting of all nodes while they run
 //! ```
 //!
 //! A service that has a command line of its own gets the commands for stopped nodes by [`OfflineCommand`], which is
-//! a [`clap::Subcommand`], and the others by `OnlineCommand`:
+//! a [`clap::Subcommand`], and the others by `OnlineCommand` and `CanStop`:
 //!
 //! ```
 //! use clap::Parser;

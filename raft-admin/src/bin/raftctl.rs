@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::{Shell, generate};
 use raft_admin::OfflineCommand;
-use raft_admin::online::OnlineCommand;
+use raft_admin::online::{CanStop, OnlineCommand};
 use raft_admin::terminal::complain;
 
 /// Tools for the nodes of a service that is built on raft-core.
@@ -27,6 +27,7 @@ Commands for running nodes ask the admin API of any of them, and find the leader
   raftctl status                      the group's health, and how to fix it
   raftctl replace 2 4 10.0.0.4:7001   replace node 2 with node 4
   raftctl drain 3                     before you stop the machine of node 3
+  raftctl can-stop 3                  succeeds if the group keeps its quorum without node 3
   raftctl events --follow             elections, changes and faults, as they happen
 
 Commands for a stopped node take its directory:
@@ -37,6 +38,7 @@ Commands for a stopped node take its directory:
 enum Command {
     #[command(flatten)]
     Online(OnlineCommand),
+    CanStop(CanStop),
     #[command(flatten)]
     Offline(OfflineCommand),
     /// Print a script that completes these commands in a shell. For bash: source <(raftctl completions bash)
@@ -49,6 +51,7 @@ enum Command {
 fn main() -> ExitCode {
     let done = match Options::parse().command {
         Command::Online(command) => command.run(),
+        Command::CanStop(command) => command.run(),
         Command::Offline(command) => command.run(|_| None),
         Command::Completions { shell } => {
             generate(shell, &mut Options::command(), "raftctl", &mut stdout());

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::group::Health;
+use super::advice::Health;
+use super::verdict::StopVerdict;
 use crate::api::{NodeReport, NodeView};
 
 /// The group, as far as its nodes answer.
@@ -27,7 +28,13 @@ impl ClusterReport {
         reports.max_by_key(|report| report.authority())
     }
 
-    /// Puts the views of nodes together. If there are several of one node, the one with a report counts.
+    /// Whether the group keeps its quorum if this node is stopped now.
+    pub fn can_stop(&self, node: u64) -> StopVerdict {
+        StopVerdict::of(&self.nodes, node)
+    }
+
+    /// Puts the views of nodes together. If there are several of one node, the one with a report counts, and among
+    /// those the one with the newest recovery epoch.
     pub fn new(views: Vec<NodeView>) -> Self {
         let reports: Vec<NodeReport> = views
             .iter()
@@ -43,9 +50,10 @@ impl ClusterReport {
             error: Some("this node has not announced the URL of its admin API".into()),
             ..NodeView::default()
         });
+        let epoch = |view: &NodeView| view.report.as_ref().map(|report| report.recovery_epoch);
         for view in views.into_iter().chain(missing) {
             match nodes.iter_mut().find(|node| node.id == view.id) {
-                Some(node) if node.report.is_none() && view.report.is_some() => *node = view,
+                Some(node) if epoch(&view) > epoch(node) => *node = view,
                 Some(_) => {}
                 None => nodes.push(view),
             }

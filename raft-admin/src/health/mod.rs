@@ -1,8 +1,11 @@
-//! The health of a group in one line.
+//! The health of a group: whether it works, what to fix, and which nodes are safe to stop.
 
+mod advice;
 pub(crate) mod cluster;
-mod group;
+mod verdict;
 
+pub(crate) use advice::days_of_old_certificate;
+pub use advice::{Health, HealthState, tolerance};
 pub(crate) use cluster::ClusterReport;
-pub use group::{Health, HealthState, tolerance};
-pub(crate) use group::{SILENT_MILLIS, days_of_old_certificate};
+pub use verdict::StopVerdict;
+pub(crate) use verdict::{Fault, SILENT_MILLIS, Verdict, readiness};

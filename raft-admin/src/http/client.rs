@@ -76,6 +76,18 @@ pub struct RequestError {
     source: Box<dyn Error + Send + Sync>,
 }
 
+#[cfg(feature = "client")]
+impl RequestError {
+    /// Whether nothing accepts connections at the URL. Otherwise the URL or a certificate may be wrong.
+    pub(crate) fn is_unreachable(&self) -> bool {
+        use io::ErrorKind::{InvalidData, InvalidInput, UnexpectedEof};
+        let error = self.source.downcast_ref::<io::Error>();
+        error.is_some_and(|error| {
+            !matches!(error.kind(), InvalidInput | InvalidData | UnexpectedEof)
+        })
+    }
+}
+
 /// A request that has got no answer on a connection.
 struct Unanswered {
     /// The request, if nothing of it was sent.

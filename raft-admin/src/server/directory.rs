@@ -1,4 +1,4 @@
-//! The URLs of the nodes' admin APIs, as far as this node knows them.
+//! The URLs of the nodes' admin APIs, as far as this node knows them, and the recovery epochs that they announce.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use axum::http::Uri;
 use raft_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::api::now;
 use crate::http::host_and_port;
@@ -23,6 +23,8 @@ pub(super) struct Directory {
     known: Mutex<BTreeMap<u64, Entry>>,
     /// The configured URLs. One of them may stand for several nodes.
     pub(super) others: Vec<String>,
+    /// The recovery epoch that each node has last announced, and when.
+    epochs: Mutex<BTreeMap<u64, (u64, Instant)>>,
 }
 
 /// The URL of a node.
@@ -35,6 +37,9 @@ pub(super) struct Entry {
 
 /// The number of URLs that a node remembers. No group is as large.
 const KNOWN_MAX: usize = 1000;
+/// The time for which an announced recovery epoch counts: three rounds of announcements. So a group is ready again
+/// without a restart when a node that was recovered by mistake has been stopped.
+const EPOCH_LASTS: Duration = Duration::from_secs(90);
 
 impl Directory {
     pub(super) fn new(own: NodeId, url: Option<String>, others: Vec<String>) -> Self {
@@ -47,6 +52,7 @@ impl Directory {
             own: own.as_ref().map(|(own, _)| *own),
             known: Mutex::new(own.into_iter().collect()),
             others: others.into_iter().map(trimmed).collect(),
+            epochs: Mutex::default(),
         }
     }
 
@@ -78,6 +84,29 @@ impl Directory {
                 known.insert(node, entry);
             }
         }
+    }
+
+    /// Records the recovery epoch that `node` has just announced.
+    pub(super) fn learn_epoch(&self, node: u64, epoch: u64) {
+        let mut epochs = self.epochs();
+        if epochs.len() < KNOWN_MAX || epochs.contains_key(&node) {
+            epochs.insert(node, (epoch, Instant::now()));
+        }
+    }
+
+    /// The newest recovery epoch that a node has announced recently.
+    pub(super) fn newest_epoch(&self) -> u64 {
+        self.epochs()
+            .values()
+            .map(|(epoch, _)| *epoch)
+            .max()
+            .unwrap_or(0)
+    }
+
+    fn epochs(&self) -> MutexGuard<'_, BTreeMap<u64, (u64, Instant)>> {
+        let mut epochs = self.epochs.lock().unwrap_or_else(PoisonError::into_inner);
+        epochs.retain(|_, (_, heard)| heard.elapsed() < EPOCH_LASTS);
+        epochs
     }
 
     pub(super) fn known(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
@@ -135,6 +164,16 @@ mod tests {
             url: url.into(),
             since,
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_recovery_epoch_counts_while_a_node_announces_it() {
+        let directory = Directory::new(NodeId::new(1), None, vec![]);
+        directory.learn_epoch(3, 7);
+        directory.learn_epoch(2, 0);
+        assert_eq!(directory.newest_epoch(), 7);
+        tokio::time::advance(EPOCH_LASTS).await;
+        assert_eq!(directory.newest_epoch(), 0);
     }
 
     #[test]

@@ -5,11 +5,12 @@
 //! | `GET /`, `GET /page` | the web UI | none; its data needs read |
 //! | `GET /status` | [`NodeReport`] | read |
 //! | `GET /cluster` | [`ClusterReport`]: all nodes and the health of the group | read |
+//! | `GET /can-stop` | [`StopVerdict`](crate::health::StopVerdict) for this node, or for `?node=3` | read |
 //! | `GET /node` | [`NodeView`]: this node and its last events | read |
 //! | `GET /events` | the events from now on, one [`EventReport`] on each line | read |
 //! | `GET /metrics` | the node's metrics, in the text format of Prometheus | read |
 //! | `GET /healthz` | 200 while the node runs | none |
-//! | `GET /readyz` | 200 while the node can serve requests, otherwise 503 with the reason | none |
+//! | `GET /readyz` | 200 if the node serves a linearizable read now and, on a voter, its vote counts; otherwise 503 with the reason | none |
 //! | `POST /members` | changes the membership by a [`ChangeRequest`], and answers when the change is complete | operate |
 //! | `POST /found` | bootstraps a group of which this node is the only member | operate |
 //! | `POST /transfer` | transfers the leadership by a [`TransferRequest`] | operate |
@@ -32,6 +33,7 @@ mod metrics;
 mod options;
 mod routes;
 mod state;
+mod survey;
 mod tasks;
 
 pub use crate::api::{

@@ -282,6 +282,20 @@ async fn a_person_watches_a_group_and_changes_it() {
     alone.await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drained_node_that_the_quorum_needs_is_not_called_safe_to_stop() {
+    let (nodes, url) = group(2, Access::Loopback).await;
+    leader(&nodes).await;
+    let drained = spawn_blocking(move || {
+        let browser = Browser::start();
+        browser.open(&url);
+        browser.sees("#health", "healthy");
+        browser.change("1", "drain");
+        browser.sees("#result.failed", "Do not stop node 1");
+    });
+    drained.await.unwrap();
+}
+
 /// Makes each kind of change of the membership.
 fn change_members(browser: &Browser) {
     browser.click("button[data-action='add']");
@@ -297,7 +311,7 @@ fn change_members(browser: &Browser) {
     browser.sees("#result", "Node 4 leads.");
     browser.sees("#members", "leader4:1");
     browser.change("4", "drain");
-    browser.sees("#result", "Node 4 can be stopped.");
+    browser.sees("#result", "Node 4 can be stopped: ");
     browser.change("4", "prioritize");
     browser.answer(&[("priority", "90")]);
     browser.sees("#result", "Node 4 has priority 90.");

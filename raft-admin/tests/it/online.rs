@@ -16,13 +16,18 @@ use std::time::Duration;
 
 use crate::settings::unhurried;
 use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
 use bytes::Bytes;
-use raft_admin::server::{Access, Tokens, router};
+use raft_admin::http::HttpClient;
+use raft_admin::server::{Access, AdminOptions, Tokens, router};
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, ReadMode};
+use raft_core::recover::{force_membership, plan};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use raft_core::store::Stores;
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -60,12 +65,16 @@ struct Group {
 }
 
 impl Group {
-    async fn of_three(access: &Access) -> Self {
-        let mut group = Self {
+    fn empty() -> Self {
+        Self {
             network: Network::new(),
             nodes: Vec::new(),
             addresses: Vec::new(),
-        };
+        }
+    }
+
+    async fn of_three(access: &Access) -> Self {
+        let mut group = Self::empty();
         let founders = Membership::of_voters([(1, "a:1"), (2, "b:1"), (3, "c:1")]).unwrap();
         for id in 1..=3 {
             group.start(id, Some(founders.clone()), access).await;
@@ -82,8 +91,23 @@ impl Group {
     }
 
     async fn start(&mut self, id: u64, founders: Option<Membership>, access: &Access) {
+        self.start_on(
+            id,
+            MemoryStores::new().open(),
+            founders,
+            access.clone().into(),
+        )
+        .await;
+    }
+
+    async fn start_on(
+        &mut self,
+        id: u64,
+        stores: Stores,
+        founders: Option<Membership>,
+        options: AdminOptions,
+    ) {
         let (state, transport) = (Last::default(), self.network.transport(id));
-        let stores = MemoryStores::new().open();
         let mut builder = Node::builder(id, stores, transport, state.clone()).config(unhurried());
         if let Some(founders) = founders {
             builder = builder.initial_membership(founders);
@@ -91,7 +115,7 @@ impl Group {
         let node = builder.start().await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let api = Router::new().nest("/raft", router(node.clone(), access.clone()));
+        let api = Router::new().nest("/raft", router(node.clone(), options));
         let api = api.into_make_service_with_connect_info::<SocketAddr>();
         tokio::spawn(async move { axum::serve(listener, api).await });
         self.addresses.push(format!("http://{address}/raft"));
@@ -113,6 +137,38 @@ impl Group {
     async fn done(&self, arguments: &[&str], words: &str) -> String {
         let output = self.raftctl(arguments).await;
         says(&output, 0, words)
+    }
+
+    /// Runs `raftctl` until it says this.
+    async fn until(&self, arguments: &[&str], words: &str) {
+        let began = Instant::now();
+        loop {
+            let said = self.raftctl(arguments).await.stdout;
+            let said = String::from_utf8_lossy(&said);
+            if said.contains(words) {
+                return;
+            }
+            assert!(began.elapsed() < Duration::from_secs(60), "{said}");
+        }
+    }
+
+    /// Asks a node for a path of its API until the body has these words. Returns the status.
+    async fn serves(&self, at: usize, path: &str, words: &str) -> u16 {
+        let (client, began) = (HttpClient::new(), Instant::now());
+        loop {
+            let request = Request::get(format!("{}{path}", self.addresses[at]));
+            let answer = client
+                .send(request.body(Body::empty()).unwrap())
+                .await
+                .unwrap();
+            let status = answer.status().as_u16();
+            let body = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
+            let body = String::from_utf8_lossy(&body);
+            if body.contains(words) {
+                return status;
+            }
+            assert!(began.elapsed() < Duration::from_secs(60), "{body}");
+        }
     }
 
     async fn propose(&self, command: &'static str) {
@@ -153,7 +209,7 @@ async fn a_group_is_looked_after() {
     group.done(&["promote", "1"], "node 1 votes").await;
     group.done(&["remove", "3"], "node 3 is removed").await;
     let refused = group.raftctl(&["remove", "3"]).await;
-    says(&refused, 1, "node 3 is no member");
+    says(&refused, 1, "member: add it first");
     let late = ["remove", "4", "--unchanged-since", "1.1"];
     says(&group.raftctl(&late).await, 1, "look at it again");
     let leader = group.nodes[3].0.watch().borrow().leader;
@@ -272,11 +328,7 @@ async fn events_are_printed_as_they_happen() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_is_founded_by_command() {
-    let mut group = Group {
-        network: Network::new(),
-        nodes: Vec::new(),
-        addresses: Vec::new(),
-    };
+    let mut group = Group::empty();
     let alone = Membership::of_voters([(1, "a:1")]).unwrap();
     group.start(1, Some(alone), &Access::Loopback).await;
     says(&group.raftctl(&["status"]).await, 1, "UNAVAILABLE");
@@ -336,6 +388,9 @@ async fn a_change_that_takes_too_long_is_not_said_to_be_undone() {
     // Nobody runs node 9, so it never catches up.
     let late = ["add", "9", "i:1", "--within", "5s"];
     says(&group.raftctl(&late).await, 1, "may still be carried out");
+    group
+        .until(&["status"], "a membership change is in progress")
+        .await;
     group.done(&["abort"], "the change is aborted").await;
 }
 
@@ -353,4 +408,125 @@ async fn no_command_waits_for_a_frozen_node_for_ever() {
     says(&backup, 0, "wrote");
     says(&change, 1, "has not responded to health checks");
     says(&change, 1, "may still be carried out");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_the_quorum_needs_is_not_safe_to_stop_or_to_remove() {
+    let group = Group::of_three(&Access::Loopback).await;
+    group.done(&["transfer", "1"], "node 1 leads").await;
+    group
+        .done(
+            &["can-stop", "2", "--within", "60s"],
+            "node 2 can be stopped",
+        )
+        .await;
+    group.serves(0, "/can-stop?node=2", "\"safe\":true").await;
+
+    group.nodes[2].0.shutdown().await.unwrap();
+    group.until(&["status"], "node 3 (c:1) was not heard").await;
+    let needed = "do not stop node 2: the group would lose its quorum (node 3 was not heard";
+    says(&group.raftctl(&["can-stop", "2"]).await, 1, needed);
+    group
+        .serves(0, "/can-stop", "\"node\":1,\"safe\":false")
+        .await;
+    group.done(&["can-stop", "3"], "can be stopped").await;
+    group
+        .done(&["drain", "2"], &format!("warning: {needed}"))
+        .await;
+    for command in ["remove", "demote"] {
+        let rejected = group.raftctl(&[command, "1"]).await;
+        says(
+            &rejected,
+            1,
+            "without node 1, the remaining voters do not form a quorum",
+        );
+    }
+    assert_eq!(group.nodes[0].0.watch().borrow().leader, Some(1.into()));
+    group
+        .done(
+            &["remove", "3"],
+            "warning: without node 3, the group cannot lose",
+        )
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn disks_can_be_replaced_in_turn_as_soon_as_each_node_is_ready() {
+    let mut group = Group::of_three(&Access::Loopback).await;
+    group.propose("kept").await;
+    for at in 0..3 {
+        assert_eq!(group.serves(at, "/readyz", "ready").await, 200);
+    }
+    for (at, id) in (1..=3).enumerate() {
+        group.nodes[at].0.shutdown().await.unwrap();
+        group.start(id, None, &Access::Loopback).await;
+        assert_eq!(group.serves(at + 3, "/readyz", "ready").await, 200);
+        let (node, state) = &group.nodes[at + 3];
+        assert_eq!(*state.0.lock().unwrap(), "kept");
+        let raft = node.status().await.unwrap().raft;
+        assert_eq!(raft.membership.incarnation(raft.id), Some(raft.incarnation));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_has_just_lost_its_followers_is_not_ready() {
+    let group = Group::of_three(&Access::Loopback).await;
+    group.done(&["transfer", "1"], "node 1 leads").await;
+    group.serves(0, "/readyz", "ready").await;
+    for (node, _) in &group.nodes[1..] {
+        node.shutdown().await.unwrap();
+    }
+    assert_eq!(group.serves(0, "/readyz", "").await, 503);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_that_a_recovery_has_given_up_are_not_ready_and_give_no_backup() {
+    let (mut group, disk) = (Group::empty(), MemoryStores::new());
+    let founders = Membership::of_voters([(1, "a:1"), (2, "b:1"), (3, "c:1")]).unwrap();
+    for id in 1..=2 {
+        group
+            .start(id, Some(founders.clone()), &Access::Loopback)
+            .await;
+    }
+    group
+        .start_on(3, disk.open(), Some(founders), Access::Loopback.into())
+        .await;
+    group.until(&["status"], "healthy").await;
+    group.serves(2, "/readyz", "ready").await;
+    group.done(&["transfer", "1"], "node 1 leads").await;
+    group.nodes.remove(2).0.shutdown().await.unwrap();
+    group.addresses.remove(2);
+    group.propose("given up").await;
+
+    let mut stores = disk.open();
+    let plan = plan(&stores, None).unwrap();
+    force_membership(&mut stores, &plan).unwrap();
+    group.network = Network::new();
+    let options = AdminOptions::new(Access::Loopback).others(group.addresses.clone());
+    group.start_on(3, stores, None, options).await;
+    assert_eq!(group.serves(2, "/readyz", "ready").await, 200);
+    group.nodes[2].0.propose("recovered").await.unwrap();
+    assert_eq!(group.serves(0, "/readyz", "given up").await, 503);
+
+    let place = tempfile::tempdir().unwrap();
+    let file = place.path().join("backup");
+    group
+        .done(&["backup", file.to_str().unwrap()], "wrote")
+        .await;
+    assert!(std::fs::read(file).unwrap().ends_with(b"recovered"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wrong_url_is_not_blamed_on_the_group() {
+    let group = Group::of_three(&Access::Loopback).await;
+    let url = &group.addresses[0];
+    for (wrong, words) in [
+        (url.replace("/raft", ""), "404"),
+        (format!("{url}/page"), "404"),
+        (url.replace("http:", "https:"), "CA certificate"),
+    ] {
+        let output = group.raftctl(&["status", "--nodes", &wrong]).await;
+        let said = says(&output, 1, words);
+        assert!(!said.contains("UNAVAILABLE"), "{said}");
+    }
 }

@@ -7,15 +7,23 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use super::client::Session;
+use super::status::stop_verdict;
 use crate::api::{ChangeRequest, Changed, TransferRequest, Transferred};
 use crate::cli::failure::Failure;
-use crate::cli::terminal::progress;
+use crate::cli::terminal::{complain, progress};
+use crate::health::Verdict;
 
 pub(super) async fn change(
     session: &Session<'_>,
     change: &ChangeRequest,
     done: &str,
 ) -> Result<(), Failure> {
+    if let ([id], []) = (
+        &[&change.remove[..], &change.demote].concat()[..],
+        &change.add[..],
+    ) {
+        check_removal(session, *id).await?;
+    }
     let changed = tokio::select! {
         changed = session.command("/members", change) => changed,
         () = show_progress(session, change) => return Ok(()), // It has no end.
@@ -23,6 +31,34 @@ pub(super) async fn change(
     let changed = changed?;
     let Changed { index, term } = changed;
     session.tell(&changed, &format_args!("{done} (entry {index}.{term})"))
+}
+
+/// Fails if the group would stop committing without this voter, and warns if it would tolerate no failure.
+async fn check_removal(session: &Session<'_>, id: u64) -> Result<(), Failure> {
+    // Without a verdict, the request itself finds out what is wrong.
+    let Ok((cluster, _)) = session.cluster().await else {
+        return Ok(());
+    };
+    let Some(verdict) = Verdict::of(&cluster.nodes) else {
+        return Ok(());
+    };
+    let voters = verdict.leader.voter_sets.concat();
+    if !voters.contains(&id) || voters.len() == 1 {
+        return Ok(());
+    }
+    let faults = verdict.other_faults(id);
+    if verdict.commits(&[]) && !verdict.commits(&[id]) {
+        return Err(Failure::new(format!(
+            "nothing was done: without node {id}, the remaining voters do not form a quorum{faults}. Fix or remove \
+             those first"
+        )));
+    }
+    if verdict.tolerance(&[id]).unwrap_or(0) == 0 {
+        complain(format_args!(
+            "warning: without node {id}, the group cannot lose another node{faults}"
+        ));
+    }
+    Ok(())
 }
 
 /// Shows at a terminal how much of the log the new members have, until it is dropped.
@@ -67,7 +103,14 @@ pub(super) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
     }
     text += &format!("node {id} leads only if no other node can. To undo this: priority {id} ");
     text += &member.priority.to_string();
-    session.tell(&changed, &text)
+    session.tell(&changed, &text)?;
+    let verdict = stop_verdict(session, id, SETTLES_WITHIN).await?;
+    match verdict.safe {
+        true if session.is_for_program() => {}
+        true => session.tell(&verdict, &verdict)?,
+        false => complain(format_args!("warning: {verdict}")),
+    }
+    Ok(())
 }
 
 pub(super) async fn found(session: &Session<'_>) -> Result<(), Failure> {
@@ -86,4 +129,6 @@ pub(super) async fn transfer(session: &Session<'_>, to: Option<u64>) -> Result<(
     session.tell(&done, &format_args!("node {} leads", done.leader))
 }
 
+/// A new leader first has to hear its followers.
+const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 const LOOK_EVERY: Duration = Duration::from_secs(1);

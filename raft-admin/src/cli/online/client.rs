@@ -12,14 +12,14 @@ use axum::http::request::Builder;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use raft_core::node::BackupDescription;
 use raft_core::units::HumanDuration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::api::Problem;
+use crate::api::{NodeReport, Problem};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::terminal::say;
 use crate::health::ClusterReport;
@@ -135,6 +135,8 @@ enum Answer<T> {
     Done(T),
     /// The request failed here, but another node may carry it out.
     Elsewhere(Failure),
+    /// As `Elsewhere`, and nothing responds at this URL.
+    Down(Failure),
     /// No node will carry out the request.
     Refused(Failure),
 }
@@ -143,7 +145,7 @@ impl<T> Answer<T> {
     fn into_result(self) -> Result<T, Failure> {
         match self {
             Self::Done(value) => Ok(value),
-            Self::Elsewhere(failure) | Self::Refused(failure) => Err(failure),
+            Self::Elsewhere(failure) | Self::Down(failure) | Self::Refused(failure) => Err(failure),
         }
     }
 
@@ -152,6 +154,7 @@ impl<T> Answer<T> {
         match self {
             Self::Done(value) => next(value).await,
             Self::Elsewhere(failure) => Answer::Elsewhere(failure),
+            Self::Down(failure) => Answer::Down(failure),
             Self::Refused(failure) => Answer::Refused(failure),
         }
     }
@@ -233,7 +236,8 @@ impl ClientProof {
 impl Session<'_> {
     /// The group as all these nodes see it, and the nodes that have not answered.
     ///
-    /// Fails if the nodes refuse to tell, for instance for a wrong token. That says nothing about the group.
+    /// Fails if there is no report although something responds: the URL, the token or a certificate is wrong. That
+    /// says nothing about the group.
     pub(super) async fn cluster(&self) -> Result<(ClusterReport, Vec<(&str, Failure)>), Failure> {
         let nodes = self.options.nodes.iter();
         let asked = nodes.map(async |node| {
@@ -246,8 +250,10 @@ impl Session<'_> {
         for (node, answer) in answers {
             match answer {
                 Answer::Done(report) => views.extend(report.nodes),
-                Answer::Refused(failure) if !is_known => return Err(failure),
-                Answer::Elsewhere(failure) | Answer::Refused(failure) => {
+                Answer::Elsewhere(failure) | Answer::Refused(failure) if !is_known => {
+                    return Err(failure);
+                }
+                Answer::Elsewhere(failure) | Answer::Down(failure) | Answer::Refused(failure) => {
                     failures.push((node, failure));
                 }
             }
@@ -274,6 +280,11 @@ impl Session<'_> {
         let json = serde_json::to_value(result).or_fail(|| "cannot encode the result".into())?;
         say(format_args!("{json:#}"));
         Ok(())
+    }
+
+    /// The timeout, if the command line has one.
+    pub(super) fn within(&self) -> Option<Duration> {
+        self.options.within.map(|HumanDuration(within)| within)
     }
 
     /// The URLs of the nodes that were given.
@@ -408,8 +419,39 @@ impl Session<'_> {
         let answer = timeout(LOOK_WITHIN, exchange).await;
         answer.unwrap_or_else(|_| {
             let text = format!("{node} has not answered within {LOOK_WITHIN:?}");
-            Answer::Elsewhere(Failure::new(text))
+            Answer::Down(Failure::new(text))
         })
+    }
+
+    /// The given nodes without those that a recovery has given up. Those may still elect a leader among themselves,
+    /// and serve a state that is no longer the group's.
+    ///
+    /// Fails if only such nodes were given.
+    async fn nodes_of_newest_epoch(&self) -> Result<Vec<&str>, Failure> {
+        let own = self.options.nodes.iter().map(async |node| {
+            let report = self.look::<NodeReport>(node, "/status").await;
+            (node.as_str(), report.ok().map(|it| it.recovery_epoch))
+        });
+        let (cluster, own) = join(self.cluster(), join_all(own)).await;
+        let cluster = cluster.ok();
+        let newest = cluster.as_ref().and_then(|(cluster, _)| cluster.newest());
+        let epochs = own.iter().filter_map(|(_, epoch)| *epoch);
+        let epoch = epochs
+            .chain(newest.map(|it| it.recovery_epoch))
+            .max()
+            .unwrap_or(0);
+        let all_are_older = own
+            .iter()
+            .all(|(_, own)| own.is_some_and(|own| own < epoch));
+        if let Some(newest) = newest.filter(|_| all_are_older) {
+            return Err(Failure::new(format!(
+                "nothing was done: a recovery of the group has given these nodes up. Name node {}, which is of \
+                 recovery epoch {epoch}, in --nodes",
+                newest.id
+            )));
+        }
+        let current = own.into_iter().filter(|(_, own)| own.unwrap_or(0) == epoch);
+        Ok(current.map(|(node, _)| node).collect())
     }
 
     async fn at_the_leader<T>(
@@ -417,17 +459,14 @@ impl Session<'_> {
         mut act: impl AsyncFnMut(&str) -> Answer<T>,
     ) -> Result<T, Failure> {
         let began = Instant::now();
-        let within = self
-            .options
-            .within
-            .map_or(LEADER_WITHIN, |HumanDuration(within)| within);
+        let within = self.within().unwrap_or(LEADER_WITHIN);
         loop {
             let mut last = None;
-            for node in &self.options.nodes {
+            for node in self.nodes_of_newest_epoch().await? {
                 match act(node).await {
                     Answer::Done(value) => return Ok(value),
                     Answer::Refused(failure) => return Err(failure),
-                    Answer::Elsewhere(failure) => last = Some(failure),
+                    Answer::Elsewhere(failure) | Answer::Down(failure) => last = Some(failure),
                 }
             }
             if began.elapsed() >= within {
@@ -457,6 +496,7 @@ impl Session<'_> {
         let lost = match while_alive(&self.http, node, Box::pin(self.http.send(request))).await {
             Ok(Ok(answer)) if answer.status() == StatusCode::OK => return Answer::Done(answer),
             Ok(Ok(answer)) => return refusal(node, answer, only_reads).await,
+            Ok(Err(error)) if error.is_unreachable() => return Answer::Down(Failure::of(&error)),
             Ok(Err(error)) if error.is_unsent => return Answer::Elsewhere(Failure::of(&error)),
             Ok(Err(error)) => Failure::of(&error),
             Err(frozen) => Failure::of(&frozen),

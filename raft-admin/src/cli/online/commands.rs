@@ -47,7 +47,7 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: ChangeClient,
     },
-    /// Remove a member.
+    /// Remove a member. Fails if the remaining voters would not form a quorum.
     Remove {
         /// The member to remove.
         id: u64,
@@ -105,7 +105,7 @@ pub enum OnlineCommand {
         client: ChangeClient,
     },
     /// Prepare a node for maintenance: transfer the leadership away from it, and give it the lowest
-    /// priority. It still votes.
+    /// priority. It still votes. Warns if the node is not safe to stop; scripts should use `can-stop`.
     Drain {
         /// The node.
         id: u64,
@@ -187,6 +187,28 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
+}
+
+/// Tell whether a node can be stopped without an outage. Fails if it cannot, or if that is not known.
+///
+/// With --within, wait that long for it to become safe. The answer holds for one node at a time.
+#[derive(Clone, Debug, Args)]
+pub struct CanStop {
+    /// The node.
+    id: u64,
+    /// The nodes to ask.
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+impl CanStop {
+    /// Carries out the command.
+    ///
+    /// # Errors
+    /// [`Failure`] if the node is not known to be safe to stop, with the reason.
+    pub fn run(&self) -> Result<(), Failure> {
+        block_on(async || status::can_stop(&self.client.open()?, self.id).await)?
+    }
 }
 
 impl OnlineCommand {

@@ -9,5 +9,5 @@ mod settings;
 mod status;
 
 pub use client::{AdminClient, ClientProof};
-pub use commands::OnlineCommand;
+pub use commands::{CanStop, OnlineCommand};
 pub use settings::NewSetting;

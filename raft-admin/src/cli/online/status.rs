@@ -1,10 +1,14 @@
-//! Prints the health of a group, its nodes and its members.
+//! Prints the health of a group, its nodes and its members, and whether a node is safe to stop.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
 
 use super::client::Session;
 use crate::api::NodeReport;
 use crate::cli::failure::Failure;
 use crate::cli::terminal::Table;
-use crate::health::ClusterReport;
+use crate::health::{ClusterReport, StopVerdict};
 
 pub(super) async fn show(session: &Session<'_>) -> Result<(), Failure> {
     let (cluster, failures) = session.cluster().await?;
@@ -17,6 +21,33 @@ pub(super) async fn show(session: &Session<'_>) -> Result<(), Failure> {
     match cluster.health.is_available() {
         true => Ok(()),
         false => Err(Failure::new("the group cannot commit")),
+    }
+}
+
+pub(super) async fn can_stop(session: &Session<'_>, id: u64) -> Result<(), Failure> {
+    let verdict = stop_verdict(session, id, session.within().unwrap_or_default()).await?;
+    if verdict.safe || session.is_for_program() {
+        session.tell(&verdict, &verdict)?;
+    }
+    match verdict.safe {
+        true => Ok(()),
+        false => Err(Failure::new(verdict.to_string())),
+    }
+}
+
+/// Asks until the node is safe to stop, or the time is over.
+pub(super) async fn stop_verdict(
+    session: &Session<'_>,
+    id: u64,
+    within: Duration,
+) -> Result<StopVerdict, Failure> {
+    let began = Instant::now();
+    loop {
+        let verdict = session.cluster().await?.0.can_stop(id);
+        if verdict.safe || began.elapsed() >= within {
+            return Ok(verdict);
+        }
+        sleep(Duration::from_millis(200)).await;
     }
 }
 

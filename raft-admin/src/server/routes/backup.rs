@@ -20,11 +20,11 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
-use super::reports::ANSWER_WITHIN;
 use crate::api::backup_file::{first_line, read_description};
 use crate::api::{NodeReport, Problem, SettingsReport};
 use crate::server::directory::Location;
 use crate::server::state::Api;
+use crate::server::survey::ANSWER_WITHIN;
 
 pub(super) async fn snapshot(State(node): State<Node>) -> Result<Json<Value>, Problem> {
     let meta = node.snapshot().await?;

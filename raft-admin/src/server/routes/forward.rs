@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use raft_core::id::NodeId;
@@ -35,19 +35,10 @@ pub(super) async fn to_leader(State(api): State<Api>, request: Request, next: Ne
 
 /// Passes the request on if its query names another node: `?node=3`.
 pub(super) async fn to_named(State(api): State<Api>, request: Request, next: Next) -> Response {
-    let query = request.uri().query().unwrap_or_default();
-    let named = query
-        .split('&')
-        .find_map(|pair| pair.strip_prefix("node="))
-        .map(|node| node.parse().map(NodeId::new));
-    let named = match named {
-        None => return next.run(request).await,
-        Some(Ok(named)) if named == api.node.id() => return next.run(request).await,
-        Some(Ok(named)) => named,
-        Some(Err(_)) => {
-            let text = "write the id of a node: ?node=3";
-            return Problem::new(StatusCode::BAD_REQUEST, "refused", &text).into_response();
-        }
+    let named = match named_node(request.uri()) {
+        Ok(Some(named)) if named != api.node.id() => named,
+        Ok(_) => return next.run(request).await,
+        Err(problem) => return problem.into_response(),
     };
     match Hops::of(&request).url(&api, named, request.uri().path()) {
         Some(url) => pass_on(&api, request, None, &url).await,
@@ -56,6 +47,20 @@ pub(super) async fn to_named(State(api): State<Api>, request: Request, next: Nex
             Problem::new(StatusCode::NOT_FOUND, "refused", &text).into_response()
         }
     }
+}
+
+/// The node that the query names. `None` if it names none.
+pub(super) fn named_node(uri: &Uri) -> Result<Option<NodeId>, Problem> {
+    let mut pairs = uri.query().unwrap_or_default().split('&');
+    let named = pairs.find_map(|pair| pair.strip_prefix("node="));
+    let named = named.map(|node| node.parse().map(NodeId::new)).transpose();
+    named.map_err(|_| {
+        Problem::new(
+            StatusCode::BAD_REQUEST,
+            "refused",
+            &"write the id of a node: ?node=3",
+        )
+    })
 }
 
 async fn pass_on(api: &Api, mut request: Request, leader: Option<NodeId>, url: &str) -> Response {

@@ -21,6 +21,7 @@ pub(super) fn all(api: Api, access: &Access) -> Router {
     let read = Router::new()
         .route("/status", get(reports::status))
         .route("/cluster", get(reports::cluster))
+        .route("/can-stop", get(reports::can_stop))
         .route("/node", get(reports::own))
         .route("/events", get(reports::events))
         .route("/metrics", get(prometheus::metrics));

@@ -1,8 +1,15 @@
 //! Reports to load balancers and orchestrators whether a node runs, and whether it is ready.
 
+use std::time::Duration;
+
 use axum::extract::State;
 use axum::http::StatusCode;
-use raft_core::node::Node;
+use raft_core::node::{Node, ReadMode};
+use tokio::time::timeout;
+
+use crate::api::NodeReport;
+use crate::health::readiness;
+use crate::server::state::{Api, Shared};
 
 type Answer = (StatusCode, String);
 
@@ -13,33 +20,36 @@ pub(super) async fn is_running(State(node): State<Node>) -> Answer {
     }
 }
 
-/// A node is ready if it knows a leader, belongs to the group, and has applied almost all entries that are committed,
-/// also of those that it does not have yet.
-pub(super) async fn is_ready(State(node): State<Node>) -> Answer {
-    let raft = match node.status().await {
-        Ok(status) => status.raft,
-        Err(reason) => return unavailable(format!("the node has stopped: {reason}")),
+/// A node is ready if it serves a linearizable read now, and its vote counts if it is a voter.
+pub(super) async fn is_ready(State(api): State<Api>) -> Answer {
+    let checked = async {
+        check(&api).await?;
+        let read = timeout(READ_WITHIN, api.node.read_barrier(ReadMode::Linearizable)).await;
+        read.map_err(|_| format!("a linearizable read takes more than {READ_WITHIN:?}"))?
+            .map_err(|error| format!("a linearizable read fails: {error}"))?;
+        // The read has brought the membership up to date.
+        check(&api).await
     };
-    if raft.leadership.leader.is_none() {
-        return unavailable("no leader is known");
-    }
-    if !raft.membership.contains(raft.id) {
-        return unavailable("this node is not a member of the group");
-    }
-    if let Some(former) = raft.rebuilding {
-        return unavailable(format!("its data is being repaired: {}", former.reason));
-    }
-    let behind = raft.heard_commit.get().saturating_sub(raft.applied.get());
-    match behind > BEHIND_MAX {
-        true => unavailable(format!("{behind} committed entries are not applied yet")),
-        false => (StatusCode::OK, "ready".into()),
+    match checked.await {
+        Ok(()) => (StatusCode::OK, "ready".into()),
+        Err(reason) => unavailable(reason),
     }
 }
 
-fn unavailable(why: impl Into<String>) -> Answer {
-    (StatusCode::SERVICE_UNAVAILABLE, why.into())
+async fn check(api: &Shared) -> Result<(), String> {
+    let status = api.node.status().await;
+    let status = status.map_err(|reason| format!("the node has stopped: {reason}"))?;
+    let raft = &status.raft;
+    let has_vote = raft.membership.incarnation(raft.id) == Some(raft.incarnation);
+    readiness(
+        &NodeReport::of(&status),
+        has_vote,
+        api.directory.newest_epoch(),
+    )
 }
 
-/// The number of committed entries that a ready node may still have to apply. A node under load is always a
-/// little behind.
-const BEHIND_MAX: u64 = 100_000;
+fn unavailable(why: String) -> Answer {
+    (StatusCode::SERVICE_UNAVAILABLE, why)
+}
+
+const READ_WITHIN: Duration = Duration::from_secs(3);

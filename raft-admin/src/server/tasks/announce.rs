@@ -24,6 +24,9 @@ pub(crate) struct Announcement {
     cluster: String,
     group: u64,
     known: BTreeMap<u64, Entry>,
+    /// The sender's recovery epoch. Absent if its group was never recovered, or if the sender is too old to tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recovery_epoch: Option<u64>,
 }
 
 /// The pause between two rounds while the URL of a member is unknown or this node is new, and after news, which others
@@ -46,7 +49,14 @@ impl Announcement {
             cluster: identity.cluster.to_string(),
             group: identity.group.get(),
             known,
+            recovery_epoch: Some(identity.epoch.get()).filter(|epoch| *epoch > 0),
         }
+    }
+
+    fn record(self, api: &Shared) {
+        api.directory
+            .learn_epoch(self.from, self.recovery_epoch.unwrap_or(0));
+        api.directory.learn(self.known);
     }
 }
 
@@ -63,7 +73,7 @@ pub(crate) async fn answer(
         );
         return Err(Problem::new(StatusCode::CONFLICT, "refused", &text));
     }
-    api.directory.learn(news.known);
+    news.record(&api);
     Ok(Json(Announcement::of(&api).await))
 }
 
@@ -128,8 +138,9 @@ async fn tell(
     let request = (Method::POST, "/nodes");
     let answer = api.ask::<Announcement>(&node, request, own, ANSWER_WITHIN);
     let answer = answer.await?;
-    api.directory.learn(answer.known);
-    Ok((answer.from != own.from).then_some(node))
+    let is_other = answer.from != own.from;
+    answer.record(api);
+    Ok(is_other.then_some(node))
 }
 
 /// Tells all nodes behind a configured URL. Fails if none of them answers.

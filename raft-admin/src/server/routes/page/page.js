@@ -66,7 +66,7 @@ function show(cluster) {
   $("health").textContent = health.summary;
   $("health").className = health.state;
   $("troubles").replaceChildren(...health.troubles.map((trouble) => make("li", { textContent: trouble })));
-  const leader = reports.filter((report) => report.role === "leader").sort((a, b) => b.term - a.term)[0];
+  const leader = reports.filter((report) => report.role === "leader").sort((a, b) => b.recovery_epoch - a.recovery_epoch || b.term - a.term)[0];
   if (leader) learn(leader.membership_at);
   remember(reports);
   showProgress(leader ?? reports[0]);
@@ -378,7 +378,9 @@ const changes = {
   async drain(id) {
     const isDone = await change({ set_priority: [[id, 0]] }, `Node ${id} leads only if no other node can.`);
     const leads = view.nodes.some(({ report }) => report?.id === id && report.role === "leader");
-    if (isDone && leads) await request("transfer", {}, (done) => `Node ${done.leader} leads. Node ${id} can be stopped.`);
+    if (!isDone || (leads && !(await request("transfer", {}, (done) => `Node ${done.leader} leads.`)))) return;
+    const { safe, text } = await stopVerdict(id);
+    tell(`Node ${id} is drained. ${text}`, !safe);
   },
   async prioritize(id) {
     const asked = await ask(`The priority of node ${id}`, [{ ...number("priority", "From 0, the lowest, to 255", 100), min: 0, max: 255 }]);
@@ -410,6 +412,21 @@ const changes = {
     if (await ask(`Remove node ${id} from the group?`, [], "Remove")) await change({ remove: [id] }, `Node ${id} is removed.`);
   },
 };
+
+/**
+ * Whether a node is safe to stop. Asks for some time, because a new leader first has to hear its followers.
+ * @param {number} id
+ * @returns {Promise<{safe: boolean, text: string}>}
+ */
+async function stopVerdict(id) {
+  const end = performance.now() + TIMEOUT;
+  for (;;) {
+    const { safe, reason } = await call(`can-stop?node=${id}`).catch((failure) => ({ safe: false, reason: failure.message }));
+    if (safe) return { safe, text: `Node ${id} can be stopped: ${reason}.` };
+    if (performance.now() > end) return { safe, text: `Do not stop node ${id}: ${reason}.` };
+    await new Promise((resolve) => setTimeout(resolve, 200));
+  }
+}
 
 /** Numbers, `true` and `false`. Everything else is text, as in the configuration file. */
 function parsed(text) {

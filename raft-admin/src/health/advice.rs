@@ -1,9 +1,10 @@
-//! Judges a group by the reports of its nodes.
+//! The verdict for operators: one line, and each problem with its remedy.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::verdict::{Fault, Verdict, can_lose};
 use crate::api::{MemberReport, NodeReport, NodeView, now};
 
 /// The health of a group.
@@ -31,11 +32,6 @@ pub enum HealthState {
     Unavailable,
 }
 
-/// A voter that has not been heard for this many milliseconds counts as failed.
-pub(crate) const SILENT_MILLIS: u64 = 3_000;
-/// A voter that lacks more entries than this cannot take the place of another one that fails. Under load, the others
-/// lack a few, too. The alert `RaftMemberLags` has the same limit.
-const LAG_MAX: u64 = 100_000;
 /// A disk is reported if it has completed no write for this many milliseconds.
 const SLOW_DISK_MILLIS: u64 = 500;
 
@@ -51,80 +47,67 @@ const SLOW_MACHINE_MILLIS: u64 = 3_000;
 /// A leader does not know whose disk is full. [`Health::of`] has the reports of all nodes, and counts those as failed,
 /// too.
 pub fn tolerance(leader: &NodeReport) -> u64 {
-    spare_voters(leader, |voter| trouble_of(voter, leader.last).is_none()).unwrap_or(0)
+    Verdict::new(leader, &[]).tolerance(&[]).unwrap_or(0)
 }
 
-/// How many more voters work than a majority needs. `None` if they are no majority.
-fn spare_voters(leader: &NodeReport, works: impl Fn(&MemberReport) -> bool) -> Option<u64> {
-    let each = leader.voter_sets.iter().map(|voters| {
-        let members = leader.members.iter();
-        let working = members.filter(|member| voters.contains(&member.id) && works(member));
-        working.count().checked_sub(voters.len() / 2 + 1)
-    });
-    each.min().flatten().map(|spare| spare as u64)
-}
-
-/// Why a voter does not help its group at present, and the remedy. `None` if it does. `last` is the last entry of the
-/// leader.
-fn trouble_of(voter: &MemberReport, last: u64) -> Option<String> {
-    let (id, address) = (voter.id, &voter.address);
-    let progress = voter.progress.as_ref()?;
-    if progress.last_contact >= SILENT_MILLIS {
-        let seconds = progress.last_contact / 1000;
-        return Some(format!(
-            "node {id} ({address}) was not heard for {seconds} s: start it, or replace it (raftctl replace {id} NEW \
-             ADDRESS)"
-        ));
+/// The fault of a member with its remedy. `None` if it has none, or if the node's own report shows it.
+fn trouble_of(
+    member: &MemberReport,
+    view: Option<&NodeView>,
+    verdict: &Verdict<'_>,
+) -> Option<String> {
+    let (id, address, fault) = (member.id, &member.address, verdict.fault(member.id)?);
+    let report = view.and_then(|view| view.report.as_ref());
+    if report.is_some_and(|report| report.recovery_epoch < verdict.leader.recovery_epoch) {
+        return None;
     }
-    if progress.state == "probe" {
-        return Some(format!(
-            "node {id} ({address}) has acknowledged nothing since it was last reached: it is starting, or has just failed"
-        ));
-    }
-    if !progress.vote_counts {
-        let text = "has no vote yet: it gets one when it has caught up";
-        return Some(format!("node {id} ({address}) {text}"));
-    }
-    let lacks = last.saturating_sub(progress.matched);
-    let is_far_behind = lacks > LAG_MAX || progress.state == "snapshot";
-    is_far_behind.then(|| {
-        format!(
-            "node {id} ({address}) is {lacks} entries behind: wait until it has caught up before you stop another node"
-        )
-    })
+    let may_change = verdict.leader.changing_to.is_none() && verdict.commits(&[]);
+    let remedy = match fault {
+        Fault::Silent(_) if report.is_some() => {
+            "it is running, so check its connection to the leader"
+        }
+        Fault::Silent(_) if !may_change => "start it",
+        Fault::Silent(_) if member.voter => {
+            &format!("start it, or replace it (raftctl replace {id} NEW ADDRESS)")
+        }
+        Fault::Silent(_) => &format!("start it, or remove it (raftctl remove {id})"),
+        // The group needs a learner only as a spare.
+        _ if !member.voter => return None,
+        Fault::GivenUp | Fault::DiskFull | Fault::DiskStalled | Fault::Repairing => return None,
+        Fault::OldDisk => {
+            return Some(format!(
+                "node {id} {fault}: stop it, move its directory aside, and start it"
+            ));
+        }
+        Fault::Probing => "it is starting, or has just failed",
+        Fault::NoVote => "it gets one when it has caught up",
+        Fault::NewDisk => "its disk is new",
+        Fault::Behind(_) => "wait until it has caught up before you stop another node",
+        Fault::ApiSilent => {
+            let (url, error) = (
+                view?.url.as_ref()?,
+                view?.error.as_deref().unwrap_or("no answer"),
+            );
+            return Some(format!(
+                "the admin API of node {id} does not answer at {url}: the node is starting, or cannot be reached ({error})"
+            ));
+        }
+    };
+    let kind = if member.voter { "node" } else { "learner" };
+    Some(format!("{kind} {id} ({address}) {fault}: {remedy}"))
 }
 
-/// A voter that has started with an empty disk, and that the leader has not heard since.
-fn new_incarnation(voter: &MemberReport, report: &NodeReport) -> Option<String> {
-    let known = voter.progress.as_ref()?.incarnation?;
-    (known != report.incarnation).then(|| {
-        format!(
-            "node {} ({}) has no vote yet: its disk is new",
-            voter.id, voter.address
-        )
-    })
-}
-
-/// A learner that does not answer. The group needs it only as a spare.
-fn silent_learner(member: &MemberReport) -> Option<String> {
-    let silence = member.progress.as_ref()?.last_contact;
-    let (id, seconds) = (member.id, silence / 1000);
-    (!member.voter && silence >= SILENT_MILLIS).then(|| {
-        format!(
-            "learner {id} ({}) was not heard for {seconds} s: start it, or remove it (raftctl remove {id})",
-            member.address
-        )
-    })
-}
-
-/// A voter that its leader hears, and whose admin API does not answer. So it may have ended a moment ago, or have begun
-/// and not be ready.
-fn silent_api(node: &NodeView) -> Option<String> {
-    let (id, url) = (node.id, node.url.as_ref()?);
-    let error = node.error.as_deref().unwrap_or("no answer");
-    node.report.is_none().then(|| {
-        format!("the admin API of node {id} does not answer at {url}: the node is starting, or cannot be reached ({error})")
-    })
+/// A membership change in progress. It blocks every other one.
+fn pending_change(leader: &NodeReport) -> Option<String> {
+    let goal = leader.changing_to.as_ref()?;
+    let is_joint = leader.voter_sets.len() > 1;
+    let remedy = match is_joint {
+        true => "wait for it",
+        false => "wait for it, or abort it (raftctl abort)",
+    };
+    Some(format!(
+        "a membership change is in progress, to {goal}: {remedy}"
+    ))
 }
 
 /// Which voters to start, as far as the nodes that answer know them.
@@ -170,7 +153,7 @@ fn given_up(report: &NodeReport, leader: &NodeReport) -> Option<String> {
         format!(
             "node {id} was given up by a recovery of the group (it is of epoch {epoch}), and what it acknowledges is \
              not in the group: stop it, move its directory aside, and let it follow (raftctl recover DIRECTORY \
-             --follow PLAN)"
+             --follow PLAN --node {id} --store STORE --yes)"
         )
     })
 }
@@ -180,55 +163,32 @@ impl Health {
     pub fn of(nodes: &[NodeView]) -> Self {
         let reports = nodes.iter().filter_map(|node| node.report.as_ref());
         let reports: Vec<&NodeReport> = reports.collect();
-        let newest = reports.iter().max_by_key(|report| report.authority());
-        let Some(leader) = newest.filter(|report| report.role == "leader") else {
+        let Some(verdict) = Verdict::of(nodes) else {
             return Self::without_report_of_leader(&reports);
         };
-        let mut troubles = Vec::new();
-        for member in &leader.members {
-            let node = nodes.iter().find(|node| node.id == member.id);
-            let report = node.and_then(|node| node.report.as_ref());
-            let is_superseded = report.is_some_and(|report| report.superseded_by.is_some());
-            let trouble = match member.voter {
-                true if is_superseded => None, // It reports this itself.
-                true => trouble_of(member, leader.last)
-                    .or_else(|| node.and_then(silent_api))
-                    .or_else(|| report.and_then(|report| new_incarnation(member, report))),
-                false => silent_learner(member),
-            };
-            troubles.extend(trouble);
-        }
+        let leader = verdict.leader;
+        let of_members = leader.members.iter().filter_map(|member| {
+            let view = nodes.iter().find(|node| node.id == member.id);
+            trouble_of(member, view, &verdict)
+        });
+        let mut troubles: Vec<String> = of_members.chain(pending_change(leader)).collect();
         troubles.extend(reports.iter().copied().flat_map(troubles_within));
         let removed = reports.iter().filter_map(|report| removed(report, leader));
         troubles.extend(removed);
         let given_up = reports.iter().filter_map(|report| given_up(report, leader));
         troubles.extend(given_up);
-        // A voter with a full disk answers its leader, but stores no commands.
-        let has_room = |voter: &MemberReport| {
-            !reports
-                .iter()
-                .any(|report| report.id == voter.id && report.disk_is_full)
-        };
-        let is_heard = |voter: &MemberReport| {
-            voter
-                .progress
-                .as_ref()
-                .is_none_or(|it| it.last_contact < SILENT_MILLIS)
-        };
-        let storing = spare_voters(leader, |voter| has_room(voter) && is_heard(voter));
-        let spare = spare_voters(leader, |voter| {
-            has_room(voter) && trouble_of(voter, leader.last).is_none()
-        });
         let state = match troubles.is_empty() {
             true => HealthState::Healthy,
-            false if storing.is_none() => HealthState::Unavailable,
+            false if !verdict.commits(&[]) => HealthState::Unavailable,
             false => HealthState::Degraded,
         };
-        Self::new(state, spare.unwrap_or(0), troubles)
+        Self::new(state, verdict.tolerance(&[]).unwrap_or(0), troubles)
     }
 
     fn without_report_of_leader(reports: &[&NodeReport]) -> Self {
-        let newest = reports.iter().max_by_key(|report| report.term);
+        let newest = reports
+            .iter()
+            .max_by_key(|report| (report.recovery_epoch, report.term));
         if let Some((report, leader)) = newest.and_then(|report| Some((report, report.leader?))) {
             let trouble = format!(
                 "node {} says that node {leader} leads, but node {leader} was not asked or does not answer: without \
@@ -249,11 +209,7 @@ impl Health {
     }
 
     fn new(state: HealthState, tolerance: u64, troubles: Vec<String>) -> Self {
-        let can_lose = match tolerance {
-            0 => "cannot lose another node".to_owned(),
-            1 => "can lose 1 more node".to_owned(),
-            more => format!("can lose {more} more nodes"),
-        };
+        let can_lose = can_lose(tolerance);
         let summary = match state {
             HealthState::Healthy => format!("healthy, {can_lose}"),
             HealthState::Degraded => format!("works, {can_lose}"),
@@ -298,18 +254,14 @@ fn troubles_within(report: &NodeReport) -> Vec<String> {
     }
     if let Some(days) = days_of_old_certificate(report) {
         troubles.push(format!(
-            "the certificate of node {id} is valid for {days} more days: renew its files (raftctl certs --renew)"
+            "the certificate of node {id} is valid for {days} more days: renew its files (raftctl certs --renew \
+             --cluster NAME --node {id} --directory DIRECTORY)"
         ));
     }
     if report.apply_lag >= SLOW_MACHINE_MILLIS {
         let lag = report.apply_lag;
         troubles.push(format!(
             "the state machine of node {id} is {lag} ms behind what is committed"
-        ));
-    }
-    if report.superseded_by.is_some() {
-        troubles.push(format!(
-            "node {id} runs on an old disk, whose data no longer counts: stop it, move its directory aside, and start it"
         ));
     }
     if let Some(damage) = &report.rebuilding {
@@ -331,7 +283,9 @@ impl fmt::Display for Health {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::ProgressReport;
+    use crate::api::{EventReport, ProgressReport};
+    use crate::health::ClusterReport;
+    use crate::health::verdict::{LAG_MAX, readiness};
 
     /// Node 1 of three, which leads and has heard the others so long ago.
     fn leader(heard: [u64; 2]) -> NodeReport {
@@ -357,14 +311,130 @@ mod tests {
         }
     }
 
-    /// The health of a group in which only these nodes have answered.
-    fn health(reports: &[NodeReport]) -> Health {
+    fn follower(id: u64) -> NodeReport {
+        NodeReport {
+            id,
+            role: "follower".into(),
+            leader: Some(1),
+            ..leader([0, 0])
+        }
+    }
+
+    fn views(reports: &[NodeReport]) -> Vec<NodeView> {
         let views = reports.iter().map(|report| NodeView {
             id: report.id,
             report: Some(report.clone()),
             ..NodeView::default()
         });
-        Health::of(&views.collect::<Vec<_>>())
+        views.collect()
+    }
+
+    /// The health of a group in which only these nodes have answered.
+    fn health(reports: &[NodeReport]) -> Health {
+        Health::of(&views(reports))
+    }
+
+    /// Ways in which node 3 fails, as changes of the leader's report and of its own view.
+    const FAULTS: [fn(&mut ProgressReport, &mut NodeView); 9] = [
+        |progress, _| progress.last_contact = 9_000,
+        |progress, _| progress.state = "probe".into(),
+        |progress, _| progress.state = "snapshot".into(),
+        |progress, _| progress.vote_counts = false,
+        |_, view| view.report.as_mut().unwrap().disk_is_full = true,
+        |_, view| view.report.as_mut().unwrap().disk_waits = 9_000,
+        |_, view| view.report.as_mut().unwrap().rebuilding = Some("a flipped bit".into()),
+        |_, view| view.report.as_mut().unwrap().incarnation = 8,
+        |_, view| (view.report, view.url) = (None, Some("http://node-3/raft".into())),
+    ];
+
+    #[test]
+    fn a_voter_may_be_stopped_exactly_if_the_tolerance_allows_it() {
+        let healthy = ClusterReport::new(views(&[leader([0, 0]), follower(2), follower(3)]));
+        assert!((1..=3).all(|id| healthy.can_stop(id).safe));
+        assert!(!healthy.can_stop(7).safe, "a mistyped id");
+        for fail in FAULTS {
+            let mut nodes = healthy.nodes.clone();
+            let [first, _, third] = &mut nodes[..] else {
+                panic!("three nodes");
+            };
+            let member = &mut first.report.as_mut().unwrap().members[2];
+            fail(member.progress.as_mut().unwrap(), third);
+            let group = ClusterReport::new(nodes);
+            let health = &group.health;
+            assert_eq!(
+                (health.state, health.tolerance),
+                (HealthState::Degraded, 0),
+                "{health}"
+            );
+            let safe = [1, 2, 3].map(|id| group.can_stop(id).safe);
+            assert_eq!(safe, [false, false, true], "{health}");
+            assert!(group.can_stop(1).reason.contains("node 3"), "{health}");
+        }
+        let unknown = ClusterReport::new(views(&[follower(2), follower(3)]));
+        assert!(!unknown.can_stop(2).safe, "the leader does not answer");
+    }
+
+    #[test]
+    fn a_ready_node_has_a_vote_room_and_the_newest_epoch() {
+        let mut report = follower(3);
+        assert_eq!(readiness(&report, true, 0), Ok(()));
+        let reason =
+            |report: &NodeReport, has_vote, epoch| readiness(report, has_vote, epoch).unwrap_err();
+        assert_eq!(reason(&report, false, 0), "this node has no vote yet");
+        assert!(reason(&report, true, 7).contains("given up"));
+        report.members[2].voter = false;
+        assert_eq!(readiness(&report, false, 0), Ok(()), "a learner");
+        report.disk_is_full = true;
+        assert!(reason(&report, false, 0).contains("full disk"));
+    }
+
+    #[test]
+    fn a_new_disk_is_not_called_old_while_it_catches_up() {
+        let mut leads = leader([0, 0]);
+        leads.members[2].progress.as_mut().unwrap().vote_counts = false;
+        let mut new = follower(3);
+        new.superseded_by = Some(9);
+        let mut announced = views(&[leads.clone(), new.clone()]);
+        announced[1].events.push(EventReport {
+            at: 0,
+            node: 3,
+            kind: "rebuilding".into(),
+            text: String::new(),
+        });
+        leads.membership_at.index = raft_core::id::LogIndex::new(5);
+        for health in [Health::of(&announced), health(&[leads, new])] {
+            let expected =
+                "node 3 (node-3:7000) has no vote yet: it gets one when it has caught up";
+            assert_eq!(health.troubles, [expected]);
+        }
+    }
+
+    #[test]
+    fn no_remedy_is_a_command_that_would_be_rejected_or_is_needless() {
+        let mut leads = leader([0, 9_000]);
+        let running = health(&[leads.clone(), follower(3)]).to_string();
+        assert!(running.contains("it is running, so check"), "{running}");
+        leads.changing_to = Some("voters 1, 2, 3, 4".into());
+        let changing = health(&[leads.clone()]).to_string();
+        assert!(
+            changing.contains("in progress, to voters 1, 2, 3, 4"),
+            "{changing}"
+        );
+        assert!(
+            changing.contains("raftctl abort") && !changing.contains("raftctl replace"),
+            "{changing}"
+        );
+        leads.voter_sets.push(vec![1, 2]);
+        let joint = health(&[leads]).to_string();
+        assert!(!joint.contains("raftctl"), "{joint}");
+    }
+
+    #[test]
+    fn of_two_processes_with_one_id_that_of_the_newest_epoch_counts() {
+        let mut recovered = leader([0, 0]);
+        recovered.recovery_epoch = 7;
+        let group = ClusterReport::new(views(&[leader([0, 0]), recovered]));
+        assert_eq!(group.leader().unwrap().recovery_epoch, 7);
     }
 
     #[test]
@@ -475,7 +545,11 @@ mod tests {
             ..NodeView::default()
         };
         let mut troubles = answers.map(|reports| health(reports).troubles).concat();
-        troubles.extend(silent_api(&starting));
+        let mut old = leader([0, 0]);
+        (old.id, old.role, old.superseded_by) = (2, "follower".into(), Some(9));
+        let mut nodes = views(&[leader([0, 0]), old]);
+        nodes.push(starting);
+        troubles.extend(Health::of(&nodes).troubles);
         troubles
     }
 
@@ -531,7 +605,8 @@ mod tests {
         let mut old = leader([0, 9_000]);
         (old.id, old.term) = (2, 100);
         let text = health(&[old, recovered]).to_string();
-        assert!(text.starts_with("works, can lose 1 more node"), "{text}");
+        assert!(text.starts_with("works, cannot lose"), "{text}");
+        assert!(!text.contains("node 3"), "the old leader's view: {text}");
         assert!(text.contains("node 2 was given up"), "{text}");
     }
 
