@@ -11,16 +11,19 @@
 //!    that was silent for that long.
 //!
 //! It makes one change at a time, and only while a majority would remain without the dead voter. It never removes a
-//! node that it is to [keep](Autopilot::keep).
+//! node that it is to [keep](Autopilot::keep). Silence counts only while the leader's autopilot is running and
+//! watching, so a paused leader removes nobody when it resumes. A change that is not complete after 30 s is aborted.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
 use raft_core::units::HumanDuration;
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::api::{ChangeRequest, MemberReport, NodeReport};
+use crate::api::{ChangeRequest, NodeReport};
+use crate::health::{Fault, Verdict};
 
 /// The settings of the autopilot. They can be a section of the service's configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,11 +32,14 @@ pub struct Autopilot {
     /// Whether it acts. Default: it advises.
     pub mode: Mode,
     /// The time for which a voter must be silent. Default 10 minutes, because most machines come back.
+    /// Less than 3 s counts as 3 s. A configuration file may not say zero; in code, zero means never.
+    #[serde(deserialize_with = "positive")]
     pub dead_after: HumanDuration,
     /// The number of voters that the group must be able to lose after a removal. Default 1.
     pub tolerance: usize,
     /// The time after which a silent learner is removed. By default it stays, because the group does not depend on it.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// The limits of `dead_after` apply.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "positive")]
     pub learner_dead_after: Option<HumanDuration>,
     /// The nodes that are never removed, however long they are silent.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
@@ -83,8 +89,21 @@ pub enum Decision {
 
 /// A learner has caught up if it lacks at most this many entries.
 const LAG_MAX: u64 = 1_000;
-/// A member counts as alive if it was heard this many milliseconds ago.
-const ALIVE_MILLIS: u64 = 3_000;
+
+/// Rejects a time of zero, which people write for "never".
+fn positive<'de, D, T>(from: D) -> Result<T, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Deserialize<'de> + Copy + Into<Option<HumanDuration>>,
+{
+    let time = T::deserialize(from)?;
+    match time.into().is_some_and(|time| time.0.is_zero()) {
+        true => Err(D::Error::custom(
+            "the autopilot's times must be more than zero: write for example \"10m\", or turn it off with mode = \"off\"",
+        )),
+        false => Ok(time),
+    }
+}
 
 impl Default for Autopilot {
     fn default() -> Self {
@@ -102,78 +121,63 @@ impl Autopilot {
     /// Decides on the longest dead voter, or else on the longest dead learner. `None` if there is none, if a change is
     /// in progress, or if this is not the report of a leader.
     pub fn decide(&self, leader: &NodeReport) -> Option<Decision> {
+        self.decide_by(&Verdict::new(leader, &[]))
+    }
+
+    /// As [`Self::decide`]. The verdict may include what only the other nodes know, such as a full disk.
+    pub(crate) fn decide_by(&self, verdict: &Verdict<'_>) -> Option<Decision> {
+        let leader = verdict.leader;
         if self.mode == Mode::Off || leader.role != "leader" || leader.changing_to.is_some() {
             return None;
         }
-        match self.longest_dead(leader, true) {
-            Some(voter) => self.decide_on_voter(leader, voter),
-            None => self
-                .longest_dead(leader, false)
-                .map(|learner| Decision::Remove {
-                    dead: learner.id,
-                    silent: Duration::from_millis(silence(learner)),
-                }),
-        }
-    }
-
-    /// The member that was silent for longest, among the voters or the learners that count as dead.
-    fn longest_dead<'a>(&self, leader: &'a NodeReport, voter: bool) -> Option<&'a MemberReport> {
-        let after = match voter {
-            true => self.dead_after,
-            false => self.learner_dead_after?,
+        let Some((silent, dead)) = self.longest_dead(verdict, true) else {
+            let (silent, dead) = self.longest_dead(verdict, false)?;
+            return Some(Decision::Remove { dead, silent });
         };
-        let after = u64::try_from(after.0.as_millis()).unwrap_or(u64::MAX);
-        let members = leader.members.iter();
-        let dead = members.filter(|member| {
-            member.voter == voter && silence(member) >= after && !self.keep.contains(&member.id)
-        });
-        dead.max_by_key(|dead| silence(dead))
-    }
-
-    fn decide_on_voter(&self, leader: &NodeReport, dead: &MemberReport) -> Option<Decision> {
-        let voters = || leader.members.iter().filter(|member| member.voter);
-        let silent = Duration::from_millis(silence(dead));
-        let dead = dead.id;
-        let alive = voters()
-            .filter(|voter| silence(voter) < ALIVE_MILLIS)
-            .count();
-        let others = voters().count() - 1;
-        // Without a majority of the others, no change could be completed.
-        if alive <= others / 2 {
+        // Without a quorum of the others, no change could be completed.
+        if !verdict.commits(&[dead]) {
             return None;
         }
-        if let Some(spare) = spare(leader) {
-            return Some(Decision::Replace {
+        let tolerance = verdict.tolerance(&[dead]);
+        let is_enough = tolerance.is_some_and(|left| left >= self.tolerance as u64);
+        Some(match spare(verdict) {
+            Some(spare) => Decision::Replace {
                 dead,
                 spare,
                 silent,
-            });
-        }
-        // Of the remaining voters, a majority must be alive after the loss of `tolerance` more.
-        // A voter that is getting its vote back cannot take the place of one of them yet.
-        let has_vote =
-            |voter: &MemberReport| voter.progress.as_ref().is_none_or(|it| it.vote_counts);
-        let voting = voters().filter(|voter| silence(voter) < ALIVE_MILLIS && has_vote(voter));
-        let is_enough = voting.count() > self.tolerance + others / 2;
-        Some(match is_enough {
-            true => Decision::Remove { dead, silent },
-            false => Decision::NeedsSpare { dead, silent },
+            },
+            None if is_enough => Decision::Remove { dead, silent },
+            None => Decision::NeedsSpare { dead, silent },
         })
+    }
+
+    /// The member that was silent for longest, among the voters or the learners that count as dead.
+    fn longest_dead(&self, verdict: &Verdict<'_>, voter: bool) -> Option<(Duration, u64)> {
+        let after = match voter {
+            true => Some(self.dead_after),
+            false => self.learner_dead_after,
+        };
+        let HumanDuration(after) = after.filter(|after| !after.0.is_zero())?;
+        let members = verdict.leader.members.iter();
+        let members = members.filter(|it| it.voter == voter && !self.keep.contains(&it.id));
+        let silent = members.filter_map(|member| match verdict.fault(member.id)? {
+            Fault::Silent(millis) => Some((Duration::from_millis(millis), member.id)),
+            _ => None,
+        });
+        silent.max().filter(|(silent, _)| *silent >= after)
     }
 }
 
-fn silence(member: &MemberReport) -> u64 {
-    let progress = member.progress.as_ref();
-    progress.map_or(0, |progress| progress.last_contact)
-}
-
-/// The learner that has caught up best.
-fn spare(leader: &NodeReport) -> Option<u64> {
-    let learners = leader.members.iter().filter(|member| !member.voter);
+/// The reliable learner that has caught up best.
+fn spare(verdict: &Verdict<'_>) -> Option<u64> {
+    let members = verdict.leader.members.iter();
+    let learners = members.filter(|member| !member.voter && verdict.fault(member.id).is_none());
     let caught_up = learners.filter_map(|learner| {
-        let progress = learner.progress.as_ref()?;
-        let lag = leader.last.saturating_sub(progress.matched);
-        (progress.last_contact < ALIVE_MILLIS && lag <= LAG_MAX).then_some((lag, learner.id))
+        let lag = verdict
+            .leader
+            .last
+            .saturating_sub(learner.progress.as_ref()?.matched);
+        (lag <= LAG_MAX).then_some((lag, learner.id))
     });
     caught_up.min().map(|(_, id)| id)
 }
@@ -237,7 +241,7 @@ impl fmt::Display for Decision {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::ProgressReport;
+    use crate::api::{MemberReport, NodeView, ProgressReport};
 
     const DEAD: u64 = 700_000;
 
@@ -256,8 +260,10 @@ mod tests {
             ..MemberReport::default()
         };
         let own = member(&(1, true, 0, 0));
+        let voters = others.iter().filter(|other| other.1).map(|other| other.0);
         NodeReport {
             id: 1,
+            voter_sets: vec![voters.chain([1]).collect()],
             role: "leader".into(),
             last: 10_000,
             members: std::iter::once(own)
@@ -302,6 +308,50 @@ mod tests {
         let three = [(2, true, 0, 0), (3, true, DEAD, 0)];
         let needed = decide(&three).unwrap();
         assert!(needed.starts_with("raftctl replace 3"), "{needed}");
+    }
+
+    #[test]
+    fn a_time_that_is_too_short_removes_no_living_node() {
+        let after = |millis| Autopilot {
+            dead_after: HumanDuration::from_millis(millis),
+            tolerance: 0,
+            ..Autopilot::default()
+        };
+        let alive = leader(&[(2, true, 40, 0), (3, true, 90, 0)]);
+        assert_eq!(after(1).decide(&alive), None);
+        let dead = leader(&[(2, true, 40, 0), (3, true, DEAD, 0)]);
+        assert_eq!(after(1).decide(&dead).unwrap().dead(), 3);
+        assert_eq!(after(0).decide(&dead), None);
+        for key in ["dead_after", "learner_dead_after"] {
+            let read = |time| serde_json::from_value::<Autopilot>(serde_json::json!({ key: time }));
+            let error = read("0s").unwrap_err().to_string();
+            assert!(error.contains("more than zero"), "{error}");
+            assert_ne!(read("1s").unwrap(), Autopilot::default());
+        }
+    }
+
+    #[test]
+    fn a_node_with_a_full_disk_is_neither_a_spare_nor_part_of_the_tolerance() {
+        let group = leader(&[
+            (2, true, 0, 0),
+            (3, true, 0, 0),
+            (4, true, 0, 0),
+            (5, true, DEAD, 0),
+            (6, false, 0, 0),
+        ]);
+        let full = [2, 6].map(|id| NodeView {
+            id,
+            report: Some(NodeReport {
+                disk_is_full: true,
+                ..NodeReport::default()
+            }),
+            ..NodeView::default()
+        });
+        let decision = Autopilot::default().decide_by(&Verdict::new(&group, &full));
+        assert!(
+            matches!(decision, Some(Decision::NeedsSpare { dead: 5, .. })),
+            "{decision:?}"
+        );
     }
 
     #[test]

@@ -72,8 +72,11 @@ impl AdminOptions {
         self
     }
 
-    /// Lets a new node, which was given no initial membership, ask the [other nodes](Self::others) to add it as a
-    /// voter. `address` is where the other nodes will reach it. A member never asks, and neither does a node that
+    /// Lets a new node, which was given no initial membership, ask the [other nodes](Self::others) to add it. It joins
+    /// as a learner, and becomes a voter when it has caught up. If it restarts in between, an operator has to promote
+    /// it.
+    ///
+    /// `address` is where the other nodes will reach it. A member never asks, and neither does a node that
     /// was removed, until its data is deleted.
     #[must_use]
     pub fn join(mut self, address: impl Into<String>) -> Self {

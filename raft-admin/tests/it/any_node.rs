@@ -263,6 +263,27 @@ async fn a_new_node_joins_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_joiner_that_cannot_be_reached_blocks_no_other_change() {
+    let mut group = Group::of_three().await;
+    group.cluster(0, three_are_healthy).await;
+    let _network = std::mem::replace(&mut group.network, Network::new());
+    group
+        .start_with(4, None, |options| options.join("d:1"))
+        .await;
+    let is_added = |report: &ClusterReport| {
+        report
+            .leader()
+            .is_some_and(|leader| leader.members.len() == 4)
+    };
+    let report = group.cluster(0, is_added).await;
+    let leader = report.leader().unwrap();
+    assert_eq!(
+        (leader.members[3].voter, &leader.changing_to),
+        (false, &None)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_autopilot_puts_a_spare_in_the_place_of_a_dead_voter() {
     let acts_soon = Autopilot {
         mode: Mode::On,

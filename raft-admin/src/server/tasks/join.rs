@@ -5,17 +5,21 @@
 //! given. They pass the request on to the leader. A node that knows a membership never asks: if that membership does
 //! not contain the node, an operator has removed it.
 //!
+//! The node joins as a learner, and asks for its vote when it has caught up. So a node that never catches up blocks no
+//! other change. After a restart in between it stays a learner, because it cannot be told from a spare.
+//!
 //! A member that has lost its data does not know that it is a member. The group does, and sends it everything again.
 
 use std::sync::Weak;
 use std::time::Duration;
 
 use axum::http::Method;
-use tokio::time::sleep;
+use raft_core::node::ReadMode;
+use tokio::time::{sleep, timeout};
 
 use super::announce::announce_once;
-use crate::api::{ChangeRequest, Changed, MemberReport, NewMember};
-use crate::health::{ClusterReport, SILENT_MILLIS};
+use crate::api::{ChangeRequest, Changed, NewMember};
+use crate::health::{ClusterReport, Fault, Verdict};
 use crate::server::directory::Location;
 use crate::server::state::Shared;
 
@@ -23,24 +27,40 @@ use crate::server::state::Shared;
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// The time for a look at the group.
 const LOOK_WITHIN: Duration = Duration::from_secs(5);
-/// The time for one attempt. The answer comes when the node has caught up and votes, and if that takes longer, the
-/// change goes on without a caller.
+/// The time for one change. If it takes longer, it goes on without a caller.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+
+struct Joiner {
+    address: String,
+    /// Whether this process has asked to be added, and has no vote yet.
+    wants_vote: bool,
+}
 
 /// Asks until the node is a member, or the API is dropped.
 pub(crate) async fn run(api: Weak<Shared>, address: String) {
+    let wants_vote = false;
+    let mut joiner = Joiner {
+        address,
+        wants_vote,
+    };
     let mut last = String::new();
     while let Some(api) = api.upgrade() {
         let Ok(status) = api.node.status().await else {
             return;
         };
-        if !status.raft.membership.members().is_empty() {
+        let (id, membership) = (status.raft.id, &status.raft.membership);
+        let is_new = membership.members().is_empty();
+        if !is_new && (!joiner.wants_vote || membership.is_voter(id)) {
             return;
         }
-        if let Err(error) = ask_to_be_added(&api, &address).await
+        // A linearizable read succeeds when this node has applied everything that is committed.
+        let read =
+            async || timeout(LOOK_WITHIN, api.node.read_barrier(ReadMode::Linearizable)).await;
+        if (is_new || matches!(read().await, Ok(Ok(_))))
+            && let Err(error) = joiner.ask(&api, is_new).await
             && error != last
         {
-            tracing::warn!(node = %api.node.id(), %error, "this node is not added yet, and keeps asking");
+            tracing::warn!(node = %id, %error, "this node is not added yet, and keeps asking");
             last = error;
         }
         drop(api);
@@ -48,70 +68,69 @@ pub(crate) async fn run(api: Weak<Shared>, address: String) {
     }
 }
 
-/// Asks one node after the other. The error is a text for people.
-async fn ask_to_be_added(api: &Shared, address: &str) -> Result<(), String> {
-    // Only nodes of this group answer an announcement.
-    let (nodes, mut errors) = announce_once(api).await;
-    for node in nodes {
-        match ask_at(api, &node, address).await {
-            Ok(()) => return Ok(()),
-            Err(error) => errors.push(error),
+impl Joiner {
+    /// Asks one node after the other. The error is a text for people.
+    async fn ask(&mut self, api: &Shared, is_new: bool) -> Result<(), String> {
+        // Only nodes of this group answer an announcement.
+        let (nodes, mut errors) = announce_once(api).await;
+        for node in nodes {
+            match self.ask_at(api, &node, is_new).await {
+                Ok(()) => return Ok(()),
+                Err(error) => errors.push(error),
+            }
         }
+        Err(match errors.is_empty() {
+            true => "no other node has answered: give this one the URL of a member".to_owned(),
+            false => errors.join("; "),
+        })
     }
-    Err(match errors.is_empty() {
-        true => "no other node has answered: give this one the URL of a member".to_owned(),
-        false => errors.join("; "),
-    })
-}
 
-async fn ask_at(api: &Shared, node: &Location, address: &str) -> Result<(), String> {
-    let look = (Method::GET, "/cluster");
-    let group = api.ask::<ClusterReport>(node, look, &(), LOOK_WITHIN);
-    let group = group.await?;
-    let leader = group.leader();
-    let leader = leader.ok_or_else(|| format!("{node} does not reach a leader"))?;
-    let own = NewMember {
-        id: api.node.id().get(),
-        address: address.to_owned(),
-    };
-    let mut request = ChangeRequest::default();
-    match leader.members.iter().find(|member| member.id == own.id) {
-        None => request.add.push(own),
-        Some(member) if member.address != address => {
-            has_moved(member)?;
-            request.set_address.push(own);
+    async fn ask_at(&mut self, api: &Shared, node: &Location, is_new: bool) -> Result<(), String> {
+        let look = (Method::GET, "/cluster");
+        let group: ClusterReport = api.ask(node, look, &(), LOOK_WITHIN).await?;
+        let verdict = Verdict::of(&group.nodes);
+        let verdict = verdict.ok_or_else(|| format!("{node} does not reach a leader"))?;
+        let (id, address) = (api.node.id().get(), self.address.clone());
+        let is_silent = matches!(verdict.fault(id), Some(Fault::Silent(_)));
+        let mut request = ChangeRequest::default();
+        match verdict.leader.members.iter().find(|member| member.id == id) {
+            Some(member) if member.address != address && !is_silent && is_new => {
+                let address = &member.address;
+                return Err(format!(
+                    "node {id} runs at {address} already: give this node an id of its own"
+                ));
+            }
+            Some(member) if !is_new && !member.voter => request.promote.push(id),
+            // It has its vote, or an operator has removed it.
+            _ if !is_new => {
+                self.wants_vote = false;
+                return Ok(());
+            }
+            // This node will restart when it learns the epoch, and forget its wish. So the group has to remember it.
+            None if verdict.leader.recovery_epoch > api.node.identity().epoch.get() => {
+                request.add.push(NewMember { id, address });
+            }
+            None => {
+                self.wants_vote = true;
+                request.add_learners.push(NewMember { id, address });
+            }
+            Some(member) if member.address != address => {
+                request.set_address.push(NewMember { id, address });
+            }
+            Some(_) if is_silent => {
+                return Err(format!(
+                    "the group knows node {id}, and has not reached it yet: can the other machines connect to {address}?"
+                ));
+            }
+            // The group sends its data to a member by itself.
+            Some(_) => return Ok(()),
         }
-        Some(member) => return is_reached(member),
+        let change = (Method::POST, "/members");
+        let Changed { index, .. } = api.ask(node, change, &request, ANSWER_WITHIN).await?;
+        if request.add_learners.is_empty() {
+            self.wants_vote &= is_new;
+            tracing::info!(node = %id, index, "this node has joined the group");
+        }
+        Ok(())
     }
-    let change = (Method::POST, "/members");
-    let Changed { index, .. } = api.ask(node, change, &request, ANSWER_WITHIN).await?;
-    tracing::info!(node = %api.node.id(), index, "this node has joined the group");
-    Ok(())
-}
-
-/// Refuses to take the place of a member that runs elsewhere.
-fn has_moved(member: &MemberReport) -> Result<(), String> {
-    let MemberReport { id, address, .. } = member;
-    match is_silent(member) {
-        true => Ok(()),
-        false => Err(format!(
-            "node {id} runs at {address} already: give this node an id of its own"
-        )),
-    }
-}
-
-/// The group sends its data to a member by itself, if it can.
-fn is_reached(member: &MemberReport) -> Result<(), String> {
-    let MemberReport { id, address, .. } = member;
-    match is_silent(member) {
-        true => Err(format!(
-            "the group knows node {id}, and has not reached it yet: can the other machines connect to {address}?"
-        )),
-        false => Ok(()),
-    }
-}
-
-fn is_silent(member: &MemberReport) -> bool {
-    let progress = member.progress.as_ref();
-    progress.is_some_and(|progress| progress.last_contact >= SILENT_MILLIS)
 }
