@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN};
+use axum::http::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN, REFERER};
 use axum::http::{StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
@@ -19,7 +19,9 @@ use crate::http::ClientCertificate;
 /// Decides who may use the admin API, and the other routes of a service that it [guards](Access::guard).
 #[derive(Clone, Debug)]
 pub enum Access {
-    /// Only clients on the same machine may use it.
+    /// Only clients on the same machine may use it. A request with a forwarding header (`Forwarded`, `X-Forwarded-*`,
+    /// `X-Real-IP` or `Via`) has come through a reverse proxy, and is not local. A proxy that adds none of them makes
+    /// every client local.
     Loopback,
     /// Every client with a token may use it, from anywhere. Use this only on a server with TLS, because
     /// anybody on the way can read a token that is sent in plain text.
@@ -159,6 +161,9 @@ fn check_loopback(request: &Request) -> Result<(), Problem> {
     let host = host(request, &HOST).unwrap_or_default();
     let has_local_name = is_address(&host) || host == "localhost";
     let text = match (is_local, has_local_name) {
+        (true, _) if is_proxied(request) => {
+            "a request through a proxy needs a token or a certificate"
+        }
         (true, true) => return Ok(()),
         (true, false) => "without a token or a certificate, use the address 127.0.0.1 in the URL",
         (false, _) => "without authentication, this API accepts only requests from its own machine",
@@ -166,15 +171,30 @@ fn check_loopback(request: &Request) -> Result<(), Problem> {
     Err(Problem::new(StatusCode::FORBIDDEN, "not_local", &text))
 }
 
+fn is_proxied(request: &Request) -> bool {
+    let mut names = request.headers().keys().map(HeaderName::as_str);
+    names.any(|name| {
+        matches!(name, "forwarded" | "via" | "x-real-ip") || name.starts_with("x-forwarded-")
+    })
+}
+
 fn is_address(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']);
     address.parse::<std::net::IpAddr>().is_ok()
 }
 
-/// Browsers add the site of a page to every request that changes something.
+/// Browsers send `Origin` with every request that changes something, but not with the `GET` of a link or an image. For
+/// that they send `Sec-Fetch-Site`, and older ones only `Referer`.
 fn is_of_another_site(request: &Request) -> bool {
-    let site = request.headers().contains_key(ORIGIN);
-    site && authority(request, &ORIGIN) != authority(request, &HOST)
+    let headers = request.headers();
+    let differs = |name: &HeaderName| {
+        headers.contains_key(name) && authority(request, name) != authority(request, &HOST)
+    };
+    differs(&ORIGIN)
+        || match headers.get("sec-fetch-site") {
+            Some(site) => site != "same-origin" && site != "none",
+            None => differs(&REFERER),
+        }
 }
 
 /// HOST:PORT in a header.
@@ -403,6 +423,54 @@ mod tests {
         // The site's name has this machine's address.
         assert_eq!(code(Right::Read, "evil.example", evil), forbidden);
         assert_eq!(code(Right::Read, "[::1]:9001", "http://[::1]:9001"), None);
+    }
+
+    fn with(name: &'static str, value: &'static str) -> impl FnOnce(&mut Request) {
+        move |request| {
+            from("127.0.0.1:9")(request);
+            request
+                .headers_mut()
+                .insert(name, HeaderValue::from_static(value));
+        }
+    }
+
+    #[test]
+    fn a_request_through_a_local_proxy_needs_credentials() {
+        let tokens = Tokens {
+            read: "look".into(),
+            ..Tokens::default()
+        };
+        let either = Access::Any(vec![Access::Loopback, Access::Tokens(tokens)]);
+        for name in [
+            "forwarded",
+            "via",
+            "x-real-ip",
+            "x-forwarded-for",
+            "x-forwarded-proto",
+        ] {
+            let anonymous = code(&Access::Loopback, Right::Read, with(name, "x"));
+            assert_eq!(anonymous, Some(StatusCode::FORBIDDEN), "{name}");
+            let known = code(&either, Right::Read, |request| {
+                with(name, "x")(request);
+                with_token("look")(request);
+            });
+            assert_eq!(known, None, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_link_or_an_image_of_a_different_site_starts_no_backup() {
+        let is_granted =
+            |name, value| code(&Access::Loopback, Right::Operate, with(name, value)).is_none();
+        assert!(!is_granted("sec-fetch-site", "cross-site"));
+        assert!(
+            !is_granted("sec-fetch-site", "same-site"),
+            "a different port"
+        );
+        assert!(!is_granted("referer", "http://other.example/page"));
+        assert!(is_granted("sec-fetch-site", "same-origin"));
+        assert!(is_granted("sec-fetch-site", "none"), "a typed URL");
+        assert!(is_granted("referer", "http://localhost:9001/raft/page"));
     }
 
     #[test]

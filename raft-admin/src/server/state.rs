@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{FromRef, Request, State};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, REFERER};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
@@ -166,6 +166,7 @@ impl Shared {
         // This node has checked the rights of the client, and answers for it.
         request.headers_mut().remove(AUTHORIZATION);
         request.headers_mut().remove(ORIGIN);
+        request.headers_mut().remove(REFERER);
         let token = self.access.own_token();
         let token = token.and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok());
         if let Some(token) = token {
