@@ -51,6 +51,7 @@ pub mod http;
 pub mod monitoring {}
 /// How to operate a group: see `docs/operations.md` in the repository.
 pub mod operating {}
+mod printable;
 #[cfg(feature = "server")]
 pub mod reload;
 #[cfg(feature = "server")]

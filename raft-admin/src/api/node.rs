@@ -8,6 +8,8 @@ use raft_core::membership::Membership;
 use raft_core::node::{Latencies, Status};
 use serde::{Deserialize, Serialize};
 
+use crate::printable;
+
 /// The state of a node. Times are in milliseconds. In the report of an older program, newer fields have their
 /// default values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -151,19 +153,6 @@ pub(crate) fn now() -> u64 {
     })
 }
 
-/// An address with its control characters escaped. A stored membership may have any text as an address, and
-/// reports are printed on terminals.
-fn printable(address: &str) -> String {
-    let mut text = String::new();
-    for char in address.chars() {
-        match char.is_control() {
-            true => text.extend(char.escape_debug()),
-            false => text.push(char),
-        }
-    }
-    text
-}
-
 impl NodeReport {
     /// Orders reports by how much their nodes know about the group: first the newest leader.
     pub(crate) fn authority(&self) -> impl Ord + use<> {
@@ -177,7 +166,8 @@ impl NodeReport {
         let members = raft.membership.members().iter();
         let members = members.map(|(id, member)| MemberReport {
             id: id.get(),
-            address: printable(&member.address),
+            // A stored membership may have any text as an address.
+            address: printable::line(&member.address),
             voter: raft.membership.is_voter(*id),
             priority: member.priority.get(),
             progress: progress(raft, *id),

@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use axum::Json;
 use axum::body::to_bytes;
-use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{ALLOW, CONTENT_TYPE, WWW_AUTHENTICATE};
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use raft_core::consensus::{ChangeRefusal, TransferError};
 use raft_core::id::NodeId;
@@ -54,13 +54,18 @@ impl Problem {
         if !is_error || kind.is_some_and(|kind| kind == "application/json") {
             return answer;
         }
+        let allowed = answer.headers().get(ALLOW).cloned();
         let text = to_bytes(answer.into_body(), TEXT_BYTES_MAX).await;
         let text = text.unwrap_or_default();
         let text = match text.as_ref() {
             [] => status.to_string().into(),
             text => String::from_utf8_lossy(text),
         };
-        Self::new(status, "refused", &text).into_response()
+        let mut answer = Self::new(status, "refused", &text).into_response();
+        answer
+            .headers_mut()
+            .extend(allowed.map(|methods| (ALLOW, methods)));
+        answer
     }
 
     /// The refusal of a request to which several rules apply, none of which grants it. A client that has
@@ -121,7 +126,13 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        (self.status(), Json(self)).into_response()
+        let mut answer = (self.status(), Json(self)).into_response();
+        if answer.status() == StatusCode::UNAUTHORIZED {
+            answer
+                .headers_mut()
+                .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        answer
     }
 }
 
@@ -234,5 +245,18 @@ impl From<RestoreError> for Problem {
             other if other.outcome() == Outcome::Unknown => Self::unknown(&other),
             other => Self::refused(&other),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn errors_have_the_headers_that_rfc_9110_requires() {
+        let anonymous = Problem::new(StatusCode::UNAUTHORIZED, "no_token", &"").into_response();
+        assert_eq!(anonymous.headers()[WWW_AUTHENTICATE], "Bearer");
+        let method = (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET")]).into_response();
+        assert_eq!(Problem::complete(method).await.headers()[ALLOW], "GET");
     }
 }

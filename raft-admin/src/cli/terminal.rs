@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use indicatif::{HumanCount, ProgressBar, ProgressStyle};
 
-/// Columns of text under their headings, each as wide as its widest cell.
+use crate::printable;
+
+/// Columns of text under their headings, each as wide as its widest cell. Control characters in cells are escaped.
 #[derive(Clone, Debug)]
 pub struct Table {
     rows: Vec<Vec<String>>,
@@ -18,8 +20,14 @@ pub fn say(words: fmt::Arguments<'_>) {
     let _ = writeln!(out, "{words}").and_then(|()| out.flush());
 }
 
-/// Writes a line to the standard error.
+/// As [`say`], with control characters other than line feeds escaped.
+pub(crate) fn say_text(text: &dyn fmt::Display) {
+    say(format_args!("{}", printable::lines(&text.to_string())));
+}
+
+/// Writes a line to the standard error, with control characters other than line feeds escaped.
 pub fn complain(words: fmt::Arguments<'_>) {
+    let words = printable::lines(&words.to_string());
     let _ = writeln!(std::io::stderr().lock(), "{words}");
 }
 
@@ -63,10 +71,9 @@ pub fn thousands(number: u64) -> String {
 impl Table {
     /// A table with these headings.
     pub fn new<S: Into<String>>(headings: impl IntoIterator<Item = S>) -> Self {
-        let headings = headings.into_iter().map(Into::into).collect();
-        Self {
-            rows: vec![headings],
-        }
+        let mut table = Self::plain();
+        table.row(headings);
+        table
     }
 
     /// A table without headings.
@@ -76,7 +83,8 @@ impl Table {
 
     /// Adds a row.
     pub fn row<S: Into<String>>(&mut self, cells: impl IntoIterator<Item = S>) {
-        self.rows.push(cells.into_iter().map(Into::into).collect());
+        let cells = cells.into_iter().map(|cell| printable::line(&cell.into()));
+        self.rows.push(cells.collect());
     }
 }
 
@@ -116,6 +124,12 @@ mod tests {
         table.row(["1", "leader"]);
         table.row(["22", "follower"]);
         assert_eq!(table.to_string(), "id  role\n1   leader\n22  follower");
+    }
+
+    #[test]
+    fn a_cell_cannot_control_the_terminal_or_add_a_row() {
+        let table = Table::new(["\u{1b}[2J\n\u{9b}\u{202e}é"]);
+        assert_eq!(table.to_string(), r"\u{1b}[2J\n\u{9b}\u{202e}é");
     }
 
     #[test]

@@ -10,7 +10,8 @@ use axum::http::{StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use raft_core::id::ClusterId;
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
 use tokio::sync::watch;
 
 use crate::api::Problem;
@@ -41,6 +42,7 @@ pub struct CurrentAccess(Arc<watch::Sender<Access>>);
 
 /// Bearer tokens that grant permissions. A client sends one in a header: `Authorization: Bearer TOKEN`. An empty one
 /// grants nothing.
+/// White space around a token, such as the line feed at the end of a file, is ignored.
 #[derive(Clone, Default)]
 pub struct Tokens {
     /// The token with [`Right::Read`].
@@ -124,7 +126,7 @@ impl Access {
     pub(super) fn own_token(&self) -> Option<String> {
         match self {
             Self::Loopback | Self::Certificates(_) => None,
-            Self::Tokens(tokens) => Some(tokens.operate.clone()),
+            Self::Tokens(tokens) => Some(tokens.operate.trim().to_owned()),
             Self::Any(rules) => rules.iter().find_map(Self::own_token),
             Self::Current(current) => current.0.borrow().own_token(),
         }
@@ -211,8 +213,10 @@ fn host(request: &Request, header: &HeaderName) -> Option<String> {
 impl Tokens {
     fn check(&self, right: Right, request: &Request) -> Result<(), Problem> {
         let header = request.headers().get(AUTHORIZATION);
-        let given = header.and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
-        let is = |token: &str| given.is_some_and(|given| is_same(given, token.as_bytes()));
+        let parts = header.and_then(|value| value.as_bytes().split_at_checked("Bearer ".len()));
+        let bearer = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "));
+        let given = bearer.map(|(_, token)| token.trim_ascii());
+        let is = |token: &str| given.is_some_and(|given| is_same(given, token.trim().as_bytes()));
         let granted = [
             (&self.operate, Right::Operate),
             (&self.write, Right::Write),
@@ -280,10 +284,13 @@ pub struct AccessConfig {
     /// The names in certificates that may change the data and the group (`raftctl certs --operator NAME`).
     pub operators: Vec<String>,
     /// A token that gives [`Right::Read`]. An empty token gives nothing.
+    #[serde(deserialize_with = "secret")]
     pub read_token: String,
     /// A token that gives [`Right::Write`]. An empty token gives nothing.
+    #[serde(deserialize_with = "secret")]
     pub write_token: String,
     /// A token that gives [`Right::Operate`]. An empty token gives nothing.
+    #[serde(deserialize_with = "secret")]
     pub operate_token: String,
 }
 
@@ -294,6 +301,12 @@ pub struct AccessConfig {
     "[access] grants permissions by certificates and tokens, which need HTTPS: write https = true"
 )]
 pub struct NeedsTls;
+
+/// Reads a token. The usual error for a value of the wrong type would quote it.
+fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    String::deserialize(from)
+        .map_err(|_| D::Error::custom("a token must be a string: put it in quotes"))
+}
 
 impl AccessConfig {
     /// The rule for a server with or without TLS. Without it, only programs on the same machine have access, with every
@@ -471,6 +484,34 @@ mod tests {
         assert!(is_granted("sec-fetch-site", "same-origin"));
         assert!(is_granted("sec-fetch-site", "none"), "a typed URL");
         assert!(is_granted("referer", "http://localhost:9001/raft/page"));
+    }
+
+    #[test]
+    fn a_token_from_a_file_matches_under_any_spelling_of_the_scheme() {
+        let operate = "secret\n".into();
+        let access = Access::Tokens(Tokens {
+            operate,
+            ..Tokens::default()
+        });
+        assert_eq!(
+            code(
+                &access,
+                Right::Operate,
+                with("authorization", "bearer secret")
+            ),
+            None
+        );
+        assert_eq!(access.own_token().as_deref(), Some("secret"));
+    }
+
+    #[test]
+    fn an_error_in_the_configuration_does_not_quote_a_token() {
+        let read = serde_json::from_str::<AccessConfig>(r#"{"read_token": 987654}"#);
+        let error = read.unwrap_err().to_string();
+        assert!(
+            error.contains("in quotes") && !error.contains("987654"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -90,3 +90,29 @@ fn certificates_are_made_and_not_overwritten() {
     says(&raftctl(&make), 0, "node-2.key");
     says(&raftctl(&make), 1, "is not overwritten");
 }
+
+#[test]
+fn an_error_does_not_control_the_terminal() {
+    says(
+        &raftctl(&["inspect", "no\u{1b}[2Jwhere"]),
+        1,
+        r"no\u{1b}[2Jwhere",
+    );
+}
+
+#[cfg(feature = "client")]
+#[test]
+fn no_error_and_no_debug_output_has_a_token() {
+    let proof = raft_admin::online::ClientProof {
+        token: Some("s3cr3t\n".into()),
+        ..Default::default()
+    };
+    let header = proof.authorization().unwrap().unwrap();
+    assert_eq!(header, "Bearer s3cr3t");
+    assert!(!format!("{proof:?} {header:?}").contains("s3cr3t"));
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://ann:s3cr3t@{}/raft", server.local_addr().unwrap());
+    let output = raftctl(&["status", "--nodes", &url]);
+    says(&output, 1, "use --token");
+    assert!(!String::from_utf8_lossy(&output.stderr).contains("s3cr3t"));
+}

@@ -21,7 +21,8 @@ use serde::de::DeserializeOwned;
 
 use super::salvage;
 use crate::cli::failure::{Failure, OrFail};
-use crate::cli::terminal::{program, say};
+use crate::cli::terminal::{program, say_text};
+use crate::printable;
 
 /// The node to recover, and the new members.
 #[derive(Clone, Debug, Args)]
@@ -243,7 +244,7 @@ fn cannot_recover() -> String {
 fn print(plan: &RecoveryPlan, joined: Option<&JoinedLog>, as_json: bool) -> Result<(), Failure> {
     match as_json {
         true => put_out(&json(plan, joined)?),
-        false => put_out(plan.to_string().as_bytes()),
+        false => put_out(printable::lines(&plan.to_string()).as_bytes()),
     }
 }
 
@@ -344,7 +345,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
 /// Prints the result, unless the output is for a program.
 fn told(json: bool, words: &str) -> Result<(), Failure> {
     if !json {
-        say(format_args!("{words}"));
+        say_text(&words);
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ use crate::api::Changed;
 use crate::api::backup_file::{first_line, read_description};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::private_file;
-use crate::cli::terminal::{progress_of_bytes, say, show_text, thousands};
+use crate::cli::terminal::{progress_of_bytes, say_text, show_text, thousands};
 use crate::health::ClusterReport;
 
 const PIECE_BYTES: usize = 256 << 10;
@@ -75,7 +75,7 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     let backup = read_description(&mut data).or_fail(cannot)?;
     if !yes {
         verify(&backup, &mut data).or_fail(cannot)?;
-        say(format_args!(
+        say_text(&format_args!(
             "{0} is an intact {backup}\nnothing was changed: with --yes, the state of the group becomes that of {0}, and what was written since is lost",
             file.display()
         ));

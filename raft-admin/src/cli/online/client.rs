@@ -1,6 +1,6 @@
 //! Sends requests to nodes, and finds the leader among them.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::future::Future;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::{NodeReport, Problem};
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::terminal::say;
+use crate::cli::terminal::{say, say_text};
 use crate::health::ClusterReport;
 use crate::http::watchdog::{SILENCE_MAX, while_alive};
 use crate::http::{HttpClient, TlsConfig};
@@ -45,7 +45,7 @@ pub struct AdminClient {
 }
 
 /// A client's credentials, as command-line options.
-#[derive(Clone, Debug, Default, Args)]
+#[derive(Clone, Default, Args)]
 pub struct ClientProof {
     /// The token, if the API requires one.
     #[arg(long, env = "RAFT_TOKEN", hide_env_values = true)]
@@ -188,11 +188,28 @@ impl AdminClient {
     }
 
     pub(super) fn open(&self) -> Result<Session<'_>, Failure> {
+        // Errors quote the URLs.
+        let has_password = |url: &String| url.split('/').take(3).any(|part| part.contains('@'));
+        if self.nodes.iter().any(has_password) {
+            let text =
+                "a URL in --nodes contains credentials: remove them, and use --token or RAFT_TOKEN";
+            return Err(Failure::new(text));
+        }
         Ok(Session {
             options: self,
             http: self.proof.http()?,
             token: self.proof.authorization()?,
         })
+    }
+}
+
+impl fmt::Debug for ClientProof {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientProof")
+            .field("ca", &self.ca)
+            .field("cert", &self.cert)
+            .field("key", &self.key)
+            .finish_non_exhaustive()
     }
 }
 
@@ -225,11 +242,14 @@ impl ClientProof {
     /// # Errors
     /// [`Failure`] if the token is not a valid header value.
     pub fn authorization(&self) -> Result<Option<HeaderValue>, Failure> {
-        let token = self.token.as_ref();
-        let token = token.map(|token| HeaderValue::try_from(format!("Bearer {token}")));
-        token
-            .transpose()
-            .or_fail(|| "the token contains a character that an HTTP header cannot carry".into())
+        let Some(token) = &self.token else {
+            return Ok(None);
+        };
+        let value = HeaderValue::try_from(format!("Bearer {}", token.trim()));
+        let mut value = value
+            .or_fail(|| "the token contains a character that an HTTP header cannot carry".into())?;
+        value.set_sensitive(true);
+        Ok(Some(value))
     }
 }
 
@@ -274,7 +294,7 @@ impl Session<'_> {
     /// Prints the result: as JSON for programs, and as text for people.
     pub(super) fn tell(&self, result: &impl Serialize, text: &dyn Display) -> Result<(), Failure> {
         if !self.is_for_program() {
-            say(format_args!("{text}"));
+            say_text(text);
             return Ok(());
         }
         let json = serde_json::to_value(result).or_fail(|| "cannot encode the result".into())?;

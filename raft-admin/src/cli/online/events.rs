@@ -10,6 +10,7 @@ use super::client::Session;
 use crate::api::EventReport;
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::terminal::say;
+use crate::printable;
 
 /// An event that several nodes may have reported.
 struct Line {
@@ -85,7 +86,8 @@ fn print(line: &Line) {
     let at = format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(line.event.at));
     let nodes: Vec<String> = line.nodes.iter().map(u64::to_string).collect();
     let (nodes, EventReport { kind, text, .. }) = (nodes.join(","), &line.event);
-    say(format_args!("{at} node {nodes} {kind}: {text}"));
+    let line = printable::line(&format!("{at} node {nodes} {kind}: {text}"));
+    say(format_args!("{line}"));
 }
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);

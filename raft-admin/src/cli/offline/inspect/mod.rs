@@ -16,7 +16,7 @@ use self::entries::{DescribeCommand, Range, say_entries};
 use self::report::{Damage, Report, Whose};
 use self::scan::{Scan, look_at_snapshots, scan};
 use crate::cli::failure::{Failure, OrFail};
-use crate::cli::terminal::say;
+use crate::cli::terminal::{say, say_text};
 use raft_backends::{OpenError, StoreConfig, StoreKind};
 
 /// The directory, and what to show.
@@ -77,7 +77,7 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
                 json.or_fail(|| "cannot write JSON".into())?
             ));
         }
-        false => say(format_args!("{report}")),
+        false => say_text(&report),
     }
     match report.damage.len() {
         0 => Ok(()),
