@@ -21,7 +21,8 @@ groups:
         annotations:
           summary: Group {{ $labels.group }} of {{ $labels.job }} loses its quorum if one more voter fails.
       - alert: RaftLeaderChangesOften
-        expr: max by (job, group) (increase(raft_leader_changes_total[15m])) > 3
+        # increase() extrapolates, so exactly 3 changes give a little more than 3.
+        expr: max by (job, group) (increase(raft_leader_changes_total[15m])) > 3.5
         labels: { severity: warning }
         annotations:
           summary: Group {{ $labels.group }} of {{ $labels.job }} has changed its leader more than 3 times in 15 minutes.
