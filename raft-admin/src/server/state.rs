@@ -118,6 +118,15 @@ impl Shared {
         Ok(self.report_of(&status))
     }
 
+    /// Waits for `work`, unless the node stops first. A task that waits holds a handle of the node, and that keeps the
+    /// node's directory locked against the next start.
+    pub(super) async fn while_running<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            done = work => Some(done),
+            _ = self.node.stopped() => None,
+        }
+    }
+
     /// Whether the node knows no group yet.
     pub(super) async fn is_new(&self) -> bool {
         let status = self.node.status().await;

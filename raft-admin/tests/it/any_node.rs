@@ -284,6 +284,46 @@ async fn a_joiner_that_cannot_be_reached_blocks_no_other_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_joiner_that_stops_gives_up_its_request() {
+    use axum::routing::{get, post};
+    let group = Group::of_three().await;
+    let report = axum::Json(group.cluster(0, three_are_healthy).await);
+    // A leader that never completes the change. It holds a sender until its client disconnects.
+    let (asked, mut requests) = tokio::sync::mpsc::unbounded_channel();
+    let members = async move |_: String| {
+        let (_held, ended) = tokio::sync::oneshot::channel::<()>();
+        asked.send(ended).unwrap();
+        std::future::pending::<()>().await;
+    };
+    let nodes = async |axum::Json(mut news): axum::Json<serde_json::Value>| {
+        news["from"] = 1.into();
+        axum::Json(news)
+    };
+    let leader = Router::new()
+        .route("/nodes", post(nodes))
+        .route("/cluster", get(async move || report))
+        .route("/members", post(members));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(HttpServer::new(listener).serve(leader, std::future::pending()));
+
+    let (stores, network) = (MemoryStores::new().open(), Network::new());
+    let node = Node::builder(4, stores, network.transport(4), Nothing)
+        .start()
+        .await
+        .unwrap();
+    let _api = router(
+        node.clone(),
+        AdminOptions::new(Access::Loopback)
+            .others([url])
+            .join("d:1"),
+    );
+    let request = requests.recv().await.unwrap();
+    node.shutdown().await.unwrap();
+    assert!(timeout(SOON, request).await.is_ok(), "it still waits");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_autopilot_puts_a_spare_in_the_place_of_a_dead_voter() {
     let acts_soon = Autopilot {
         mode: Mode::On,

@@ -82,7 +82,9 @@ pub(crate) async fn run(api: Weak<Shared>) {
     let mut last = String::new();
     while let Some(api) = api.upgrade() {
         let (before, was_new) = (api.directory.nodes(), api.is_new().await);
-        let (_, errors) = announce_once(&api).await;
+        let Some((_, errors)) = api.while_running(announce_once(&api)).await else {
+            return;
+        };
         let error = errors.join("; ");
         if !error.is_empty() && error != last {
             tracing::warn!(node = %api.node.id(), %error, "some admin APIs do not answer");

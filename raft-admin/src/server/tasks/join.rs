@@ -53,11 +53,15 @@ pub(crate) async fn run(api: Weak<Shared>, address: String) {
         if !is_new && (!joiner.wants_vote || membership.is_voter(id)) {
             return;
         }
-        // A linearizable read succeeds when this node has applied everything that is committed.
-        let read =
-            async || timeout(LOOK_WITHIN, api.node.read_barrier(ReadMode::Linearizable)).await;
-        if (is_new || matches!(read().await, Ok(Ok(_))))
-            && let Err(error) = joiner.ask(&api, is_new).await
+        let attempt = async {
+            // A linearizable read succeeds when this node has applied everything that is committed.
+            let read = || timeout(LOOK_WITHIN, api.node.read_barrier(ReadMode::Linearizable));
+            match is_new || matches!(read().await, Ok(Ok(_))) {
+                true => joiner.ask(&api, is_new).await,
+                false => Ok(()),
+            }
+        };
+        if let Some(Err(error)) = api.while_running(attempt).await
             && error != last
         {
             tracing::warn!(node = %id, %error, "this node is not added yet, and keeps asking");
