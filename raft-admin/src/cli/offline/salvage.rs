@@ -14,10 +14,8 @@ pub(crate) fn has_lost_data(store: &StoreConfig) -> Result<bool, Failure> {
         Err(error) if error.is_damage() => return Ok(true),
         opened => opened.map_err(|error| Failure::of(&error))?,
     };
-    let is_rebuilding =
-        |former: FormerIncarnations| !former.is_repaired && !former.stores_were_empty;
-    let has_lost_data = match stores.record() {
-        Ok(former) => former.is_some_and(is_rebuilding),
+    let has_lost_data = match stores.record::<FormerIncarnations>() {
+        Ok(former) => former.is_some_and(|former| former.is_rebuilding()),
         Err(error) => error.is_damage(),
     };
     Ok(has_lost_data
