@@ -371,7 +371,7 @@ async fn every_action_can_be_done_on_the_page() {
     nodes[4].change_membership(other).await.unwrap();
     let browser = spawn_blocking(move || {
         browser.click("#do");
-        browser.sees("#result.failed", "look at it again");
+        browser.sees("#result.failed", "read it again and retry");
         browser
     });
     let browser = browser.await.unwrap();

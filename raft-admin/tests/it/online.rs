@@ -209,9 +209,9 @@ async fn a_group_is_looked_after() {
     group.done(&["promote", "1"], "node 1 votes").await;
     group.done(&["remove", "3"], "node 3 is removed").await;
     let refused = group.raftctl(&["remove", "3"]).await;
-    says(&refused, 1, "member: add it first");
+    says(&refused, 1, "node 3 is not a member");
     let late = ["remove", "4", "--unchanged-since", "1.1"];
-    says(&group.raftctl(&late).await, 1, "look at it again");
+    says(&group.raftctl(&late).await, 1, "read it again and retry");
     let leader = group.nodes[3].0.watch().borrow().leader;
     assert_eq!(leader, Some(4.into()), "a refused change moves no leader");
     group.start(5, None, &Access::Loopback).await;
