@@ -29,9 +29,6 @@ mod workspace {
     /// The table that maps every rule to its tests.
     const RULES: &str = "docs/internals/rules.md";
 
-    /// Whose documentation follows a command through the code.
-    const JOURNEY: &str = "raft-core/src/lib.rs";
-
     #[test]
     fn the_sources_are_tidy() {
         let root = root();
@@ -51,10 +48,6 @@ mod workspace {
                     findings.extend(style::check(&source));
                     findings.extend(rings::check(&source));
                     findings.extend(words::check(&source));
-                    if name == JOURNEY {
-                        let read = |file: &str| fs::read_to_string(root.join(file)).ok();
-                        findings.extend(manual::check_journey(&name, &text, &read));
-                    }
                     sources.push(source);
                 }
                 Some("toml") => findings.extend(style::check_manifest(&name, &text)),

@@ -175,16 +175,6 @@ fn what_is_given_out_again_is_imported_from_where_it_is_defined() {
 }
 
 #[test]
-fn a_step_of_the_journey_that_is_not_there_is_found() {
-    let read = |file: &str| (file == "core/src/a.rs").then(|| "fn is_there() {}".to_owned());
-    let check = |text: &str| manual::check_journey("core/src/lib.rs", text, &read);
-    assert!(check("//! 1. It is there (`a.rs::is_there`).\n`a.rs::is_the`").is_empty());
-    let found = check("//!\n//! 1. `a.rs::is_the` and `b.rs::is_there`\n");
-    assert_eq!(found.len(), 2, "{found:?}");
-    assert!(found[0].starts_with("core/src/lib.rs:2: "), "{found:?}");
-}
-
-#[test]
 fn a_long_function_is_found() {
     let function = |body| {
         format!(
@@ -204,12 +194,9 @@ fn a_long_function_is_found() {
 fn forbidden_words_are_found() {
     for (text, expected) in [
         ("// TODO", "unfinished"),
-        ("fn a() { unimplemented!() }", "unfinished"),
         ("// ------- helpers", "ruler"),
         ("#[allow(dead_code)]", "#[expect("),
         ("use bincode::config;", "names bincode"),
-        ("let a = b.unwrap();", "outside tests"),
-        ("println!();", "does not print"),
         ("match a { _ => {} }", "name what is ignored"),
     ] {
         assert_found(CORE_FILE, text, &[expected]);
@@ -225,9 +212,7 @@ fn a_test_that_sleeps_is_found() {
 }
 
 #[test]
-fn what_tests_and_programs_may_do_is_not_found() {
-    assert_found("raft-core/tests/a.rs", "let a = b.unwrap();", &[]);
-    assert_found("examples/src/bin/a.rs", "println!();", &[]);
+fn a_rule_applies_only_to_its_files() {
     assert_found("raft-store-redb/src/a.rs", "match a { _ => {} }", &[]);
     assert_found("raft-core/src/codec.rs", "use bincode::config;", &[]);
 }

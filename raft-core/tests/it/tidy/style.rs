@@ -1,4 +1,4 @@
-//! Sizes, and words that must not appear.
+//! Sizes, and habits that no lint of the workspace covers.
 
 use super::source::{Line, Source};
 
@@ -69,7 +69,6 @@ fn begins_function(code: &str) -> bool {
 fn forbidden<'a>(source: &Source, line: &Line) -> impl Iterator<Item = &'a str> {
     let path = source.path.as_str();
     let code = line.code.as_str();
-    let library = path.contains("/src/") && !path.starts_with("examples/");
     let in_tidy = path.starts_with("raft-core/tests/it/tidy/");
     let paused = source
         .lines
@@ -90,16 +89,8 @@ fn forbidden<'a>(source: &Source, line: &Line) -> impl Iterator<Item = &'a str> 
             "only raft-core/src/codec.rs names bincode",
         ),
         (
-            code.contains(".unwrap()") && !line.is_test,
-            "outside tests say why it cannot fail (expect), or return the error",
-        ),
-        (
             code.contains("sleep(") && line.is_test && !paused,
             "a test waits for the event, never for a while",
-        ),
-        (
-            prints(code) && library && !line.is_test,
-            "a library does not print: return it, or trace it",
         ),
         (
             code.contains("_ => {}") && path.starts_with("raft-core/src/consensus/"),
@@ -113,7 +104,7 @@ fn forbidden<'a>(source: &Source, line: &Line) -> impl Iterator<Item = &'a str> 
 }
 
 fn unfinished(text: &str) -> bool {
-    ["TODO", "FIXME", "XXX", "todo!(", "unimplemented!("]
+    ["TODO", "FIXME", "XXX"]
         .iter()
         .any(|word| text.contains(word))
 }
@@ -126,12 +117,6 @@ fn is_ruler(text: &str) -> bool {
     ["-", "=", "*", "#", "~"]
         .iter()
         .any(|mark| comment.starts_with(&mark.repeat(4)))
-}
-
-fn prints(code: &str) -> bool {
-    ["println!(", "print!(", "eprintln!(", "eprint!(", "dbg!("]
-        .iter()
-        .any(|word| code.contains(word))
 }
 
 /// A crate's manifest: who may depend on what.
