@@ -330,6 +330,22 @@ fn a_private_word_is_found_in_names_comments_and_markdown() {
 }
 
 #[test]
+fn an_avoided_word_is_found_in_the_prose_of_a_page() {
+    for (text, findings) in [
+        ("A damaged log is refused.", 2),
+        ("The append-only log keeps it for ever.", 2),
+        ("A [sign of life](a.md) is sent.", 1),
+        ("Recommend history, for every restore.", 0),
+        ("`damaged-1`, [a log](a.md#damaged), raft_refused_total", 0),
+        ("The connection is refused.", 0),
+        ("```text\ndamaged\n```", 0),
+    ] {
+        let found = words::check_markdown("README.md", text);
+        assert_eq!(found.len(), findings, "{text}: {found:?}");
+    }
+}
+
+#[test]
 fn a_sentence_that_hides_its_subject_is_found() {
     for (text, findings) in [
         ("Who leaves hands over first.", 1),

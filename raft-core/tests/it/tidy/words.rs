@@ -31,6 +31,30 @@ const PHRASES: &[(&str, &str)] = &[
 /// Ordinary phrases with one of the private words.
 const ORDINARY: &[&str] = &["sign of life", "signs of life"];
 
+/// Words and phrases that no Markdown page may use, with the field's terms for them. Sources may, because released
+/// names contain some. A page puts such a name in backquotes.
+const AVOIDED: &[(&[&str], &str)] = &[
+    (&["append only log"], "write-ahead log"),
+    (&["damage", "damaged", "damages"], "corrupt, or corruption"),
+    (&["for ever"], "permanently"),
+    (
+        &["founded", "founder", "founders", "founding"],
+        "bootstrap, or initial member",
+    ),
+    (&["mend", "mended", "mends"], "fix"),
+    (&["patience"], "timeout, or deadline"),
+    (&["planted fault", "planted faults"], "mutation"),
+    (
+        &[
+            "refusal", "refusals", "refuse", "refused", "refuses", "refusing",
+        ],
+        "reject",
+    ),
+    (&["restoration", "restorations"], "restore"),
+    (&["sign of life", "signs of life"], "keepalive"),
+    (&["stories", "story"], "scenario test"),
+];
+
 /// The beginnings of sentences that hide their subject.
 const OPENINGS: &[&str] = &["Who ", "Whoever ", "What "];
 
@@ -40,7 +64,7 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
         let comment = line.comment.trim_start_matches(['/', '!', '*']);
         (line.number, comment)
     });
-    let mut findings = check_prose(&source.path, comments);
+    let mut findings = check_prose(&source.path, &prose(comments));
     let has_former_names = source.path.ends_with("/src/deprecated.rs");
     for line in source.lines.iter().filter(|_| !has_former_names) {
         for name in private_names(&line.code) {
@@ -50,14 +74,40 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
     findings
 }
 
-/// Every private word and hidden subject in a Markdown file, outside of its fenced blocks.
+/// Every private or avoided word and hidden subject in a Markdown file, outside of its fenced blocks.
 pub(crate) fn check_markdown(path: &str, text: &str) -> Vec<String> {
     let lines = text.lines().enumerate().map(|(at, line)| (at + 1, line));
-    check_prose(path, lines)
+    let lines = prose(lines);
+    let mut findings = check_prose(path, &lines);
+    for (number, line) in lines {
+        let found = avoided(line).into_iter();
+        findings.extend(found.map(|found| format!("{path}:{number}: {found}")));
+    }
+    findings
 }
 
-/// Checks lines with their numbers. An empty line ends a paragraph, and fenced blocks are left out.
-fn check_prose<'a>(path: &str, lines: impl Iterator<Item = (usize, &'a str)>) -> Vec<String> {
+/// The avoided words in a line of Markdown, outside of backquotes and the targets of links.
+fn avoided(line: &str) -> Vec<String> {
+    let text = without_code(line).to_lowercase();
+    let mut parts = text.split("](");
+    let first = parts.next().into_iter();
+    let visible = first.chain(parts.map(|part| part.split_once(')').map_or("", |(_, rest)| rest)));
+    let words =
+        visible.flat_map(|part| part.split(|char: char| !char.is_alphanumeric() && char != '_'));
+    let text = format!(" {} ", words.collect::<Vec<_>>().join(" "));
+    // The field says that a connection is refused.
+    let is_exempt = |word: &str| word.starts_with("refus") && text.contains("connect");
+    let found = AVOIDED.iter().filter_map(|(words, better)| {
+        let word = words
+            .iter()
+            .find(|word| text.contains(&format!(" {word} ")) && !is_exempt(word))?;
+        Some(advice(word, better))
+    });
+    found.collect()
+}
+
+/// Lines with their numbers. Those of fenced blocks are empty.
+fn prose<'a>(lines: impl Iterator<Item = (usize, &'a str)>) -> Vec<(usize, &'a str)> {
     let mut is_code = false;
     let lines = lines.map(|(number, line)| {
         let is_fence = line.trim_start().starts_with("```");
@@ -65,9 +115,13 @@ fn check_prose<'a>(path: &str, lines: impl Iterator<Item = (usize, &'a str)>) ->
         let is_prose = !is_code && !is_fence;
         (number, if is_prose { line.trim() } else { "" })
     });
-    let lines: Vec<(usize, &str)> = lines.collect();
+    lines.collect()
+}
+
+/// Checks lines with their numbers. An empty line ends a paragraph.
+fn check_prose(path: &str, lines: &[(usize, &str)]) -> Vec<String> {
     let mut findings = Vec::new();
-    for (number, line) in &lines {
+    for (number, line) in lines {
         let mut prose = without_code(line).to_lowercase();
         for ordinary in ORDINARY {
             prose = prose.replace(ordinary, "");
