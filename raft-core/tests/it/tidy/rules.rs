@@ -15,8 +15,8 @@ const CHECKERS: [&str; 3] = [
 ];
 /// The conformance suites that list properties of other files besides their own.
 const SUITES: [&str; 3] = [
-    "raft-conformance/src/kill.rs",
-    "raft-conformance/src/log.rs",
+    "raft-conformance/src/store/kill.rs",
+    "raft-conformance/src/store/log.rs",
     "raft-conformance/src/transport/mod.rs",
 ];
 /// Lists of planted faults, which tests must notice.
