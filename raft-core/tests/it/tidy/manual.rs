@@ -10,7 +10,7 @@ const WALK_THROUGH: (&str, &str) = ("docs/getting-started.md", "examples/src/bin
 /// Every row of a table in `text` that names a file, or a test in a file, that is not there.
 ///
 /// In a table, `` `a/b.rs` `` names a file from the workspace's root, and `` `a/b.rs::fact` `` a
-/// function in it, or with a capital letter a planted fault. `read` returns a file's text.
+/// function in it, or with a capital letter a mutation. `read` returns a file's text.
 pub(crate) fn check(path: &str, text: &str, read: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
     let mut findings = Vec::new();
     for (at, line) in text.lines().enumerate() {
@@ -29,28 +29,6 @@ pub(crate) fn check(path: &str, text: &str, read: &dyn Fn(&str) -> Option<String
         }
     }
     findings
-}
-
-/// Every function that a crate's documentation names as `` `file.rs::function` ``, below `src`, and that is not there.
-pub(crate) fn check_journey(
-    path: &str,
-    text: &str,
-    read: &dyn Fn(&str) -> Option<String>,
-) -> Vec<String> {
-    let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
-    let docs = text.lines().enumerate();
-    let names = docs
-        .filter(|(_, line)| line.starts_with("//!"))
-        .flat_map(|(at, line)| {
-            let names = line.split('`').skip(1).step_by(2);
-            names.map(move |name| (at, name))
-        });
-    let functions = names.filter(|(_, name)| name.contains(".rs::"));
-    let problems = functions.filter_map(|(at, name)| {
-        let problem = problem(&format!("{folder}/{name}"), read)?;
-        Some(format!("{path}:{}: {problem}", at + 1))
-    });
-    problems.collect()
 }
 
 /// Every line of the walk-through's Rust blocks that the program does not have where the quote has it.
@@ -79,7 +57,7 @@ pub(crate) fn check_quotes(
     findings
 }
 
-/// Whether a list of planted faults has one of this name.
+/// Whether a list of mutations has one of this name.
 pub(crate) fn has_fault(list: &str, name: &str) -> bool {
     let names = list.lines().filter_map(|line| line.split_once(": "));
     names.into_iter().any(|(listed, _)| listed == name)
