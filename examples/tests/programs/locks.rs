@@ -143,7 +143,13 @@ fn run(place: &Path, commands: &[&str]) -> String {
         .join("\n")
         .replace("127.0.0.1:700", &format!("127.0.0.1:{nodes}"))
         .replace("127.0.0.1:800", &format!("127.0.0.1:{clients}"));
-    let script = format!("trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT\n{commands}");
+    // The guide's loops wait without limit, so `sleep` enforces one.
+    let script = format!(
+        "trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT
+        waited=0
+        sleep() {{ [ $((waited += $1)) -le 120 ] || exit 1; command sleep $1; }}
+        {commands}"
+    );
     let output = bash(place, &script)
         .env("RAFT", concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
         .env(
