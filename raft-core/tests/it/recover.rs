@@ -156,7 +156,7 @@ fn a_dry_run_says_what_is_there_and_changes_nothing() {
         "at least through entry 3",
         "voters 1,2,3 (entry 1.1)",
         "addresses        1 (memory:1)",
-        "2 (memory:2): the recovered group refuses it",
+        "2 (memory:2): the recovered group rejects it",
         "elect a leader without node 1",
         "after entry 6.5: everything",
         "entries 4 to 6 (3 commands, 0 memberships",

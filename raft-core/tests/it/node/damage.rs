@@ -169,7 +169,7 @@ async fn a_leader_whose_snapshot_rots_says_so_and_hands_over() {
     })
     .await;
     assert_eq!(to.get(), 3);
-    assert!(detail.contains("damaged at"), "{detail}");
+    assert!(detail.contains("corrupt at"), "{detail}");
     assert_eq!(cluster.leader_other_than(leader).await, successor);
     cluster.book(3).has(20).await;
     // The damaged snapshot was replaced, and the new one is sent like any other.

@@ -39,11 +39,11 @@ async fn a_bad_change_or_transfer_names_the_fix() {
             "promote it first, or name a voter",
         ),
         (not_handed_over(node, 9).await, "name one of its voters"),
-        (not_handed_over(node, leader).await, "leads already"),
+        (not_handed_over(node, leader).await, "already the leader"),
         (not_handed_over(follower, leader).await, &elsewhere),
         (
             refused(node, change()).await,
-            "say whom to add, remove, promote or demote",
+            "name a node to add, remove, promote or demote",
         ),
         (
             refused(node, change().remove(1).remove(2).remove(3)).await,
@@ -60,7 +60,7 @@ async fn a_bad_change_or_transfer_names_the_fix() {
         ),
         (
             refused(node, change().add_voter(5, "")).await,
-            "say where it is reached",
+            "specify where the other members reach it",
         ),
         (
             refused(node, MembershipChange::abort()).await,
@@ -98,7 +98,7 @@ async fn a_change_within_a_change_names_the_fix() {
         .await
         .unwrap();
     let said = soon(first).await.unwrap().unwrap_err().to_string();
-    assert!(said.contains("was given up"), "{said}");
+    assert!(said.contains("was aborted"), "{said}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -109,7 +109,10 @@ async fn a_bad_start_names_the_fix() {
     let mut cases = vec![
         (nobody.unwrap_err().to_string(), "name one"),
         (twice.unwrap_err().to_string(), "name it once"),
-        (nowhere.unwrap_err().to_string(), "say where it is reached"),
+        (
+            nowhere.unwrap_err().to_string(),
+            "specify where the other members reach it",
+        ),
     ];
     let mut cluster = Cluster::start(3).await;
     cluster.leader().await;
@@ -156,20 +159,20 @@ async fn a_bad_proposal_or_read_names_the_fix() {
         let said = soon(node.propose_with("x", options)).await;
         cases.push((
             said.unwrap_err().to_string(),
-            "look again at what it was decided by",
+            "read the state again before you retry",
         ));
     }
     let commands = vec!["x".repeat(60).into(), "y".repeat(60).into()];
     let said = soon(node.propose_many(commands)).await;
     cases.push((
         said[1].as_ref().unwrap_err().to_string(),
-        "propose again a little later",
+        "retry with backoff",
     ));
     let said = soon(node.read_barrier(ReadMode::Bounded {
         lag: Duration::ZERO,
     }))
     .await;
-    cases.push((said.unwrap_err().to_string(), "ask for a linearizable one"));
+    cases.push((said.unwrap_err().to_string(), "use a linearizable read"));
     for (said, fix) in cases {
         assert!(said.contains(fix), "`{said}` does not say `{fix}`");
     }
