@@ -4,6 +4,7 @@ use std::fmt;
 
 use raft_core::change::MembershipChange;
 use raft_core::id::NodeId;
+use raft_core::membership::Membership;
 use raft_core::message::Body;
 
 use super::bounds::Bounds;
@@ -36,10 +37,14 @@ pub(super) enum What {
     Removes(u8),
     /// Adds a voter at this position.
     Adds(u8),
+    /// Removes the voter at this position and adds it again, in one change.
+    Readds(u8),
+    LosesDisk,
+    GetsOldCopy,
 }
 
 /// The kinds of actions, by name.
-pub(super) const KINDS: [&str; 9] = [
+pub(super) const KINDS: [&str; 11] = [
     "election timeouts",
     "heartbeats",
     "deliveries",
@@ -49,6 +54,8 @@ pub(super) const KINDS: [&str; 9] = [
     "proposals",
     "transfers",
     "changes of membership",
+    "new disks",
+    "old copies of disks",
 ];
 
 impl What {
@@ -63,14 +70,19 @@ impl What {
             Self::MachineWorks => 5,
             Self::Proposes(_) => 6,
             Self::Transfers(_) => 7,
-            Self::Removes(_) | Self::Adds(_) => 8,
+            Self::Removes(_) | Self::Adds(_) | Self::Readds(_) => 8,
+            Self::LosesDisk => 9,
+            Self::GetsOldCopy => 10,
         }
     }
 
     /// The other node that the action refers to.
     pub(super) const fn names(self) -> Option<u8> {
         match self {
-            Self::Transfers(place) | Self::Removes(place) | Self::Adds(place) => Some(place),
+            Self::Transfers(place)
+            | Self::Removes(place)
+            | Self::Adds(place)
+            | Self::Readds(place) => Some(place),
             Self::Timeout
             | Self::Heartbeat
             | Self::Arrives(_)
@@ -78,12 +90,14 @@ impl What {
             | Self::SyncsFirst
             | Self::Crashes(_)
             | Self::MachineWorks
-            | Self::Proposes(_) => None,
+            | Self::Proposes(_)
+            | Self::LosesDisk
+            | Self::GetsOldCopy => None,
         }
     }
 
     /// The event that the node receives.
-    pub(super) fn stimulus(self, parcels: &Parcels) -> Option<Stimulus> {
+    pub(super) fn stimulus(self, parcels: &Parcels, bounds: &Bounds) -> Option<Stimulus> {
         Some(match self {
             Self::Timeout => Stimulus::Timeout,
             Self::Heartbeat => Stimulus::Heartbeat,
@@ -101,6 +115,12 @@ impl What {
                 let change = MembershipChange::new();
                 Stimulus::Change(change.add_voter(node_at(place), address(place)))
             }
+            Self::Readds(place) => {
+                let change = MembershipChange::new().remove(node_at(place));
+                Stimulus::Change(change.add_voter(node_at(place), address(place)))
+            }
+            Self::LosesDisk => Stimulus::NewDisk(bounds.bootstraps().then(|| voters(bounds))),
+            Self::GetsOldCopy => Stimulus::OldCopy,
         })
     }
 }
@@ -116,8 +136,14 @@ pub(super) fn place_of(node: NodeId, bounds: &Bounds) -> Option<u8> {
 }
 
 /// The address of a node.
-pub(super) fn address(place: u8) -> String {
+fn address(place: u8) -> String {
     format!("node-{}", node_at(place))
+}
+
+/// All nodes as voters, without incarnations.
+pub(super) fn voters(bounds: &Bounds) -> Membership {
+    let voters = (0..bounds.nodes).map(|place| (node_at(place), address(place)));
+    Membership::of_voters(voters).expect("there are voters, and they differ")
 }
 
 /// An action in words.
@@ -162,6 +188,15 @@ impl fmt::Display for Told<'_> {
                     node_at(*place)
                 )
             }
+            What::Readds(place) => {
+                let voter = node_at(*place);
+                write!(
+                    f,
+                    "node {node} is asked to remove voter {voter} and add it again"
+                )
+            }
+            What::LosesDisk => write!(f, "node {node} restarts on a new, empty disk"),
+            What::GetsOldCopy => write!(f, "node {node} restarts on an old copy of its disk"),
             What::Adds(place) => write!(f, "node {node} is asked to add voter {}", node_at(*place)),
         }
     }
@@ -213,7 +248,6 @@ impl fmt::Display for Brief<'_> {
             Body::Heartbeat { round, commit, .. } => {
                 write!(f, ": round {}, committed {commit}", round.0)
             }
-            // No disk of the model is ever damaged, so no incarnation has ended, and nothing is lost.
             Body::HeartbeatReply {
                 round, verified, ..
             } => write!(f, ": round {}, verified {verified}", round.0),

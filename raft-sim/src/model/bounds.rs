@@ -33,6 +33,22 @@ pub struct Bounds {
     /// The number of requested membership changes. Each removes a voter or adds it again. The
     /// default is 0.
     pub changes: u8,
+    /// The number of requested membership changes that remove a voter and add it again in one step. The
+    /// default is 0.
+    pub readditions: u8,
+    /// The number of times that a node loses its disk and restarts on an empty one, as a new incarnation.
+    /// From [`Start::Bootstrap`] it restarts with the initial members, and a majority keeps its disks:
+    /// otherwise the empty nodes would rightly bootstrap a new group. The default is 0.
+    pub new_disks: u8,
+    /// The number of times that a node restarts on an old copy of its disk. Raft tolerates that only if the
+    /// node forgets no vote, and every other node has the entries that it forgets. So the copy is the disk
+    /// at the node's last vote, and the action is tried only in such states. The default is 0.
+    pub old_copies: u8,
+    /// Whether to check that the group recovers from every state. The messages in flight are lost, and all
+    /// later ones arrive. Then every member must apply a new command and every voter must have its vote,
+    /// unless a quorum of disks is lost. The [`Report`](super::Report)'s counts of node states, steps,
+    /// messages, elections and commits then include these runs. The default is `false`.
+    pub liveness: bool,
     /// Whether nodes take a snapshot of every two entries, and purge their logs. The default is `false`.
     pub snapshots: bool,
     /// Whether writes become durable one by one, each by a separate fsync. Otherwise they are durable
@@ -59,6 +75,11 @@ pub enum Start {
     /// and the last node led term 3 with the votes of all others (thesis figure 3.7, b). All nodes have
     /// just been restarted. With fewer than three nodes this equals [`Start::New`].
     TwoRivals,
+    /// A group before its first election. Every log contains the initial members, whose incarnations are
+    /// not recorded yet. With one node this equals [`Start::New`].
+    Bootstrap,
+    /// The first node leads, and all nodes have committed its first entry. No message is in flight.
+    Elected,
 }
 
 /// The largest group that can be searched.
@@ -74,6 +95,9 @@ pub(super) struct Spent {
     pub(super) crashes: u8,
     pub(super) transfers: u8,
     pub(super) changes: u8,
+    pub(super) readditions: u8,
+    pub(super) new_disks: u8,
+    pub(super) old_copies: u8,
 }
 
 impl Default for Bounds {
@@ -89,6 +113,10 @@ impl Default for Bounds {
             crashes: 1,
             transfers: 0,
             changes: 0,
+            readditions: 0,
+            new_disks: 0,
+            old_copies: 0,
+            liveness: false,
             snapshots: false,
             slow_disks: true,
             slow_machines: false,
@@ -99,6 +127,11 @@ impl Default for Bounds {
 }
 
 impl Bounds {
+    /// Whether the initial membership records no incarnations. A single voter would wait for an operator.
+    pub(super) fn bootstraps(&self) -> bool {
+        self.start == Start::Bootstrap && self.nodes > 1
+    }
+
     /// The configuration of the cores. The election timeout is the shortest possible time. So a node's
     /// clock only distinguishes "now" from "long ago", and no duration is random. An append contains one
     /// entry.

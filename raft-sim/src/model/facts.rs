@@ -1,10 +1,10 @@
 //! Facts about a whole trace, which the simulator's own checkers compare.
 
-use raft_core::id::{ChainLink, LogIndex, NodeId};
+use raft_core::id::NodeId;
 use raft_core::membership::Membership;
 
 use super::node::{Fact, Node};
-use crate::check::{Checks, Held};
+use crate::check::{Checks, Held, broken};
 
 /// Adds the facts of one step of `node` to `checks`.
 pub(super) fn note(checks: &mut Checks, node: &Node, facts: &[Fact]) -> Held {
@@ -13,10 +13,9 @@ pub(super) fn note(checks: &mut Checks, node: &Node, facts: &[Fact]) -> Held {
         match fact {
             Fact::Appended(entries) => checks.appended(entries)?,
             Fact::Voted(term, candidate) => {
-                // No disk of the model is ever lost, so each node has one incarnation.
-                let incarnation = raft_core::id::Incarnation::new(id.get());
-                checks.voted((id, incarnation), *term, *candidate)?;
+                checks.voted((id, node.incarnation()), *term, *candidate)?;
             }
+            Fact::LossFound(_) => {} // `check_disks` compares it with the other nodes.
             Fact::Elected(term) => {
                 checks.elected(*term, id)?;
                 checks.leads(id, *term, raft)?;
@@ -32,38 +31,54 @@ pub(super) fn note(checks: &mut Checks, node: &Node, facts: &[Fact]) -> Held {
     Ok(())
 }
 
-/// Checks that the entries that a leader has committed are on the disks of a quorum. The quorum belongs to
-/// the membership before the step, or to the one that the step has appended.
-pub(super) fn check_quorum(
+/// Whether a fact must be compared with the disks of other nodes.
+pub(super) fn concerns_disks(fact: &Fact) -> bool {
+    matches!(
+        fact,
+        Fact::LossFound(_)
+            | Fact::Committed {
+                decided: Some(_),
+                ..
+            }
+    )
+}
+
+/// Compares a fact of `node` with the disks of the group. `find` returns a node by its id.
+///
+/// The entries that a leader has committed must be on the disks of a quorum. The quorum belongs to the
+/// membership before the step, or to the one that the step has appended.
+pub(super) fn check_disks<'a>(
     node: &Node,
     fact: &Fact,
-    holds: impl Fn(&NodeId, ChainLink) -> bool,
+    find: impl Fn(NodeId) -> Option<&'a Node>,
+    lost: &[&Node],
 ) -> Held {
-    let Some((through, [before, after])) = decided(fact) else {
-        return Ok(());
-    };
-    let Some(link) = node.raft.link_at(through) else {
-        return Ok(()); // The entry was purged since. It was checked when it was committed.
-    };
-    let of = |membership: &Membership| {
-        Checks::committed_by_leader(node.id, link, membership, |voter| holds(voter, link))
-    };
-    of(before).or_else(|_| of(after))
-}
-
-fn decided(fact: &Fact) -> Option<(LogIndex, [&Membership; 2])> {
-    let Fact::Committed {
-        through,
-        decided: Some([before, after]),
-        ..
-    } = fact
-    else {
-        return None;
-    };
-    Some((*through, [before, after]))
-}
-
-/// Whether a fact must be compared with the disks of other nodes.
-pub(super) fn is_decision(fact: &Fact) -> bool {
-    decided(fact).is_some()
+    match fact {
+        Fact::LossFound(id) if !find(*id).is_some_and(|node| node.was_rolled_back) => {
+            let detail = format!("node {} reports that node {id} lost entries", node.id);
+            broken("no loss among correct disks", detail)
+        }
+        Fact::Committed {
+            through,
+            decided: Some([before, after]),
+            ..
+        } => {
+            let Some(link) = node.raft.link_at(*through) else {
+                return Ok(()); // The entry was purged since. It was checked when it was committed.
+            };
+            let of = |membership: &Membership| {
+                let counts = |disk: &Node| {
+                    membership.admits(disk.id, disk.incarnation()) && disk.durable().holds(link)
+                };
+                // An acknowledgement may arrive after its disk was lost.
+                let holds = |voter: &NodeId| {
+                    let lost = lost.iter().copied().filter(|disk| disk.id == *voter);
+                    find(*voter).is_some_and(counts) || lost.into_iter().any(counts)
+                };
+                Checks::committed_by_leader(node.id, link, membership, holds)
+            };
+            of(before).or_else(|_| of(after))
+        }
+        _ => Ok(()),
+    }
 }

@@ -11,7 +11,7 @@ use raft_core::consensus::{
     Conditions, Effect, Effects, Event, IndexRange, Raft, Reader, Setup, TransferTarget, Write,
 };
 use raft_core::entry::{Entries, Proposal};
-use raft_core::id::{Incarnation, LogIndex, NodeId, Term};
+use raft_core::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message};
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
@@ -31,6 +31,12 @@ use crate::node::stores::LentDisk;
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub(super) id: NodeId,
+    /// The number of disks that the node has lost.
+    pub(super) disks_lost: u8,
+    /// The oldest copy of the disk that has all votes of this node. `None` if the search uses no copies.
+    copy: Option<Arc<Disk>>,
+    /// Whether the node has restarted on a copy.
+    pub(super) was_rolled_back: bool,
     pub(super) raft: Raft,
     /// The data that survive a crash.
     disk: Disk,
@@ -61,6 +67,9 @@ pub(super) enum Stimulus {
     /// This many of the waiting writes become durable, the oldest first.
     Synced(usize),
     Crash(Kept),
+    /// The node restarts on an empty disk, with these initial members.
+    NewDisk(Option<Membership>),
+    OldCopy,
     /// The state machine does its next job.
     MachineWorks,
     Propose(u8),
@@ -95,6 +104,8 @@ pub(super) struct Turn {
 pub(super) enum Fact {
     Appended(Entries),
     Voted(Term, NodeId),
+    /// The disk of this node lacks entries that it has acknowledged.
+    LossFound(NodeId),
     Elected(Term),
     Committed {
         from: LogIndex,
@@ -106,11 +117,24 @@ pub(super) enum Fact {
 }
 
 impl Node {
-    pub(super) fn start(id: NodeId, config: &Config, mut disk: Disk) -> Result<Self, Broken> {
-        let identity = identity(id, Incarnation::new(id.get()));
+    /// A node on its first disk.
+    pub(super) fn first(id: NodeId, bounds: &Bounds, disk: Disk) -> Result<Self, Broken> {
+        let mut node = Self::start((id, 0), &bounds.config(), disk, None)?;
+        node.copy = (bounds.old_copies > 0).then(|| Arc::new(node.disk.clone()));
+        Ok(node)
+    }
+
+    fn start(
+        (id, disks_lost): (NodeId, u8),
+        config: &Config,
+        mut disk: Disk,
+        initial_members: Option<Membership>,
+    ) -> Result<Self, Broken> {
+        let identity = identity(id, incarnation(id, disks_lost));
         let replica = Replica::default();
         let machine = Box::new(replica.clone());
-        let started = LentDisk::default().start(&mut disk, (identity, None), config, machine);
+        let started =
+            LentDisk::default().start(&mut disk, (identity, initial_members), config, machine);
         let started = started.map_err(|error| Broken {
             property: "recovery",
             detail: format!("node {id} cannot start: {error}"),
@@ -121,11 +145,14 @@ impl Node {
             group: identity.group,
             config: config.clone(),
             command_version: 0,
-            seed: 0,
+            seed: identity.incarnation.get(),
         };
         let now = CLOCK_START;
         Ok(Self {
             id,
+            disks_lost,
+            copy: None,
+            was_rolled_back: false,
             raft: Raft::new(setup, started.recovery, started.applied, now),
             disk,
             unsynced: VecDeque::new(),
@@ -135,6 +162,19 @@ impl Node {
         })
     }
 
+    pub(super) fn incarnation(&self) -> Incarnation {
+        incarnation(self.id, self.disks_lost)
+    }
+
+    /// The last entry of the disk, if the disk has changed since its copy was made.
+    pub(super) fn last_beyond_copy(&self) -> Option<ChainLink> {
+        let (now, then) = (
+            self.durable().bounds(),
+            self.copy.as_ref()?.durable().bounds(),
+        );
+        (now.last != then.last).then_some(now.last)
+    }
+
     /// The fingerprint that recognises equal states.
     pub(super) fn fingerprint(&self) -> u128 {
         fingerprint_of(self, self.now)
@@ -142,6 +182,10 @@ impl Node {
 
     pub(super) fn durable(&self) -> &Image {
         self.disk.durable()
+    }
+
+    pub(super) fn applied(&self) -> LogIndex {
+        self.machine.applied()
     }
 
     pub(super) fn unsynced(&self) -> usize {
@@ -160,6 +204,26 @@ impl Node {
 
     pub(super) fn is_leader(&self) -> bool {
         self.raft.status_brief().is_leader
+    }
+
+    /// Describes the state for a trace.
+    pub(super) fn describe(&self) -> String {
+        let brief = self.raft.status_brief();
+        let (id, term, role) = (self.id, brief.term, brief.role.as_str());
+        let ids: Vec<String> = self
+            .raft
+            .log_ids()
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        let (log, committed) = (ids.join(" "), brief.committed);
+        let unsynced = match self.unsynced() {
+            0 => String::new(),
+            count => format!(", {count} unsynced"),
+        };
+        format!(
+            "Node {id} is now {role} in term {term}: log {log}, committed {committed}{unsynced}"
+        )
     }
 
     /// Whether such a crash differs from one that keeps only whole writes.
@@ -185,10 +249,17 @@ impl Node {
     }
 }
 
+fn incarnation(id: NodeId, disks_lost: u8) -> Incarnation {
+    Incarnation::new(id.get() + 10 * u64::from(disks_lost))
+}
+
 impl Hash for Node {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let Self {
             id,
+            disks_lost,
+            copy,
+            was_rolled_back,
             raft,
             disk,
             unsynced,
@@ -196,7 +267,8 @@ impl Hash for Node {
             tasks,
             now: _,
         } = self;
-        (id, raft, disk, machine, tasks).hash(state);
+        (id, disks_lost, copy, was_rolled_back).hash(state);
+        (raft, disk, machine, tasks).hash(state);
         for write in unsynced {
             // The core knows the number of the write relative to the newest one.
             let Write {
@@ -251,6 +323,16 @@ impl Turn {
             Stimulus::Arrives(parcel) => self.on_arrival(parcel),
             Stimulus::Synced(count) => self.sync(count),
             Stimulus::Crash(kept) => self.crash(kept),
+            Stimulus::NewDisk(initial_members) => {
+                let who = (self.node.id, self.node.disks_lost.saturating_add(1));
+                self.node = Node::start(who, &self.config, Disk::new(), initial_members)?;
+                Ok(())
+            }
+            Stimulus::OldCopy => {
+                self.node.was_rolled_back = true;
+                let copy = self.node.copy.as_deref().cloned();
+                copy.map_or(Ok(()), |copy| self.restart(copy))
+            }
             Stimulus::MachineWorks => self.work(),
             Stimulus::Propose(number) => {
                 let command = Proposal::command(vec![number]);
@@ -324,9 +406,13 @@ impl Turn {
                 let detail = format!("node {} dropped {invalid_message:?}", self.node.id);
                 broken("no invalid messages among correct nodes", detail)
             }
-            Effect::LossFound { .. } | Effect::PeerLostEntries { .. } => {
-                let detail = format!("node {}: {effect:?}", self.node.id);
-                broken("no loss among correct disks", detail)
+            Effect::LossFound { .. } => {
+                self.facts.push(Fact::LossFound(self.node.id));
+                Ok(())
+            }
+            Effect::PeerLostEntries { node, .. } => {
+                self.facts.push(Fact::LossFound(node));
+                Ok(())
             }
             Effect::Halt(fault) => {
                 let detail = format!("node {}: {fault}", self.node.id);
@@ -367,15 +453,26 @@ impl Turn {
     /// Sends a message, after checking that the disk has everything that it promises.
     fn send(&mut self, message: Message) -> Held {
         Checks::default().leaves(&message, self.node.durable())?;
-        match message.body {
-            Body::Vote { .. } => self.facts.push(Fact::Voted(message.term, message.from)),
-            Body::VoteReply { granted: true } => {
-                self.facts.push(Fact::Voted(message.term, message.to));
-            }
-            _ => {} // This message chooses no leader.
+        let candidate = match message.body {
+            Body::Vote { .. } => Some(message.from),
+            Body::VoteReply { granted: true } => Some(message.to),
+            _ => None, // This message chooses no leader.
+        };
+        if let Some(candidate) = candidate {
+            self.facts.push(Fact::Voted(message.term, candidate));
+            self.copy_disk_after_vote();
         }
         self.sent.push(Parcel::Message(message));
         Ok(())
+    }
+
+    fn copy_disk_after_vote(&mut self) {
+        let Node { copy, disk, .. } = &mut self.node;
+        if let Some(copy) = copy
+            && copy.durable().hard_state != disk.durable().hard_state
+        {
+            *copy = Arc::new(disk.clone());
+        }
     }
 
     fn send_snapshot(&mut self, to: NodeId, term: Term, reaches: LogIndex) -> Held {
@@ -402,7 +499,7 @@ impl Turn {
                 from,
                 entries,
             },
-            // No disk of the model is ever damaged.
+            // No disk of the model is ever corrupt.
             Ok(None) | Err(_) => Event::FetchPurged { reader },
         };
         self.next.push_back(event);
@@ -475,7 +572,16 @@ impl Turn {
             node.disk.end_sync();
         }
         let disk = std::mem::take(&mut node.disk);
-        self.node = Node::start(node.id, &self.config, disk)?;
+        self.restart(disk)
+    }
+
+    fn restart(&mut self, disk: Disk) -> Held {
+        let node = &mut self.node;
+        *node = Node {
+            copy: node.copy.take(),
+            was_rolled_back: node.was_rolled_back,
+            ..Node::start((node.id, node.disks_lost), &self.config, disk, None)?
+        };
         Ok(())
     }
 

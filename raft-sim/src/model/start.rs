@@ -1,12 +1,11 @@
 //! The first state of a search: the disks of the nodes, and the known history.
 
-use raft_core::HardState;
 use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::id::{ChainLink, Incarnation, NodeId, Term};
-use raft_core::membership::Membership;
 use raft_core::time::ClusterTime;
+use raft_core::{FormerIncarnations, HardState};
 
-use super::action::{address, node_at};
+use super::action::{node_at, voters};
 use super::bounds::{Bounds, Start};
 use super::node::Node;
 use crate::check::{Broken, Checks};
@@ -32,8 +31,11 @@ impl Start {
                 checks.voted((id, incarnation), hard_state.term, candidate)?;
             }
             let mut disk = Image::bootstrapped(log);
+            disk.durable_mut().former = bounds
+                .bootstraps()
+                .then(FormerIncarnations::of_empty_stores);
             disk.durable_mut().hard_state = hard_state;
-            nodes.push(Node::start(id, &bounds.config(), disk)?);
+            nodes.push(Node::first(id, bounds, disk)?);
         }
         if let Some([(first_term, first), (last_term, last)]) = self.rivals(bounds) {
             checks.elected(first_term, first)?;
@@ -44,7 +46,7 @@ impl Start {
 
     /// Whether all nodes have the same state.
     pub(super) fn is_uniform(self, bounds: &Bounds) -> bool {
-        self.rivals(bounds).is_none()
+        self != Self::Elected && self.rivals(bounds).is_none()
     }
 
     /// The leaders of the earlier terms.
@@ -89,12 +91,12 @@ const LAST_TERM: Term = Term::new(3);
 
 /// The log with the first membership.
 fn first_log(bounds: &Bounds) -> Vec<Entry> {
-    let voters = (0..bounds.nodes).map(|place| (node_at(place), address(place)));
-    let membership = Membership::of_voters(voters).expect("there are voters, and they differ");
-    // All incarnations are recorded already, because no disk is lost here, and recording them would need
-    // more steps.
+    // Recording the incarnations takes steps, which only a search of the bootstrap needs.
     let incarnations = (0..bounds.nodes).map(|place| (node_at(place), node_at(place).get()));
-    let membership = membership.with_incarnations(incarnations);
+    let membership = match bounds.bootstraps() {
+        true => voters(bounds),
+        false => voters(bounds).with_incarnations(incarnations),
+    };
     let payload = Payload::membership(membership);
     let entry = payload.map(|payload| {
         let sealed = Proposal::new(payload);

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::action::What;
 use super::bounds::Bounds;
-use super::facts::is_decision;
+use super::facts;
 use super::network::Parcels;
 use super::node::{Fact, Node, Turn};
 use super::table::{Id, Table};
@@ -29,7 +29,7 @@ pub(super) struct Outcome {
     /// The number of its set of facts. `None` if there are no facts.
     pub(super) facts: Option<Id>,
     /// Whether a fact must be compared with the disks of other nodes.
-    pub(super) decides: bool,
+    pub(super) concerns_disks: bool,
 }
 
 impl Turns {
@@ -67,7 +67,8 @@ impl Turns {
         {
             return Ok(outcome.clone());
         }
-        let (Some(before), Some(stimulus)) = (self.node(node), what.stimulus(parcels)) else {
+        let (Some(before), Some(stimulus)) = (self.node(node), what.stimulus(parcels, bounds))
+        else {
             return Ok(Outcome::nothing(node));
         };
         let turn = catch_unwind(AssertUnwindSafe(|| Turn::take(before, stimulus, bounds)));
@@ -87,7 +88,7 @@ impl Turns {
         let Turn {
             node, sent, facts, ..
         } = turn;
-        let decides = facts.iter().any(is_decision);
+        let concerns_disks = facts.iter().any(facts::concerns_disks);
         let facts = (!facts.is_empty()).then(|| {
             self.facts.push(facts);
             Id::try_from(self.facts.len() - 1).unwrap_or(Id::MAX)
@@ -97,7 +98,7 @@ impl Turns {
             node: self.number(node),
             sent: sent.collect(),
             facts,
-            decides,
+            concerns_disks,
         }
     }
 
@@ -119,7 +120,7 @@ impl Outcome {
             node,
             sent: Box::default(),
             facts: None,
-            decides: false,
+            concerns_disks: false,
         }
     }
 }

@@ -17,6 +17,8 @@ pub(super) struct World {
     pub(super) parcels: Id,
     /// The known facts about the trace.
     pub(super) facts: Id,
+    /// The last state of each node that has lost its disk or got an old copy, as a set like `parcels`.
+    pub(super) lost: Id,
     pub(super) spent: Spent,
     /// The number of nodes that an action has concerned. All others are in the same state, so only the
     /// first of them needs to be tried.
@@ -53,6 +55,9 @@ impl World {
             What::Proposes(_) => spent.proposals += 1,
             What::Transfers(_) => spent.transfers += 1,
             What::Removes(_) | What::Adds(_) => spent.changes += 1,
+            What::Readds(_) => spent.readditions += 1,
+            What::LosesDisk => spent.new_disks += 1,
+            What::GetsOldCopy => spent.old_copies += 1,
             What::Arrives(_) | What::SyncsAll | What::SyncsFirst | What::MachineWorks => {}
         }
         let named = action.what.names().unwrap_or(action.actor);
@@ -69,10 +74,16 @@ impl World {
     ) {
         into.clear();
         let reachable = bounds.nodes.min(self.met + 1);
-        for actor in 0..reachable {
-            if let Some(node) = node(self.node(actor)) {
-                let what = |what| into.push(Action { actor, what });
-                self.actions_of(actor, node, bounds, what);
+        let group = (0..bounds.nodes).filter_map(|place| node(self.node(place)));
+        let group: Vec<&Node> = group.collect();
+        for (actor, node) in (0..reachable).zip(&group) {
+            let mut may = |what| into.push(Action { actor, what });
+            self.actions_of(actor, node, bounds, &mut may);
+            if self.spent.new_disks < bounds.new_disks && may_lose_disk(node, &group, bounds) {
+                may(What::LosesDisk);
+            }
+            if self.spent.old_copies < bounds.old_copies && may_get_old_copy(node, &group) {
+                may(What::GetsOldCopy);
             }
         }
         for parcel in parcels.iter(self.parcels) {
@@ -125,8 +136,11 @@ impl World {
             if spent.transfers < bounds.transfers && place != actor {
                 may(What::Transfers(place));
             }
+            let is_member = node.raft.membership().contains(node_at(place));
+            if spent.readditions < bounds.readditions && is_member {
+                may(What::Readds(place));
+            }
             if spent.changes < bounds.changes {
-                let is_member = node.raft.membership().contains(node_at(place));
                 may(if is_member {
                     What::Removes(place)
                 } else {
@@ -135,4 +149,16 @@ impl World {
             }
         }
     }
+}
+
+/// See [`Bounds::new_disks`].
+fn may_lose_disk(node: &Node, group: &[&Node], bounds: &Bounds) -> bool {
+    let keeps = |other: &&&Node| other.id != node.id && other.disks_lost == 0;
+    !bounds.bootstraps() || group.iter().filter(keeps).count() * 2 > group.len()
+}
+
+/// See [`Bounds::old_copies`].
+fn may_get_old_copy(node: &Node, group: &[&Node]) -> bool {
+    let is_everywhere = |last| group.iter().all(|other| other.durable().holds(last));
+    group.len() > 1 && node.last_beyond_copy().is_some_and(is_everywhere)
 }

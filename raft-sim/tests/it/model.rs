@@ -146,3 +146,92 @@ fn an_entry_of_an_earlier_term_on_a_majority_may_be_replaced() {
     // The elections of the two rivals, and two more.
     assert!(report.elections_most >= 4);
 }
+
+/// A search that also checks liveness in every state. It must take at least one action of this kind.
+fn search_with_liveness(kind: &str, set: impl FnOnce(&mut Bounds)) -> Report {
+    let report = search(|bounds| {
+        small(bounds);
+        bounds.liveness = true;
+        set(bounds);
+    });
+    println!("{report:?}");
+    assert_ne!(report.end, End::CutOff);
+    let taken = report.actions.iter().find(|(name, _)| *name == kind);
+    assert!(taken.is_some_and(|(_, count)| *count > 0), "no {kind}");
+    report
+}
+
+#[test]
+fn a_calm_group_commits_from_every_state() {
+    search_with_liveness("crashes with a restart", |bounds| {
+        bounds.depth = sampled(7, 10);
+        bounds.timeouts = 2;
+        bounds.crashes = 1;
+        bounds.slow_disks = true;
+    });
+}
+
+#[test]
+fn a_calm_group_commits_after_snapshots_and_transfers() {
+    search_with_liveness("transfers", |bounds| {
+        bounds.start = Start::Elected;
+        bounds.depth = sampled(5, 8);
+        bounds.snapshots = true;
+        bounds.transfers = 1;
+    });
+}
+
+#[test]
+fn a_node_on_a_new_disk_breaks_nothing_and_gets_its_vote_back() {
+    search_with_liveness("new disks", |bounds| {
+        bounds.start = Start::Elected;
+        bounds.depth = sampled(5, 8);
+        bounds.heartbeats = 1;
+        bounds.new_disks = 2;
+    });
+}
+
+#[test]
+fn an_old_copy_of_a_disk_breaks_nothing_and_is_repaired() {
+    search_with_liveness("old copies of disks", |bounds| {
+        bounds.start = Start::Elected;
+        bounds.depth = sampled(5, 8);
+        bounds.heartbeats = 1;
+        bounds.old_copies = 1;
+    });
+}
+
+#[test]
+fn an_old_copy_with_a_stale_tail_is_repaired() {
+    search_with_liveness("old copies of disks", |bounds| {
+        bounds.start = Start::TwoRivals;
+        bounds.depth = sampled(11, 13);
+        bounds.proposals = 0;
+        bounds.old_copies = 1;
+    });
+}
+
+#[test]
+fn removing_and_adding_a_voter_in_one_change_ends_no_group() {
+    for nodes in [2, 3] {
+        search_with_liveness("changes of membership", |bounds| {
+            bounds.start = Start::Elected;
+            bounds.nodes = nodes;
+            bounds.depth = sampled(4, 7);
+            bounds.proposals = 0;
+            bounds.readditions = 2;
+            bounds.new_disks = 1;
+        });
+    }
+}
+
+#[test]
+fn a_group_is_bootstrapped_once_although_a_disk_is_lost() {
+    search_with_liveness("new disks", |bounds| {
+        bounds.start = Start::Bootstrap;
+        bounds.depth = sampled(8, 10);
+        bounds.timeouts = 4;
+        bounds.proposals = 0;
+        bounds.new_disks = 1;
+    });
+}

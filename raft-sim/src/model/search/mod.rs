@@ -1,12 +1,12 @@
 //! The search. It is breadth first, so the first violation has a shortest trace.
 
-use raft_core::consensus::RoleName;
-use raft_core::id::{ChainLink, NodeId};
+mod liveness;
+
 use raft_core::message::{Body, Message};
 
 use super::action::{Action, KINDS, Told, What, place_of};
-use super::bounds::{Bounds, NODES_MAX, Spent};
-use super::facts::{check_quorum, note};
+use super::bounds::{Bounds, NODES_MAX, Spent, Start};
+use super::facts::{check_disks, note};
 use super::network::{NOTHING, Parcel, Parcels};
 use super::node::Node;
 use super::report::{End, Progress, Report, Violation};
@@ -28,6 +28,8 @@ pub(super) struct Search {
     worlds: Table<World>,
     /// The state from which each state was first reached. The first state refers to itself.
     parents: Vec<Id>,
+    /// The states from which the group is known to recover, by what [`Search::recovers`] depends on.
+    recovering: Table<([Id; NODES_MAX as usize], Vec<Id>)>,
     transitions: u64,
     actions: [u64; KINDS.len()],
     elections_most: u64,
@@ -36,7 +38,7 @@ pub(super) struct Search {
 /// A property that an action violates in a state.
 struct Fall {
     world: Id,
-    action: Option<Action>,
+    action: Action,
     broken: Broken,
 }
 
@@ -57,12 +59,14 @@ impl Search {
             noted_to: Vec::new(),
             worlds: Table::default(),
             parents: Vec::new(),
+            recovering: Table::default(),
             transitions: 0,
             actions: [0; KINDS.len()],
             elections_most: 0,
             bounds,
         };
         let first = search.first_world()?;
+        search.recovers(&first)?;
         search.worlds.number(first);
         search.parents.push(0);
         Ok(search)
@@ -75,6 +79,7 @@ impl Search {
             nodes: [0; NODES_MAX as usize],
             parcels: NOTHING,
             facts: self.checks.number(checks).0,
+            lost: NOTHING,
             spent: Spent::default(),
             met: match start.is_uniform(&self.bounds) {
                 true => 0,
@@ -83,6 +88,9 @@ impl Search {
         };
         for (place, node) in (0..self.bounds.nodes).zip(nodes) {
             world.set_node(place, self.turns.number(node));
+        }
+        if start == Start::Elected {
+            self.elect_first(&mut world)?;
         }
         Ok(world)
     }
@@ -122,12 +130,12 @@ impl Search {
             return Ok(());
         };
         for action in self.actions_in(&world) {
-            let next = self.after(&world, action).map_err(|broken| Fall {
+            let fall = |broken| Fall {
                 world: id,
-                action: Some(action),
+                action,
                 broken,
-            })?;
-            let Some(next) = next else {
+            };
+            let Some(next) = self.after(&world, action).map_err(fall)? else {
                 continue;
             };
             self.transitions += 1;
@@ -136,6 +144,7 @@ impl Search {
             }
             if self.worlds.number(next).1 {
                 self.parents.push(id);
+                self.recovers(&next).map_err(fall)?;
             }
         }
         Ok(())
@@ -162,25 +171,34 @@ impl Search {
         if !self.bounds.pre_votes && outcome.sent.iter().any(asks) {
             self.poll(world, &mut next, action.actor)?;
         }
+        if matches!(action.what, What::LosesDisk | What::GetsOldCopy) {
+            next.lost = self.parcels.with(next.lost, world.node(action.actor));
+        }
         next.spend(action, &self.bounds);
         Ok(Some(next))
     }
 
     /// One node receives an event, and its messages are added to the network.
     fn turn(&mut self, world: &mut World, action: Action) -> Result<Outcome, Broken> {
+        let outcome = self.step(world, action)?;
+        for parcel in &outcome.sent {
+            world.parcels = self.parcels.with(world.parcels, *parcel);
+        }
+        Ok(outcome)
+    }
+
+    /// One node receives an event, and the properties are checked.
+    fn step(&mut self, world: &mut World, action: Action) -> Result<Outcome, Broken> {
         let Action { actor, what } = action;
         let before = world.node(actor);
         let outcome = self
             .turns
             .take(before, what, &self.bounds, &mut self.parcels)?;
         world.set_node(actor, outcome.node);
-        for parcel in &outcome.sent {
-            world.parcels = self.parcels.with(world.parcels, *parcel);
-        }
         if let Some(facts) = outcome.facts {
             world.facts = self.note(world.facts, outcome.node, facts)?;
-            if outcome.decides {
-                self.check_quorums(world, outcome.node, facts)?;
+            if outcome.concerns_disks {
+                self.check_disks(world, outcome.node, facts)?;
             }
         }
         Ok(outcome)
@@ -203,17 +221,15 @@ impl Search {
         Ok(after)
     }
 
-    fn check_quorums(&self, world: &World, node: Id, facts: Id) -> Held {
+    fn check_disks(&self, world: &World, node: Id, facts: Id) -> Held {
         let Some(node) = self.turns.node(node) else {
             return Ok(());
         };
-        let holds = |voter: &NodeId, link: ChainLink| {
-            let place = place_of(*voter, &self.bounds);
-            let voter = place.and_then(|place| self.turns.node(world.node(place)));
-            voter.is_some_and(|voter| voter.durable().holds(link))
-        };
+        let find = |id| self.turns.node(world.node(place_of(id, &self.bounds)?));
+        let lost = self.parcels.iter(world.lost);
+        let lost: Vec<&Node> = lost.filter_map(|id| self.turns.node(id)).collect();
         let mut facts = self.turns.facts(facts).iter();
-        facts.try_for_each(|fact| check_quorum(node, fact, holds))
+        facts.try_for_each(|fact| check_disks(node, fact, find, &lost))
     }
 
     /// Answers the pre-votes that a node has just requested. All nodes are asked, and then the node
@@ -308,7 +324,7 @@ impl Search {
         path.reverse();
         let pairs = path.iter().zip(path.iter().skip(1));
         let mut trace: Vec<String> = pairs.map(|(from, to)| self.told(*from, *to)).collect();
-        trace.extend(action.map(|action| Told(action, &self.parcels).to_string()));
+        trace.push(Told(action, &self.parcels).to_string());
         Violation {
             property: broken.property,
             detail: broken.detail,
@@ -328,29 +344,7 @@ impl Search {
             return String::new();
         };
         let node = self.turns.node(after.node(action.actor));
-        let state = node.map(state_of).unwrap_or_default();
+        let state = node.map(Node::describe).unwrap_or_default();
         format!("{}. {state}", Told(action, &self.parcels))
     }
-}
-
-/// Describes a node's state on the rest of a line.
-fn state_of(node: &Node) -> String {
-    let brief = node.raft.status_brief();
-    let (id, term, role) = (node.id, brief.term, role_of(brief.role));
-    let ids: Vec<String> = node
-        .raft
-        .log_ids()
-        .iter()
-        .map(ToString::to_string)
-        .collect();
-    let (log, committed) = (ids.join(" "), brief.committed);
-    let unsynced = match node.unsynced() {
-        0 => String::new(),
-        count => format!(", {count} unsynced"),
-    };
-    format!("Node {id} is now {role} in term {term}: log {log}, committed {committed}{unsynced}")
-}
-
-const fn role_of(role: RoleName) -> &'static str {
-    role.as_str()
 }
