@@ -8,11 +8,8 @@ use raft_core::id::{LogId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::message::ReadId;
 
-use super::checks::Checks;
 use super::cluster::Cluster;
 use super::command::Command;
-use super::commands::status;
-use super::late;
 use super::member::Member;
 
 /// The time in which a group must recover, unless a scenario sets another. A snapshot that has failed
@@ -30,23 +27,23 @@ const FIRST_READ: u64 = 1 << 32;
 /// Ends all faults. The network is restored, held messages arrive, disks and state machines work, and
 /// stopped nodes start.
 fn calm(world: &mut Cluster) {
-    world.groups.clear();
-    world.cuts.clear();
+    world.heal();
     world.blocked.clear();
     world.stalled.clear();
     world.suspended.clear();
-    late::release(world);
+    world.release();
     world.slow_machine = false;
     world.slow_reader = false;
     world.slowest_reader = false;
     world.no_snapshots = false;
     world.slow_snapshots = false;
+    world.in_parts = false;
     let nodes: Vec<NodeId> = world.members.keys().copied().collect();
     for node in nodes {
         if world.raft(node).is_none() {
             let (config, now) = (world.config.clone(), world.now);
             world.member(node).start(config, now);
-            status(world, node);
+            world.show_status(node);
             continue;
         }
         while let Some(event) = world.member(node).fetched.pop_front() {
@@ -63,7 +60,7 @@ pub(crate) fn serves(world: &mut Cluster, command: &Command<'_>) {
     calm(world);
     let seen = std::mem::take(&mut world.seen);
     world.hide_routine = true;
-    let has_majority = has_majority(world);
+    let has_majority = !world.has_faulty_peers && has_majority(world);
     match has_majority {
         true => wait_for_all(world, command.number("within").unwrap_or(PATIENCE_MS)),
         // The remaining nodes must not found another group.
@@ -112,16 +109,23 @@ fn found_alone(world: &mut Cluster) {
 /// Whether all memberships that may come into force have a majority of disks that were never lost. While a
 /// group is being founded, it needs all of them.
 pub(crate) fn has_majority(world: &Cluster) -> bool {
-    let checks = world.checks.values().last();
-    let memberships = checks.map(Checks::memberships_in_question);
+    let checks = world.checks.last_key_value();
+    let memberships =
+        checks.map(|(epoch, checks)| checks.memberships_in_question(epoch.first_term()));
     let mut memberships = memberships.into_iter().flatten();
     memberships.all(|membership| has_majority_of(world, &membership))
+}
+
+/// The nodes of the latest recovery epoch. The others were given up.
+fn survivors(world: &Cluster) -> impl Iterator<Item = &Member> {
+    let latest = world.checks.keys().last().copied().unwrap_or_default();
+    world.members.values().filter(move |it| it.epoch == latest)
 }
 
 fn has_majority_of(world: &Cluster, membership: &Membership) -> bool {
     let is_founding = membership.unrecorded().next().is_some();
     let is_whole = |voter: &&NodeId| {
-        let member = world.members.get(voter);
+        let member = survivors(world).find(|member| member.id == **voter);
         let member = member.filter(|member| !has_lost_its_snapshot(member));
         member.is_some_and(|member| match membership.incarnation(**voter) {
             Some(recorded) => recorded == member.incarnation() && knows_its_vote(member),
@@ -171,7 +175,7 @@ fn write(world: &mut Cluster, written: Option<LogId>) -> Option<LogId> {
 }
 
 fn leader(world: &Cluster) -> Option<(raft_core::id::Term, NodeId)> {
-    let running = world.members.values();
+    let running = survivors(world);
     let leaderships =
         running.filter_map(|member| Some((member.raft.as_ref()?.leadership(), member.id)));
     let leaders = leaderships.filter(|(leadership, _)| leadership.role == RoleName::Leader);
@@ -191,7 +195,7 @@ fn is_everywhere(world: &Cluster, at: LogId) -> bool {
     let members = members
         .iter()
         .flat_map(|membership| membership.members().keys());
-    let mut present = members.filter_map(|node| world.members.get(node));
+    let mut present = members.filter_map(|node| survivors(world).find(|it| it.id == *node));
     at.term == term && present.all(|member| member.machine.last.id.index >= at.index)
 }
 
@@ -212,7 +216,7 @@ fn why_not(world: &mut Cluster, within: u64) -> String {
     world.seen.clear();
     let nodes: Vec<NodeId> = world.members.keys().copied().collect();
     for node in nodes {
-        status(world, node);
+        world.show_status(node);
     }
     let found = world.seen.join("\n");
     format!("the group does not serve after {within} ms of calm:\n{found}")

@@ -58,7 +58,7 @@ impl Checks {
     /// The conditions that still apply to a group that was recovered from `image`.
     pub(crate) fn recovered(&self, image: &Image) -> Self {
         let mut kept = self.clone();
-        let is_kept = |decided: &&Decided| holds(image, decided.link);
+        let is_kept = |decided: &&Decided| image.holds(decided.link);
         let count = self.committed.iter().take_while(is_kept).count();
         kept.committed.truncate(count);
         kept
@@ -147,7 +147,7 @@ impl Checks {
         if let Some(Decided { link, .. }) = earlier.find(|decided| decided.term < term) {
             let log = disk.with_queue();
             assert!(
-                holds(&log, *link),
+                log.holds(*link),
                 "node {node} leads term {term} without the committed {link}; it has {}",
                 log.last()
             );
@@ -195,8 +195,25 @@ impl Checks {
         LogIndex::new(self.committed.partition_point(is_before) as u64)
     }
 
-    /// The last committed membership, and all that were written after it.
-    pub(crate) fn memberships_in_question(&self) -> Vec<Arc<Membership>> {
+    /// Whether this incarnation has sent a vote that `state` does not record.
+    pub(crate) fn has_voted_since(&self, voter: (NodeId, Incarnation), state: HardState) -> bool {
+        let is_recorded =
+            |term: Term| term < state.term || term == state.term && state.vote.is_some();
+        let mut votes = self.votes.keys();
+        votes.any(|(node, incarnation, term)| (*node, *incarnation) == voter && !is_recorded(*term))
+    }
+
+    /// Whether `node` was ever the only voter, and so decided without sending anything.
+    pub(crate) fn was_alone(&self, node: NodeId) -> bool {
+        self.entries.values().any(|entry| {
+            matches!(entry.payload(), Payload::Membership { membership, .. }
+                if membership.voters().len() == 1 && membership.is_voter(node))
+        })
+    }
+
+    /// The last committed membership, and all that were written after it. A recovery ends all memberships
+    /// before the term `since`.
+    pub(crate) fn memberships_in_question(&self, since: Term) -> Vec<Arc<Membership>> {
         let committed = self.committed.len() as u64;
         let is_membership = |entry: &&Entry| matches!(entry.payload(), Payload::Membership { .. });
         let is_committed = |entry: &&Entry| self.committed_is(entry);
@@ -208,6 +225,7 @@ impl Checks {
         let later = written.filter(|entry| entry.index().get() > committed);
         let in_question = last.into_iter().chain(later);
         in_question
+            .filter(|entry| entry.term() >= since)
             .filter_map(|entry| match entry.payload() {
                 Payload::Membership { membership, .. } => Some(Arc::clone(membership)),
                 _ => None,
@@ -283,7 +301,7 @@ fn is_durable(link: ChainLink, group: &Membership, disks: &[OwnedDisk<'_>]) -> b
             let (owner, incarnation) = disk.owner;
             let recorded = group.incarnation(owner);
             let counts = recorded.is_none_or(|recorded| recorded == incarnation);
-            owner == **voter && counts && holds(disk.durable, link)
+            owner == **voter && counts && disk.durable.holds(link)
         })
     };
     [group.voters(), group.outgoing()]
@@ -299,9 +317,4 @@ fn remembered(image: &Image) -> HardState {
         state if state.term >= term => state,
         _ => HardState { term, vote: None },
     }
-}
-
-fn holds(image: &Image, link: ChainLink) -> bool {
-    let index = link.id.index;
-    index <= image.purged.id.index || image.entry(index).is_some_and(|entry| entry.link() == link)
 }

@@ -185,6 +185,11 @@ impl Clients {
         client.is_some_and(|client| client.session.is_some())
     }
 
+    /// Whether this client waits for no answer.
+    pub(crate) fn is_idle(&self, name: &str) -> bool {
+        self.clients.get(name).is_some_and(|it| it.tasks.is_empty())
+    }
+
     /// The answered commands, each with its position among all applied commands.
     pub(crate) fn answered(&self) -> impl Iterator<Item = (&str, usize)> {
         let place = |response: &str| response.parse().expect("the machine answers with a number");

@@ -16,7 +16,7 @@ use raft_core::time::Timestamp;
 use raft_core::wire::{Hello, Lane};
 
 use super::checks::Checks;
-use super::disk::Image;
+use super::disk::{Disk, DiskCopy};
 use super::machine::Applied;
 use super::member::Member;
 use super::print::{self, Parcel};
@@ -72,6 +72,9 @@ pub(crate) struct Cluster {
     pub(crate) in_parts: bool,
     /// Whether the state machines use sessions.
     pub(crate) in_sessions: bool,
+    /// Whether messages and disks may lie. Raft then promises nothing about the group, so its history is
+    /// not checked. Each node must still keep its own invariants, and must not panic.
+    pub(crate) has_faulty_peers: bool,
     /// Whether heartbeats, their replies, and messages lost in a cut network are hidden.
     pub(crate) hide_routine: bool,
     /// The output of the scenario.
@@ -82,8 +85,8 @@ pub(crate) struct Cluster {
     pub(crate) responses: Vec<(NodeId, LogId, Bytes)>,
     /// Nodes that have lost the leadership of a term.
     pub(crate) offices_lost: Vec<(NodeId, Term)>,
-    /// Copies of disks. Each has the number of disks that its node had lost by then.
-    pub(crate) copies: BTreeMap<NodeId, (Image, u64)>,
+    /// Copies of disks.
+    pub(crate) copies: BTreeMap<NodeId, DiskCopy>,
     /// The number of disks that each node has lost, whatever copy it uses now.
     pub(crate) renewals: BTreeMap<NodeId, u64>,
     refusals: BTreeSet<(NodeId, NodeId)>,
@@ -203,24 +206,20 @@ impl Cluster {
     }
 
     fn send(&mut self, node: NodeId, message: Message) {
-        let member = &self.members[&node];
-        let checks = self.checks.entry(member.epoch).or_default();
-        checks.message_leaves(&message, &member.disk);
+        self.check(node, |checks, disk| checks.message_leaves(&message, disk));
         self.post(Parcel::Message(message));
     }
 
     fn stand(&mut self, node: NodeId, leadership: Leadership) {
-        let member = &self.members[&node];
-        let checks = self.checks.entry(member.epoch).or_default();
-        checks.leadership_changed(node, leadership, &member.disk);
+        self.check(node, |checks, disk| {
+            checks.leadership_changed(node, leadership, disk)
+        });
         self.see(format!("{node}: {}", print::leadership(leadership)));
     }
 
     fn write(&mut self, node: NodeId, write: raft_core::consensus::Write) {
         let role = self.role(node);
-        let epoch = self.members[&node].epoch;
-        let checks = self.checks.entry(epoch).or_default();
-        checks.writes(node, role, &write);
+        self.check(node, |checks, _| checks.writes(node, role, &write));
         let instant = self.instant_disk && !self.stalled.contains(&node);
         if !instant {
             self.see(format!("{node}: writes {}", print::write(&write)));
@@ -467,8 +466,20 @@ impl Cluster {
         }
     }
 
+    /// Ends all partitions and cuts.
+    pub(crate) fn heal(&mut self) {
+        self.groups.clear();
+        self.cuts.clear();
+    }
+
+    /// Puts the held messages back on their way, and delays no more.
+    pub(crate) fn release(&mut self) {
+        self.delayed.clear();
+        self.pool.append(&mut self.held);
+    }
+
     /// Whether the network is cut between the two ends of `parcel`.
-    fn is_cut(&self, parcel: &Parcel) -> bool {
+    pub(crate) fn is_cut(&self, parcel: &Parcel) -> bool {
         let group_of = |node| self.groups.iter().position(|group| group.contains(&node));
         let is_apart = group_of(parcel.from()) != group_of(parcel.to());
         self.refusal(parcel).is_some()
@@ -496,11 +507,22 @@ impl Cluster {
         let checks = self.checks.entry(former).or_default();
         let checks = checks.recovered(&member.disk.durable);
         self.checks.insert(epoch, checks);
+        self.check_loaded(node);
     }
 
     /// The group has lost the committed entries that the disk of `node` lacks, and the checks accept that.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.recovered(node, self.members[&node].epoch);
+    }
+
+    /// Compares `node` and its disk with the history of its group. With faulty peers there is no history, so
+    /// a check sees only this one event.
+    pub(crate) fn check(&mut self, node: NodeId, check: impl FnOnce(&mut Checks, &Disk)) {
+        let member = &self.members[&node];
+        match self.has_faulty_peers {
+            true => check(&mut Checks::default(), &member.disk),
+            false => check(self.checks.entry(member.epoch).or_default(), &member.disk),
+        }
     }
 
     /// The history of the group of `node`.
@@ -525,6 +547,15 @@ impl Cluster {
         found.unwrap_or_else(|| panic!("there is no node {node}"))
     }
 
+    pub(crate) fn show_status(&mut self, node: NodeId) {
+        let Member { raft, disk, .. } = self.member(node);
+        let line = match raft {
+            Some(raft) => print::status(&raft.status(), disk),
+            None => format!("{node}: down log={}", print::log(disk)),
+        };
+        self.see(line);
+    }
+
     /// Adds a line to the output.
     pub(crate) fn see(&mut self, line: impl Into<String>) {
         self.seen.push(line.into());
@@ -532,10 +563,10 @@ impl Cluster {
 
     /// Checks a log that the scenario itself has written, like any other log.
     pub(crate) fn check_loaded(&mut self, node: NodeId) {
-        let member = &self.members[&node];
-        let checks = self.checks.entry(member.epoch).or_default();
-        for entry in &member.disk.durable.log {
-            checks.log_holds(node, entry);
-        }
+        self.check(node, |checks, disk| {
+            for entry in &disk.durable.log {
+                checks.log_holds(node, entry);
+            }
+        });
     }
 }

@@ -66,6 +66,12 @@ impl<'a> Command<'a> {
         list(self.word(at)).into_iter().collect()
     }
 
+    /// `1,2 3`: the links from each node of the first list to each node of the second.
+    pub(crate) fn links(&self) -> Vec<(NodeId, NodeId)> {
+        let links_of = |from| self.nodes(1).into_iter().map(move |to| (from, to));
+        self.nodes(0).into_iter().flat_map(links_of).collect()
+    }
+
     pub(crate) fn duration(&self) -> Duration {
         let text = self.word(0);
         let number = text.strip_suffix("ms").expect("a time in ms");

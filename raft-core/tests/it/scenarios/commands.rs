@@ -5,7 +5,7 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `nodes 1..3 [incarnations=unknown] [priority=1:50,2:0] [disk=instant] [machine=slow\|durable\|sessions] [reader=slow\|slowest] [snapshots=fail\|slow\|in-parts] [FIELD=NUMBER]` | creates a new group and starts it, by default with all incarnations recorded and one retained snapshot; fields are those of the configuration |
+//! | `nodes 1..3 [incarnations=unknown] [priority=1:50,2:0] [disk=instant] [machine=slow\|durable\|sessions] [reader=slow\|slowest] [snapshots=fail\|slow\|in-parts] [peers=faulty] [FIELD=NUMBER]` | creates a new group and starts it, by default with all incarnations recorded and one retained snapshot; with `peers=faulty` messages and disks may lie, so only the checks of single nodes run; fields are those of the configuration |
 //! | `load 1 terms=1,1,4 [term=5] [vote=2] [epoch=1]` | restarts node 1 on a log with entries of these terms, or on an empty disk (`terms=none`) |
 //! | `campaign 1`, `elect 1` | requests an election at node 1; `elect` also lets it win |
 //! | `propose 1 a b [by=leader] [term=2] [bytes=1000] [version=1]` | proposes commands at node 1, which forwards them to its leader; only in term 2; with this many bytes; of this version |
@@ -44,8 +44,9 @@
 //! | `turn a 2`, `miss a` | client `a` sends its requests to node 2 from now on; the answers to client `a` are lost |
 //! | `backup 1` | keeps the newest snapshot of node 1 as the backup |
 //! | `restore 1 begin`, `restore 1 piece [bytes=4] [altered]`, `restore 1 end`, `restore 1 abort`, `restore 1 end late` | proposes the next part of the backup at node 1, in the term in which the restoration began or, late, in any |
-//! | `plan 1 voters=1,4 [learners=5] [new-disks=4]`, `force 1`, `follow 2` | plans a recovery on the stores of node 1, which is down; carries it out; lets node 2 follow it |
+//! | `plan 1 voters=1,4 [learners=5] [new-disks=4] [step=1000]`, `force 1`, `follow 2` | plans a recovery on the stores of node 1, which is down, with an epoch that is `step` greater than necessary; carries it out; lets node 2 follow it |
 //! | `configure 1,2 FIELD=NUMBER` | changes settings of nodes 1 and 2 while they run, and those of every later start |
+//! | `told 1 moved=2 to=ADDRESS` | tells node 1 that node 2 has a new address |
 //! | `stream 1 2 [parts=3] [open]` | the snapshot from 1 to 2 is sent in parts; after this many parts the connection breaks, or with `open` waits for the next `stream` |
 //! | `inject vote from=3 to=1 term=1 last=4.1` | delivers an invented message; a `snapshot` is the newest one of its sender |
 //! | `serves [within=30000]` | ends all faults and starts every node. Then each member must apply a new command within this many ms, or the scenario fails, unless the group has lost too many disks |
@@ -68,7 +69,6 @@ use super::cluster::Cluster;
 use super::command::{Command, list, priorities, to_usize};
 use super::incarnations;
 use super::inject;
-use super::late;
 use super::member::Member;
 use super::print::{self, Parcel};
 use super::restoring::Backups;
@@ -82,9 +82,90 @@ pub(crate) struct Harness {
     reads: u64,
     pub(crate) clients: Clients,
     pub(crate) backups: Backups,
-    survivors: Survivors,
-    streams: Streams,
+    pub(crate) survivors: Survivors,
+    pub(crate) streams: Streams,
 }
+
+type Run = fn(&mut Harness, &Command<'_>);
+
+/// Every command. A test fails if random scenarios never draw one of them.
+#[rustfmt::skip]
+pub(crate) const COMMANDS: &[(&str, Run)] = &[
+    // Requests.
+    ("campaign", |it, command| it.step(command, &Event::CampaignRequested)),
+    ("elect", |it, command| it.each(command, elect)),
+    ("propose", Harness::propose),
+    ("read", Harness::each_read),
+    ("change", Harness::change),
+    ("transfer", Harness::transfer),
+    ("configure", Harness::configure),
+    ("told", Harness::told),
+    // Time.
+    ("stabilize", |it, _| it.cluster.stabilize()),
+    ("advance", |it, command| it.cluster.advance(command.duration(), false)),
+    ("pause", |it, command| it.cluster.pause(command.duration())),
+    ("run", Harness::run),
+    // The network.
+    ("deliver", Harness::deliver),
+    ("drop", Harness::drop_parcels),
+    ("duplicate", |it, command| it.cluster.pool.extend(it.chosen(command))),
+    ("hold", |it, command| { let chosen = it.choose(command); it.cluster.held.extend(chosen); }),
+    ("delay", |it, command| it.cluster.delayed.extend(command.links())),
+    ("release", |it, _| it.cluster.release()),
+    ("block", |it, command| it.cluster.blocked.extend([command.word(0).to_owned()])),
+    ("unblock", |it, _| it.cluster.blocked.clear()),
+    ("partition", |it, command| it.cluster.groups = command.words.join("").split('|').map(list).collect()),
+    ("cut", |it, command| it.cluster.cuts.extend(command.links())),
+    ("heal", |it, _| it.cluster.heal()),
+    ("unreachable", |it, command| for (node, lost) in command.links() { it.cluster.step(node, Event::Unreachable(lost)); }),
+    ("inject", |it, command| it.cluster.deliver(inject::parcel(command, &it.cluster))),
+    // Processes.
+    ("nodes", Harness::nodes),
+    ("load", Harness::load),
+    ("crash", Harness::crash),
+    ("restart", |it, command| it.each(command, |world, node| restart(world, node, command.number("program")))),
+    ("suspend", |it, command| it.cluster.suspended.extend(command.nodes(0))),
+    ("resume", |it, command| it.cluster.suspended.retain(|node| !command.nodes(0).contains(node))),
+    ("apply", |it, command| it.each(command, Cluster::let_apply)),
+    // Disks.
+    ("persist", Harness::persist),
+    ("fetch", |it, command| it.each(command, fetch)),
+    ("stall", |it, command| it.cluster.stalled.extend(command.nodes(0))),
+    ("unstall", |it, command| it.cluster.stalled.retain(|node| !command.nodes(0).contains(node))),
+    ("full", |it, command| it.step(command, &Event::DiskSpaceChanged { is_full: true })),
+    ("room", |it, command| it.step(command, &Event::DiskSpaceChanged { is_full: false })),
+    ("wipe", |it, command| incarnations::wipe(&mut it.cluster, command)),
+    ("damage", |it, command| incarnations::damage(&mut it.cluster, command)),
+    ("copy", |it, command| incarnations::copy(&mut it.cluster, command)),
+    ("put-back", |it, command| incarnations::put_back(&mut it.cluster, command)),
+    // Snapshots, backups and recoveries.
+    ("snapshot", |it, command| it.each(command, |world, node| { world.take_snapshot(node); world.drain(); })),
+    ("spoil", |it, command| it.each(command, |world, node| world.member(node).disk.spoil_snapshot())),
+    ("stream", |it, command| it.streams.go_on(&mut it.cluster, command)),
+    ("outcome", Harness::outcome),
+    ("backup", |it, command| it.backups.keep(&mut it.cluster, command.node())),
+    ("restore", |it, command| it.backups.restore(&mut it.cluster, command)),
+    ("plan", |it, command| it.survivors.plan(&mut it.cluster, command)),
+    ("force", |it, command| it.survivors.force(&mut it.cluster, command)),
+    ("follow", |it, command| it.survivors.follow(&mut it.cluster, command)),
+    // Clients with sessions.
+    ("client", |it, command| it.clients.open(command)),
+    ("ask", |it, command| it.clients.ask(command)),
+    ("keep", |it, command| it.clients.keep(command)),
+    ("close", |it, command| it.clients.close(command)),
+    ("turn", |it, command| it.clients.turn(command)),
+    ("miss", |it, command| it.clients.miss(command)),
+    // Checks and output.
+    ("serves", |it, command| { it.streams.break_all(&mut it.cluster); calm::serves(&mut it.cluster, command); }),
+    ("forget", |it, command| it.cluster.forget(command.node())),
+    ("status", |it, command| it.each(command, Cluster::show_status)),
+    ("log", |it, command| it.show(command, |member| Some(print::contents(&member.disk.with_queue().log)))),
+    ("state", |it, command| it.show(command, |member| Some(member.machine.commands().join(" ")))),
+    ("members", |it, command| it.show(command, |member| Some(print::members(&member.raft.as_ref()?.status())))),
+    ("incarnations", |it, command| it.show(command, |member| Some(print::recorded(&member.raft.as_ref()?.status())))),
+    ("sessions", |it, command| it.show(command, |member| Some(format!("{} open", member.machine.sessions())))),
+    ("messages", |it, _| it.cluster.seen.extend(it.cluster.pool.iter().map(Parcel::line))),
+];
 
 impl Harness {
     /// Carries out some commands, and returns their output.
@@ -107,176 +188,52 @@ impl Harness {
     }
 
     fn command(&mut self, command: &Command<'_>) {
-        match command.name {
-            "nodes" => self.nodes(command),
-            "load" => self.load(command),
-            "campaign" => self.each(command, |world, node| {
-                world.step(node, Event::CampaignRequested);
-            }),
-            "elect" => self.each(command, elect),
-            "propose" => self.propose(command),
-            "read" => self.each_read(command),
-            "deliver" => self.deliver(command),
-            "drop" => {
-                let chosen = self.choose(command);
-                for parcel in &chosen {
-                    self.cluster.lose(parcel);
-                }
-                self.cluster.drain();
-            }
-            "duplicate" => {
-                let chosen = self.chosen(command);
-                self.cluster.pool.extend(chosen);
-            }
-            "hold" => {
-                let chosen = self.choose(command);
-                self.cluster.held.extend(chosen);
-            }
-            "block" => {
-                self.cluster.blocked.insert(command.word(0).to_owned());
-            }
-            "unblock" => self.cluster.blocked.clear(),
-            "delay" => late::delay(&mut self.cluster, command),
-            "release" => late::release(&mut self.cluster),
-            "persist" => self.persist(command),
-            "apply" => self.each(command, Cluster::let_apply),
-            "change" => self.change(command),
-            "transfer" => self.transfer(command),
-            "fetch" => self.each(command, fetch),
-            "stabilize" => self.cluster.stabilize(),
-            "advance" => self.cluster.advance(command.duration(), false),
-            "pause" => self.cluster.pause(command.duration()),
-            "run" => {
-                self.cluster.hide_routine = true;
-                self.cluster.advance(command.duration(), true);
-                self.cluster.hide_routine = false;
-            }
-            _ => self.command_on_the_world(command),
-        }
+        let found = COMMANDS.iter().find(|(name, _)| *name == command.name);
+        let (_, run) = found.unwrap_or_else(|| panic!("there is no command `{}`", command.name));
+        run(self, command);
     }
 
-    /// Commands for faults, and commands that show something.
-    fn command_on_the_world(&mut self, command: &Command<'_>) {
-        match command.name {
-            "stall" => {
-                let nodes = command.nodes(0);
-                self.cluster.stalled.extend(nodes);
-            }
-            "unstall" => {
-                let nodes = command.nodes(0);
-                self.cluster.stalled.retain(|node| !nodes.contains(node));
-            }
-            "suspend" => late::suspend(&mut self.cluster, command),
-            "resume" => late::resume(&mut self.cluster, command),
-            "crash" => self.crash(command),
-            "restart" => {
-                let program = command.number("program");
-                self.each(command, |world, node| restart(world, node, program));
-            }
-            "partition" => {
-                let groups = command.words.join("");
-                self.cluster.groups = groups.split('|').map(list).collect();
-            }
-            "cut" => {
-                for from in command.nodes(0) {
-                    let links = command.nodes(1).into_iter().map(|to| (from, to));
-                    self.cluster.cuts.extend(links);
-                }
-            }
-            "heal" => {
-                self.cluster.groups.clear();
-                self.cluster.cuts.clear();
-            }
-            "unreachable" => {
-                for lost in command.nodes(1) {
-                    self.cluster.step(command.node(), Event::Unreachable(lost));
-                }
-            }
-            "snapshot" => self.each(command, |world, node| {
-                world.take_snapshot(node);
-                world.drain();
-            }),
-            "spoil" => self.each(command, |world, node| {
-                world.member(node).disk.spoil_snapshot();
-            }),
-            "outcome" => self.outcome(command),
-            "inject" => {
-                let parcel = inject::parcel(command, &self.cluster);
-                self.cluster.deliver(parcel);
-            }
-            "status" => self.each(command, status),
-            "log" => self.each(command, |world, node| {
-                let log = world.member(node).disk.with_queue().log;
-                world.see(format!("{node}: {}", print::contents(&log)));
-            }),
-            "wipe" => incarnations::wipe(&mut self.cluster, command),
-            "damage" => incarnations::damage(&mut self.cluster, command),
-            "incarnations" => self.each(command, |world, node| {
-                let shown = world.raft(node).map(|raft| print::recorded(&raft.status()));
-                world.see(format!("{node}: {}", shown.unwrap_or("down".to_owned())));
-            }),
-            "members" => self.each(command, |world, node| {
-                let shown = world.raft(node).map(|raft| print::members(&raft.status()));
-                world.see(format!("{node}: {}", shown.unwrap_or("down".to_owned())));
-            }),
-            "state" => self.each(command, |world, node| {
-                let commands = world.member(node).machine.commands().join(" ");
-                world.see(format!("{node}: {commands}"));
-            }),
-            _ => self.command_of_a_feature(command),
+    fn drop_parcels(&mut self, command: &Command<'_>) {
+        for parcel in &self.choose(command) {
+            self.cluster.lose(parcel);
         }
+        self.cluster.drain();
     }
 
-    /// Commands for sessions, backups, recoveries and streams.
-    fn command_of_a_feature(&mut self, command: &Command<'_>) {
+    fn run(&mut self, command: &Command<'_>) {
+        self.cluster.hide_routine = true;
+        self.cluster.advance(command.duration(), true);
+        self.cluster.hide_routine = false;
+    }
+
+    fn configure(&mut self, command: &Command<'_>) {
         let world = &mut self.cluster;
-        match command.name {
-            "full" | "room" => {
-                let is_full = command.name == "full";
-                for node in command.nodes(0) {
-                    world.step(node, Event::DiskSpaceChanged { is_full });
-                }
-            }
-            "messages" => world.seen.extend(world.pool.iter().map(Parcel::line)),
-            "copy" => incarnations::copy(world, command),
-            "put-back" => incarnations::put_back(world, command),
-            "forget" => world.forget(command.node()),
-            "client" => self.clients.open(command),
-            "ask" => self.clients.ask(command),
-            "keep" => self.clients.keep(command),
-            "close" => self.clients.close(command),
-            "turn" => self.clients.turn(command),
-            "miss" => self.clients.miss(command),
-            "sessions" => self.each(command, |world, node| {
-                let count = world.member(node).machine.sessions();
-                world.see(format!("{node}: {count} open"));
-            }),
-            "backup" => self.backups.keep(world, command.node()),
-            "restore" => self.backups.restore(world, command),
-            "configure" => {
-                for (field, value) in &command.pairs {
-                    configure(&mut world.config, field, value);
-                }
-                world.config.validate().unwrap();
-                for node in command.nodes(0) {
-                    let config = Box::new(world.config.clone());
-                    world.step(node, Event::ConfigChanged(config));
-                }
-            }
-            "plan" => self.survivors.plan(world, command),
-            "force" => self.survivors.force(world, command),
-            "follow" => self.survivors.follow(world, command),
-            "stream" => self.streams.go_on(world, command),
-            "serves" => calm::serves(world, command),
-            "told" => world.step(
-                command.node(),
-                Event::MemberMoved {
-                    node: NodeId::new(command.number("moved").expect("who has moved")),
-                    address: command.value("to").expect("where it is").to_owned(),
-                },
-            ),
-            unknown => panic!("there is no command `{unknown}`"),
+        for (field, value) in &command.pairs {
+            configure(&mut world.config, field, value);
         }
+        world.config.validate().unwrap();
+        self.step(
+            command,
+            &Event::ConfigChanged(Box::new(self.cluster.config.clone())),
+        );
+    }
+
+    fn told(&mut self, command: &Command<'_>) {
+        let node = NodeId::new(command.number("moved").expect("who has moved"));
+        let address = command.value("to").expect("where it is").to_owned();
+        self.step(command, &Event::MemberMoved { node, address });
+    }
+
+    fn step(&mut self, command: &Command<'_>, event: &Event) {
+        self.each(command, |world, node| world.step(node, event.clone()));
+    }
+
+    /// Shows one line about each node.
+    fn show(&mut self, command: &Command<'_>, line: fn(&Member) -> Option<String>) {
+        self.each(command, |world, node| {
+            let line = line(world.member(node)).unwrap_or("down".to_owned());
+            world.see(format!("{node}: {line}"));
+        });
     }
 
     fn outcome(&mut self, command: &Command<'_>) {
@@ -318,6 +275,7 @@ impl Harness {
                 ("snapshots", "in-parts") => world.in_parts = true,
                 ("machine", "durable") => world.durable_machine = true,
                 ("priority", list) => wanted = priorities(list),
+                ("peers", "faulty") => world.has_faulty_peers = true,
                 ("incarnations", "unknown") => is_founded = false,
                 (field, value) => configure(&mut world.config, field, value),
             }
@@ -360,7 +318,7 @@ impl Harness {
         member.start(world.config.clone(), world.now);
         world.put(member);
         world.check_loaded(node);
-        status(world, node);
+        world.show_status(node);
     }
 
     fn propose(&mut self, command: &Command<'_>) {
@@ -412,10 +370,7 @@ impl Harness {
                 };
             }
         }
-        for node in command.nodes(0) {
-            let event = Event::ChangeRequested(change.clone());
-            self.cluster.step(node, event);
-        }
+        self.step(command, &Event::ChangeRequested(change));
     }
 
     fn transfer(&mut self, command: &Command<'_>) {
@@ -423,9 +378,7 @@ impl Harness {
         let to = target.map_or(TransferTarget::Best, |(_, node)| {
             TransferTarget::Node(NodeId::new(node.parse().expect("a node")))
         });
-        for node in command.nodes(0) {
-            self.cluster.step(node, Event::TransferRequested(to));
-        }
+        self.step(command, &Event::TransferRequested(to));
     }
 
     fn each_read(&mut self, command: &Command<'_>) {
@@ -534,15 +487,7 @@ fn elect(world: &mut Cluster, node: NodeId) {
     world.step(node, Event::CampaignRequested);
     world.stabilize();
     world.seen = seen;
-    status(world, node);
-}
-
-pub(crate) fn status(world: &mut Cluster, node: NodeId) {
-    let line = match world.raft(node).map(|raft| raft.status()) {
-        Some(found) => print::status(&found, &world.member(node).disk),
-        None => format!("{node}: down log={}", print::log(&world.member(node).disk)),
-    };
-    world.see(line);
+    world.show_status(node);
 }
 
 fn restart(world: &mut Cluster, node: NodeId, program: Option<u64>) {
@@ -553,7 +498,7 @@ fn restart(world: &mut Cluster, node: NodeId, program: Option<u64>) {
     assert!(member.raft.is_none(), "node {node} is running");
     member.start(config, now);
     world.step(node, Event::TimePassed);
-    status(world, node);
+    world.show_status(node);
 }
 
 fn configure(config: &mut Config, field: &str, value: &str) {

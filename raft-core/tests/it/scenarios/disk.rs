@@ -6,7 +6,7 @@ use raft_core::consensus::{Sequence, Write};
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogIndex};
 use raft_core::memory::MemoryStores;
-use raft_core::{FormerIncarnations, HardState};
+use raft_core::{FormerIncarnations, HardState, Identity};
 
 use super::machine::Snapshot;
 
@@ -21,6 +21,15 @@ pub(crate) struct Disk {
     pub(crate) snapshots: Vec<Snapshot>,
     /// Receives snapshots that arrive in parts.
     pub(crate) arriving: MemoryStores,
+}
+
+/// A copy of a disk, with the identity that its node had then.
+#[derive(Clone, Debug)]
+pub(crate) struct DiskCopy {
+    pub(crate) durable: Image,
+    pub(crate) snapshots: Vec<Snapshot>,
+    pub(crate) wipes: u64,
+    pub(crate) identity: Identity,
 }
 
 /// Term, vote and log.
@@ -87,13 +96,15 @@ impl Disk {
         let newest = self
             .snapshots
             .iter_mut()
-            .max_by_key(|found| found.meta.id());
+            .max_by_key(|found| found.meta.id().index);
         newest.expect("there is a snapshot").is_spoilt = true;
     }
 
     /// The newest snapshot.
     pub(crate) fn newest_snapshot(&self) -> Option<&Snapshot> {
-        self.snapshots.iter().max_by_key(|found| found.meta.id())
+        self.snapshots
+            .iter()
+            .max_by_key(|found| found.meta.id().index)
     }
 }
 
@@ -106,6 +117,12 @@ impl Image {
     /// The entry at `index`.
     pub(crate) fn entry(&self, index: LogIndex) -> Option<&Entry> {
         self.log.iter().find(|entry| entry.index() == index)
+    }
+
+    /// Whether the image has the entry, or has purged its index.
+    pub(crate) fn holds(&self, link: ChainLink) -> bool {
+        let index = link.id.index;
+        index <= self.purged.id.index || self.entry(index).is_some_and(|it| it.link() == link)
     }
 
     /// Executes one write as the contract of the stores requires.

@@ -2,13 +2,12 @@
 
 use raft_core::FormerIncarnations;
 use raft_core::consensus::Event;
-use raft_core::id::NodeId;
+use raft_core::id::{NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;
 
 use super::cluster::Cluster;
 use super::command::{Command, list};
-use super::commands::status;
-use super::disk::Disk;
+use super::disk::DiskCopy;
 use super::member::Member;
 
 /// A node that has lost its disk starts with the same id. It has the initial membership or, with `joins`,
@@ -27,29 +26,29 @@ pub(crate) fn wipe(world: &mut Cluster, command: &Command<'_>) {
 
 /// Copies the disk of a node.
 pub(crate) fn copy(world: &mut Cluster, command: &Command<'_>) {
-    let node = command.node();
-    let member = world.member(node);
-    let copy = (member.disk.durable.clone(), member.wipes);
-    world.copies.insert(node, copy);
+    let member = world.member(command.node());
+    let copy = DiskCopy {
+        durable: member.disk.durable.clone(),
+        snapshots: member.disk.snapshots.clone(),
+        wipes: member.wipes,
+        identity: member.identity(),
+    };
+    world.copies.insert(command.node(), copy);
 }
 
 /// Replaces the disk by an old copy, and starts the node on it.
 pub(crate) fn put_back(world: &mut Cluster, command: &Command<'_>) {
     let node = command.node();
     let copy = world.copies.get(&node).cloned();
-    let (image, wipes) = copy.expect("the scenario has kept a copy of this disk");
-    let (config, now) = (world.config.clone(), world.now);
-    let keep = world.durable_machine;
-    let member = world.member(node);
-    member.stop(keep);
-    member.disk = Disk {
-        durable: image,
-        ..Disk::default()
-    };
-    member.wipes = wipes;
-    member.start(config, now);
+    let copy = copy.expect("the scenario has kept a copy of this disk");
+    let membership = world.membership.as_ref().expect("nodes come first");
+    let mut member = Member::new(node, &[], membership, world.in_sessions);
+    (member.disk.durable, member.disk.snapshots) = (copy.durable, copy.snapshots);
+    (member.wipes, member.epoch) = (copy.wipes, copy.identity.epoch);
+    member.start(world.config.clone(), world.now);
+    world.put(member);
     world.step(node, Event::TimePassed);
-    status(world, node);
+    world.show_status(node);
 }
 
 /// Starts a node whose stores were damaged and rebuilt. They know their former owner, unless the old stores
@@ -78,11 +77,23 @@ fn rebuild(
         .map_or(latest, |most| latest.max(*most));
     let membership = voters.as_ref().or(world.membership.as_ref());
     let membership = membership.expect("nodes come first");
+    // The node is started with the epoch of its group. After a recovery it ignores initial members.
+    let epoch = world
+        .members
+        .get(&node)
+        .map(|member| member.epoch)
+        .unwrap_or_default();
+    let terms = if epoch == RecoveryEpoch::default() {
+        terms
+    } else {
+        &[]
+    };
     let mut member = Member::new(node, terms, membership, world.in_sessions);
+    member.epoch = epoch;
     member.wipes = wipes + 1;
     world.renewals.insert(node, member.wipes);
     member.disk.durable.former = Some(former);
     member.start(world.config.clone(), world.now);
     world.put(member);
-    status(world, node);
+    world.show_status(node);
 }

@@ -1,6 +1,7 @@
 //! One node of a scenario: a core, its disk, its state machine.
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 
 use raft_core::Identity;
 use raft_core::config::Config;
@@ -55,6 +56,8 @@ pub(crate) struct Member {
     pub(crate) outcomes: Vec<(LogId, Applied)>,
     /// Receives snapshots in parts, while the node is running.
     pub(crate) receiver: Option<(Inbox, InboxReceiver)>,
+    /// Replaced when the process stops, which breaks its connections.
+    pub(crate) process: Rc<()>,
     /// Reads from the disk that were not reported yet.
     pub(crate) fetched: VecDeque<Event>,
     /// The commit index after the last step.
@@ -95,6 +98,7 @@ impl Member {
             is_delayed: false,
             outcomes: Vec::new(),
             receiver: None,
+            process: Rc::default(),
             fetched: VecDeque::new(),
             committed: LogIndex::ZERO,
             states: Vec::new(),
@@ -122,6 +126,7 @@ impl Member {
 
     /// Starts from the disk, as a real node does.
     pub(crate) fn start(&mut self, config: Config, now: Timestamp) {
+        self.disk.sync(usize::MAX); // A node that halts completes its writes.
         let snapshot = self.disk.newest_snapshot().cloned();
         if let Some(snapshot) = &snapshot {
             let last = snapshot.meta.header.last;
@@ -172,6 +177,7 @@ impl Member {
             self.machine = Machine::new(self.in_sessions);
         }
         self.receiver = None;
+        self.process = Rc::default();
         self.to_freeze = false;
         self.is_delayed = false;
         self.outcomes.clear();

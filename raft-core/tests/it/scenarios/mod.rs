@@ -19,7 +19,6 @@ mod failure;
 mod format;
 mod incarnations;
 mod inject;
-mod late;
 mod machine;
 mod member;
 mod print;

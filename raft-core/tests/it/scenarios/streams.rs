@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
+use std::rc::{Rc, Weak};
 
 use raft_core::consensus::Event;
 use raft_core::id::NodeId;
@@ -30,6 +31,8 @@ struct Stream {
     meta: SnapshotMeta,
     parts: SnapshotParts,
     incoming: IncomingSnapshot,
+    /// Ends with the receiver's process.
+    process: Weak<()>,
 }
 
 /// The end of a stream.
@@ -46,6 +49,18 @@ enum End {
 const PART: u32 = 4;
 
 impl Streams {
+    /// The sender and receiver of each stream that waits.
+    pub(crate) fn open(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
+        self.open.keys().copied()
+    }
+
+    /// Breaks the connection of each stream that waits.
+    pub(crate) fn break_all(&mut self, world: &mut Cluster) {
+        for (ends, stream) in std::mem::take(&mut self.open) {
+            stream.end(world, ends, End::Broken("the connection breaks".to_owned()));
+        }
+    }
+
     /// `stream 1 2 [parts=3] [open]`: node 1 sends its snapshot to node 2 in parts. After this many parts
     /// the connection breaks or, with `open`, waits for the next `stream`.
     pub(crate) fn go_on(&mut self, world: &mut Cluster, command: &Command<'_>) {
@@ -126,6 +141,7 @@ fn connect(world: &mut Cluster, from: NodeId, to: NodeId) -> Option<Stream> {
         meta,
         parts,
         incoming,
+        process: Rc::downgrade(&world.member(to).process),
     })
 }
 
@@ -142,7 +158,7 @@ fn tell_intake(world: &mut Cluster, node: NodeId) {
 impl Stream {
     /// The next part arrives. Returns the end of the stream if this was the last part.
     fn next(&mut self, world: &mut Cluster, to: NodeId) -> Option<End> {
-        if world.raft(to).is_none() {
+        if self.process.strong_count() == 0 {
             return Some(End::Broken(format!("{to} is down")));
         }
         tell_intake(world, to);

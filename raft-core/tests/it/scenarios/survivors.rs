@@ -11,11 +11,12 @@ use super::cluster::Cluster;
 use super::command::{Command, list};
 use super::disk::Disk;
 use super::member::Member;
+use super::print::Parcel;
 
 /// The last plan.
 #[derive(Debug, Default)]
 pub(crate) struct Survivors {
-    plan: Option<RecoveryPlan>,
+    pub(crate) plan: Option<RecoveryPlan>,
 }
 
 const READ_BYTES: usize = 1 << 20;
@@ -34,10 +35,11 @@ impl Survivors {
         match recover::plan(&stores, membership) {
             Ok(plan) => {
                 let mut plan = plan.with_new_disks(new_disks);
-                // The smallest possible number, because a scenario always has the same output.
+                // The library's step is random, and a scenario must always have the same output.
+                let step = command.number("step").unwrap_or_default();
                 let found = &plan.found;
                 let last = found.hard_state.term.max(found.last.id.term).get();
-                plan.epoch = RecoveryEpoch::new(last.max(found.identity.epoch.get()) + 1);
+                plan.epoch = RecoveryEpoch::new(last.max(found.identity.epoch.get()) + 1 + step);
                 let shown = plan.to_string();
                 self.plan = Some(plan);
                 shown.lines().for_each(|line| world.see(line));
@@ -78,6 +80,13 @@ impl Survivors {
         let epoch = keep(&mut world.member(node).disk, &stores).expect("memory gives everything");
         let is_first = plan.found.identity.node == node;
         world.see(format!("{node}: is of recovery epoch {epoch}"));
+        // Messages travel on connections, which end with the epoch of their handshake.
+        if world.member(node).epoch == epoch {
+            return;
+        }
+        let is_apart = |parcel: &Parcel| parcel.from() != node && parcel.to() != node;
+        world.pool.retain(is_apart);
+        world.held.retain(is_apart);
         match is_first {
             true => world.recovered(node, epoch),
             false => world.member(node).epoch = epoch,

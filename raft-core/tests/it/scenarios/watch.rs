@@ -28,8 +28,8 @@ pub(crate) struct Questions {
 /// The contents of a disk when it was lost.
 #[derive(Debug)]
 pub(crate) struct LostDisk {
-    owner: (NodeId, Incarnation),
-    durable: Image,
+    pub(crate) owner: (NodeId, Incarnation),
+    pub(crate) durable: Image,
 }
 
 impl Questions {
@@ -130,6 +130,9 @@ impl Cluster {
     }
 
     fn check_places(&mut self, node: NodeId, commands: &[Bytes], term: Term, first: LogIndex) {
+        if self.has_faulty_peers {
+            return;
+        }
         let checks = self.checks_of(node);
         for (command, at) in commands.iter().zip(first.get()..) {
             checks.became(command, LogId::new(term, LogIndex::new(at)));
@@ -153,6 +156,9 @@ impl Cluster {
         member.committed = status.committed;
         let states = std::mem::take(&mut member.states);
         let epoch = member.epoch;
+        if self.has_faulty_peers {
+            return;
+        }
         for state in &states {
             self.checks.entry(epoch).or_default().state_is(node, state);
         }

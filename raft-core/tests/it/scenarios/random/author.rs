@@ -11,6 +11,7 @@ use raft_core::id::NodeId;
 use super::super::cluster::Cluster;
 use super::super::commands::Harness;
 use super::super::member::Member;
+use super::super::print::Parcel;
 use super::sense::makes_sense;
 
 /// Writes one scenario. The same seed gives the same scenario.
@@ -30,7 +31,7 @@ type Draw = fn(&mut Author, &Cluster) -> String;
 
 /// The possible commands with their relative frequencies. If a command makes no sense at the moment,
 /// another one is chosen.
-const COMMANDS: [(u64, Draw); 29] = [
+const COMMANDS: &[(u64, Draw)] = &[
     (70, Author::time),
     (18, Author::proposal),
     (12, Author::network),
@@ -85,13 +86,42 @@ const COMMANDS: [(u64, Draw); 29] = [
     (10, Author::client),
     (4, |author, world| format!("full {}", author.running(world))),
     (3, |author, world| format!("room {}", author.running(world))),
-    (3, Author::renewal),
+    (4, Author::renewal),
     (3, Author::setting),
     (5, Author::restore),
+    (2, |author, world| {
+        format!("elect {}", author.running(world))
+    }),
+    (2, |_, _| "stabilize".to_owned()),
+    (3, Author::old_copy),
+    (3, |author, world| format!("put-back {}", author.any(world))),
+    (2, Author::recovery),
+    (3, Author::laggard),
+    (4, Author::forgery),
+    (1, Author::outcome),
+    (1, |author, world| {
+        let (node, moved) = (author.running(world), author.any(world));
+        format!("told {node} moved={moved} to=node-{moved}-elsewhere")
+    }),
+    (1, |author, _| {
+        let shown = [
+            "status",
+            "log",
+            "state",
+            "members",
+            "incarnations",
+            "sessions",
+            "messages",
+        ];
+        format!("{} 1", author.one_of(&shown))
+    }),
 ];
 
 /// Times around a heartbeat of 50 ms and an election timeout of 300 to 600 ms.
 const TIMES_MS: [u64; 12] = [5, 20, 49, 60, 110, 200, 299, 310, 450, 700, 1_000, 1_600];
+
+/// A scenario has fewer commands than this.
+const COMMANDS_MAX: u64 = 60;
 
 /// The greatest number of nodes in a group, including those that join later.
 const NODES_MAX: u64 = 6;
@@ -100,7 +130,7 @@ impl Author {
     pub(super) fn new(seed: u64) -> Self {
         // Neighbouring seeds must not give similar scenarios.
         let mut chance = Pcg64Mcg::seed_from_u64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let left = 10 + chance.next_u64() % 50;
+        let left = 10 + chance.next_u64() % (COMMANDS_MAX - 10);
         Self {
             chance,
             left,
@@ -129,13 +159,20 @@ impl Author {
         match left {
             0 => None,
             1 => Some("serves".to_owned()),
-            _ => std::iter::repeat_with(|| self.draw(&harness.cluster))
+            _ => std::iter::repeat_with(|| self.draw(harness))
                 .find(|command| makes_sense(harness, command)),
         }
     }
 
     /// The next command of a sequence, or any other.
-    fn draw(&mut self, world: &Cluster) -> String {
+    fn draw(&mut self, harness: &Harness) -> String {
+        let world = &harness.cluster;
+        if let Some(command) = self.stream(harness) {
+            return command;
+        }
+        if world.has_faulty_peers && self.below(3) == 0 {
+            return self.forgery(world);
+        }
         if self.plot.is_empty() && self.below(12) == 0 {
             self.plot = self.deposition(world);
         }
@@ -204,7 +241,7 @@ impl Author {
     fn group(&mut self) -> String {
         let nodes = self.one_of(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5]);
         let mut group = format!("nodes 1..{nodes}");
-        let options: [(u64, &str); 16] = [
+        let options: [(u64, &str); 19] = [
             (70, " disk=instant"),
             (25, " incarnations=unknown"),
             (15, " priority=1:50"),
@@ -217,6 +254,9 @@ impl Author {
             (5, " reader=slow"),
             (3, " reader=slowest"),
             (5, " snapshots=slow"),
+            (30, " snapshots=in-parts"),
+            (2, " snapshots=fail"),
+            (10, " peers=faulty"),
             (10, " cached_bytes_max=1"),
             (15, " lease_reads=1"),
             (8, " append_bytes_max=1"),
@@ -257,9 +297,10 @@ impl Author {
             0..=3 => "heal".to_owned(),
             4..=6 => self.partition(world),
             7..=8 => format!("cut {} {}", self.any(world), self.any(world)),
-            _ => self
-                .one_of(&["block heartbeat", "block append", "unblock", "unblock"])
-                .to_owned(),
+            _ if world.blocked.is_empty() => {
+                self.one_of(&["block heartbeat", "block append"]).to_owned()
+            }
+            _ => "unblock".to_owned(),
         }
     }
 
@@ -333,7 +374,11 @@ impl Author {
     fn change(&mut self, world: &Cluster) -> String {
         let other = 1 + self.below(NODES_MAX);
         if !world.members.contains_key(&NodeId::new(other)) {
-            return format!("load {other} terms=none");
+            let epoch = world.checks.keys().last().copied().unwrap_or_default();
+            return match epoch.get() {
+                0 => format!("load {other} terms=none"),
+                epoch => format!("load {other} terms=none epoch={epoch}"),
+            };
         }
         let leader = self.leader(world);
         let what = self.one_of(&["voter", "voter", "learner", "promote", "demote", "remove"]);
@@ -395,10 +440,135 @@ impl Author {
         format!("snapshot {leader}")
     }
 
+    /// Copies a disk, and puts the copy back after the group has moved on.
+    fn old_copy(&mut self, world: &Cluster) -> String {
+        let (node, leader) = (self.any(world), self.leader(world));
+        let between = match self.below(4) {
+            0 => self.fate_of(node, world),
+            1 => "heal".to_owned(),
+            _ => format!("propose {leader} {}", self.word()),
+        };
+        let time = format!("run {}ms", self.one_of(&[60, 310, 1_000]));
+        self.plot.extend([
+            between,
+            time,
+            format!("put-back {node}"),
+            format!("forget {node}"),
+        ]);
+        format!("copy {node}")
+    }
+
+    /// Stops some nodes, and recovers the group on one of them. The others continue in the old epoch.
+    fn recovery(&mut self, world: &Cluster) -> String {
+        let first = self.any(world);
+        let nodes = world.members.keys().map(|node| node.get());
+        let others: Vec<u64> = nodes
+            .filter(|node| *node != first && self.below(3) == 0)
+            .collect();
+        let voters: String = others.iter().map(|node| format!(",{node}")).collect();
+        let mut plan = format!("plan {first} voters={first}{voters}");
+        if !others.is_empty() && self.below(2) == 0 {
+            plan += &format!(" new-disks={}", &voters[1..]);
+        }
+        // Two recoveries must not share an epoch, which the library ensures by a random step.
+        plan += &format!(" step={}", 1_000 * (COMMANDS_MAX - self.left));
+        self.plot.extend([plan, format!("force {first}")]);
+        for node in others {
+            let steps = ["crash", "follow", "restart"];
+            self.plot.extend(steps.map(|step| format!("{step} {node}")));
+        }
+        self.plot.push_back(format!("restart {first}"));
+        format!("crash {first}")
+    }
+
+    /// A node is down while its leader purges the log, and then needs a snapshot.
+    fn laggard(&mut self, world: &Cluster) -> String {
+        let leader = self.leader(world);
+        let node = self.node(world, |member| member.id.get() != leader);
+        let proposal = format!("propose {leader} {} {}", self.word(), self.word());
+        self.plot.extend([
+            format!("configure {leader} trailing_entries=0 catch_up_bytes=0"),
+            proposal,
+            "run 700ms".to_owned(),
+            format!("snapshot {leader}"),
+            format!("restart {node}"),
+            "run 200ms".to_owned(),
+        ]);
+        format!("crash {node}")
+    }
+
+    /// Often continues a snapshot that is on its way, because few are, and not for long.
+    fn stream(&mut self, harness: &Harness) -> Option<String> {
+        let pool = harness.cluster.pool.iter();
+        let waiting = pool.filter(|parcel| matches!(parcel, Parcel::Snapshot { .. }));
+        let waiting = waiting.map(|parcel| (parcel.from(), parcel.to()));
+        let ends: Vec<_> = waiting.chain(harness.streams.open()).collect();
+        if ends.is_empty() || self.below(3) > 0 {
+            return None;
+        }
+        let (from, to) = self.one_of(&ends);
+        let how = self.one_of(&["", "", " parts=1", " parts=1 open", " parts=2 open"]);
+        Some(format!("stream {from} {to}{how}"))
+    }
+
+    fn outcome(&mut self, world: &Cluster) -> String {
+        let (node, to) = (self.leader(world), self.any(world));
+        let (term, _) = self.near(world, node);
+        let last = match self.below(2) {
+            0 => format!(" last={}", self.entry_near(world, node)),
+            _ => String::new(),
+        };
+        format!("outcome {node} to={to} term={term}{last}")
+    }
+
+    /// An invented message. Its numbers are close to the receiver's, or it would be dropped at once.
+    fn forgery(&mut self, world: &Cluster) -> String {
+        let (from, to) = (self.any(world), self.running(world));
+        let ((term, index), entry) = (self.near(world, to), self.entry_near(world, to));
+        let (round, yes) = (self.below(20), self.one_of(&["yes", "no"]));
+        let body = match self.below(17) {
+            0 => format!("pre-vote last={entry} transfer={yes}"),
+            1 => format!("pre-vote-reply granted={yes}"),
+            2 => format!("pre-vote-reply removed-by={entry}"),
+            3 => format!("vote last={entry} transfer={yes}"),
+            4 => format!("vote-reply granted={yes}"),
+            5 => format!("append prev={entry} commit={index}"),
+            6 => format!("append prev={entry} terms={term},{term} commit={index}"),
+            7 => format!("append-accepted matched={index}"),
+            8 => format!("append-rejected prev={index} hint={entry}"),
+            9 => format!("heartbeat round={round} commit={index}"),
+            10 => format!("heartbeat round={round} names={entry}"),
+            11 => format!("heartbeat-reply round={round} verified={index}"),
+            12 => format!("heartbeat-reply round={round} supersedes={from} incarnation=99"),
+            13 => format!("read-index read={round}"),
+            14 => format!("read-index-reply index={index}"),
+            15 => "snapshot".to_owned(),
+            _ => self
+                .one_of(&["timeout-now", "prepare-to-lead", "ready-to-lead"])
+                .to_owned(),
+        };
+        format!("inject {body} from={from} to={to} term={term}")
+    }
+
+    /// A term and an index close to those on the disk of `node`.
+    fn near(&mut self, world: &Cluster, node: u64) -> (u64, u64) {
+        let image = &world.members[&NodeId::new(node)].disk.durable;
+        let (term, last) = (image.hard_state.term.get(), image.last().id.index.get());
+        let term = (term + 1).saturating_sub(self.one_of(&[0, 1, 1, 1, 2, 3]));
+        (term, (last + 2).saturating_sub(self.below(6)))
+    }
+
+    fn entry_near(&mut self, world: &Cluster, node: u64) -> String {
+        let (term, index) = self.near(world, node);
+        format!("{index}.{term}")
+    }
+
     fn client(&mut self, world: &Cluster) -> String {
         let name = self.one_of(&["a", "b"]);
         let node = self.leader(world);
-        match self.below(10) {
+        match self.below(12) {
+            10 => format!("keep {name} within=2000"),
+            11 => format!("close {name} within=2000"),
             0..=2 => format!("client {name} {node}"),
             3..=4 => format!("turn {name} {node}"),
             5..=6 => format!("ask {name} {} within=2000", self.word()),

@@ -4,18 +4,20 @@
 //! and printed, with the command that repeats it. Put it below `tests/testdata`, with the right output. To
 //! run more of them:
 //!
-//! `SCENARIO_SEEDS=0..100000 cargo test -p raft-core --all-features --test it random_scenarios`
+//! `SCENARIO_SEEDS=0..100000 cargo test -p raft-core --test it random_scenarios`
 
 mod author;
 mod sense;
 mod shorten;
 mod stage;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::io::{self, Write};
 
 use super::calm::SERVES;
+use super::command::Command;
+use super::commands::COMMANDS;
 use author::Author;
 use shorten::shorten;
 use stage::{Performance, perform};
@@ -48,7 +50,7 @@ fn report(seed: u64, scenario: &Performance) -> String {
     let next = seed + 1;
     format!(
         "{}\n  at {}\n\nThe shortest scenario that fails there:\n\n{}\n\nThe last that was seen of it:\n\n{}\n\n\
-         Run it again: SCENARIO_SEEDS={seed}..{next} cargo test -p raft-core --all-features --test it \
+         Run it again: SCENARIO_SEEDS={seed}..{next} cargo test -p raft-core --test it \
          random_scenarios\n",
         failure.text,
         failure.at,
@@ -60,6 +62,7 @@ fn report(seed: u64, scenario: &Performance) -> String {
 /// Runs the same scenarios every time, and stops at the first failure.
 #[test]
 fn the_first_thousand_scenarios_break_nothing() {
+    let mut undrawn: BTreeSet<&str> = COMMANDS.iter().map(|(name, _)| *name).collect();
     for seed in 0..FIXED {
         let scenario = tell(seed);
         let (failure, next) = (scenario.failure, seed + 1);
@@ -67,7 +70,14 @@ fn the_first_thousand_scenarios_break_nothing() {
             failure, None,
             "in scenario {seed}: SCENARIO_SEEDS={seed}..{next} makes it shorter"
         );
+        for line in &scenario.commands {
+            undrawn.remove(Command::new(line).name);
+        }
     }
+    assert!(
+        undrawn.is_empty(),
+        "no scenario draws {undrawn:?}: add them to author.rs"
+    );
 }
 
 #[test]

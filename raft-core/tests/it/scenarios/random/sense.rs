@@ -3,12 +3,13 @@
 //! The author uses this before it adds a command. Shortening a scenario uses it again, because a command may
 //! make no sense without the commands before it.
 
-use raft_core::id::{LogIndex, NodeId};
+use raft_core::id::{ChainLink, LogIndex, NodeId, Term};
 
 use super::super::cluster::Cluster;
 use super::super::command::Command;
 use super::super::commands::Harness;
-use super::super::member::Member;
+use super::super::member::{Member, entry_after};
+use super::super::print::Parcel;
 
 /// Whether `line` is possible now, and has an effect.
 pub(super) fn makes_sense(harness: &Harness, line: &str) -> bool {
@@ -21,13 +22,33 @@ pub(super) fn makes_sense(harness: &Harness, line: &str) -> bool {
         "wipe" | "damage" => {
             !world.suspended.contains(&command.node()) && may_lose_its_disk(world, command.node())
         }
+        "copy" | "status" | "log" | "state" | "members" | "incarnations" | "sessions" => {
+            all(world, &command, |_| true)
+        }
+        "put-back" => {
+            !world.suspended.contains(&command.node()) && may_put_back(world, command.node())
+        }
+        // With a history, this would excuse the very losses that the checks must find.
+        "forget" => world.has_faulty_peers && all(world, &command, |_| true),
+        "inject" => may_inject(world, &command),
+        // A transport may give up at any time, but reports no success without one.
+        "outcome" if command.value("last").is_some() && !world.has_faulty_peers => false,
+        "stream" => may_stream(harness, command.links()[0]),
+        // A recovery may lose commands that were answered, which the checks of clients do not expect.
+        "plan" => {
+            !world.in_sessions
+                && all(world, &command, |member| {
+                    member.raft.is_none() && is_of_the_group(world, member)
+                })
+        }
+        "force" | "follow" => may_recover(harness, &command),
+        "close" => clients.has_session(command.word(0)) && clients.is_idle(command.word(0)),
         "restart" => all(world, &command, |member| member.raft.is_none()),
         "crash" | "campaign" | "propose" | "read" | "change" | "transfer" | "snapshot"
-        | "unreachable" | "suspend" | "full" | "room" | "configure" => {
-            all(world, &command, |member| {
-                member.raft.is_some() && !world.suspended.contains(&member.id)
-            })
-        }
+        | "unreachable" | "suspend" | "full" | "room" | "configure" | "elect" | "told"
+        | "outcome" => all(world, &command, |member| {
+            member.raft.is_some() && !world.suspended.contains(&member.id)
+        }),
         // The checks of clients do not expect that their answered commands are replaced.
         "restore" if world.in_sessions || !harness.backups.has_one() => false,
         "restore" => all(world, &command, |member| {
@@ -93,4 +114,81 @@ fn may_lose_its_disk(world: &Cluster, node: NodeId) -> bool {
     };
     let is_met = founders.unrecorded().next().is_none();
     world.members.contains_key(&node) && (is_met || world.members.values().any(remembers))
+}
+
+/// Raft tolerates an old copy of a disk only if the node forgets no vote, and every other node with a log has
+/// the entries that it forgets. The copy may belong to a former incarnation.
+fn may_put_back(world: &Cluster, node: NodeId) -> bool {
+    let (Some(copy), Some(member)) = (world.copies.get(&node), world.members.get(&node)) else {
+        return false;
+    };
+    if world.has_faulty_peers {
+        return true;
+    }
+    let Some(checks) = world.checks.get(&member.epoch) else {
+        return false;
+    };
+    let owner = (node, copy.identity.incarnation);
+    let is_same_disk = member.incarnation() == owner.1;
+    let lost = world.lost_disks.iter().filter(|disk| disk.owner == owner);
+    let lost = lost.map(|disk| disk.durable.last());
+    // A leader sends entries before its own disk has them.
+    let mut forgotten = lost.chain(is_same_disk.then(|| member.disk.with_queue().last()));
+    let is_everywhere = |last: ChainLink| {
+        let others = world.members.values().filter(|other| other.id != node);
+        let mut images = others.map(|other| &other.disk.durable);
+        images.all(|image| image.last() == ChainLink::ORIGIN || image.holds(last))
+    };
+    member.epoch == copy.identity.epoch
+        && (is_same_disk || may_lose_its_disk(world, node))
+        && !checks.was_alone(node)
+        && !checks.has_voted_since(owner, copy.durable.hard_state)
+        && forgotten.all(is_everywhere)
+}
+
+/// A message of an earlier term must be harmless whatever it says. Any other invented message is a lie.
+fn may_inject(world: &Cluster, command: &Command<'_>) -> bool {
+    let member = |key| world.members.get(&NodeId::new(command.number(key)?));
+    let (Some(from), Some(to), Some(term)) = (member("from"), member("to"), command.number("term"))
+    else {
+        return false;
+    };
+    let is_possible = match command.word(0) {
+        "snapshot" => from.disk.newest_snapshot().is_some(),
+        "read-index-reply" => world.pool.iter().any(|it| it.kind() == "read-index"),
+        kind => !kind.is_empty(),
+    };
+    let is_stale = Term::new(term) < to.disk.durable.hard_state.term && from.id != to.id;
+    let arrives = to.raft.is_some() && !world.suspended.contains(&to.id);
+    is_possible && arrives && (is_stale || world.has_faulty_peers) && from.id != to.id
+}
+
+fn may_stream(harness: &Harness, ends: (NodeId, NodeId)) -> bool {
+    let world = &harness.cluster;
+    let is_waiting = |parcel: &Parcel| {
+        parcel.kind() == "snapshot" && (parcel.from(), parcel.to()) == ends && !world.is_cut(parcel)
+    };
+    let is_awake = |node| world.members.contains_key(&node) && !world.suspended.contains(&node);
+    let is_open = harness.streams.open().any(|open| open == ends);
+    is_awake(ends.0) && is_awake(ends.1) && (is_open || world.pool.iter().any(is_waiting))
+}
+
+/// A node must be down. An operator follows only a plan that was forced, and uses no outdated one.
+fn may_recover(harness: &Harness, command: &Command<'_>) -> bool {
+    let (world, Some(plan)) = (&harness.cluster, &harness.survivors.plan) else {
+        return false;
+    };
+    let latest = world.checks.keys().last().copied().unwrap_or_default();
+    let is_due = match command.name {
+        "force" => latest < plan.epoch,
+        _ => latest == plan.epoch,
+    };
+    is_due && harness.streams.open().next().is_none() && all(world, command, |it| it.raft.is_none())
+}
+
+/// Whether a node was not started with the initial members of a different group.
+fn is_of_the_group(world: &Cluster, member: &Member) -> bool {
+    let first = member.disk.durable.entry(LogIndex::new(1));
+    let ours = |it| entry_after(ChainLink::ORIGIN, Term::new(1), it);
+    first.is_none() || first == world.membership.as_ref().map(ours).as_ref()
 }

@@ -29,7 +29,11 @@ pub(super) fn perform(mut next: impl FnMut(&Harness) -> Option<String>) -> Perfo
             }
             commands.push(command.clone());
             seen.push(format!("> {command}"));
+            let is_invented = command.starts_with("inject");
             seen.extend(harness.play(&[command]));
+            if is_invented {
+                harness.cluster.invalid_message.clear();
+            }
             seen.drain(..seen.len().saturating_sub(SEEN_MAX));
             judge(&harness);
         }
@@ -43,10 +47,13 @@ pub(super) fn perform(mut next: impl FnMut(&Harness) -> Option<String>) -> Perfo
     }
 }
 
-/// Conditions for random scenarios only: their commands are all different, and they have no false messages
-/// and no lying disks.
+/// Conditions for random scenarios only. Their commands are all different, and no message or disk lies
+/// unless the peers are faulty.
 fn judge(harness: &Harness) {
     let world = &harness.cluster;
+    if world.has_faulty_peers {
+        return;
+    }
     let halted = world.halted.first();
     assert_eq!(halted, None, "a node stops to protect its data");
     assert_eq!(
