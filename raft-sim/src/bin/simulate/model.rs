@@ -149,12 +149,16 @@ fn bounds_text(bounds: &Bounds) -> String {
         (bounds.crashes, "crashes"),
         (bounds.transfers, "transfers"),
         (bounds.changes, "changes of membership"),
+        (bounds.readditions, "readditions of a voter"),
+        (bounds.new_disks, "new disks"),
+        (bounds.old_copies, "old copies of disks"),
     ];
     let switches = [
         (bounds.slow_disks, "slow disks"),
         (bounds.slow_machines, "slow state machines"),
         (bounds.snapshots, "snapshots"),
         (bounds.pre_votes, "pre-votes as messages"),
+        (bounds.liveness, "liveness"),
     ];
     let counts = counts.into_iter().filter(|(count, _)| *count > 0);
     let switches = switches.into_iter().filter(|(is_on, _)| *is_on);

@@ -62,6 +62,12 @@ pub(super) struct ModelOptions {
     /// Begin where two leaders have each left an entry in their own logs (thesis figure 3.7, b).
     #[arg(long)]
     pub(super) two_rivals: bool,
+    /// Begin before the first election, with no incarnations recorded.
+    #[arg(long, conflicts_with_all = ["two_rivals", "elected"])]
+    pub(super) bootstrap: bool,
+    /// Begin with an elected leader whose first entry is committed.
+    #[arg(long, conflicts_with = "two_rivals")]
+    pub(super) elected: bool,
     /// Commands proposed.
     #[arg(long, default_value_t = 1)]
     pub(super) proposals: u8,
@@ -74,6 +80,18 @@ pub(super) struct ModelOptions {
     /// Changes of membership: a voter is removed, or comes back.
     #[arg(long, default_value_t = 0)]
     pub(super) changes: u8,
+    /// Membership changes that remove a voter and add it again in one step.
+    #[arg(long, default_value_t = 0)]
+    pub(super) readditions: u8,
+    /// Restarts of a node on a new, empty disk.
+    #[arg(long, default_value_t = 0)]
+    pub(super) new_disks: u8,
+    /// Restarts of a node on an old copy of its disk.
+    #[arg(long, default_value_t = 0)]
+    pub(super) old_copies: u8,
+    /// Also check that the group commits from every state once its faults end.
+    #[arg(long)]
+    pub(super) liveness: bool,
     /// Nodes take snapshots, and purge their logs.
     #[arg(long)]
     pub(super) snapshots: bool,
@@ -103,6 +121,10 @@ impl ModelOptions {
         bounds.timeouts_each = self.timeouts_each.unwrap_or(u8::MAX);
         if self.two_rivals {
             bounds.start = Start::TwoRivals;
+        } else if self.bootstrap {
+            bounds.start = Start::Bootstrap;
+        } else if self.elected {
+            bounds.start = Start::Elected;
         }
         bounds.timeouts = self.timeouts;
         bounds.heartbeats = self.heartbeats;
@@ -110,6 +132,10 @@ impl ModelOptions {
         bounds.crashes = self.crashes;
         bounds.transfers = self.transfers;
         bounds.changes = self.changes;
+        bounds.readditions = self.readditions;
+        bounds.new_disks = self.new_disks;
+        bounds.old_copies = self.old_copies;
+        bounds.liveness = self.liveness;
         bounds.snapshots = self.snapshots;
         bounds.slow_disks = !self.fast_disks;
         bounds.slow_machines = self.slow_machines;
