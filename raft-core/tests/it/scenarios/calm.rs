@@ -41,8 +41,7 @@ fn calm(world: &mut Cluster) {
     let nodes: Vec<NodeId> = world.members.keys().copied().collect();
     for node in nodes {
         if world.raft(node).is_none() {
-            let (config, now) = (world.config.clone(), world.now);
-            world.member(node).start(config, now);
+            world.start(node);
             world.show_status(node);
             continue;
         }

@@ -75,6 +75,9 @@ pub(crate) struct Cluster {
     /// Whether messages and disks may lie. Raft then promises nothing about the group, so its history is
     /// not checked. Each node must still keep its own invariants, and must not panic.
     pub(crate) has_faulty_peers: bool,
+    /// The number of starts so far, if each gets a new seed as in production. Otherwise a node draws the same
+    /// timeouts after every start, which keeps a written scenario stable, but it also repeats its request ids.
+    pub(crate) starts: Option<u64>,
     /// Whether heartbeats, their replies, and messages lost in a cut network are hidden.
     pub(crate) hide_routine: bool,
     /// The output of the scenario.
@@ -103,6 +106,14 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    /// Starts `node` on its disk.
+    pub(crate) fn start(&mut self, node: NodeId) {
+        self.starts = self.starts.map(|starts| starts + 1);
+        let (config, now, salt) = (self.config.clone(), self.now, self.starts);
+        self.member(node)
+            .start(config, now, salt.unwrap_or_default());
+    }
+
     /// Makes one step of `node`, and executes its immediate effects.
     pub(crate) fn step(&mut self, node: NodeId, event: Event) {
         self.follow_ups.push_back((node, event));

@@ -5,7 +5,7 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `nodes 1..3 [incarnations=unknown] [priority=1:50,2:0] [disk=instant] [machine=slow\|durable\|sessions] [reader=slow\|slowest] [snapshots=fail\|slow\|in-parts] [peers=faulty] [FIELD=NUMBER]` | creates a new group and starts it, by default with all incarnations recorded and one retained snapshot; with `peers=faulty` messages and disks may lie, so only the checks of single nodes run; fields are those of the configuration |
+//! | `nodes 1..3 [incarnations=unknown] [priority=1:50,2:0] [disk=instant] [machine=slow\|durable\|sessions] [reader=slow\|slowest] [snapshots=fail\|slow\|in-parts] [peers=faulty] [seeds=fresh] [FIELD=NUMBER]` | creates a new group and starts it, by default with all incarnations recorded and one retained snapshot; with `peers=faulty` messages and disks may lie, so only the checks of single nodes run; with `seeds=fresh` a node draws new random numbers after each start; fields are those of the configuration |
 //! | `load 1 terms=1,1,4 [term=5] [vote=2] [epoch=1]` | restarts node 1 on a log with entries of these terms, or on an empty disk (`terms=none`) |
 //! | `campaign 1`, `elect 1` | requests an election at node 1; `elect` also lets it win |
 //! | `propose 1 a b [by=leader] [term=2] [bytes=1000] [version=1]` | proposes commands at node 1, which forwards them to its leader; only in term 2; with this many bytes; of this version |
@@ -275,6 +275,7 @@ impl Harness {
                 ("snapshots", "in-parts") => world.in_parts = true,
                 ("machine", "durable") => world.durable_machine = true,
                 ("priority", list) => wanted = priorities(list),
+                ("seeds", "fresh") => world.starts = Some(0),
                 ("peers", "faulty") => world.has_faulty_peers = true,
                 ("incarnations", "unknown") => is_founded = false,
                 (field, value) => configure(&mut world.config, field, value),
@@ -292,8 +293,8 @@ impl Harness {
         for node in nodes {
             let mut member = Member::new(node, &[1], &membership, world.in_sessions);
             member.disk.durable.former = (!is_founded).then(FormerIncarnations::of_empty_stores);
-            member.start(world.config.clone(), world.now);
-            world.members.insert(node, member);
+            world.put(member);
+            world.start(node);
             world.check_loaded(node);
         }
         world.membership = Some(membership);
@@ -315,8 +316,8 @@ impl Harness {
             vote: command.number("vote").map(NodeId::new),
         };
         member.epoch = RecoveryEpoch::new(command.number("epoch").unwrap_or_default());
-        member.start(world.config.clone(), world.now);
         world.put(member);
+        world.start(node);
         world.check_loaded(node);
         world.show_status(node);
     }
@@ -491,12 +492,11 @@ fn elect(world: &mut Cluster, node: NodeId) {
 }
 
 fn restart(world: &mut Cluster, node: NodeId, program: Option<u64>) {
-    let (config, now) = (world.config.clone(), world.now);
     let member = world.member(node);
     let program = program.map(|version| u16::try_from(version).unwrap());
     member.program = program.unwrap_or(member.program);
     assert!(member.raft.is_none(), "node {node} is running");
-    member.start(config, now);
+    world.start(node);
     world.step(node, Event::TimePassed);
     world.show_status(node);
 }

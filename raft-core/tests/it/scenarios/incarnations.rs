@@ -45,8 +45,8 @@ pub(crate) fn put_back(world: &mut Cluster, command: &Command<'_>) {
     let mut member = Member::new(node, &[], membership, world.in_sessions);
     (member.disk.durable, member.disk.snapshots) = (copy.durable, copy.snapshots);
     (member.wipes, member.epoch) = (copy.wipes, copy.identity.epoch);
-    member.start(world.config.clone(), world.now);
     world.put(member);
+    world.start(node);
     world.step(node, Event::TimePassed);
     world.show_status(node);
 }
@@ -93,7 +93,7 @@ fn rebuild(
     member.wipes = wipes + 1;
     world.renewals.insert(node, member.wipes);
     member.disk.durable.former = Some(former);
-    member.start(world.config.clone(), world.now);
     world.put(member);
+    world.start(node);
     world.show_status(node);
 }

@@ -124,8 +124,8 @@ impl Member {
         }
     }
 
-    /// Starts from the disk, as a real node does.
-    pub(crate) fn start(&mut self, config: Config, now: Timestamp) {
+    /// Starts from the disk, as a real node does. `salt` varies the seed of its random numbers.
+    pub(crate) fn start(&mut self, config: Config, now: Timestamp, salt: u64) {
         self.disk.sync(usize::MAX); // A node that halts completes its writes.
         let snapshot = self.disk.newest_snapshot().cloned();
         if let Some(snapshot) = &snapshot {
@@ -161,7 +161,7 @@ impl Member {
             group: GROUP,
             config,
             command_version: self.program,
-            seed: self.incarnation().get(),
+            seed: self.incarnation().get() + (salt << 32),
         };
         let applied = self.machine.last.id.index;
         let snapshots = self.disk.arriving.open().snapshots;

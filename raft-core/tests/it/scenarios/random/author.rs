@@ -240,7 +240,7 @@ impl Author {
     /// A small group. Most often it has three nodes and a disk that is never late.
     fn group(&mut self) -> String {
         let nodes = self.one_of(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5]);
-        let mut group = format!("nodes 1..{nodes}");
+        let mut group = format!("nodes 1..{nodes} seeds=fresh");
         let options: [(u64, &str); 19] = [
             (70, " disk=instant"),
             (25, " incarnations=unknown"),

@@ -160,7 +160,7 @@ fn may_inject(world: &Cluster, command: &Command<'_>) -> bool {
     };
     let is_stale = Term::new(term) < to.disk.durable.hard_state.term && from.id != to.id;
     let arrives = to.raft.is_some() && !world.suspended.contains(&to.id);
-    is_possible && arrives && (is_stale || world.has_faulty_peers) && from.id != to.id
+    is_possible && arrives && (is_stale || world.has_faulty_peers)
 }
 
 fn may_stream(harness: &Harness, ends: (NodeId, NodeId)) -> bool {

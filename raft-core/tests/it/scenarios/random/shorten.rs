@@ -121,8 +121,8 @@ fn simpler(command: &str) -> Vec<String> {
         let shorter = TIMES_MS.into_iter().filter(|shorter| *shorter < time);
         found.extend(shorter.map(|shorter| with(1, format!("{shorter}ms"))));
     }
-    // The first word after the name is the node.
-    for at in 2..words.len() {
+    // The first word after the name is the node. Repeated seeds would cause failures of their own.
+    for at in (2..words.len()).filter(|at| words[*at] != "seeds=fresh") {
         let mut words = words.clone();
         words.remove(at);
         found.push(words.join(" "));
