@@ -58,7 +58,7 @@ pub struct Progress {
 pub struct Violation {
     /// The property, by its name in the thesis.
     pub property: &'static str,
-    /// What the checker observed, with the nodes and values.
+    /// The checker's observation, with the nodes and values.
     pub detail: String,
     /// The counterexample: the actions that lead to the violation, one on each line.
     pub trace: Vec<String>,
