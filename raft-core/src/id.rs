@@ -32,7 +32,7 @@ pub struct ClusterId(u128);
 #[serde(transparent)]
 pub struct Incarnation(u64);
 
-/// Tells a group from another one that was bootstrapped with the same members.
+/// The bootstrap id: distinguishes groups that were bootstrapped separately with the same members.
 ///
 /// The first leader draws it at random and writes it into its first entry; every later
 /// [membership](crate::membership::Membership::founding) holds it. Nodes ignore messages with a different bootstrap

@@ -42,7 +42,7 @@ pub enum NodeEvent {
     },
     /// This node does not belong to the group: it was removed while it was away, or its log says so. From
     /// now on it campaigns only rarely. Stop it, or add it to the group again. This is
-    /// no error while a new node is being added: the leader will reach it.
+    /// not an error while a new node is being added: the leader will reach it.
     Removed {
         /// The committed entry whose membership does not contain the node.
         at: LogId,

@@ -6,7 +6,7 @@
 //!    the event loop to propose each (`restorer.rs`).
 //! 2. There the pieces wait until ordinary proposals leave enough room (`waiting.rs`).
 //! 3. When a member applies the end of the restoration, it turns the pieces in its own log into a snapshot,
-//!    and restores the state machine from it (`replacing.rs`).
+//!    and restores the state machine from it (`workers/replacing.rs`).
 //! 4. If the restore fails instead, an entry aborts it (`abort.rs`).
 //!
 //! The backup could also be sent as a snapshot, with one small entry that a member acknowledges only when it has
