@@ -81,7 +81,8 @@ fn troubles() -> Vec<String> {
     let leader = || node(1, |_| {});
     let sick = node(1, |it| {
         (it.disk_waits, it.disk_is_full, it.apply_lag) = (9_000, true, 9_000);
-        (it.certificate, it.superseded_by) = (Some((0, 9_000)), Some(9));
+        it.certificate = Some((0, 9_000));
+        it.changing_to = Some("voters 1,2".into());
         it.rebuilding = Some("a flipped bit".into());
         progress(it, 2).vote_counts = false;
         progress(it, 3).last_contact = 9_000;
@@ -100,6 +101,7 @@ fn troubles() -> Vec<String> {
         vec![sick],
         vec![ahead],
         vec![leader(), node(2, |it| it.incarnation = 8), silent],
+        vec![leader(), node(2, |it| it.superseded_by = Some(9))],
         vec![leader(), node(8, |_| {})],
         vec![node(1, |it| it.recovery_epoch = 7), node(2, |_| {})],
         vec![node(2, |it| it.leader = Some(1))],
