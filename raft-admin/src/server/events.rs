@@ -202,7 +202,10 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
             "disk_full",
             room(*free, "writes fail when no quorum has space"),
         ),
-        DiskHasRoom { free } => ("disk_has_room", room(*free, "it stores commands again")),
+        DiskHasRoom { free } => (
+            "disk_has_room",
+            room(*free, "it is above disk_reserve again"),
+        ),
         SettingsChanged(changes) => ("settings_changed", changed(changes)),
         PeerUnreachable(node) => ("peer_unreachable", format!("node {node} cannot be reached")),
         NodeEvent::DuplicateNode {
