@@ -61,7 +61,7 @@ impl Step<'_> {
                 return broken("bounded window", detail);
             }
         }
-        let (waits, waits_max) = (self.raft.unapplied(), config.unapplied_bytes_max);
+        let (waits, waits_max) = (self.raft.unapplied_bytes(), config.unapplied_bytes_max);
         if waits > waits_max.max(COMMAND_BYTES_MAX).max(in_use.proposal_bytes) {
             let detail = format!("{waits} bytes of proposals wait, of at most {waits_max}");
             return broken("bounded proposals", detail);

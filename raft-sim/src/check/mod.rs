@@ -29,7 +29,9 @@ mod stability;
 mod state_machine_safety;
 mod step;
 mod step_down;
+mod tally;
 mod transfer;
+mod wait;
 mod watched;
 
 pub(super) use every_future_resolves::{Asked, Futures};

@@ -1,7 +1,7 @@
 //! The rounds in which a leader asks its followers for confirmation. Records when each was sent, who has
 //! answered it, and which forwarded reads wait for a later one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use raft_core::consensus::Effect;
@@ -11,6 +11,7 @@ use raft_core::message::{Body, ReadId, Round};
 use raft_core::time::Timestamp;
 
 use super::step::{Heard, Step};
+use super::tally::Tally;
 
 /// The rounds of one leadership.
 #[derive(Clone, Debug, Default)]
@@ -19,7 +20,7 @@ pub(crate) struct Rounds {
     pub(crate) sent: BTreeMap<Round, Timestamp>,
     /// For each read, the newest round that was sent when it was first requested.
     pub(crate) asked: BTreeMap<(NodeId, ReadId), Round>,
-    answered: BTreeMap<NodeId, Round>,
+    answered: Tally<Round>,
     /// The newest round that a quorum has answered, by the membership that was in force then.
     pub(crate) confirmed: Round,
     membership: Option<Arc<Membership>>,
@@ -41,8 +42,9 @@ impl Rounds {
         let newest = newest.map_or(Round::default(), |(round, _)| *round);
         match step.moment.heard {
             Some(Heard::Answer(from, round)) if step.moment.is_of(step.after.term) => {
-                let answered = self.answered.entry(from).or_default();
-                *answered = round.max(*answered);
+                if let Some(sender) = step.moment.sender {
+                    self.answered.note(from, sender, round);
+                }
             }
             Some(Heard::Read(from, read)) => {
                 self.asked.entry((from, read)).or_insert(newest);
@@ -84,19 +86,6 @@ impl Rounds {
 
     fn answered_by_quorum_of(&self, membership: &Membership, leader: NodeId) -> Option<Round> {
         let own = Round(u64::MAX);
-        let answered = |voter: &NodeId| {
-            if *voter == leader {
-                return own;
-            }
-            self.answered.get(voter).copied().unwrap_or_default()
-        };
-        let answered_of = |half: &BTreeSet<NodeId>| {
-            let mut rounds: Vec<Round> = half.iter().map(answered).collect();
-            rounds.sort_unstable_by(|a, b| b.cmp(a));
-            rounds.get(half.len() / 2).copied()
-        };
-        let halves = [membership.voters(), membership.outgoing()];
-        let rounds = halves.into_iter().filter_map(answered_of);
-        rounds.min().filter(|round| *round != own)
+        Some(self.answered.of_quorum(membership, leader, own)).filter(|round| *round != own)
     }
 }

@@ -43,6 +43,8 @@ pub(crate) struct Moment {
     pub(crate) covers: Option<LogIndex>,
     /// The event, if it concerns rounds.
     pub(crate) heard: Option<Heard>,
+    /// The incarnation that has sent the message.
+    pub(crate) sender: Option<Incarnation>,
     /// The former incarnation that has ended, as the sender claims.
     pub(crate) claims_over: Option<Incarnation>,
     /// The last index of the received snapshot.
@@ -130,6 +132,10 @@ impl Moment {
                 _ => None,
             },
             heard: Heard::of(event),
+            sender: match event {
+                Event::Received(message) => Some(message.incarnation),
+                _ => None,
+            },
             claims_over: match event {
                 Event::Received(Message {
                     body: Body::HeartbeatReply { supersedes, .. },

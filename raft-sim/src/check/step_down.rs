@@ -1,10 +1,9 @@
 //! A leader that cannot lead gives up its leadership (thesis §6.2, §4.2.2, rule 7).
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raft_core::consensus::Effect;
-use raft_core::id::NodeId;
+
 use raft_core::time::Timestamp;
 
 use super::step::{Step, Took};
@@ -36,7 +35,9 @@ impl Step<'_> {
         let (node, local) = (self.node, self.moment.local);
         let slack = 2 * self.config.heartbeat_interval;
         let patience = 2 * self.config.election_timeout + slack;
-        let alone = local.since(self.quorum_heard(watched).max(watched.steady_since));
+        let alone = watched
+            .silence(&self.raft.membership(), node, local)
+            .length(local);
         if alone > patience {
             let detail = format!("node {node} leads, and has heard no quorum for {alone:?}");
             return broken(PROPERTY, detail);
@@ -44,36 +45,19 @@ impl Step<'_> {
         let waits = |since: Timestamp| local.since(since);
         let stalled = watched.writes.front().map(|(_, since)| waits(*since));
         // A node may have been elected just now, by the first write that its disk has completed since.
-        let has_looked = waits(watched.steady_since) > slack;
+        let has_looked = waits(watched.leads_since) > slack;
         let stall_max = self.config.disk_stall_timeout + slack;
         if has_looked && stalled.is_some_and(|stalled| stalled > stall_max) {
             let detail = format!("node {node} leads, and its disk has stalled for {stalled:?}");
             return broken(PROPERTY, detail);
         }
-        let voteless = watched.voteless_since.map_or(Duration::ZERO, waits);
+        let voteless = watched
+            .voteless
+            .map_or(Duration::ZERO, |wait| wait.length(local));
         if voteless > patience {
             let detail = format!("node {node} leads, and has had no vote for {voteless:?}");
             return broken(PROPERTY, detail);
         }
         Ok(())
-    }
-
-    /// The time at which a majority, or a majority of each half, was last heard. Each voter counts once.
-    fn quorum_heard(&self, watched: &Watched) -> Timestamp {
-        let membership = self.raft.membership();
-        let heard = |voter: &NodeId| {
-            if *voter == self.node {
-                return self.moment.local;
-            }
-            watched.heard.get(voter).copied().unwrap_or_default()
-        };
-        let heard_of = |half: &BTreeSet<NodeId>| {
-            let mut times: Vec<Timestamp> = half.iter().map(heard).collect();
-            times.sort_unstable_by(|a, b| b.cmp(a));
-            times.get(half.len() / 2).copied()
-        };
-        let halves = [membership.voters(), membership.outgoing()];
-        let times = halves.into_iter().filter_map(heard_of);
-        times.min().unwrap_or(self.moment.local)
     }
 }

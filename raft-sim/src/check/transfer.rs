@@ -23,10 +23,10 @@ impl Step<'_> {
             let detail = format!("node {node} accepts a proposal during a leadership transfer");
             return broken(PROPERTY, detail);
         }
-        let Some(since) = watched.transferring_since else {
+        let Some(wait) = watched.transferring else {
             return Ok(());
         };
-        let lasts = self.moment.local.since(since);
+        let lasts = wait.length(self.moment.local);
         if self.moment.took == Took::TimePassed && lasts > 2 * self.config.election_timeout {
             let detail = format!("node {node} has been transferring its leadership for {lasts:?}");
             return broken(PROPERTY, detail);

@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::consensus::{Effect, Raft, RoleName, Sequence};
 use raft_core::id::{LogIndex, NodeId};
+use raft_core::membership::Membership;
 use raft_core::time::Timestamp;
 
 use super::rounds::Rounds;
 use super::step::{Says, Step, Took, rejects};
+use super::tally::Tally;
+use super::wait::Wait;
 
 /// The recorded facts about one process of a node.
 #[derive(Clone, Debug, Default)]
@@ -15,12 +18,14 @@ pub(crate) struct Watched {
     /// The leader that sent the last message, and the time of that message.
     pub(crate) leader_heard: Option<(NodeId, Timestamp)>,
     /// For a leader, the time of the last answer of each node.
-    pub(crate) heard: BTreeMap<NodeId, Timestamp>,
-    /// The time since which it has led this membership without a pause.
-    pub(crate) steady_since: Timestamp,
+    heard: Tally<Timestamp>,
+    /// The time of its last election.
+    pub(super) leads_since: Timestamp,
+    /// The wait for the answers of a quorum, as of the last election or excuse.
+    alone: Wait,
     /// The time since which it has led without a vote and with nothing left to do.
-    pub(crate) voteless_since: Option<Timestamp>,
-    pub(crate) transferring_since: Option<Timestamp>,
+    pub(super) voteless: Option<Wait>,
+    pub(super) transferring: Option<Wait>,
     /// The writes that are not durable.
     pub(crate) writes: VecDeque<(Sequence, Timestamp)>,
     /// The last entry through which this leader's appends and snapshots have shown that both logs are
@@ -28,7 +33,7 @@ pub(crate) struct Watched {
     pub(crate) verified: LogIndex,
     /// The last entry that the state machine was given.
     pub(crate) fed: LogIndex,
-    pub(crate) rounds: Rounds,
+    pub(super) rounds: Rounds,
     /// The time until which it keeps the promises of an earlier process.
     pub(crate) silent_until: Option<Timestamp>,
     pub(crate) last_step: Timestamp,
@@ -49,6 +54,15 @@ pub(crate) struct InUse {
 }
 
 impl Watched {
+    /// A new process, whose state machine has applied everything through `fed`.
+    pub(crate) fn new(fed: LogIndex, silent_until: Option<Timestamp>) -> Self {
+        Self {
+            fed,
+            silent_until,
+            ..Self::default()
+        }
+    }
+
     /// Records the facts of this step.
     pub(crate) fn note(&mut self, step: &Step<'_>) {
         self.note_leader(step);
@@ -58,12 +72,11 @@ impl Watched {
         self.rounds.note(step);
         self.in_use.note(step);
         let (after, local) = (step.after, step.moment.local);
-        self.transferring_since = after
+        self.transferring = after
             .is_transferring
-            .then(|| self.transferring_since.unwrap_or(local));
+            .then(|| self.transferring.unwrap_or(Wait::new(local)));
         self.last_step = local;
-        // A request may reach a paused node, so it does not prove that the node is running.
-        if !matches!(step.moment.took, Took::Other | Took::OwnSnapshot) {
+        if proves_running(step) {
             self.last_sign = local;
         }
     }
@@ -93,35 +106,60 @@ impl Watched {
         let Step { moment, after, .. } = step;
         let local = moment.local;
         if !after.is_leader {
-            self.heard.clear();
-            self.voteless_since = None;
+            self.heard = Tally::default();
+            self.voteless = None;
             return;
         }
         // At rest a leader sends a heartbeat every 2.5 intervals.
-        let was_paused = local.since(self.last_sign) > 3 * step.config.heartbeat_interval;
+        let was_paused = proves_running(step)
+            && local.since(self.last_sign) > 3 * step.config.heartbeat_interval;
         let has_changed = step.raft.membership_at() != moment.membership_at;
-        if step.is_elected() || was_paused || has_changed {
-            self.steady_since = local;
+        if step.is_elected() {
+            self.leads_since = local;
+            self.alone = Wait::new(local);
+        } else if was_paused || has_changed {
+            self.excuse_silence(&moment.membership, step.node, local);
         }
+        let membership = step.raft.membership();
         match moment.took {
             Took::Message {
                 from,
                 term,
                 says: Says::Follows | Says::Rejects { .. },
             } if term == after.term => {
-                self.heard.insert(from, local);
+                if let Some(sender) = moment.sender {
+                    self.heard.note(from, sender, local);
+                }
             }
+            // The stream of a snapshot does not name the incarnation of its receiver.
             Took::Receives(to) => {
-                self.heard.insert(to, local);
+                if let Some(recorded) = membership.incarnation(to) {
+                    self.heard.note(to, recorded, local);
+                }
             }
             _ => {}
         }
-        let membership = step.raft.membership();
         let is_done = membership.goal().is_none()
             && step.raft.membership_at().index <= after.committed
             && step.raft.term_at(after.committed) == Some(after.term);
         let is_voteless = !after.is_voter && is_done;
-        self.voteless_since = is_voteless.then(|| self.voteless_since.unwrap_or(local));
+        self.voteless = is_voteless.then(|| self.voteless.unwrap_or(Wait::new(local)));
+    }
+
+    /// The leader's wait for the answers of a quorum.
+    pub(super) fn silence(
+        &self,
+        membership: &Membership,
+        leader: NodeId,
+        local: Timestamp,
+    ) -> Wait {
+        self.alone
+            .after(self.heard.of_quorum(membership, leader, local))
+    }
+
+    fn excuse_silence(&mut self, membership: &Membership, leader: NodeId, local: Timestamp) {
+        self.alone = self.silence(membership, leader, local);
+        self.alone.excuse(local);
     }
 
     fn note_verified(&mut self, step: &Step<'_>) {
@@ -159,29 +197,35 @@ impl Watched {
 
     /// The settings of the node are about to change. Times that were measured with the former timeouts begin
     /// again.
-    pub(crate) fn settings_change(&mut self, raft: &Raft, local: Timestamp) {
+    pub(crate) fn settings_change(&mut self, id: NodeId, raft: &Raft, local: Timestamp) {
         // A leader sends to removed nodes, too, until they know that they are removed.
         let peers = raft.status().peers.into_iter();
         let messages = peers.map(|peer| (peer.id, peer.in_flight_messages));
         self.in_use = InUse {
             messages: messages.collect(),
-            proposal_bytes: raft.unapplied(),
+            proposal_bytes: raft.unapplied_bytes(),
         };
-        self.steady_since = local;
-        self.voteless_since = self.voteless_since.map(|_| local);
-        self.transferring_since = self.transferring_since.map(|_| local);
+        self.excuse_silence(&raft.membership(), id, local);
+        for wait in self.voteless.iter_mut().chain(&mut self.transferring) {
+            wait.excuse(local);
+        }
     }
 }
 
 impl InUse {
     /// Records what is still in use after this step.
     pub(crate) fn note(&mut self, step: &Step<'_>) {
-        self.proposal_bytes = self.proposal_bytes.min(step.raft.unapplied());
+        self.proposal_bytes = self.proposal_bytes.min(step.raft.unapplied_bytes());
         for (id, count) in &mut self.messages {
             *count = (*count).min(on_their_way(step.raft, *id));
         }
         self.messages.retain(|_, count| *count > 0);
     }
+}
+
+/// A request may reach a paused node, so it does not prove that the node is running.
+fn proves_running(step: &Step<'_>) -> bool {
+    !matches!(step.moment.took, Took::Other | Took::OwnSnapshot)
 }
 
 /// The number of append messages on their way to this node.

@@ -45,7 +45,8 @@ impl Fault for Settings {
     }
 }
 
-fn set_config(cluster: &mut Cluster, id: NodeId, config: Config) -> Held {
+/// Changes the settings of a running node.
+pub(crate) fn set_config(cluster: &mut Cluster, id: NodeId, config: Config) -> Held {
     let now = cluster.now;
     let Some(node) = cluster.nodes.get_mut(&id) else {
         return Ok(());
@@ -62,7 +63,7 @@ fn set_config(cluster: &mut Cluster, id: NodeId, config: Config) -> Held {
         .watched
         .entry(id)
         .or_default()
-        .settings_change(raft, local);
+        .settings_change(id, raft, local);
     node.calls.own.set_patience(&config);
     node.config = config.clone();
     cluster.count("settings changed");

@@ -67,12 +67,9 @@ impl Cluster {
             seed,
         };
         let local = node.clock.local(now);
-        let watched = Watched {
-            fed: started.applied,
-            silent_until: config.lease_reads.then(|| local + config.election_timeout),
-            ..Watched::default()
-        };
-        self.watched.insert(id, watched);
+        let silent_until = config.lease_reads.then(|| local + config.election_timeout);
+        self.watched
+            .insert(id, Watched::new(started.applied, silent_until));
         node.raft = Some(Raft::new(setup, started.recovery, started.applied, local));
         if let Some(raft) = &node.raft {
             self.checks.has_membership(raft.membership_at());

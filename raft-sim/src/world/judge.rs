@@ -19,9 +19,9 @@ impl Cluster {
         after: &Brief,
         effects: &[Effect],
     ) -> Held {
-        let mut watched = std::mem::take(self.watched.entry(id).or_default());
-        let held = self.judge_with(&mut watched, id, (moment, after, effects));
-        self.watched.insert(id, watched);
+        let mut watched = std::mem::take(&mut self.watched);
+        let held = self.judge_with(watched.entry(id).or_default(), id, (moment, after, effects));
+        self.watched = watched;
         held
     }
 

@@ -1,0 +1,55 @@
+//! Counts the answers of voters. Only the incarnation that the membership records counts (rule 26).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::id::{Incarnation, NodeId};
+use raft_core::membership::Membership;
+
+/// The greatest value that each incarnation of each node has answered with.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Tally<T>(BTreeMap<(NodeId, Incarnation), T>);
+
+impl<T: Copy + Default + Ord> Tally<T> {
+    pub(super) fn note(&mut self, from: NodeId, incarnation: Incarnation, value: T) {
+        let known = self.0.entry((from, incarnation)).or_default();
+        *known = value.max(*known);
+    }
+
+    /// The greatest value that a majority has reached, or a majority of each half. `leader` counts with `own`.
+    pub(super) fn of_quorum(&self, membership: &Membership, leader: NodeId, own: T) -> T {
+        let value = |voter: &NodeId| {
+            if *voter == leader {
+                return own;
+            }
+            let recorded = membership.incarnation(*voter);
+            let value = recorded.and_then(|recorded| self.0.get(&(*voter, recorded)));
+            value.copied().unwrap_or_default()
+        };
+        let of_half = |half: &BTreeSet<NodeId>| {
+            let mut values: Vec<T> = half.iter().map(value).collect();
+            values.sort_unstable_by(|a, b| b.cmp(a));
+            values.get(half.len() / 2).copied()
+        };
+        let halves = [membership.voters(), membership.outgoing()];
+        halves.into_iter().filter_map(of_half).min().unwrap_or(own)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_recorded_incarnation_of_a_voter_counts() {
+        let [leader, recorded, unrecorded] = [1, 2, 3].map(NodeId::new);
+        let voters = [(leader, "a"), (recorded, "b"), (unrecorded, "c")];
+        let membership = Membership::of_voters(voters).unwrap();
+        let membership = membership.with_incarnations([(recorded, Incarnation::new(2))]);
+        let mut tally = Tally::default();
+        tally.note(recorded, Incarnation::new(102), 8);
+        tally.note(unrecorded, Incarnation::new(3), 8);
+        assert_eq!(tally.of_quorum(&membership, leader, 9), 0);
+        tally.note(recorded, Incarnation::new(2), 5);
+        assert_eq!(tally.of_quorum(&membership, leader, 9), 5);
+    }
+}
