@@ -62,8 +62,8 @@ use user_machine::Trial;
 use workload::sessions::{self, SessionClients};
 
 /// Simulates a cluster with a user's state machine. `seed` determines the whole run. `machine` creates the
-/// state machine of each node, `workload` controls the clients, and the run has every fault that the
-/// simulator knows.
+/// state machine of each node, `workload` controls the clients, and the run may have every fault of
+/// networks, disks, clocks and processes that the simulator knows.
 ///
 /// It checks the guarantees of Raft, and these requirements of a state machine: equal commands lead to
 /// equal states and equal responses on every replica. A snapshot can be restored at any index, and a

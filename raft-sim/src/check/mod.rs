@@ -15,6 +15,7 @@ mod election_safety;
 mod every_future_resolves;
 mod exactly_once;
 mod group_time;
+mod history;
 mod incarnations;
 mod leader_append_only;
 mod leader_completeness;
@@ -52,8 +53,10 @@ pub(super) struct Checks {
     leaders: BTreeMap<Term, NodeId>,
     votes: BTreeMap<(NodeId, Term, Incarnation), NodeId>,
     records: BTreeMap<LogId, u32>,
-    /// All committed entries, in order.
+    /// All committed entries after the first `skipped`, in order.
     canon: Vec<ChainLink>,
+    /// The number of indexes that a group skips when it begins with a backup.
+    skipped: u64,
     /// All memberships that were appended, and the committed ones.
     memberships: BTreeSet<LogId>,
     canon_memberships: Vec<LogId>,
@@ -95,7 +98,7 @@ pub(super) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
 impl Checks {
     /// The last committed index.
     pub(super) fn committed(&self) -> LogIndex {
-        LogIndex::new(self.canon.len() as u64)
+        LogIndex::new(self.skipped + self.canon.len() as u64)
     }
 
     /// Whether the group has ever had a leader.
@@ -111,7 +114,7 @@ impl Checks {
 
     /// The committed entry at this index.
     pub(super) fn canonical(&self, index: LogIndex) -> Option<ChainLink> {
-        let offset = usize::try_from(index.get().checked_sub(1)?).ok()?;
+        let offset = usize::try_from(index.get().checked_sub(self.skipped + 1)?).ok()?;
         self.canon.get(offset).copied()
     }
 }

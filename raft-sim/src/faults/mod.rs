@@ -2,15 +2,18 @@
 //! does not change the runs in which it is not active.
 
 mod actions;
+pub(crate) mod corrupt_messages;
 mod deposed;
 mod hardware;
 mod healing;
+pub(crate) mod late_messages;
 mod moments;
 mod overtaking;
 mod random;
 mod stalled_sync;
 mod tampering;
 mod targeted;
+pub(crate) mod tolerated;
 
 use std::rc::Rc;
 

@@ -167,10 +167,10 @@ impl Fault for TargetedFaults {
         } = cluster.plan.adversary;
         match occasion {
             Occasion::Promised(id) | Occasion::ReceivedPart(id) => {
-                self.crash_at_rate(cluster, id, aimed_crash)
+                self.crash_at_rate(cluster, id, aimed_crash);
             }
             Occasion::Reported(id, Effect::MembershipChanged { .. }) => {
-                self.crash_at_rate(cluster, id, change_crash)
+                self.crash_at_rate(cluster, id, change_crash);
             }
             Occasion::Resumed(id) => resume(cluster, id)?,
             Occasion::Sent(message) => {

@@ -27,6 +27,7 @@ use self::disk::{Disk, Image};
 use self::machine::Machine;
 use self::partial_snapshot::Parts;
 use self::replica::Replica;
+use self::start::Backup;
 use self::stores::LentDisk;
 use crate::plan::Plan;
 use crate::rng::Chance;
@@ -37,6 +38,8 @@ pub(crate) struct SimNode {
     pub(crate) raft: Option<Raft>,
     /// The initial membership at each start. It is used only if the stores are empty.
     pub(crate) initial_membership: Option<Membership>,
+    /// The backup with which an initial membership begins.
+    pub(crate) initial_state: Option<Backup>,
     pub(crate) disk: Disk,
     pub(crate) condition: Condition,
     /// The latest version of commands that its program knows.
@@ -99,6 +102,7 @@ impl SimNode {
         Self {
             raft: None,
             initial_membership,
+            initial_state: None,
             disk: Disk::new(),
             condition: Condition::Sound,
             command_version: 0,

@@ -1,19 +1,23 @@
 //! Starts a node on its disk. The node's own code reads the disk (`node::stores`).
 
+use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::consensus::Recovery;
 use raft_core::id::{ClusterId, GroupId, Incarnation, LogIndex, NodeId, RecoveryEpoch};
 use raft_core::internal::{Applier, LogWriter, Who};
 use raft_core::membership::Membership;
-use raft_core::node::StartError;
+use raft_core::node::{BackupMeta, StartError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::StateMachine;
-use raft_core::store::Stores;
+
 use raft_core::{Identity, internal};
 
 use super::disk::Disk;
 use super::stores::LentDisk;
 use crate::report::coverage::Situation;
+
+/// The description and the bytes of a backup.
+pub(crate) type Backup = (BackupMeta, Bytes);
 
 /// The parts of a node that has started.
 #[derive(Debug)]
@@ -49,6 +53,18 @@ impl LentDisk {
     pub(crate) fn start(
         &self,
         disk: &mut Disk,
+        who: (Identity, Option<Membership>),
+        config: &Config,
+        machine: Box<dyn StateMachine>,
+    ) -> Result<Started, StartError> {
+        self.start_from(None, disk, who, config, machine)
+    }
+
+    /// As [`start`](Self::start). The initial membership begins with `backup` as its state.
+    pub(crate) fn start_from(
+        &self,
+        backup: Option<Backup>,
+        disk: &mut Disk,
         (identity, initial_membership): (Identity, Option<Membership>),
         config: &Config,
         machine: Box<dyn StateMachine>,
@@ -60,13 +76,11 @@ impl LentDisk {
             initial_membership,
             epoch: identity.epoch,
         };
-        let stores = Stores {
-            log: Box::new(self.clone()),
-            stable: Box::new(self.records(identity)),
-            snapshots: self.snapshots(),
-        };
+        let stores = self.stores(identity);
         let (newest, purged) = (disk.newest_stored(), disk.durable().purged());
-        let found = self.during(disk, || internal::recover(&who, config, stores, machine))?;
+        let found = self.during(disk, || {
+            internal::recover_with_state(&who, config, stores, machine, backup)
+        })?;
         let mut situations = Vec::new();
         let base = found.newest_snapshot;
         if newest != base.as_ref().map(SnapshotMeta::id) {

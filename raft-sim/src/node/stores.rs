@@ -15,7 +15,7 @@ use raft_core::id::{ChainLink, LogId, LogIndex};
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::{
     LogBounds, LogReader, LogStore, SnapshotRead, SnapshotSink, SnapshotStore, StableKey,
-    StableRecord, StableStore, StoreError,
+    StableRecord, StableStore, StoreError, Stores,
 };
 use raft_core::{HardState, Identity};
 
@@ -38,15 +38,15 @@ impl LentDisk {
         done
     }
 
-    pub(crate) fn snapshots(&self) -> Arc<dyn SnapshotStore> {
-        Arc::new(self.clone())
-    }
-
-    /// The stable records of a disk that belongs to this node.
-    pub(crate) fn records(&self, identity: Identity) -> Records {
-        Records {
-            disk: self.clone(),
-            identity,
+    /// The stores of a disk that belongs to this node.
+    pub(crate) fn stores(&self, identity: Identity) -> Stores {
+        Stores {
+            log: Box::new(self.clone()),
+            stable: Box::new(Records {
+                disk: self.clone(),
+                identity,
+            }),
+            snapshots: Arc::new(self.clone()),
         }
     }
 
@@ -126,7 +126,7 @@ impl LogStore for LentDisk {
 
 /// Term and vote, and the node's other records.
 #[derive(Debug)]
-pub(crate) struct Records {
+struct Records {
     disk: LentDisk,
     identity: Identity,
 }
@@ -161,6 +161,7 @@ impl StableStore for Records {
             StableKey::FormerIncarnations => {
                 image.former = Some(FormerIncarnations::from_record(value)?);
             }
+            StableKey::Identity => self.identity = Identity::from_record(value)?,
             _ => {
                 return Err(StoreError::Misuse {
                     place: PLACE.to_owned(),

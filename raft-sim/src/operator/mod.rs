@@ -1,6 +1,8 @@
 //! The operator of the group. A node whose disk is lost or corrupt is repaired, or a node with a new id takes its
-//! place. The operator also moves and upgrades nodes, changes their settings, and restores backups.
+//! place. The operator also moves and upgrades nodes, changes their settings, restores backups, and recovers
+//! from disasters.
 
+pub(crate) mod disaster;
 pub(crate) mod moving;
 mod repair;
 pub(crate) mod restoring;

@@ -1,6 +1,6 @@
 //! Decides whether the group can spare a disk. Raft guarantees nothing to a group that loses more.
 
-use raft_core::id::{LogIndex, NodeId};
+use raft_core::id::NodeId;
 use raft_core::membership::Membership;
 
 use super::Operator;
@@ -64,7 +64,7 @@ impl Operator {
 /// exists. Otherwise, if all founders had new disks and could not reach the other members, none of them
 /// could know that the group exists.
 fn is_remembered_without(cluster: &Cluster, victim: NodeId) -> bool {
-    let founding = LogIndex::FIRST;
+    let founding = cluster.checks.first_index();
     let remembers = |id: NodeId, node: &SimNode| {
         let is_sound = !node.disk.is_damaged() && node.disk.durable().last() > founding;
         id != victim && is_sound

@@ -68,6 +68,15 @@ impl Fault for Upgrades {
         match occasion {
             Occasion::Starting(id) if self.chance.coin() => upgrade(cluster, id),
             Occasion::Appending(id, entries) => self.note_new_commands(cluster, id, entries),
+            // Any node may get the data of any other, so the operator upgrades them all first.
+            Occasion::Disaster => {
+                let ids = cluster.ids();
+                for id in &ids {
+                    upgrade(cluster, *id);
+                }
+                self.members
+                    .replace(BTreeMap::from([(LogId::ORIGIN, ids.into_iter().collect())]));
+            }
             _ => {}
         }
         Ok(())

@@ -70,6 +70,16 @@ pub const FAULTS: &[&str] = &[
     "messages delayed",
     "messages reordered",
     "snapshots lost",
+    "messages corrupted",
+    "messages delayed past two elections",
+    "messages delayed past a restart",
+    "messages delayed past a new disk",
+    "forced recoveries",
+    "new groups from a backup",
+    "single lost messages",
+    "lasting full disks",
+    "lasting slowness",
+    "short timeouts",
 ];
 
 /// A violation of a property, and the way to repeat it.

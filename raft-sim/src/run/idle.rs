@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use raft_core::consensus::Event;
-use raft_core::id::{LogIndex, NodeId};
+use raft_core::id::LogIndex;
 
 use crate::check::{Broken, Held, broken};
 use crate::rng::Chance;
@@ -26,7 +26,7 @@ pub(super) fn be_idle(cluster: &mut Cluster) -> Held {
     cluster.clients.are_silent = true;
     know_all(cluster, "the last write")?;
     let mut chance = Chance::new(cluster.plan.seed, 51);
-    let members = members(cluster);
+    let members = cluster.members();
     let restarts_all = chance.below(4) == 0;
     let one = chance.pick(&members).copied();
     let restarted = members
@@ -40,18 +40,9 @@ pub(super) fn be_idle(cluster: &mut Cluster) -> Held {
     read_everywhere(cluster)
 }
 
-fn members(cluster: &Cluster) -> Vec<NodeId> {
-    let leader = cluster
-        .newest_leadership()
-        .and_then(|(_, id)| cluster.nodes.get(&id));
-    let membership = leader.and_then(|node| Some(node.raft.as_ref()?.membership()));
-    let members = membership.iter().flat_map(|known| known.members().keys());
-    members.copied().collect()
-}
-
 /// Checks that within a limited time all members have applied the whole log, and nothing remains to be
 /// committed.
-fn know_all(cluster: &mut Cluster, after: &str) -> Held {
+pub(super) fn know_all(cluster: &mut Cluster, after: &str) -> Held {
     let timeout = cluster.plan.config.election_timeout;
     let backlog = u32::try_from(cluster.checks.committed().get()).unwrap_or(u32::MAX);
     let apply = cluster.plan.sync.1 + 3 * cluster.plan.latency.1 + Duration::from_millis(1);
@@ -107,14 +98,14 @@ fn read_everywhere(cluster: &mut Cluster) -> Held {
         property: "an idle group serves reads",
         detail: format!(
             "not every member has answered a read: {:?}",
-            members(cluster)
+            cluster.members()
         ),
     })
 }
 
 /// Whether each member answers its client. The clients are numbered from `first` on.
 fn are_all_answered(cluster: &mut Cluster, first: u64) -> Result<bool, Broken> {
-    let (members, before) = (members(cluster), cluster.report.reads);
+    let (members, before) = (cluster.members(), cluster.report.reads);
     for (id, client) in members.iter().zip(first..) {
         cluster.begin(client, *id, Kind::Read, cluster.checks.floor());
         cluster.read_at(*id, client, Event::ReadsRequested)?;

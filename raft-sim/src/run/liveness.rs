@@ -100,7 +100,7 @@ fn answer_patience(cluster: &Cluster) -> Duration {
 
 /// The longest time in which a node must answer a request, if only to say that it waited too long: on a
 /// node that is no longer a member, a read may wait twenty election timeouts for its entry.
-fn request_patience(cluster: &Cluster) -> Duration {
+pub(super) fn request_patience(cluster: &Cluster) -> Duration {
     25 * cluster.plan.config.election_timeout
 }
 

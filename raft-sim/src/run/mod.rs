@@ -1,10 +1,13 @@
-//! The phases of a simulated run: faults, recovery, stable operation, an idle group, and a fault that lasts. Each
-//! phase after the first checks a liveness property.
+//! The phases of a simulated run: faults, recovery, stable operation, an idle group, and then a fault that lasts
+//! or a second round of faults. Each phase after the first checks a liveness property.
 
 mod idle;
 mod lasting;
 mod liveness;
 mod quiescence;
+mod second_round;
+mod serving;
+mod tolerated;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -15,12 +18,15 @@ use self::idle::be_idle;
 use self::lasting::bear_a_lasting_fault;
 use self::liveness::recover;
 use self::quiescence::stay_calm;
+use self::second_round::repeat_faults;
+use self::tolerated::serve_during_a_fault;
 use crate::check::{Broken, Checks, Held, panic_text};
 use crate::faults::of_plan;
 use crate::operator::Operator;
 use crate::plan::Plan;
 use crate::report::trace::Story;
 use crate::report::{Report, Violation};
+use crate::rng::Chance;
 use crate::user_machine::Subject;
 use crate::world::Cluster;
 
@@ -100,29 +106,7 @@ impl Run {
         let outcome = catch_unwind(AssertUnwindSafe(|| run_phases(&mut self.cluster)));
         let broken = match outcome {
             Ok(Ok(())) => {
-                self.cluster.report.time = self.cluster.now.since(Timestamp::ZERO);
-                self.cluster.report.committed = self.cluster.checks.committed().get();
-                self.cluster.report.elections = self.cluster.checks.elections();
-                let network = &self.cluster.network;
-                for (what, count) in [
-                    ("messages lost", network.lost),
-                    ("messages repeated", network.repeated),
-                    ("messages delayed", network.delayed),
-                    ("messages reordered", network.reordered),
-                ] {
-                    self.cluster.report.counts.insert(what, count);
-                }
-                if self.cluster.report.faults() > 0 {
-                    self.cluster.report.faulty_time =
-                        self.cluster.plan.length.min(self.cluster.report.time);
-                }
-                if let Some(subject) = &self.cluster.subject {
-                    let trips = subject.round_trips();
-                    self.cluster
-                        .report
-                        .counts
-                        .insert("snapshot round trips", trips);
-                }
+                complete_report(&mut self.cluster);
                 return Ok(());
             }
             Ok(Err(broken)) => broken,
@@ -145,16 +129,52 @@ impl Run {
 fn run_phases(cluster: &mut Cluster) -> Held {
     let end = Timestamp::ZERO + cluster.plan.length;
     cluster.run_until(end)?;
+    let (think, had_crashes) = (
+        cluster.plan.think,
+        cluster.report.counts.contains_key("crashes"),
+    );
     cluster.end_faults()?;
     let healed = cluster.checks.committed();
     recover(cluster)?;
     stay_calm(cluster, healed)?;
     be_idle(cluster)?;
-    bear_a_lasting_fault(cluster)?;
+    // The phases below come last and have random numbers of their own, so they do not change what a seed finds in
+    // the phases above.
+    if !bear_a_lasting_fault(cluster)? && !cluster.plan.mishaps.is_beyond_contract {
+        let mut chance = Chance::new(cluster.plan.seed, 70);
+        match chance.below(4) {
+            0 if cluster.subject.is_none() => serve_during_a_fault(cluster, &mut chance)?,
+            // A plan without crashes may be meant to be gentle.
+            1 | 2 if had_crashes => repeat_faults(cluster, &mut chance, think)?,
+            _ => {}
+        }
+    }
     for (id, node) in &cluster.nodes {
         if let Some(raft) = node.raft.as_ref().filter(|_| node.disk.is_idle()) {
             Checks::knows_its_past(*id, raft, &node.disk)?;
         }
     }
     Ok(())
+}
+
+fn complete_report(cluster: &mut Cluster) {
+    cluster.report.time = cluster.now.since(Timestamp::ZERO);
+    cluster.report.committed = cluster.checks.committed().get();
+    cluster.report.elections += cluster.checks.elections();
+    let network = &cluster.network;
+    for (what, count) in [
+        ("messages lost", network.lost),
+        ("messages repeated", network.repeated),
+        ("messages delayed", network.delayed),
+        ("messages reordered", network.reordered),
+    ] {
+        cluster.report.counts.insert(what, count);
+    }
+    if cluster.report.faults() > 0 {
+        cluster.report.faulty_time += cluster.plan.length.min(cluster.report.time);
+    }
+    if let Some(subject) = &cluster.subject {
+        let trips = subject.round_trips();
+        cluster.report.counts.insert("snapshot round trips", trips);
+    }
 }

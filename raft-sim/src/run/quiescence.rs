@@ -1,6 +1,8 @@
 //! When all faults have ended, the group stays stable. The leader keeps its leadership, and no node
 //! disturbs it.
 
+use std::ops::Range;
+
 use raft_core::consensus::{Event, Raft};
 use raft_core::id::{LogIndex, NodeId, Term};
 use raft_core::internal::Applier;
@@ -31,7 +33,8 @@ pub(super) fn stay_calm(cluster: &mut Cluster, healed: LogIndex) -> Held {
     let members = raft.map(|raft| raft.membership().members().keys().copied().collect());
     cluster.calm = members.unwrap_or_default();
     cluster.run_until(cluster.now + CALM_TIMEOUTS * timeout)?;
-    have_taken_snapshots(cluster, healed, committed)?;
+    let calm: Vec<NodeId> = cluster.calm.iter().copied().collect();
+    have_taken_snapshots(cluster, &calm, healed..committed)?;
     cluster.calm.clear();
     end_of_hand_over(cluster)?;
     is_still_led_by(cluster, leadership)?;
@@ -46,12 +49,16 @@ pub(super) fn stay_calm(cluster: &mut Cluster, healed: LogIndex) -> Held {
 }
 
 /// Checks that the members have taken the snapshots that fell due between these two commit indexes.
-fn have_taken_snapshots(cluster: &Cluster, healed: LogIndex, committed: LogIndex) -> Held {
-    for (id, node) in cluster
-        .nodes
-        .iter()
-        .filter(|(id, _)| cluster.calm.contains(id))
-    {
+pub(super) fn have_taken_snapshots(
+    cluster: &Cluster,
+    members: &[NodeId],
+    commits: Range<LogIndex>,
+) -> Held {
+    let Range {
+        start: healed,
+        end: committed,
+    } = commits;
+    for (id, node) in cluster.nodes.iter().filter(|(id, _)| members.contains(id)) {
         let Some(status) = node.raft.as_ref().map(Raft::status) else {
             continue;
         };

@@ -170,6 +170,14 @@ impl Clients {
         last.map_or(LogIndex::ZERO, |(_, index)| *index)
     }
 
+    /// A disaster has taken the entries after `index`, so no client may expect them.
+    pub(crate) fn forget_after(&mut self, index: LogIndex) {
+        let told = self.told.iter_mut().map(|(_, told)| told);
+        for known in told.chain(self.seen.values_mut()) {
+            *known = index.min(*known);
+        }
+    }
+
     /// This client was told everything through `index`.
     pub(crate) fn sees(&mut self, client: u64, index: LogIndex) {
         let seen = self.seen.entry(client).or_default();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use raft_core::Identity;
 use raft_core::consensus::{Effect, Effects, Event, Raft, RoleName, Setup};
 use raft_core::entry::Entries;
 use raft_core::id::{LogIndex, NodeId};
@@ -36,9 +37,13 @@ impl Cluster {
             Some(subject) => subject.machine(id)?,
             None => Box::new(node.replica.clone()),
         };
-        let identity = node.identity(id);
+        let identity = Identity {
+            epoch: self.epoch,
+            ..node.identity(id)
+        };
         let initial_membership = node.initial_membership.clone();
-        let started = node.lent.start(
+        let started = node.lent.start_from(
+            node.initial_state.clone(),
             &mut node.disk,
             (identity, initial_membership),
             &config,
@@ -379,6 +384,9 @@ impl Cluster {
             self.sent_once.leaves(message)?;
         }
         let mut delays = self.network.delays(&self.plan, from, to);
+        if !delays.is_empty() && self.is_prevented(Work::Send(message))? {
+            delays.clear();
+        }
         self.lose_unless_found((from, to), &mut delays);
         if delays.is_empty() {
             self.sent_once.is_disturbed(from, to);

@@ -58,6 +58,13 @@ impl Cluster {
         Ok(false)
     }
 
+    /// Lets the faults begin again after they have ended.
+    pub(crate) fn resume_faults(&mut self) {
+        self.network.is_healed = false;
+        self.schedule(Duration::from_millis(1), Happening::Tick);
+        self.tell(None, Mark::Fault, || "faults begin again".to_owned());
+    }
+
     /// Ends the faults. Pauses that have begun end by themselves.
     pub(crate) fn end_faults(&mut self) -> Held {
         self.network.heal();

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use raft_core::consensus::{Effect, Event, IndexRange, InvalidMessage, Reader};
 use raft_core::entry::Entry;
-use raft_core::id::{LogId, NodeId, Term};
+use raft_core::id::{LogId, NodeId, RecoveryEpoch, Term};
 use raft_core::membership::{Membership, Priority};
 use raft_core::message::Message;
 use raft_core::node::StopReason;
@@ -62,6 +62,8 @@ pub(crate) struct Cluster {
     pub(crate) held: BTreeMap<NodeId, Vec<Happening>>,
     /// The faults, in the order in which they are consulted.
     faults: Rc<[Rc<dyn Fault>]>,
+    /// The recovery epoch of all nodes that run. Transports reject the nodes of a different one.
+    pub(crate) epoch: RecoveryEpoch,
     pub(crate) clients: Clients,
     pub(crate) chance: Chance,
     /// The random numbers of requests for snapshots.
@@ -160,6 +162,8 @@ pub(crate) enum Occasion<'a> {
     SnapshotTaken(NodeId),
     /// A backup has become the node's state while it applied these entries.
     RestoredBackup(NodeId, &'a SnapshotMeta, &'a [Entry]),
+    /// All nodes are down, and the group is about to be recovered or replaced by a new one.
+    Disaster,
 }
 
 /// Work that a [`Fault`] may delay or prevent.
@@ -263,6 +267,7 @@ impl Cluster {
             moved: BTreeMap::new(),
             held: BTreeMap::new(),
             faults: faults.into(),
+            epoch: RecoveryEpoch::default(),
             clients: Clients::new(seed),
             chance: Chance::new(seed, 3),
             asks: Chance::new(seed, 14),
@@ -340,6 +345,35 @@ impl Cluster {
         action: impl FnOnce(&mut Self) -> Held + 'static,
     ) {
         self.schedule(after, Happening::Action(None, Box::new(action)));
+    }
+
+    /// Adds a fault for the rest of the run. It is consulted after the others.
+    pub(crate) fn add_fault(&mut self, fault: Rc<dyn Fault>) {
+        self.faults = self.faults.iter().cloned().chain([fault]).collect();
+    }
+
+    /// The nodes form a new group, whose terms and entries have nothing in common with those of the last one.
+    pub(crate) fn forget_group(&mut self) {
+        self.report.elections += self.checks.elections();
+        self.checks = Checks::default();
+        self.appended = Appended::default();
+        self.group_time = GroupTime::default();
+        self.epoch = RecoveryEpoch::default();
+    }
+
+    /// Drops the messages and snapshots that are on their way, as the handshake does with those of a different
+    /// epoch or cluster.
+    pub(crate) fn fence(&mut self) -> Held {
+        let travels = |happening: &Happening| {
+            matches!(
+                happening,
+                Happening::Deliver(_) | Happening::SnapshotArrives(..) | Happening::Stream(..)
+            )
+        };
+        self.timeline.retain(|_, happening| !travels(happening));
+        self.streams.open.clear();
+        self.sent_once = SentOnce::default();
+        self.announce(Occasion::Disaster)
     }
 
     fn faults(&self) -> Rc<[Rc<dyn Fault>]> {

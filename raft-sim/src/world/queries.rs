@@ -64,6 +64,13 @@ impl Cluster {
         node.is_some_and(|node| self.faults_go_on() && node.hardware.full_until > self.now)
     }
 
+    /// The members that the newest leader knows.
+    pub(crate) fn members(&self) -> Vec<NodeId> {
+        let membership = self.newest_leader().map(Raft::membership);
+        let members = membership.iter().flat_map(|known| known.members().keys());
+        members.copied().collect()
+    }
+
     pub(crate) fn is_lost(&self, id: NodeId) -> bool {
         self.condition(id) == Some(Condition::Lost)
     }

@@ -44,6 +44,19 @@ fn no_seed_breaks_a_promise() {
     assert!(total.faults() > 100);
     let wiped = total.counts.get("disks wiped").copied().unwrap_or(0);
     assert!(wiped > 20, "only {wiped} disks were wiped");
+    for fault in [
+        "messages corrupted",
+        "messages delayed past two elections",
+        "messages delayed past a restart",
+        "forced recoveries",
+        "new groups from a backup",
+        "single lost messages",
+        "lasting full disks",
+        "lasting slowness",
+        "short timeouts",
+    ] {
+        assert!(total.counts.contains_key(fault), "there were no {fault}");
+    }
     for situation in [
         Situation::LeaderCrashedWithUncommitted,
         Situation::SuffixTruncated,

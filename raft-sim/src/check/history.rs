@@ -1,0 +1,101 @@
+//! The history that the checkers hold a group to after a disaster: the part that the survivors have, or a backup.
+
+use raft_core::id::{ChainLink, LogIndex, NodeId};
+
+use super::{Checks, Held, broken};
+use crate::node::disk::Image;
+use crate::node::machine::Machine;
+
+impl Checks {
+    /// The index of the group's first entry.
+    pub(crate) fn first_index(&self) -> LogIndex {
+        LogIndex::new(self.skipped + 1)
+    }
+
+    /// A forced recovery continues from this disk. Forgets the committed entries that it lacks, and returns the
+    /// last one that remains.
+    pub(crate) fn rewind_to(&mut self, survivor: &Image) -> LogIndex {
+        while self.canon.pop_if(|link| !survivor.holds(*link)).is_some() {}
+        let kept = self.committed();
+        self.canon_memberships.retain(|at| at.index <= kept);
+        self.states.retain(|index, _| *index <= kept);
+        self.written.retain(|_, index| *index <= kept);
+        self.completed = self.completed.min(kept);
+        self.progress.clear();
+        // The survivor's entries stay, including those that a later leader had replaced elsewhere.
+        self.refused.clear();
+        kept
+    }
+
+    /// A recovered group has committed the forced membership, and so every entry that the survivor had.
+    pub(crate) fn has_recovered(&self, forced: ChainLink) -> Held {
+        match self.canonical(forced.id.index) {
+            Some(committed) if committed == forced => Ok(()),
+            other => broken(
+                "a recovery keeps the survivor's log",
+                format!("the recovery appended {forced}, and {other:?} is committed there"),
+            ),
+        }
+    }
+
+    /// A new group begins with `backup`. Its first node has started with the state `first`.
+    pub(crate) fn begin_with(&mut self, node: NodeId, first: &Machine, backup: &Machine) -> Held {
+        if first.applied() < backup.applied() || first.encode() != backup.encode() {
+            let detail = format!("node {node} starts as {first:?} from the backup {backup:?}");
+            return broken("a new group continues its backup", detail);
+        }
+        self.canon = vec![first.last];
+        self.skipped = first.applied().previous().get();
+        self.completed = backup.applied();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::entry::{Entry, Payload, Proposal};
+    use raft_core::id::Term;
+    use raft_core::time::ClusterTime;
+
+    use super::*;
+
+    fn entry(after: ChainLink, term: u64) -> Entry {
+        Entry::new(
+            after,
+            Term::new(term),
+            ClusterTime::ZERO,
+            Proposal::new(Payload::Blank),
+        )
+    }
+
+    #[test]
+    fn a_recovery_may_lose_only_what_the_survivor_lacks() {
+        let first = entry(ChainLink::ORIGIN, 1);
+        let (lost, forced) = (entry(first.link(), 2).link(), entry(first.link(), 9).link());
+        let mut checks = Checks {
+            canon: vec![first.link(), lost],
+            ..Checks::default()
+        };
+        checks.has_recovered(forced).unwrap_err();
+        let survivor = Image::bootstrapped(vec![first]);
+        assert_eq!(checks.rewind_to(survivor.durable()), LogIndex::FIRST);
+        checks.has_recovered(forced).unwrap_err();
+        checks.canon.push(forced);
+        checks.has_recovered(forced).unwrap();
+    }
+
+    #[test]
+    fn a_new_group_neither_repeats_an_index_nor_changes_the_state() {
+        let (node, mut backup) = (NodeId::new(1), Machine::default());
+        backup.apply(&entry(backup.last, 1));
+        let behind = backup.clone();
+        backup.apply(&entry(backup.last, 1));
+        let mut checks = Checks::default();
+        checks.begin_with(node, &behind, &backup).unwrap_err();
+        let mut changed = backup.clone();
+        changed.hash += 1;
+        checks.begin_with(node, &changed, &backup).unwrap_err();
+        checks.begin_with(node, &backup, &backup).unwrap();
+        assert_eq!(checks.canonical(backup.applied()), Some(backup.last));
+    }
+}

@@ -1,0 +1,208 @@
+//! Disaster recovery: a group that has lost its quorum is recovered from its survivors by the real
+//! [`raft_core::recover`], or a new group is bootstrapped from a backup.
+
+use raft_core::Identity;
+use raft_core::id::{ChainLink, NodeId, RecoveryEpoch};
+use raft_core::membership::Membership;
+use raft_core::node::BackupMeta;
+use raft_core::recover::{self, RecoverError, RecoveryPlan};
+use raft_core::store::Stores;
+
+use crate::check::{Broken, Held};
+use crate::node::Condition;
+use crate::report::trace::Mark;
+use crate::rng::Chance;
+use crate::world::Cluster;
+
+/// All nodes crash, and all but a minority lose their disks. The operator forces a new membership on the survivor
+/// with the greatest log. Returns the entry with that membership, or `None` if no minority is fit to survive.
+pub(crate) fn lose_quorum(
+    cluster: &mut Cluster,
+    chance: &mut Chance,
+) -> Result<Option<ChainLink>, Broken> {
+    let mut sound = cluster.ids();
+    sound.retain(|id| !cluster.is_impaired(*id));
+    for id in cluster.ids() {
+        cluster.crash(id);
+    }
+    let mut forced = None;
+    if let Some(plan) = plan_recovery(cluster, chance, &sound)? {
+        cluster.fence()?;
+        forced = Some(carry_out(cluster, &plan)?);
+        // A node without data is started at the address in the newest membership, so that one must be running.
+        cluster.start(plan.found.identity.node)?;
+    }
+    start_all(cluster)?;
+    Ok(forced)
+}
+
+/// Chooses up to three survivors that are no quorum, and up to two more voters with new disks.
+fn plan_recovery(
+    cluster: &mut Cluster,
+    chance: &mut Chance,
+    sound: &[NodeId],
+) -> Result<Option<RecoveryPlan>, Broken> {
+    let mut survivors = Vec::new();
+    for _ in 0..chance.between(1, 3) {
+        let Some(id) = chance.pick(sound).copied() else {
+            break;
+        };
+        let found = on_stores(cluster, id, |stores| match recover::plan(stores, None) {
+            Err(RecoverError::Empty | RecoverError::NoMembership(_)) => Ok(None),
+            planned => planned.map(|plan| Some(plan.found)),
+        })?;
+        let is_of_group = |found: &recover::Found| {
+            found
+                .membership
+                .founding()
+                .is_some_and(|founding| cluster.checks.is_founded_as(founding))
+        };
+        survivors.extend(found.filter(is_of_group).map(|found| (found.last.id, id)));
+    }
+    survivors.sort_unstable_by(|a, b| b.cmp(a));
+    survivors.dedup();
+    let mut kept: Vec<NodeId> = survivors.into_iter().map(|(_, id)| id).collect();
+    let mut others = cluster.ids();
+    others.retain(|id| !kept.contains(id));
+    let mut new_disks: Vec<NodeId> = (0..chance.below(3))
+        .filter_map(|_| chance.pick(&others).copied())
+        .collect();
+    new_disks.dedup();
+    while let Some(best) = kept.first().copied() {
+        let membership = of_voters(cluster, kept.iter().chain(&new_disks).copied());
+        let plan = on_stores(cluster, best, |stores| recover::plan(stores, membership))?;
+        let mut plan = plan.with_new_disks(new_disks.clone());
+        if !plan.kept_can_decide {
+            // The real plan draws its epoch from the system's entropy, far above the terms in use.
+            let terms = cluster.nodes.values().map(|node| node.latest_term().get());
+            let used = terms.fold(cluster.checks.newest_term().get(), u64::max);
+            plan.epoch = RecoveryEpoch::new(used + chance.between(1, 1_000));
+            return Ok(Some(plan));
+        }
+        kept.pop();
+    }
+    Ok(None)
+}
+
+fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Broken> {
+    let best = plan.found.identity.node;
+    cluster.count("forced recoveries");
+    cluster.tell(Some(best), Mark::Fault, || {
+        format!(
+            "is recovered as {}, with new disks for {:?}",
+            plan.membership, plan.new_disks
+        )
+    });
+    for id in cluster.ids() {
+        if id == best {
+            on_stores(cluster, id, |stores| {
+                recover::force_membership(stores, plan)
+            })?;
+        } else if plan.membership.contains(id) && !plan.new_disks.contains(&id) {
+            on_stores(cluster, id, |stores| recover::follow(stores, plan))?;
+        } else {
+            replace_disk(cluster, id);
+        }
+    }
+    cluster.epoch = plan.epoch;
+    for node in cluster.nodes.values_mut() {
+        node.disk.apart.copy = None; // A copy of the former epoch could not connect.
+    }
+    let disk = &cluster
+        .nodes
+        .get(&best)
+        .expect("the plan was made on it")
+        .disk;
+    let kept = cluster.checks.rewind_to(disk.durable());
+    cluster.clients.forget_after(kept);
+    let forced = disk.durable().bounds().last;
+    let entries = disk.read(forced.id.index..forced.id.index.next(), usize::MAX);
+    let entries = entries.ok().flatten().unwrap_or_default();
+    cluster.checks.appended(&entries)?;
+    cluster.appended.note(&entries);
+    Ok(forced)
+}
+
+/// All disks are lost. The first nodes bootstrap a new group, with the state that any node had as their backup.
+pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance) -> Held {
+    let ids = cluster.ids();
+    let source = chance.pick(&ids).and_then(|id| cluster.nodes.get(id));
+    let Some(mut backup) = source.map(|node| node.machine.clone()) else {
+        return Ok(());
+    };
+    let bytes = backup.encode();
+    backup.saved = Some(bytes.clone());
+    let Some(snapshot) = backup.meta() else {
+        return Ok(()); // The node has applied nothing.
+    };
+    for id in &ids {
+        cluster.crash(*id);
+        replace_disk(cluster, *id);
+    }
+    cluster.fence()?;
+    cluster.forget_group();
+    cluster.clients.forget_after(backup.applied());
+    cluster.count("new groups from a backup");
+    cluster.tell(None, Mark::Fault, || {
+        format!("a new group begins with {snapshot}")
+    });
+    let membership = of_voters(cluster, (1..=cluster.plan.nodes).map(NodeId::new));
+    let meta = BackupMeta {
+        cluster: None,
+        snapshot,
+    };
+    for (id, node) in &mut cluster.nodes {
+        node.initial_membership = membership.contains(*id).then(|| membership.clone());
+        node.initial_state = Some((meta.clone(), bytes.clone()));
+    }
+    let first = NodeId::new(1);
+    cluster.start(first)?;
+    if let Some(node) = cluster.nodes.get(&first) {
+        cluster.checks.begin_with(first, &node.machine, &backup)?;
+    }
+    start_all(cluster)
+}
+
+fn replace_disk(cluster: &mut Cluster, id: NodeId) {
+    if let Some(node) = cluster.nodes.get_mut(&id) {
+        // The configuration stays as it was, with the initial membership.
+        node.forget_everything(true);
+        node.overwritten.clear();
+        node.condition = Condition::Sound;
+    }
+}
+
+fn start_all(cluster: &mut Cluster) -> Held {
+    for id in cluster.ids() {
+        if cluster.is_down(id) && !cluster.is_lost(id) {
+            cluster.start(id)?;
+        }
+    }
+    Ok(())
+}
+
+fn of_voters(cluster: &Cluster, voters: impl Iterator<Item = NodeId>) -> Membership {
+    let voters = voters.map(|id| (id, cluster.address(id)));
+    Membership::of_voters(voters).expect("there are voters, and they differ")
+}
+
+/// Runs an offline tool on the intact stores of a node that is down. It must succeed.
+fn on_stores<T>(
+    cluster: &mut Cluster,
+    id: NodeId,
+    tool: impl FnOnce(&mut Stores) -> Result<T, RecoverError>,
+) -> Result<T, Broken> {
+    let node = cluster
+        .nodes
+        .get_mut(&id)
+        .expect("the id is that of a node");
+    let mut stores = node.lent.stores(Identity {
+        epoch: cluster.epoch,
+        ..node.identity(id)
+    });
+    let done = node.lent.during(&mut node.disk, || tool(&mut stores));
+    done.map_err(|error| Broken {
+        property: "intact stores can be recovered",
+        detail: format!("node {id}: {error}"),
+    })
+}

@@ -1,0 +1,45 @@
+//! In some runs the faults begin a second time, together with corrupt and very late messages, and sometimes with a
+//! disaster in their midst. Then the group must recover again.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::idle::be_idle;
+use super::liveness::recover;
+use crate::check::Held;
+use crate::faults::corrupt_messages::CorruptMessages;
+use crate::faults::late_messages::LateMessages;
+use crate::operator::disaster::{lose_quorum, restore_into_new_group};
+use crate::rng::Chance;
+use crate::world::Cluster;
+
+/// `think` is the pause between two operations of a client during faults.
+pub(super) fn repeat_faults(cluster: &mut Cluster, chance: &mut Chance, think: Duration) -> Held {
+    let seed = cluster.plan.seed;
+    cluster.add_fault(Rc::new(LateMessages::new(seed)));
+    cluster.add_fault(Rc::new(CorruptMessages::new(seed)));
+    cluster.plan.think = think;
+    cluster.clients.are_silent = false;
+    cluster.resume_faults();
+    suffer(cluster, chance)?;
+    let mut forced = None;
+    // The reference for a user's state machine cannot forget what it has applied.
+    if cluster.subject.is_none() {
+        match chance.below(4) {
+            0 | 1 => forced = lose_quorum(cluster, chance)?,
+            2 => restore_into_new_group(cluster, chance)?,
+            _ => {}
+        }
+    }
+    suffer(cluster, chance)?;
+    cluster.end_faults()?;
+    recover(cluster)?;
+    be_idle(cluster)?;
+    forced.map_or(Ok(()), |forced| cluster.checks.has_recovered(forced))
+}
+
+fn suffer(cluster: &mut Cluster, chance: &mut Chance) -> Held {
+    let length = chance.duration(Duration::from_secs(1), Duration::from_secs(6));
+    cluster.report.faulty_time += length;
+    cluster.run_until(cluster.now + length)
+}
