@@ -2,9 +2,7 @@
 
 use std::fmt::Write as _;
 
-use raft_admin::terminal::thousands;
-
-use super::chart::{Chart, Series, escape};
+use super::chart::{Series, chart, escape};
 use super::figures::{Figure, Spread, short};
 use super::load::Load;
 use super::report::{COLUMNS, Line, NOT_MEASURED, OURS, Report, Subject, baseline};
@@ -114,7 +112,12 @@ fn overview(report: &Report) -> String {
     let section = |axis: Axis| {
         let is_on_axis = |line: &&Line| line.library == OURS && axis.is_only_change(&line.subject);
         let lines: Vec<&Line> = report.lines.iter().filter(is_on_axis).collect();
-        let of = |figure, title| chart(&lines, axis, figure, title, |it| it.subject.setting.name());
+        let of = |figure, title| {
+            chart(
+                title,
+                &series(&lines, axis, figure, |it| it.subject.setting.name()),
+            )
+        };
         let first = of(Figure::Rate, "Writes a second")?;
         let second = of(Figure::Cpu, "CPU time of a write, us")?;
         Some(format!(
@@ -176,55 +179,25 @@ fn charts(lines: &[&Line]) -> String {
         (Figure::Cpu, "CPU time of a call, us"),
     ];
     let charts = figures.into_iter().filter_map(|(figure, title)| {
-        let name: fn(&Line) -> &'static str = |line| line.library;
-        chart(lines, Axis::Callers, figure, title, name)
+        chart(
+            title,
+            &series(lines, Axis::Callers, figure, |line| line.library),
+        )
     });
-    let charts: String = charts.map(|chart| chart.to_string()).collect();
+    let charts: String = charts.collect();
     format!("<div class=\"charts\">{charts}</div>")
 }
 
-/// A chart over `axis`, with a line for each name. `None` if there are too few numbers for one.
-fn chart(
-    lines: &[&Line],
-    axis: Axis,
-    figure: Figure,
-    title: &str,
-    name: impl Fn(&Line) -> &'static str,
-) -> Option<Chart> {
-    let ticks = lines.iter().filter_map(|line| axis.tick(&line.subject));
-    let mut ticks: Vec<u64> = ticks.collect();
-    ticks.sort_unstable();
-    ticks.dedup();
-    if ticks.len() < 3 {
-        return None;
-    }
-    let mut series: Vec<Series> = Vec::new();
+/// The values of `figure` over `axis`, with a series for each name.
+fn series(lines: &[&Line], axis: Axis, figure: Figure, name: fn(&Line) -> &'static str) -> Series {
+    let mut series = Series::new();
     for line in lines {
-        let tick = axis.tick(&line.subject);
-        let tick = tick.and_then(|tick| ticks.binary_search(&tick).ok());
-        let name = name(line);
-        let at = series.iter().position(|series| series.name == name);
-        let at = at.unwrap_or(series.len());
-        if at == series.len() {
-            series.push(Series {
-                name: name.to_owned(),
-                colour: at,
-                points: vec![None; ticks.len()],
-            });
-        }
-        let points = series.get_mut(at).map(|series| &mut series.points);
-        if let Some(point) = points
-            .zip(tick)
-            .and_then(|(points, tick)| points.get_mut(tick))
-        {
-            *point = Some(line.spread(figure));
+        if let Some(tick) = axis.tick(&line.subject) {
+            let points = series.entry(name(line)).or_default();
+            points.insert(tick, line.spread(figure));
         }
     }
-    Some(Chart {
-        title: title.to_owned(),
-        ticks: ticks.into_iter().map(thousands).collect(),
-        series,
-    })
+    series
 }
 
 /// All figures of a group.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use indexmap::IndexMap;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::terminal::{Table, complain, thousands};
 use serde::Serialize;
@@ -165,14 +166,10 @@ impl Report {
     }
 
     /// The lines, grouped by everything but the load and the library, in the order in which they came.
-    pub(super) fn groups(&self) -> Vec<(String, Vec<&Line>)> {
-        let mut groups: Vec<(String, Vec<&Line>)> = Vec::new();
+    pub(super) fn groups(&self) -> IndexMap<String, Vec<&Line>> {
+        let mut groups: IndexMap<_, Vec<_>> = IndexMap::new();
         for line in &self.lines {
-            let title = line.subject.title();
-            match groups.iter_mut().find(|(other, _)| *other == title) {
-                Some((_, lines)) => lines.push(line),
-                None => groups.push((title, vec![line])),
-            }
+            groups.entry(line.subject.title()).or_default().push(line);
         }
         groups
     }
