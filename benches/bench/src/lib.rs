@@ -1,4 +1,4 @@
-//! `bench`: how many calls a group of nodes answers, how long each takes, and what it costs.
+//! Measures the throughput, latency and cost of raft-core clusters: the code of the `bench` program.
 
 mod budget;
 mod catch_up;
@@ -41,7 +41,7 @@ use self::failover::failover;
 use self::figures::{Figure, noise};
 use self::floor::measure_floor;
 use self::idle::idle;
-use self::peers::{PEERS, Peers};
+use self::peers::Peers;
 use self::process::run_node;
 use self::reads::reads;
 use self::report::{FLOOR, Fact, OURS, Report, Subject};
@@ -71,14 +71,14 @@ fn measure_all(options: &BenchOptions) -> Result<(), Failure> {
             "cannot measure CPU time on this system: run the benchmark on Linux or macOS",
         ));
     }
-    let peers = options.peers.then(Peers::build).transpose()?;
+    let mut subjects = subjects(options);
+    subjects.retain(|_| options.includes(Work::Writes));
+    let peers = Peers::build(if options.peers { &subjects } else { &[] })?;
     let mut report = Report::begin(options);
-    if options.includes(Work::Writes) {
-        for subject in subjects(options) {
-            announce(format_args!("{subject}"));
-            let measured = measure_in_turn(&subject, peers.as_ref(), options, &mut report);
-            report.note(&subject.to_string(), measured);
-        }
+    for subject in &subjects {
+        announce(format_args!("{subject}"));
+        let measured = measure_in_turn(subject, &peers, options, &mut report);
+        report.note(&subject.to_string(), measured);
     }
     other_work(options, &mut report);
     let text = match options.json {
@@ -98,7 +98,7 @@ fn measure_all(options: &BenchOptions) -> Result<(), Failure> {
 /// Measures every library in each run, so that a noisy minute meets all of them.
 fn measure_in_turn(
     subject: &Subject,
-    peers: Option<&Peers>,
+    peers: &Peers,
     options: &BenchOptions,
     report: &mut Report,
 ) -> Result<(), Failure> {
@@ -109,13 +109,9 @@ fn measure_in_turn(
             let measured = in_runtime(measure_floor(subject, options.time()))?;
             report.add(subject, FLOOR, measured);
         }
-        if let Some(peers) = peers
-            && Peers::take_part_in(subject)
-        {
-            for peer in PEERS {
-                let measured = peers.measure(peer, subject, options.time())?;
-                report.add(subject, peer, measured);
-            }
+        for (peer, measured) in peers.measure(subject, options.time()) {
+            let added = measured.map(|measured| report.add(subject, peer, measured));
+            report.note(&subject.to_string(), added);
         }
     }
     Ok(())

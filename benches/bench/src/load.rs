@@ -58,7 +58,7 @@ pub(crate) enum Load {
 }
 
 /// One measurement.
-#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Measured {
     pub(crate) took: Duration,
     /// The number of calls that have succeeded within `took`.
@@ -70,6 +70,7 @@ pub(crate) struct Measured {
     pub(crate) p99_9: Duration,
     /// The costs of all nodes and all callers.
     pub(crate) usage: Usage,
+    #[serde(default)]
     pub(crate) counts: Counts,
 }
 

@@ -8,7 +8,7 @@ use raft_core::units::HumanDuration;
 
 use super::setting::Setting;
 
-/// Measures groups of Raft nodes: how many calls they answer, how long each takes, and what it costs.
+/// Measures the throughput, latency and cost of Raft clusters.
 ///
 /// By default three nodes take writes of 256 bytes from 1 to 1,024 writers. Each figure is the median of
 /// several runs. The nodes and the writers share this machine, so run nothing else meanwhile.
@@ -21,14 +21,14 @@ pub struct BenchOptions {
     /// Only these settings. Default: all that this build has and the work has a use for.
     #[arg(long, value_enum, value_delimiter = ',')]
     pub only: Vec<Setting>,
-    /// How many callers there are. Each waits for its answer before it calls again. Default: 1, 16, 64, 256
-    /// and 1024 writers; 1 and 256 readers.
+    /// Closed-loop load: this many callers, each of which waits for its reply before it calls again. Default: 1, 16,
+    /// 64, 256 and 1024 writers; 1 and 256 readers.
     #[arg(long, value_delimiter = ',')]
     pub writers: Vec<u16>,
-    /// Begin so many calls each second instead, whether earlier ones are answered or not.
+    /// Open-loop load: start this many requests per second without waiting for replies.
     #[arg(long, value_delimiter = ',', conflicts_with = "writers")]
     pub rate: Vec<u32>,
-    /// The bytes of each write.
+    /// The payload size of each write, in bytes.
     #[arg(long, value_delimiter = ',', default_values_t = [256])]
     pub payload: Vec<usize>,
     /// How many nodes the group has.
@@ -45,20 +45,21 @@ pub struct BenchOptions {
     /// The election timeout of the nodes, for machines that pause for longer than the default one.
     #[arg(long)]
     pub election_timeout: Option<HumanDuration>,
-    /// The `blocking_sync_timeout` of the nodes: syncs block the event loops for at most so long.
+    /// The `blocking_sync_timeout` of the nodes: an fsync may block the event loop for at most this long.
     #[arg(long)]
     pub blocking_sync_timeout: Option<HumanDuration>,
     /// The `spin_timeout` of the nodes. With `0s` no node spins.
     #[arg(long)]
     pub spin_timeout: Option<HumanDuration>,
-    /// How long to measure in each run, after half as long to warm up.
+    /// The seconds to measure in each run, after a warm-up half as long.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=600))]
     pub seconds: u64,
     /// How many runs each figure has.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=100))]
     pub runs: u16,
-    /// Also measure the other Raft libraries of `benches/peers`, in turn with this one. They take part in
-    /// writes in memory without a network. The first time they are downloaded and built.
+    /// Also measure the writes of other Raft libraries, in turn with this one, and print a Markdown table of them:
+    /// openraft in the settings without a network, and hashicorp/raft and dragonboat in `tcp` and `wal` if Go is
+    /// installed. The first run downloads and builds them.
     #[arg(long)]
     pub peers: bool,
     /// The entries in the log of `restart` and `catch-up`, each with the payload of a write.
@@ -89,13 +90,13 @@ pub enum Work {
     Reads,
     /// The time without writes after the leader's process was killed, and after a transfer.
     Failover,
-    /// The cost of a group that has nothing to do.
+    /// The CPU cost of an idle group.
     Idle,
     /// The restart of a node with a long log.
     Restart,
-    /// A long log that a new member gets, with the latency of writes meanwhile.
+    /// A new member catching up on a long log, with the latency of writes meanwhile.
     CatchUp,
-    /// A large snapshot that a new member gets, with the latency of writes meanwhile.
+    /// A new member installing a large snapshot, with the latency of writes meanwhile.
     Snapshot,
     /// Everything, also other payloads, larger groups, processes and a fixed rate. Takes about a quarter of an hour.
     All,

@@ -1,6 +1,6 @@
-//! Other Raft libraries. A program of its own measures them, so that nobody compiles them who does not
-//! compare with them.
+//! Other Raft libraries. Programs of their own measure them, so that only a comparison downloads and compiles them.
 
+use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -8,74 +8,144 @@ use std::time::Duration;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::terminal::complain;
 
-use super::load::Measured;
+use super::load::{Load, Measured};
 use super::report::Subject;
 use super::setting::Setting;
+use super::usage::Usage;
 
-/// The program that measures the peers.
+/// The programs that measure the peers, as far as they were built.
+#[derive(Default)]
 pub(super) struct Peers {
-    program: PathBuf,
+    rust: Option<PathBuf>,
+    go: Option<PathBuf>,
 }
 
-/// The peers, as their program calls them.
-pub(super) const PEERS: [&str; 2] = ["openraft-0.9", "openraft-0.10"];
+/// openraft has no store and no transport of its own, so it is measured only where none is needed.
+const RUST_PEERS: [&str; 2] = ["openraft-0.9", "openraft-0.10"];
+/// These are measured on their own TCP transports.
+const GO_PEERS: [&str; 2] = ["hashicorp-raft", "dragonboat"];
+
+fn suits_rust(subject: &Subject) -> bool {
+    !subject.setting.has_network()
+}
+
+fn suits_go(subject: &Subject) -> bool {
+    let is_closed_loop = matches!(subject.load, Load::Callers(_));
+    matches!(subject.setting, Setting::Tcp | Setting::Wal) && is_closed_loop && !subject.processes
+}
 
 impl Peers {
-    /// Builds the program, which downloads the peers the first time.
-    pub(super) fn build() -> Result<Self, Failure> {
-        let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../peers/Cargo.toml");
-        let this = std::env::current_exe().or_fail(|| "this program".into())?;
+    /// Builds the programs that `subjects` need, which downloads the peers the first time.
+    pub(super) fn build(subjects: &[Subject]) -> Result<Self, Failure> {
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../peers");
+        let this = std::env::current_exe().or_fail(|| "cannot find this program".into())?;
         // `target/release/bench` gives `target/peers`, wherever the target directory is.
         let target = this.ancestors().nth(2).unwrap_or(Path::new("target"));
         let target = target.join("peers");
-        complain(format_args!("building {} ...", manifest.display()));
-        let built = Command::new("cargo")
-            .args([
-                "build",
-                "--quiet",
-                "--locked",
-                "--release",
-                "--manifest-path",
-            ])
-            .arg(&manifest)
-            .arg("--target-dir")
-            .arg(&target)
-            .status();
-        match built.or_fail(|| "cannot start cargo".into())? {
-            status if status.success() => Ok(Self {
-                program: target.join("release/raft-bench-peers"),
-            }),
-            status => Err(Failure::new(format!("the peers cannot be built: {status}"))),
+        let mut peers = Self::default();
+        if subjects.iter().any(suits_rust) {
+            let (profile, folder) = match cfg!(debug_assertions) {
+                true => ("dev", "debug"),
+                false => ("release", "release"),
+            };
+            let mut cargo = Command::new("cargo");
+            cargo.args(["build", "--quiet", "--locked", "--profile", profile]);
+            compile(cargo.arg("--target-dir").arg(&target), &sources)?;
+            peers.rust = Some(target.join(folder).join("raft-bench-peers"));
         }
+        if subjects.iter().any(suits_go) {
+            if Command::new("go").arg("version").output().is_err() {
+                complain(format_args!(
+                    "skipping hashicorp/raft and dragonboat: install Go to measure them"
+                ));
+                return Ok(peers);
+            }
+            let (mut go, program) = (Command::new("go"), target.join("go-peers"));
+            go.args([
+                "build",
+                "-buildvcs=false",
+                "-tags",
+                "hashicorpmetrics",
+                "-o",
+            ]);
+            compile(go.arg(&program), &sources.join("go"))?;
+            peers.go = Some(program);
+        }
+        Ok(peers)
     }
 
-    /// Whether the peers can be measured under these circumstances.
-    pub(super) fn take_part_in(subject: &Subject) -> bool {
-        let settings = [Setting::Memory, Setting::MemoryTwoThreads];
-        subject.calls == "writes" && settings.contains(&subject.setting)
-    }
-
-    /// Measures one run of a peer.
+    /// Measures one run of each peer that can be measured under these circumstances.
     pub(super) fn measure(
         &self,
-        peer: &str,
         subject: &Subject,
         time: Duration,
-    ) -> Result<Measured, Failure> {
-        let load = serde_json::to_string(&subject.load).or_fail(|| "the load".into())?;
-        let mut command = Command::new(&self.program);
-        command.args(["--peer", peer, "--load", &load]);
-        command.args(["--nodes", &subject.nodes.to_string()]);
-        command.args(["--payload", &subject.payload.to_string()]);
-        command.args(["--millis", &time.as_millis().to_string()]);
-        if subject.setting == Setting::MemoryTwoThreads {
-            command.arg("--two-threads");
-        }
-        let output = command.stderr(Stdio::inherit()).output();
-        let output = output.or_fail(|| format!("cannot start {}", self.program.display()))?;
-        match output.status.success() {
-            true => serde_json::from_slice(&output.stdout).or_fail(|| format!("{peer}'s figures")),
-            false => Err(Failure::new(format!("{peer}: {}", output.status))),
+    ) -> Vec<(&'static str, Result<Measured, Failure>)> {
+        let rust = self.rust.as_ref().filter(|_| suits_rust(subject));
+        let go = self.go.as_ref().filter(|_| suits_go(subject));
+        let programs = rust
+            .map(|it| (it, RUST_PEERS))
+            .or(go.map(|it| (it, GO_PEERS)));
+        let each = programs.map(|(program, peers)| {
+            peers.map(|peer| (peer, measure(program, peer, subject, time)))
+        });
+        each.into_iter().flatten().collect()
+    }
+}
+
+fn compile(command: &mut Command, sources: &Path) -> Result<(), Failure> {
+    complain(format_args!("building {} ...", sources.display()));
+    let cannot = || format!("cannot build the peers in {}", sources.display());
+    match command.current_dir(sources).status().or_fail(cannot)? {
+        status if status.success() => Ok(()),
+        status => Err(Failure::new(format!("{}: {status}", cannot()))),
+    }
+}
+
+fn measure(
+    program: &Path,
+    peer: &str,
+    subject: &Subject,
+    time: Duration,
+) -> Result<Measured, Failure> {
+    let cannot = || format!("cannot run {}", program.display());
+    let directory = tempfile::tempdir().or_fail(cannot)?;
+    let mut command = Command::new(program);
+    command.args(["--peer", peer, "--nodes", &subject.nodes.to_string()]);
+    command.args(["--payload", &subject.payload.to_string()]);
+    command.args(["--millis", &time.as_millis().to_string()]);
+    if let (Load::Callers(writers), true) = (subject.load, suits_go(subject)) {
+        command.args(["--writers", &writers.to_string()]);
+        command.args(subject.setting.is_durable().then_some("--durable"));
+        command.arg("--directory").arg(directory.path());
+    } else {
+        command.args([
+            "--load",
+            &serde_json::to_string(&subject.load).or_fail(cannot)?,
+        ]);
+        command.args((subject.setting == Setting::MemoryTwoThreads).then_some("--two-threads"));
+    }
+    let mut child = command.stdout(Stdio::piped()).spawn().or_fail(cannot)?;
+    // The Go program counts only its own costs, and says when to sample those of the whole machine.
+    let (mut begin, mut machine, mut json) = (Usage::default(), None, String::new());
+    let output = child.stdout.take().map(BufReader::new);
+    for line in output
+        .into_iter()
+        .flat_map(|it| it.lines().map_while(Result::ok))
+    {
+        match line.as_str() {
+            "begin" => begin = Usage::now(),
+            "end" => machine = Some(Usage::now().since(begin)),
+            _ => json = line,
         }
     }
+    let status = child.wait().or_fail(cannot)?;
+    if !status.success() {
+        return Err(Failure::new(format!("{peer} failed: {status}")));
+    }
+    let measured = serde_json::from_str::<Measured>(&json);
+    let mut measured = measured.or_fail(|| format!("cannot parse the figures of {peer}"))?;
+    if let Some(machine) = machine {
+        measured.usage = machine.with(measured.usage);
+    }
+    Ok(measured)
 }

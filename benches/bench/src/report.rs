@@ -1,6 +1,6 @@
 //! The results, as text and as JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use indexmap::IndexMap;
@@ -71,7 +71,7 @@ pub(super) struct Fact {
 
 /// The name of this library in a comparison.
 pub(super) const OURS: &str = "raft-core";
-/// The name of the replicator without Raft, with which durable writes are compared.
+/// The name in JSON of the replicator without Raft, with which durable writes are compared.
 pub(super) const FLOOR: &str = "floor";
 
 impl Report {
@@ -155,7 +155,7 @@ impl Report {
         }
         if self.machine.temporary_files_in_memory && settings.any(is_durable) {
             warnings.push(
-                "The nodes' data is in memory, where a sync costs nothing: set TMPDIR to a directory on a disk.",
+                "The nodes' data is in memory, where fsync costs nothing: set TMPDIR to a directory on a disk.",
             );
         }
         warnings
@@ -180,8 +180,8 @@ impl Report {
         others.any(|other| other.subject == line.subject && other.library != line.library)
     }
 
-    /// How many times as many calls this library answers as the best other one, under the same circumstances.
-    /// `None` at a fixed rate, at which all answer the same number.
+    /// How many times as many calls this library answers as the best peer under the same circumstances, or without
+    /// a peer as the baseline. `None` at a fixed rate, at which all answer the same number.
     pub(super) fn advantage(&self, line: &Line) -> Option<f64> {
         if matches!(line.subject.load, Load::Rate(_)) {
             return None;
@@ -189,6 +189,8 @@ impl Report {
         let others = self.lines.iter().filter(|other| {
             other.subject == line.subject && other.library != OURS && line.library == OURS
         });
+        let has_peer = others.clone().any(Line::is_peer);
+        let others = others.filter(|other| other.is_peer() == has_peer);
         let best = others.map(|other| other.spread(Figure::Rate).median);
         let best = best.max_by(f64::total_cmp)?;
         (best > 0.0).then(|| line.spread(Figure::Rate).median / best)
@@ -204,6 +206,19 @@ impl Line {
             let values = values.map(|measured| figure.of(measured, nodes, payload));
             self.figures.insert(figure.name(), Spread::of(values));
         }
+    }
+
+    /// The name of the library, for people.
+    pub(super) fn name(&self) -> &'static str {
+        match self.library {
+            FLOOR => "baseline",
+            library => library,
+        }
+    }
+
+    /// Whether this is a different Raft library.
+    fn is_peer(&self) -> bool {
+        ![OURS, FLOOR].contains(&self.library)
     }
 
     pub(super) fn spread(&self, figure: Figure) -> Spread {
@@ -276,6 +291,9 @@ impl fmt::Display for Report {
         if !self.facts.is_empty() {
             writeln!(f, "\n{}", facts(&self.facts))?;
         }
+        if self.lines.iter().any(Line::is_peer) {
+            self.write_comparison(f)?;
+        }
         if !self.lines.is_empty() {
             writeln!(f, "\n{COLUMNS}")?;
         }
@@ -287,6 +305,48 @@ impl fmt::Display for Report {
 }
 
 impl Report {
+    /// Writes the closed-loop writes of all libraries as Markdown: a table for each payload and cluster size.
+    fn write_comparison(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut tables: IndexMap<_, IndexMap<_, BTreeMap<u16, String>>> = IndexMap::new();
+        for line in self.lines.iter().filter(|line| self.has_peers(line)) {
+            let Subject {
+                load,
+                setting,
+                nodes,
+                payload,
+                ..
+            } = line.subject;
+            if let Load::Callers(writers) = load {
+                let median = |figure| line.spread(figure).median;
+                let (rate, p99) = (median(Figure::Rate), median(Figure::P99) / 1e3);
+                let rows = tables.entry((nodes, payload)).or_default();
+                let cells = rows.entry((setting.name(), line.name())).or_default();
+                cells.insert(writers, format!("{} ({})", short(rate), short(p99)));
+            }
+        }
+        for ((nodes, payload), rows) in tables {
+            let columns: BTreeSet<&u16> = rows.values().flat_map(BTreeMap::keys).collect();
+            writeln!(
+                f,
+                "\nWrites of {payload} bytes per second on {nodes} nodes (p99 latency in ms):\n"
+            )?;
+            write!(f, "| setting | library |")?;
+            for writers in &columns {
+                let plural = if **writers == 1 { "" } else { "s" };
+                write!(f, " {} writer{plural} |", thousands((**writers).into()))?;
+            }
+            writeln!(f, "\n|---|---|{}", "--:|".repeat(columns.len()))?;
+            for ((setting, library), cells) in &rows {
+                write!(f, "| `{setting}` | {library} |")?;
+                for writers in &columns {
+                    write!(f, " {} |", cells.get(*writers).map_or("", String::as_str))?;
+                }
+                writeln!(f)?;
+            }
+        }
+        Ok(())
+    }
+
     fn table(&self, lines: &[&Line]) -> Table {
         let has_peers = lines.iter().any(|line| line.library != OURS);
         let ratio = format!("times {}", baseline(lines));
@@ -302,7 +362,7 @@ impl Report {
             let mut row = vec![line.subject.label(), line.runs.len().to_string()];
             if has_peers {
                 let advantage = self.advantage(line);
-                row.push(line.library.to_owned());
+                row.push(line.name().to_owned());
                 row.push(advantage.map_or(String::new(), |times| format!("{times:.2}")));
             }
             row.extend(Figure::available().map(|figure| short(line.spread(figure).median)));
@@ -314,9 +374,9 @@ impl Report {
 
 /// The contender to which the ratios of these lines refer.
 pub(super) fn baseline(lines: &[&Line]) -> &'static str {
-    match lines.iter().any(|line| line.library == FLOOR) {
-        true => "the floor",
-        false => "the best peer",
+    match lines.iter().any(|line| line.is_peer()) {
+        true => "the best peer",
+        false => "the baseline",
     }
 }
 
@@ -348,7 +408,7 @@ impl fmt::Display for Load {
         match self {
             Self::Callers(1) => write!(f, "1 caller"),
             Self::Callers(count) => write!(f, "{} callers", thousands((*count).into())),
-            Self::Rate(rate) => write!(f, "{} a second", thousands((*rate).into())),
+            Self::Rate(rate) => write!(f, "{} per second", thousands((*rate).into())),
         }
     }
 }
@@ -356,10 +416,75 @@ impl fmt::Display for Load {
 /// The meaning of the columns.
 pub(super) const COLUMNS: &str = "The latencies are those of the callers. The columns from `CPU us` on are \
 the costs of one call, for all nodes and callers together: CPU time; context switches; system calls that \
-read or write, without send and recv; messages between nodes; syncs of the log, here for each node; bytes \
+read or write, without send and recv; messages between nodes; fsyncs of the log, here for each node; bytes \
 written to the disk, by any program, for each node and byte of payload. `noise` is the number of cores that other \
-programs used meanwhile: figures with more than 0.1 are worth little. The `floor` copies the same writes to \
-the files of a majority, without Raft. Only raft-core counts its messages and syncs.";
+programs used meanwhile: figures with more than 0.1 are worth little. The `baseline` copies the same writes to \
+the files of a majority, without Raft. Only raft-core counts its messages and fsyncs.";
 
 pub(super) const NOT_MEASURED: &str = "callers on another machine or in another process, real networks, and a disk of \
 its own for each node: all nodes share one machine.";
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use clap::Parser as _;
+
+    use super::*;
+
+    /// A report on durable writes in which each library has answered this many calls in a second.
+    fn report(runs: &[(&'static str, u16, u64)]) -> Report {
+        let mut report = Report::begin(&BenchOptions::parse_from(["bench"]));
+        for &(library, writers, calls) in runs {
+            let subject = Subject {
+                calls: "writes",
+                kind: String::new(),
+                setting: Setting::Wal,
+                nodes: 3,
+                payload: 256,
+                processes: false,
+                load: Load::Callers(writers),
+            };
+            let (took, p99) = (Duration::from_secs(1), Duration::from_micros(2_500));
+            let measured = Measured {
+                took,
+                calls,
+                p99,
+                ..Measured::default()
+            };
+            report.add(&subject, library, measured);
+        }
+        report
+    }
+
+    #[test]
+    fn the_ratio_refers_to_the_best_peer_and_only_without_peers_to_the_baseline() {
+        let runs = [
+            (OURS, 1, 600),
+            (FLOOR, 1, 1_200),
+            ("a", 1, 100),
+            ("b", 1, 200),
+        ];
+        for (count, ratio) in [(2, 0.5), (4, 3.0)] {
+            let report = report(&runs[..count]);
+            assert_eq!(report.advantage(&report.lines[0]), Some(ratio));
+        }
+    }
+
+    #[test]
+    fn the_comparison_is_a_markdown_table_with_a_gap_for_a_missing_figure() {
+        let text = report(&[
+            (OURS, 1, 600),
+            ("a", 1, 700),
+            (OURS, 64, 9_000),
+            ("b", 64, 800),
+        ])
+        .to_string();
+        let table = "| setting | library | 1 writer | 64 writers |\n\
+            |---|---|--:|--:|\n\
+            | `wal` | raft-core | 600 (2.50) | 9,000 (2.50) |\n\
+            | `wal` | a | 700 (2.50) |  |\n\
+            | `wal` | b |  | 800 (2.50) |\n";
+        assert!(text.contains(table), "{text}");
+    }
+}

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Costs of all threads of this process together. Only Linux counts more than `cpu`, and only Unix
 /// counts that. A cost that is not counted is zero, and must not be reported.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
 pub(crate) struct Usage {
     /// CPU time in user and system mode.
     pub(crate) cpu: Duration,

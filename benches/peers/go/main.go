@@ -1,0 +1,106 @@
+// Command peers measures hashicorp/raft and dragonboat as `bench` measures raft-core: all nodes in one process,
+// connected over TCP on loopback, with closed-loop writers at the leader and a state machine that only counts.
+//
+// `bench --peers` builds this program and runs it once for each measurement. The program prints one line when the
+// measurement begins and one when it ends, so that `bench` can sample the machine's counters, and then the result
+// as JSON.
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"time"
+)
+
+// options describe one measurement.
+type options struct {
+	nodes     int
+	writers   int
+	payload   int
+	durable   bool
+	directory string
+	time      time.Duration
+}
+
+// A writeFunc proposes a command at the leader and waits until it is applied there.
+type writeFunc func(command []byte) error
+
+// peers start a cluster and wait for its leader. The nodes run until the process exits.
+var peers = map[string]func(options) (writeFunc, error){
+	"hashicorp-raft": startHashicorp,
+	"dragonboat":     startDragonboat,
+}
+
+const (
+	electionDeadline = time.Minute
+	writeDeadline    = 10 * time.Second
+)
+
+func main() {
+	if err := run(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func run() error {
+	var o options
+	peer := flag.String("peer", "", "the library: hashicorp-raft or dragonboat")
+	flag.IntVar(&o.nodes, "nodes", 3, "the number of nodes")
+	flag.IntVar(&o.writers, "writers", 1, "the number of closed-loop writers")
+	flag.IntVar(&o.payload, "payload", 256, "the size of a write, in bytes")
+	flag.BoolVar(&o.durable, "durable", false, "keep the logs on disk, with fsync")
+	flag.StringVar(&o.directory, "directory", "", "an empty directory for the nodes' data, which the caller removes")
+	millis := flag.Int("millis", 1000, "how long to measure, after a warm-up half as long")
+	flag.Parse()
+	o.time = time.Duration(*millis) * time.Millisecond
+
+	start, known := peers[*peer]
+	switch {
+	case !known:
+		return fmt.Errorf("unknown -peer %q: use hashicorp-raft or dragonboat", *peer)
+	case o.directory == "":
+		return errors.New("-directory is missing: name an empty directory")
+	case o.nodes < 1 || o.writers < 1 || o.payload < 0 || o.time <= 0:
+		return errors.New("-nodes, -writers and -millis must be positive, and -payload must not be negative")
+	}
+	write, err := start(o)
+	if err != nil {
+		return fmt.Errorf("cannot start %s: %w", *peer, err)
+	}
+	result, err := measure(write, o)
+	if err != nil {
+		return fmt.Errorf("%s: %w", *peer, err)
+	}
+	return json.NewEncoder(os.Stdout).Encode(result)
+}
+
+// freeAddresses returns distinct loopback addresses that nothing listens on.
+func freeAddresses(count int) ([]string, error) {
+	addresses := make([]string, count)
+	for i := range addresses {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		defer listener.Close() // Held until all are chosen, so that no port comes twice.
+		addresses[i] = listener.Addr().String()
+	}
+	return addresses, nil
+}
+
+// awaitLeader returns the first of the nodes to become the leader.
+func awaitLeader[Node any](nodes []Node, leads func(Node) bool) (leader Node, err error) {
+	for began := time.Now(); time.Since(began) < electionDeadline; time.Sleep(5 * time.Millisecond) {
+		for _, node := range nodes {
+			if leads(node) {
+				return node, nil
+			}
+		}
+	}
+	return leader, fmt.Errorf("no leader within %v", electionDeadline)
+}
