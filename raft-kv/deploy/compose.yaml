@@ -10,7 +10,7 @@ x-node: &node
     CLUSTER: orders
     NODES: kv-1 kv-2 kv-3
     OPERATORS: '"ann"'
-    TOKEN: "${TOKEN:-}" # TOKEN=... docker compose up: for the page at https://127.0.0.1:8001/raft
+    TOKEN: "${TOKEN:-}" # TOKEN=... docker compose up: for the dashboard at https://127.0.0.1:8001/raft
 services:
   kv-1:
     <<: *node

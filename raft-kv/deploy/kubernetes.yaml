@@ -49,7 +49,7 @@ spec:
             - { name: CLUSTER, value: orders }
             - { name: NODES, value: kv-0.kv kv-1.kv kv-2.kv }
             - { name: OPERATORS, value: '"ann"' }
-            # For the page of each node: kubectl create secret generic kv-token --from-literal=token=...
+            # For the dashboard of each node: kubectl create secret generic kv-token --from-literal=token=...
             - { name: TOKEN, valueFrom: { secretKeyRef: { name: kv-token, key: token, optional: true } } }
           ports:
             - { name: raft, containerPort: 7001 }

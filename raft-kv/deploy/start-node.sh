@@ -2,15 +2,15 @@
 # Starts one node of a cluster in a container. All nodes have the same settings; each finds itself by its name.
 #
 #   CLUSTER   the name of the cluster
-#   NODES     the host names of the first nodes, in their order: "kv-0.kv kv-1.kv kv-2.kv". Never change them. A node
+#   NODES     the host names of the initial members, in their order: "kv-0.kv kv-1.kv kv-2.kv". Never change them. A node
 #             with a later number in its name joins these: kv-3 is node 4
 #   NAME      the host name of this node (default: hostname)
 #   CERTS     the directory with authority.pem, node-1.pem, node-1.key, node-2.pem ... (default: /certs)
 #   DATA      the directory of this node's data, which must outlive the container (default: /data)
 #   LISTEN    the address to listen on (default: 0.0.0.0)
 #   OPERATORS the clients that may make changes, by the names in their certificates: '"ann", "ben"'
-#   TOKEN     a secret with the same right, for browsers and other clients without a certificate
-#   READ_TOKEN  a secret with the right to read, for instance for Prometheus
+#   TOKEN     a secret with the same permission, for browsers and other clients without a certificate
+#   READ_TOKEN  a secret with read permission, for instance for Prometheus
 set -eu
 : "${CLUSTER:?}" "${NODES:?}"
 name="${NAME:-$(hostname)}" certs="${CERTS:-/certs}" data="${DATA:-/data}" listen="${LISTEN:-0.0.0.0}"

@@ -15,11 +15,11 @@
 //! Any node answers: a node that does not lead passes changes on to the leader. If a request was not carried
 //! out, the answer is a [`Problem`].
 //!
-//! **A change only if.** An answer has the entry that was the last to change the key in the header `ETag`. A
+//! **Conditional writes.** An answer has the entry that was the last to change the key in the header `ETag`. A
 //! change with `If-Match: "17"` is made only if entry 17 is still that entry, and with `If-None-Match: *` only
 //! if the key does not exist. Otherwise the status is 412.
 //!
-//! **A change once.** The server repeats a change, also across changes of the leader, and makes it once. A
+//! **Idempotent writes.** The server repeats a change, also across changes of the leader, and makes it once. A
 //! client that gets no answer cannot know whether the change was made. It may send the change again, to any
 //! node, if both requests have the same `Idempotency-Key` header: a change that was made is then not made again
 //! for ten minutes. Meanwhile the same header with a different change of the same keys gets the status 422. The
@@ -34,7 +34,7 @@ use serde::{Deserialize, Serialize};
 use crate::kv::{Condition, Freshness};
 
 /// This header of each answer has the latest recovery of the cluster that the node has taken part in. Changes
-/// that a node of an earlier epoch acknowledges are not in the present cluster.
+/// that a node of an earlier epoch acknowledges are not in the current cluster.
 pub const EPOCH: &str = "raft-epoch";
 /// This header of each answer has the node's role.
 pub const ROLE: &str = "raft-role";

@@ -9,7 +9,7 @@ use raft_core::sessions::{Proposer, SessionClient, SessionError, SessionLimits};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-/// Has any number of concurrent commands applied, each once. The first one opens the session, as does the first
+/// Applies any number of concurrent commands exactly once each. The first one opens the session, as does the first
 /// one after a long pause, in which the session has expired.
 #[derive(Debug)]
 pub struct LazySession<P> {
@@ -29,7 +29,7 @@ impl<P: Proposer + Clone> LazySession<P> {
         &self.proposer
     }
 
-    /// Has a command applied once, however often it has to be proposed.
+    /// Applies a command exactly once, retrying until `within` has passed.
     ///
     /// # Errors
     /// [`SessionError`]. Its outcome is that of the command.

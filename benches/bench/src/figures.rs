@@ -91,7 +91,7 @@ impl Figure {
             Self::Switches => "switches",
             Self::Calls => "calls",
             Self::Messages => "messages",
-            Self::Syncs => "syncs",
+            Self::Syncs => "fsyncs",
             Self::DiskBytes => "disk bytes",
             Self::Failed => "failed",
             Self::Others => "noise",

@@ -1,4 +1,4 @@
-//! The floor: what it costs on this machine to make a write durable on a majority, without Raft.
+//! The baseline, `floor` in JSON: what it costs on this machine to make a write durable on a majority, without Raft.
 //!
 //! A fixed leader takes all waiting writes, sends them to the followers over TCP, and stores them itself. Each node has one
 //! thread, which writes to a preallocated file and syncs it. There are no terms, checksums, heartbeats, snapshots or state
@@ -49,7 +49,7 @@ struct Follower {
 /// Measures one run of writes.
 pub(super) async fn measure_floor(subject: &Subject, time: Duration) -> Result<Measured, Failure> {
     let (leader, requests) = mpsc::unbounded_channel();
-    let threads = start(subject.nodes, requests).or_fail(|| "the floor".into())?;
+    let threads = start(subject.nodes, requests).or_fail(|| "the baseline".into())?;
     let payload = Bytes::from(vec![0x5a; subject.payload]);
     let measured = measure(Write { leader, payload }, subject.load, time).await;
     threads.into_iter().for_each(RuntimeThread::stop);
@@ -184,7 +184,7 @@ impl Operation for Write {
         let (caller, answer) = oneshot::channel();
         // If the leader has ended, the caller's end is dropped, which is reported below.
         let _ = self.leader.send((self.payload.clone(), caller));
-        let failed = |_| CallError::Final("a file or a socket of the floor has failed".into());
+        let failed = |_| CallError::Final("a file or a socket of the baseline has failed".into());
         answer.await.map_err(failed)
     }
 }

@@ -58,7 +58,7 @@ fn about(report: &Report) -> String {
     };
     let mut text = format!(
         "<p class=\"about\">{machine}. Load average {before} before, {after} after. {noise} Medians of runs of \
-         {seconds} s; the thin bars reach from the least to the largest.<br><code>{command}</code></p>",
+         {seconds} s; the vertical bars span the minimum to the maximum.<br><code>{command}</code></p>",
         machine = escape(&report.machine.to_string()),
         before = escape(&report.load_average_before),
         after = escape(&report.load_average_after),
@@ -101,7 +101,7 @@ fn advantages(report: &Report) -> String {
     match rows.is_empty() {
         true => rows,
         false => format!(
-            "<section><h2>Throughput, as a multiple of that of others</h2><div class=\"wide\">\
+            "<section><h2>Relative throughput</h2><div class=\"wide\">\
              <table class=\"advantages\">{rows}</table></div></section>"
         ),
     }
@@ -118,7 +118,7 @@ fn overview(report: &Report) -> String {
                 &series(&lines, axis, figure, |it| it.subject.setting.name()),
             )
         };
-        let first = of(Figure::Rate, "Writes a second")?;
+        let first = of(Figure::Rate, "Writes per second")?;
         let second = of(Figure::Cpu, "CPU time of a write, us")?;
         Some(format!(
             "<section><h2>All settings, by {}</h2><div class=\"charts\">{first}{second}</div></section>",
@@ -141,7 +141,7 @@ impl Axis {
     fn title(self) -> &'static str {
         match self {
             Self::Callers => "the number of writers",
-            Self::Payload => "the bytes of a write, with 64 writers",
+            Self::Payload => "the payload size, with 64 writers",
             Self::Nodes => "the number of nodes, with 64 writers",
         }
     }
@@ -173,16 +173,13 @@ fn charts(lines: &[&Line]) -> String {
         return String::new();
     }
     let figures = [
-        (Figure::Rate, "Calls a second"),
+        (Figure::Rate, "Calls per second"),
         (Figure::P50, "Median latency, us"),
-        (Figure::P99, "Latency of the slowest hundredth (p99), us"),
+        (Figure::P99, "p99 latency, us"),
         (Figure::Cpu, "CPU time of a call, us"),
     ];
     let charts = figures.into_iter().filter_map(|(figure, title)| {
-        chart(
-            title,
-            &series(lines, Axis::Callers, figure, |line| line.library),
-        )
+        chart(title, &series(lines, Axis::Callers, figure, Line::name))
     });
     let charts: String = charts.collect();
     format!("<div class=\"charts\">{charts}</div>")
@@ -215,7 +212,7 @@ fn table(report: &Report, lines: &[&Line]) -> String {
         } else {
             ""
         };
-        let library = escape(line.library);
+        let library = escape(line.name());
         let _ = write!(
             table,
             "<tr class=\"{class}\"><td>{label}</td><td>{library}</td>"
@@ -253,7 +250,7 @@ fn facts(report: &Report) -> String {
         );
     }
     format!(
-        "<section><h2>Single figures</h2><div class=\"wide\"><table class=\"facts\">\
+        "<section><h2>Other measurements</h2><div class=\"wide\"><table class=\"facts\">\
          <tr><th>work</th><th>setting</th><th>figure</th><th>median</th><th>spread</th></tr>{rows}\
          </table></div></section>"
     )

@@ -4,7 +4,7 @@ use clap::ValueEnum;
 use raft_backends::{StoreKind, TransportKind};
 use serde::{Deserialize, Serialize};
 
-/// The place of the nodes, and their backends.
+/// The backends of the nodes, and the threads that they run on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Setting {
@@ -20,7 +20,7 @@ pub enum Setting {
     Quic,
     /// Over TCP, on redb with fsync.
     Redb,
-    /// Over TCP, on the append-only log with fsync.
+    /// Over TCP, on the write-ahead log with fsync.
     Wal,
     /// Over TCP, on RocksDB with fsync.
     Rocksdb,
@@ -51,7 +51,7 @@ impl Setting {
             Self::Quic => "in memory, QUIC; each node and the callers on threads of their own",
             Self::Redb => "redb with fsync, TCP; each node and the callers on threads of their own",
             Self::Wal => {
-                "append-only log with fsync, TCP; each node and the callers on threads of their own"
+                "write-ahead log with fsync, TCP; each node and the callers on threads of their own"
             }
             Self::Rocksdb => {
                 "RocksDB with fsync, TCP; each node and the callers on threads of their own"

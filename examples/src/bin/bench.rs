@@ -1,4 +1,4 @@
-//! `bench`: how many writes three nodes take, how long each takes, and what it costs.
+//! `bench`: measures the throughput, latency and cost of a cluster.
 
 use std::process::ExitCode;
 

@@ -1,11 +1,11 @@
-//! `locks`: a lock service on three machines, which goes on when one of them dies.
+//! `locks`: a lock service on three machines, which stays available when one of them fails.
 //!
 //! Programs that share something, such as a printer or a file, agree here on who may use it. A lock is held
-//! for the time of a lease, so that an owner that dies does not hold it for ever. Each lease has a token, and
-//! a later lease has a greater one, also after a restore. The shared thing must refuse tokens that are smaller than one it has
-//! seen: that stops an owner that was asleep and does not know that its lease has ended.
+//! for the time of a lease, so that a crashed owner does not hold it permanently. Each lease has a fencing token, and
+//! a later lease has a greater one, also after a restore. The shared resource must reject tokens that are smaller
+//! than one it has seen: that stops an owner that was paused and does not know that its lease has ended.
 //!
-//! The manual's chapter `your_first_service` explains this file from top to bottom.
+//! `docs/getting-started.md` shows how to run it.
 #![expect(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -45,9 +45,9 @@ use tokio::time::{Instant, sleep};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Settings {
-    /// The name of the group. Nodes of other groups are refused.
+    /// The name of the group. Nodes of other groups are rejected.
     cluster: String,
-    /// This node's number.
+    /// This node's ID.
     id: u64,
     /// Where this node listens for clients.
     http: Address,
@@ -63,15 +63,15 @@ struct Settings {
     /// Where other nodes listen for clients. One that runs is enough, because the nodes tell each other the rest.
     #[serde(default)]
     others: Vec<Address>,
-    /// Where the first nodes listen for each other: node 1, node 2, and so on. A node without them asks
-    /// the others to add it.
+    /// The Raft addresses of the initial members, which bootstrap the cluster: node 1, node 2, and so on. A node
+    /// without them asks the others to add it.
     #[serde(default)]
     founders: Vec<Address>,
     /// The store, the transport and their settings.
     raft: BackendConfig,
 }
 
-/// The commands, which are replicated. All may be applied twice without harm, so they may be repeated.
+/// The commands, which are replicated. All are idempotent, so they may be retried.
 #[derive(Serialize, Deserialize)]
 enum Command {
     /// As `Acquire`, with tokens from a counter, which a restore sets back. For groups with a member of version 0.
@@ -228,16 +228,16 @@ async fn serve() -> Result<(), Box<dyn Error>> {
     let node = node.start().await?;
     let rights = CurrentAccess::new(settings.access.rule(cluster, settings.https)?);
     let access = Access::Current(rights.clone());
-    // At SIGHUP, the node takes the new settings and rights of the file.
+    // At SIGHUP, the node takes the new settings and permissions from the file.
     let reread = move || {
         let file: Settings = read_toml(&path).or_fail(|| "cannot reload".into())?;
         let rule = file.access.rule(cluster, settings.https);
         rights.set(rule.or_fail(|| path.clone())?);
-        eprintln!("node {}: clients have the rights of the file", settings.id);
+        eprintln!("node {}: reloaded the clients' permissions", settings.id);
         Ok::<_, Failure>(file.raft.tuning)
     };
     tokio::spawn(reload_on_hangup((*node).clone(), reread));
-    // The admin API and its page. `raftctl` uses it. Without HTTPS it is for programs on this machine alone.
+    // The admin API and its dashboard. `raftctl` uses it. Without HTTPS it is for programs on this machine alone.
     let scheme = if settings.https { "https" } else { "http" };
     let url = |http: &Address| format!("{scheme}://{http}/raft");
     let admin = AdminOptions::new(access)
@@ -334,6 +334,6 @@ fn unavailable(error: impl Error) -> Refusal {
     (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
-/// How long a client waits for a group that has no leader.
+/// How long a request is retried while the group has no leader.
 const PATIENCE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);

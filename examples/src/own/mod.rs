@@ -1,4 +1,4 @@
-//! A small and complete store and transport, which the manual's chapter "your own backend" builds.
+//! A small and complete store and transport, which `docs/backends.md` explains.
 
 pub mod file_store;
 #[cfg(unix)]

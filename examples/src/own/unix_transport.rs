@@ -1,8 +1,8 @@
 //! A transport over Unix sockets, for nodes on one machine. A new kind of network needs only one trait.
 //!
 //! Addresses are paths. [`raft_transport_stream`] has the lanes, the queues, the handshake and the
-//! snapshots; this module only makes streams. Nodes do not prove their identity: every process that may
-//! open the socket's file is believed. So only the user of the nodes should have access to its directory.
+//! snapshots; this module only makes streams. There is no authentication: every process that may
+//! open the socket's file is trusted. So only the user of the nodes should have access to its directory.
 
 use std::fs;
 use std::io;
@@ -90,7 +90,7 @@ impl Streams for UnixStreams {
         let mut changes = self.listener.subscribe();
         Box::pin(async move {
             let Some(listener) = changes.borrow_and_update().clone() else {
-                return Err(io::Error::other("nobody listens here"));
+                return Err(io::Error::other("the transport is not listening"));
             };
             tokio::select! {
                 called = listener.accept() => {
@@ -113,7 +113,7 @@ impl Streams for UnixStreams {
         if is_socket(&self.path)
             && let Err(error) = fs::remove_file(&self.path)
         {
-            tracing::debug!(path = %self.path.display(), %error, "the socket's name stays");
+            tracing::debug!(path = %self.path.display(), %error, "cannot remove the socket file");
         }
     }
 

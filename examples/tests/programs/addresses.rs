@@ -41,10 +41,10 @@ async fn a_node_that_moves_needs_one_edited_file_and_is_found_by_those_who_were_
     cluster.wait_for(1, &client, PATIENCE, knows).await.unwrap();
     cluster.stop_all().await.unwrap();
     let said = fs::read_to_string(directory.path().join("node-1.log")).unwrap();
-    let expected = format!("the cluster's knowledge counts: node 2 is at {address}, not ");
+    let expected = format!("which takes precedence: node 2 is at {address}, not ");
     assert!(said.contains(&expected), "{said}");
     let said = fs::read_to_string(directory.path().join("node-2.log")).unwrap();
-    let expected = format!("it is told that this is {address} now");
+    let expected = format!("changing its address to {address} now");
     assert!(said.contains(&expected), "{said}");
 }
 

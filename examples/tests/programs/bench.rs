@@ -38,7 +38,7 @@ fn durable_writes_are_compared_with_the_floor() {
     let libraries: Vec<&Value> = lines.iter().map(|line| &line["library"]).collect();
     assert_eq!(libraries, ["raft-core", "floor"]);
     let page = std::fs::read_to_string(page).unwrap();
-    assert!(page.contains("Against the floor"), "{page}");
+    assert!(page.contains("Against the baseline"), "{page}");
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn sizes_of_writes_and_of_groups_have_plots() {
     let place = tempfile::tempdir().unwrap();
     let page = place.path().join("report.html");
     for (option, values, title) in [
-        ("--payload", "16,256,4096", "by the bytes of a write"),
+        ("--payload", "16,256,4096", "by the payload size"),
         ("--nodes", "3,5,7", "by the number of nodes"),
     ] {
         let more = [option, values, "--html", page.to_str().unwrap()];

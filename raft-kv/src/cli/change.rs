@@ -30,7 +30,7 @@ pub(super) async fn delete(key: &str, servers: &ServersOptions) -> Result<ExitCo
     };
     let what = match changed.existed {
         true => "removed",
-        false => "was not there: noted",
+        false => "did not exist; the delete is stored",
     };
     say(format_args!("{what} as entry {}", changed.index));
     Ok(ExitCode::SUCCESS)

@@ -17,7 +17,7 @@ use crate::kv::Freshness;
 
 /// A replicated key-value store on raft-core.
 ///
-/// Exit codes: 0 done; 1 not done, or no such key; 2 wrong command line; 3 the outcome of a change is
+/// Exit codes: 0 done; 1 not done, or no such key; 2 invalid command line; 3 the outcome of a change is
 /// unknown.
 #[derive(Debug, Parser)]
 #[command(name = "kv", version)]
@@ -45,7 +45,7 @@ pub enum KvCommand {
         #[arg(long, hide = true)]
         stop_with_parent: bool,
     },
-    /// Set a key to a value, once, however often the servers have to be asked.
+    /// Set a key to a value. Retries are idempotent: the change is applied once.
     Put {
         /// The key.
         key: String,
@@ -55,18 +55,18 @@ pub enum KvCommand {
         #[command(flatten)]
         servers: ServersOptions,
     },
-    /// Print the value of a key. By default it is as new as every change acknowledged before.
+    /// Print the value of a key. By default the read is linearizable.
     Get {
         /// The key.
         key: String,
-        /// How new: linearizable, lease, bounded=LAG (for example bounded=2s) or local.
+        /// The consistency: linearizable, lease, bounded=LAG (for example bounded=2s) or local.
         #[arg(long, default_value_t)]
         read: Freshness,
         /// The servers.
         #[command(flatten)]
         servers: ServersOptions,
     },
-    /// Remove a key, once, however often the servers have to be asked.
+    /// Remove a key. Retries are idempotent: the change is applied once.
     Del {
         /// The key.
         key: String,
@@ -84,8 +84,8 @@ pub enum KvCommand {
         #[command(flatten)]
         servers: ServersOptions,
     },
-    /// Found a cluster of one node. A cluster of several begins by itself when all of them are up; a single
-    /// node could not ask others whether the cluster existed before.
+    /// Bootstrap a single-node cluster. A larger cluster bootstraps by itself when all its initial members are up; a
+    /// single node cannot ask peers whether the cluster already exists.
     Found {
         /// The server.
         #[command(flatten)]
@@ -93,7 +93,7 @@ pub enum KvCommand {
     },
     /// Transfer the leadership to a node, or to the most suitable one.
     Transfer {
-        /// The node's number.
+        /// The node's ID.
         node: Option<u64>,
         /// The servers.
         #[command(flatten)]
@@ -121,7 +121,7 @@ pub struct ServersOptions {
     source: Source,
     #[command(flatten)]
     proof: ClientProof,
-    /// How long to try.
+    /// The timeout, including retries.
     #[arg(long, default_value = "10s")]
     within: HumanDuration,
 }
@@ -130,7 +130,7 @@ pub struct ServersOptions {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct Source {
-    /// A server's configuration file. Its peers are the servers, and its certificate is the proof for them.
+    /// A server's configuration file. Its peers are the servers, and its certificate authenticates this client.
     #[arg(long)]
     config: Option<PathBuf>,
     /// The addresses of the servers for clients: HOST:PORT or https://HOST:PORT, separated by commas.

@@ -68,7 +68,7 @@ impl Changes {
                 existed,
             }),
             other => Err(ClientError::Refused(format!(
-                "the store did not understand the command: {other:?}"
+                "the store cannot decode the command: {other:?}"
             ))),
         }
     }

@@ -27,12 +27,12 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the servers at these addresses: `HOST:PORT`, or an URL. Nothing is connected yet.
+    /// A client of the servers at these addresses: `HOST:PORT`, or a URL. Nothing is connected yet.
     pub fn new<A: Into<String>>(servers: impl IntoIterator<Item = A>) -> Self {
         Self::of(servers, Channel::default())
     }
 
-    /// As [`Client::new`], for servers that want a proof of the client's rights.
+    /// As [`Client::new`], for servers that require authentication.
     ///
     /// # Errors
     /// [`Failure`] names the file that cannot be used.
@@ -178,7 +178,7 @@ impl Client {
     /// [`ClientError::NotDone`] if there is none in time.
     pub async fn leader(&self, within: Duration) -> Result<String, ClientError> {
         let led = timeout_at(Instant::now() + within, self.servers.leader()).await;
-        let last = "no server says that it leads".to_owned();
+        let last = "no server reports that it is the leader".to_owned();
         let led = led.map_err(|_| ClientError::NotDone { within, last })?;
         Ok(led.url().to_owned())
     }

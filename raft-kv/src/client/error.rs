@@ -17,9 +17,9 @@ pub enum CallError {
     #[error("no answer from {0}")]
     NoAnswer(String),
     /// The server belongs to the cluster as it was before a recovery. Whatever it has acknowledged, nothing
-    /// was done in the present cluster.
+    /// was done in the current cluster.
     #[error(
-        "{url} is of recovery epoch {epoch}, the cluster of epoch {latest}: what it says does not count. \
+        "{url} is of recovery epoch {epoch}, the cluster of epoch {latest}: its response is ignored. \
          Stop that server, and see `kv status`"
     )]
     Outdated {

@@ -108,7 +108,7 @@ impl Server {
         }
         Err(match serde_json::from_slice::<Problem>(&body) {
             Ok(problem) => problem.into(),
-            Err(_) => self.no_answer(&Failure::new(format!("it says {status}"))),
+            Err(_) => self.no_answer(&Failure::new(format!("unexpected status {status}"))),
         })
     }
 
@@ -138,7 +138,7 @@ impl Server {
         let within = deadline.min(Instant::now() + ATTEMPT_WITHIN);
         timeout_at(within, answer)
             .await
-            .unwrap_or_else(|_| Err(self.no_answer(&Failure::new("it took too long"))))
+            .unwrap_or_else(|_| Err(self.no_answer(&Failure::new("the request timed out"))))
     }
 
     fn no_answer(&self, error: &dyn std::error::Error) -> CallError {

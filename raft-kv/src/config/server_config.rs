@@ -16,13 +16,13 @@ use raft_core::membership::Membership;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The configuration of one node of the key-value store. Unknown keys are refused.
+/// The configuration of one node of the key-value store. Unknown keys are rejected.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServerConfig {
-    /// The cluster's name: nodes of other clusters are refused, on the wire and on disk.
+    /// The cluster's name: nodes of other clusters are rejected, on the wire and on disk.
     pub cluster: String,
-    /// This node's number.
+    /// This node's ID.
     pub id: u64,
     /// The address of the HTTP API for clients, with the admin API below `/raft`.
     pub http: Address,
@@ -33,7 +33,7 @@ pub struct ServerConfig {
     /// that only this machine can reach, or `https` must be on.
     #[serde(default, skip_serializing_if = "is_no")]
     pub open: bool,
-    /// The rights of the clients that use HTTPS. The nodes have every right.
+    /// The permissions of the clients that use HTTPS. The nodes have every permission.
     #[serde(default, skip_serializing_if = "is_default")]
     pub access: AccessConfig,
     /// Replaces or removes nodes that are dead for long, if its mode is `on`. By default it only advises.
@@ -43,10 +43,10 @@ pub struct ServerConfig {
     /// only if the directory has no data. Without it, such a node learns the epoch when the cluster reaches it.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub recovery_epoch: u64,
-    /// Whether a node that finds its data damaged repairs itself. It moves the damaged files to `damaged-1`
+    /// Whether a node that finds its data corrupt repairs itself. It moves the corrupt files to `damaged-1`
     /// (then `-2`, `-3`) in its directory, gets all data from the others, and then is a voter again.
-    /// Otherwise the server ends, and says what is damaged. With fewer than three peers it always ends,
-    /// because the others are no majority.
+    /// Otherwise the server ends, and reports what is corrupt. With fewer than three peers it always ends,
+    /// because the remaining nodes do not form a quorum.
     #[serde(default = "yes", skip_serializing_if = "is_yes")]
     pub self_repair: bool,
     /// The limits for the connections of clients.
@@ -58,8 +58,8 @@ pub struct ServerConfig {
     pub join: Vec<Address>,
     /// The store, the transport and their settings.
     pub raft: BackendConfig,
-    /// The nodes that found the cluster by their numbers, including this one. They must be the same in the file of
-    /// each, so that there is never a second cluster. Later the cluster itself knows its members and their
+    /// The initial members, which bootstrap the cluster, by ID and including this node. The files of all must list
+    /// the same ones, which prevents split brain. Later the cluster itself knows its members and their
     /// addresses. Then this node's own table tells the cluster the node's address, and the others are tried if the
     /// addresses that the cluster knows fail.
     ///
@@ -79,7 +79,7 @@ pub struct PeerConfig {
     pub http: Address,
 }
 
-/// A node's number as the name of a table.
+/// A node's ID as the name of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NodeName(pub u64);
 
@@ -137,7 +137,7 @@ impl ServerConfig {
         backends
     }
 
-    /// Whether the node repairs damage itself.
+    /// Whether the node repairs corrupt data by itself.
     pub fn repairs_itself(&self) -> bool {
         self.self_repair && (self.peers.len() > 2 || !self.join.is_empty())
     }
@@ -165,13 +165,13 @@ impl ServerConfig {
         format!("{scheme}://{address}")
     }
 
-    /// The certificate with which this node proves its name. `None` if it has none.
+    /// The certificate with which this node authenticates. `None` if it has none.
     #[cfg(any(feature = "tls", feature = "quic"))]
     pub fn certificate_files(&self) -> Option<&TlsConfig> {
         self.raft.tls.as_ref()
     }
 
-    /// The certificate with which this node proves its name. This build has none, and refuses a section
+    /// The certificate with which this node authenticates. This build has none, and rejects a section
     /// `[raft.tls]`.
     #[cfg(not(any(feature = "tls", feature = "quic")))]
     pub fn certificate_files(&self) -> Option<&TlsConfig> {
@@ -189,7 +189,7 @@ impl ServerConfig {
         self.access.rule(cluster, self.https)
     }
 
-    /// The proof by which this node, and an operator on its machine, may use the API of the others.
+    /// The credentials with which this node, and an operator on its machine, call the API of the other nodes.
     pub fn client_proof(&self) -> ClientProof {
         let files = self.certificate_files().filter(|_| self.https);
         files.map(ClientProof::of_node).unwrap_or_default()
@@ -231,7 +231,7 @@ impl ServerConfig {
         let is_listed = self.peers.contains_key(&NodeName(id));
         if self.join.is_empty() && !is_listed {
             return Err(format!(
-                "id is {id}, and there is no [peers.{id}]: list every founder, this node included, or correct the \
+                "id is {id}, and there is no [peers.{id}]: list every initial member, this node included, or correct the \
                  id. If the cluster runs already, write join = [\"HOST:PORT\"] with the address of any member for \
                  clients"
             ));
@@ -239,7 +239,7 @@ impl ServerConfig {
         let other = self.peers.keys().find(|name| name.0 != id);
         if let Some(other) = other.filter(|_| !self.join.is_empty()) {
             return Err(format!(
-                "join is for a cluster that runs already, and [peers.{}] for the founders of a new one: delete one \
+                "join is for an existing cluster, and [peers.{}] for bootstrapping a new one: delete one \
                  of them",
                 other.0
             ));
@@ -260,7 +260,7 @@ impl ServerConfig {
             for address in [&peer.raft, &peer.http] {
                 if !taken.insert(address) {
                     return Err(format!(
-                        "[peers.{}] uses {address} again: every address stands once",
+                        "[peers.{}] uses {address} again: every address must be unique",
                         name.0
                     ));
                 }

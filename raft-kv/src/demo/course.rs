@@ -90,7 +90,7 @@ impl Course {
         }
         let leader = self.leader().await?;
         say(format_args!(
-            "three nodes are up, {}; node {leader} leads",
+            "three nodes are up, {}; node {leader} is the leader",
             self.options.backends()
         ));
         Ok(())
@@ -113,7 +113,7 @@ impl Course {
             let (id, acknowledged) = self.kill_leader(&stream).await?;
             stream.three_quarters_done().await;
             self.cluster.start(id)?;
-            stream.tell(format_args!("node {id} is started again"));
+            stream.tell(format_args!("restarted node {id}"));
             Ok::<_, Failure>((id, acknowledged, Instant::now()))
         };
         // If writers fail, the stream ends and its milestones are never reached.
@@ -144,7 +144,7 @@ impl Course {
         stream.leader_killed();
         self.cluster.kill(id);
         stream.tell(format_args!(
-            "node {id}, the leader, is killed (SIGKILL) with {} entries acknowledged",
+            "killed the leader, node {id} (SIGKILL), with {} entries acknowledged",
             thousands(acknowledged)
         ));
         Ok((id, acknowledged))
@@ -202,7 +202,11 @@ impl Course {
         let address = self.client.leader(ELECT_WITHIN).await;
         let address = address.or_fail(|| "there is no leader".into())?;
         let id = self.cluster.id_at(&address);
-        id.ok_or_else(|| Failure::new(format!("a stranger leads, at {address}")))
+        id.ok_or_else(|| {
+            Failure::new(format!(
+                "the leader is not a node of this demo: it is at {address}"
+            ))
+        })
     }
 
     fn leave_running(self) {
@@ -214,7 +218,7 @@ impl Course {
             .map(|(_, pid)| pid.to_string())
             .collect();
         say(format_args!(
-            "the nodes run on. Talk to them:\n  kv status --config {config}\n  kv put city Utrecht \
+            "the nodes keep running. Use them:\n  kv status --config {config}\n  kv put city Utrecht \
              --config {config}\n  kv get city --config {config}\n(kv is {}) and stop them:\n  kill {}",
             std::env::current_exe().unwrap_or_default().display(),
             processes.join(" ")

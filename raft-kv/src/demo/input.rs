@@ -81,7 +81,7 @@ fn lines(text: &str) -> Vec<(String, Bytes)> {
 }
 
 fn packages(lock: &str) -> Result<Vec<(String, Bytes)>, Failure> {
-    let lock: Lock = toml::from_str(lock).or_fail(|| "Cargo.lock is not understood".into())?;
+    let lock: Lock = toml::from_str(lock).or_fail(|| "cannot parse Cargo.lock".into())?;
     let record = |package: Package| {
         let checksum = package.checksum.as_deref().unwrap_or("none");
         let value = format!("version {} checksum {checksum}", package.version);

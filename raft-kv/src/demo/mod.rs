@@ -45,7 +45,7 @@ pub async fn run(options: DemoOptions) -> Result<(), Failure> {
 async fn unless_interrupted(
     demonstration: impl Future<Output = Result<(), Failure>>,
 ) -> Option<Result<(), Failure>> {
-    let interrupted = match stop_signal().or_fail(|| "cannot take signals".into()) {
+    let interrupted = match stop_signal().or_fail(|| "cannot install the signal handlers".into()) {
         Ok(interrupted) => interrupted,
         Err(failure) => return Some(Err(failure)),
     };

@@ -13,7 +13,7 @@ use crate::local::preferred_transport;
 #[derive(Clone, Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct DemoOptions {
-    /// Another demonstration than the one with the killed leader.
+    /// A different demo than the one that kills the leader.
     #[command(subcommand)]
     pub another: Option<AnotherDemo>,
     /// The number of entries to write.
@@ -30,7 +30,7 @@ pub struct DemoOptions {
     /// temporary files, removed after success.
     #[arg(long)]
     pub directory: Option<PathBuf>,
-    /// The store of the logs: wal, redb, rocksdb or memory. Three words, one for each node, mix them. In
+    /// The store of the logs: wal, redb, rocksdb or memory. Three names, one for each node, mix them. In
     /// memory the killed node forgets everything: it gets all data from the others, and has no vote any
     /// more.
     #[arg(long, value_delimiter = ',', default_value = "wal")]
@@ -59,7 +59,7 @@ impl DemoOptions {
             [all] => Ok([*all; 3]),
             [first, second, third] => Ok([*first, *second, *third]),
             _ => Err(Failure::new(
-                "--store takes one word for all nodes, or three, one for each: wal,memory,wal",
+                "--store takes one backend name for all nodes, or three, one for each: wal,memory,wal",
             )),
         }
     }

@@ -61,9 +61,9 @@ impl fmt::Display for Report<'_> {
         table.row(["entries", &thousands(entries)]);
         let took = measured.took;
         table.row([
-            "writes a second",
+            "writes per second",
             &format!(
-                "{} (in {}, the time without a leader included)",
+                "{} (in {}, including the failover)",
                 rate(entries, took),
                 seconds(took)
             ),
@@ -90,7 +90,7 @@ impl fmt::Display for Report<'_> {
         table.row(["killed node caught up", &caught_up]);
         let reads = entries * self.digests.len() as u64;
         let read = format!(
-            "{} values, all as written ({} a second, linearizable)",
+            "{} values, all as written ({} per second, linearizable)",
             thousands(reads),
             rate(reads, self.reading)
         );

@@ -20,7 +20,7 @@ pub struct Change {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
-    /// Nothing.
+    /// No condition.
     #[default]
     Always,
     /// The key exists.
@@ -63,13 +63,13 @@ pub enum Effect {
         /// The entry that was the last to change its key. `None` if the key does not exist.
         changed_by: Option<u64>,
     },
-    /// The bytes are no command of this version. Nothing changed, on any replica.
+    /// The bytes are not a command of this version. Nothing changed, on any replica.
     NotUnderstood,
 }
 
-/// Bytes that are no command, or no response to one.
+/// Bytes that are not a valid command or response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("these bytes are not of the key-value store")]
+#[error("the bytes are not a command or response of the key-value store")]
 pub struct CommandError;
 
 /// The longest key, in bytes.

@@ -12,17 +12,17 @@ use serde::Deserialize;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub enum Freshness {
-    /// As new as every change acknowledged before.
+    /// Linearizable: reflects every change that was acknowledged before the read began.
     #[default]
     Linearizable,
     /// The same, and faster if the cluster allows lease reads (`lease_reads` in `[raft.tuning]`).
     Lease,
     /// As new as every change acknowledged at least this long before.
     Bounded {
-        /// The time. More than zero.
+        /// The maximum staleness. More than zero.
         lag: Duration,
     },
-    /// The value that the server has, however old.
+    /// The server's local value, which may be arbitrarily stale.
     Local,
 }
 
@@ -48,14 +48,14 @@ impl FromStr for Freshness {
             None if text == "local" => Ok(Self::Local),
             Some(("bounded", lag)) => match lag.parse::<HumanDuration>() {
                 Ok(HumanDuration(lag)) if lag.is_zero() => {
-                    Err("bounded=0 is linearizable: say so".into())
+                    Err("bounded=0 is the same as linearizable: use linearizable".into())
                 }
                 Ok(HumanDuration(lag)) => Ok(Self::Bounded { lag }),
                 Err(error) => Err(error.to_string()),
             },
-            _ => Err(
-                "write linearizable, lease, bounded=LAG (for example bounded=2s) or local".into(),
-            ),
+            _ => {
+                Err("use linearizable, lease, bounded=LAG (for example bounded=2s) or local".into())
+            }
         }
     }
 }

@@ -49,7 +49,7 @@ impl StateMachine for KvMachine {
         Ok(SnapshotView::new(move |out| Ok(frozen.write(out)?)))
     }
 
-    /// The leader refuses commands of a later program. Give each new command a new version.
+    /// The leader rejects commands of a later program. Give each new command a new version.
     fn command_versions(&self) -> CommandVersions {
         CommandVersions::new(0, |command| Command::is_known(command).then_some(0))
     }

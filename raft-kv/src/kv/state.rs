@@ -42,7 +42,7 @@ struct Shared {
 }
 
 impl KvState {
-    /// Carries out a command. Bytes that are no command change only the position.
+    /// Carries out a command. Bytes that are not a command change only the position.
     pub fn apply(&mut self, id: LogId, command: &[u8]) -> Effect {
         self.applied = id;
         let Ok(Command(changes)) = Command::decode(command) else {
@@ -151,7 +151,7 @@ impl KvState {
         from.read_exact(&mut magic)?;
         let version = match magic {
             [b'R', b'A', b'F', b'T', b'K', b'V', high, low] => u16::from_be_bytes([high, low]),
-            _ => return Err(invalid("this is no snapshot of the key-value store")),
+            _ => return Err(invalid("this is not a snapshot of the key-value store")),
         };
         if !(1..=2).contains(&version) {
             return Err(invalid(&format!(
@@ -165,14 +165,16 @@ impl KvState {
                 1 => CHANGED_BY_FIRST_RELEASE,
                 _ => read_number(from)?,
             };
-            let key =
-                String::from_utf8(read_part(from)?).map_err(|_| invalid("a key is no text"))?;
+            let key = String::from_utf8(read_part(from)?)
+                .map_err(|_| invalid("a key is not valid UTF-8"))?;
             let value = read_part(from)?.into();
             entries.insert(key.into(), Stored { value, changed_by });
         }
         match from.read(&mut [0])? {
             0 => Ok(Self { entries, applied }),
-            _ => Err(invalid("the snapshot goes on after its last key")),
+            _ => Err(invalid(
+                "the snapshot has trailing bytes after its last key",
+            )),
         }
     }
 }
@@ -264,7 +266,7 @@ fn read_part(from: &mut dyn Read) -> io::Result<Vec<u8>> {
     if read as u64 == length {
         Ok(part)
     } else {
-        Err(invalid("the snapshot ends early"))
+        Err(invalid("the snapshot is truncated"))
     }
 }
 

@@ -12,7 +12,7 @@ pub fn preferred_transport() -> TransportKind {
 }
 
 /// Creates certificates for this node below `directory`, if its transport needs them. The nodes of one
-/// directory share an authority.
+/// directory share a CA.
 ///
 /// # Errors
 /// [`Failure`] if they cannot be written.

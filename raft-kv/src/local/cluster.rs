@@ -92,7 +92,7 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// The number of every node.
+    /// The ID of every node.
     pub fn ids(&self) -> impl Iterator<Item = u64> + '_ {
         self.configs.keys().copied()
     }
@@ -127,13 +127,13 @@ impl LocalCluster {
     /// Transfers the leadership to this node, or to the most suitable one.
     ///
     /// # Errors
-    /// [`Failure`] if the leader refuses it, or if there is no leader.
+    /// [`Failure`] if the leader rejects it, or if there is no leader.
     pub fn transfer(&self, to: Option<u64>) -> Result<(), Failure> {
         let client = self.admin();
         OnlineCommand::Transfer { to, client }.run()
     }
 
-    /// Founds the cluster, which has a single node.
+    /// Bootstraps a single-node cluster.
     ///
     /// # Errors
     /// [`Failure`] if it exists, or if the node does not answer.
@@ -153,7 +153,7 @@ impl LocalCluster {
         first.map_or_else(ClientProof::default, |(_, config)| config.client_proof())
     }
 
-    /// The processes' numbers, by node.
+    /// The process IDs, by node.
     pub fn processes(&self) -> impl Iterator<Item = (u64, u32)> + '_ {
         self.running
             .iter()
@@ -267,7 +267,7 @@ impl LocalCluster {
             }
             if Instant::now() > deadline {
                 return Err(Failure::new(format!(
-                    "node {id} was not as it should be within {within:?}: {heard:?}"
+                    "node {id} did not reach the expected state within {within:?}: {heard:?}"
                 )));
             }
             sleep(LOOK_AGAIN).await;

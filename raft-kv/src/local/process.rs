@@ -50,7 +50,7 @@ impl NodeProcess {
         })
     }
 
-    /// The process's number.
+    /// The process ID.
     pub fn id(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }

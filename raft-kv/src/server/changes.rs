@@ -14,7 +14,7 @@ use raft_core::node::{Outcome, ReadMode};
 use raft_core::sessions::{NamedLimits, SessionError, execute_named_with};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::service::{PATIENCE, Service, failed};
+use super::service::{Service, WRITE_TIMEOUT, failed};
 use crate::api::{ChangeRequest, Changed};
 use crate::kv::{Change, Command, Condition, Done, Effect, KEY_BYTES_MAX};
 
@@ -70,7 +70,7 @@ impl Service {
             bad_request(&text)
         })?;
         let response = match headers.get(IDEMPOTENCY_KEY) {
-            None => self.session.execute(&encoded, PATIENCE).await?,
+            None => self.session.execute(&encoded, WRITE_TIMEOUT).await?,
             Some(header) => self.change_named(header, &command, encoded).await?,
         };
         let Done { id, effect } = Done::decode(&response).map_err(|error| failed(&error))?;
@@ -89,7 +89,7 @@ impl Service {
                 let key = change.map_or("", |change| &change.key);
                 Err(condition_failed(key, changed_by))
             }
-            Effect::NotUnderstood => Err(failed(&"the store did not understand the command")),
+            Effect::NotUnderstood => Err(failed(&"the store cannot decode the command")),
         }
     }
 
@@ -109,7 +109,7 @@ impl Service {
         limits.response_bytes_max = RESPONSE_BYTES_MAX;
         limits.table_bytes_max = TABLE_BYTES_MAX;
         let execute = |name, command| {
-            execute_named_with(self.node(), name, command, limits, now.time, PATIENCE)
+            execute_named_with(self.node(), name, command, limits, now.time, WRITE_TIMEOUT)
         };
         let mut name = Xxh3::new();
         name.update(header.as_bytes());

@@ -32,20 +32,20 @@ pub(super) fn difference(config: &ServerConfig, membership: &Membership) -> Opti
         match (known, said) {
             (Some(known), Some(said)) if known != said && id == config.id => {
                 own = Some(format!(
-                    "the cluster knows this node at {known}: it is told that this is {said} now"
+                    "the cluster knows this node at {known}: changing its address to {said} now"
                 ));
             }
             (Some(known), Some(said)) if known != said => {
                 others.push(format!("node {id} is at {known}, not {said}"));
             }
             (Some(known), None) => others.push(format!("node {id} is a member, at {known}")),
-            (None, Some(_)) => others.push(format!("node {id} is no member")),
+            (None, Some(_)) => others.push(format!("node {id} is not a member")),
             (Some(_), Some(_)) | (None, None) => {}
         }
     }
     let others = (!others.is_empty()).then(|| {
         format!(
-            "[peers] is not what the cluster knows, and the cluster's knowledge counts: {}. To move a node, \
+            "[peers] differs from the cluster's membership, which takes precedence: {}. To move a node, \
              change its address in its own configuration, and restart it",
             others.join("; ")
         )
@@ -81,7 +81,7 @@ mod tests {
         );
         assert_eq!(
             moved.unwrap(),
-            "the cluster knows this node at a:1: it is told that this is x:1 now"
+            "the cluster knows this node at a:1: changing its address to x:1 now"
         );
         let others = difference(
             &config(1, &[(1, "a:1"), (2, "x:1"), (4, "d:1")]),
@@ -89,7 +89,7 @@ mod tests {
         );
         let others = others.unwrap();
         let differences =
-            "node 2 is at b:1, not x:1; node 3 is a member, at c:1; node 4 is no member";
+            "node 2 is at b:1, not x:1; node 3 is a member, at c:1; node 4 is not a member";
         assert!(others.contains(differences), "{others}");
         assert!(others.contains("in its own configuration"), "{others}");
     }

@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 pub const GO_ON: &str = "go on alone";
 
 /// Waits until the standard input ends. This happens when the parent process has ended in any way. After
-/// the line [`GO_ON`] it waits for ever.
+/// the line [`GO_ON`] it never returns.
 pub(super) async fn parent_gone() {
     let mut lines = BufReader::new(stdin()).lines();
     while let Ok(Some(line)) = lines.next_line().await {

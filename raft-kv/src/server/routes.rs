@@ -14,7 +14,7 @@ use raft_core::codec;
 use raft_core::node::{Applied, ProposeOptions, ReadMode};
 use raft_core::sessions::machine_command;
 
-use super::service::{PATIENCE, Service, failed};
+use super::service::{Service, WRITE_TIMEOUT, failed};
 use super::{changes, reads};
 use crate::api::{CommandAnswer, DigestReport, EPOCH, ROLE, split_commands};
 
@@ -83,7 +83,7 @@ async fn refuse_if_removed(
         && !status.raft.membership.contains(node.id())
     {
         let text = format!(
-            "node {} was removed from the cluster: ask another node",
+            "node {} was removed from the cluster: ask a different node",
             node.id()
         );
         return Problem::unavailable(&text).into_response();
@@ -94,12 +94,13 @@ async fn refuse_if_removed(
 /// Proposes commands as clients have encoded them.
 async fn propose(State(service): State<Arc<Service>>, body: Bytes) -> Result<Vec<u8>, Problem> {
     let refused = |text: &str| Problem::new(StatusCode::BAD_REQUEST, "refused", &text);
-    let commands = split_commands(body).ok_or_else(|| refused("these are no commands"))?;
+    let commands = split_commands(body)
+        .ok_or_else(|| refused("the request body is not a list of commands"))?;
     // In the log it would stop every node.
     if let Some(unknown) = commands.iter().find_map(|one| machine_command(one).err()) {
         return Err(refused(&format!("{unknown}: upgrade the servers")));
     }
-    let options = ProposeOptions::new().forward().deadline(PATIENCE);
+    let options = ProposeOptions::new().forward().deadline(WRITE_TIMEOUT);
     let applied = service.node().propose_many_with(commands, options).await;
     let answers = applied.into_iter().map(|one| match one {
         Ok(Applied { id, response }) => Ok((id, response)),

@@ -36,8 +36,8 @@ pub struct ServeOptions {
 pub async fn serve(path: &Path, options: ServeOptions) -> Result<(), Failure> {
     let mut config = ServerConfig::read(path)?;
     // Signals are handled from the start, so that an early one does not interrupt the process half way.
-    let stop_signal = stop_signal().or_fail(|| "cannot take SIGTERM".into())?;
-    let mut hangups = Hangups::take().or_fail(|| "cannot take SIGHUP".into())?;
+    let stop_signal = stop_signal().or_fail(|| "cannot install the SIGTERM handler".into())?;
+    let mut hangups = Hangups::take().or_fail(|| "cannot install the SIGHUP handler".into())?;
     let told_to_stop = async {
         let parent = async {
             match options.stop_with_parent {
@@ -188,12 +188,12 @@ fn damage_or(config: &ServerConfig, is_damage: bool, failure: Failure) -> Result
 
 async fn rebuild(config: &ServerConfig, reason: &str) -> Result<(), Failure> {
     tracing::warn!(
-        "node {} is rebuilt, and gets its data from the others: {reason}",
+        "node {} is being repaired, and gets its data from the other nodes: {reason}",
         config.id
     );
     let store = config.raft.store_config();
     let rebuilt = when_closed(|| store.rebuild(reason)).await;
-    let cannot = || format!("node {} cannot be rebuilt", config.id);
+    let cannot = || format!("node {} cannot be repaired", config.id);
     rebuilt.map(drop).or_fail(cannot)
 }
 
@@ -220,7 +220,7 @@ const CLOSED_WITHIN: Duration = Duration::from_secs(5);
 fn warn_of(config: &ServerConfig) {
     let id = config.id;
     if !config.raft.store.is_durable() {
-        tracing::warn!("node {id} keeps its log in memory: restarted, it has forgotten its votes");
+        tracing::warn!("node {id} keeps its log in memory: a restart loses its entries and votes");
     }
     if !config.raft.transport.is_secure() {
         let unused = match config.raft.tls {
@@ -228,8 +228,8 @@ fn warn_of(config: &ServerConfig) {
             None => "",
         };
         tracing::warn!(
-            "node {id} talks to the others in plain text (transport = \"{}\"){unused}: whoever reaches \
-             the network can read along and interfere",
+            "node {id} talks to its peers in plain text (transport = \"{}\"){unused}: anyone with access to \
+             the network can read and forge its messages",
             config.raft.transport
         );
     }

@@ -37,4 +37,4 @@ pub(super) fn failed(error: &dyn std::fmt::Display) -> Problem {
 }
 
 /// How long the server tries to make a change.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);

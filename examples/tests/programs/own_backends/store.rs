@@ -1,4 +1,4 @@
-//! The append-only file passes every suite for a store on files.
+//! The sample file store passes every suite for a store on files.
 
 use std::path::Path;
 

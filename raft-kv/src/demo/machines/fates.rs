@@ -118,7 +118,7 @@ impl Fates {
             ));
         }
         say(format_args!(
-            "   no write is acknowledged any more, each client has given one up"
+            "   no write is acknowledged any more, and each client has seen a write time out"
         ));
         let config = self.cluster.config_path(survivor).display().to_string();
         // Fails, because the cluster is not available.
@@ -184,7 +184,7 @@ impl Fates {
         self.cluster.start(survivor)?;
         self.load.acknowledge(self.writes).await?;
         say(format_args!(
-            "   node {survivor} goes on alone. Its plan gives up what came after entry {}",
+            "   node {survivor} continues alone. Its recovery plan discards everything after entry {}",
             thousands(last.index.get())
         ));
         self.bring_back(&lost).await?;
@@ -204,12 +204,12 @@ impl Fates {
             written.or_fail(|| "the lost majority does not elect a leader of its own".into())?;
         }
         say(format_args!(
-            "   nodes {lost:?} are back with their data, and acknowledge writes to a client that knows nobody else"
+            "   nodes {lost:?} are back with their data, and acknowledge writes to a client that knows only them (split brain)"
         ));
         self.load.turn_down().await?;
         self.load.acknowledge(self.writes).await?;
         say(format_args!(
-            "   each client of the recovered cluster has turned down an answer of theirs"
+            "   each client of the recovered cluster has rejected a response from them"
         ));
         Ok(())
     }
@@ -223,7 +223,7 @@ impl Fates {
             followers.iter().for_each(|id| self.cluster.kill(*id));
             let address = self.cluster.url(leader);
             let now = self.client.status_of(&address, EVENT_WITHIN).await;
-            let now = now.or_fail(|| format!("node {leader} does not say how it is"))?;
+            let now = now.or_fail(|| format!("node {leader} does not report its status"))?;
             if now.last >= self.load.history.last_acknowledged() {
                 return Ok(leader);
             }
@@ -259,7 +259,7 @@ impl Fates {
             sleep(LOOK_AGAIN).await;
         }
         say(format_args!(
-            "   node {id} has everything and votes, after {:.1} s; {} writes are acknowledged so far",
+            "   node {id} has caught up and votes again, after {:.1} s; {} writes are acknowledged so far",
             began.elapsed().as_secs_f64(),
             thousands(self.load.acknowledged())
         ));

@@ -171,10 +171,7 @@ impl fmt::Display for Verdict {
         let mut table = Table::plain();
         let mut row = |what: &str, count: u64| table.row([what, &thousands(count)]);
         row("writes acknowledged", self.acknowledged);
-        row(
-            "  of these given up by the plan of a recovery",
-            self.given_up,
-        );
+        row("  of these discarded by a recovery plan", self.given_up);
         row("writes with an unknown outcome", self.unknown);
         row(
             "writes that were not done, as the client was told",

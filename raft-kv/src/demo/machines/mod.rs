@@ -75,7 +75,7 @@ pub(super) async fn run(options: MachinesOptions, directory: &Path) -> Result<()
     cluster.start_all()?;
     let client = Arc::new(cluster.client());
     let leader = client.leader(UP_WITHIN).await;
-    leader.or_fail(|| "three new nodes elect no leader".into())?;
+    leader.or_fail(|| "the three new nodes did not elect a leader".into())?;
     let addresses = cluster.ids().map(|id| cluster.url(id)).collect();
     let (load, mut clients) = Load::start(options.clients, addresses);
     say(format_args!(
@@ -106,7 +106,7 @@ pub(super) async fn run(options: MachinesOptions, directory: &Path) -> Result<()
     say(format_args!("\n{verdict}\n"));
     verdict.or_fail()?;
     say(format_args!(
-        "no acknowledged write was lost, but for those that the plan of a recovery gave up; the history is \
+        "no acknowledged write was lost, except those that a recovery plan discarded; the history is \
          linearizable ({:.0} s)",
         began.elapsed().as_secs_f64()
     ));
