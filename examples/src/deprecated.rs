@@ -58,41 +58,22 @@ mod tests {
 
     use crate::{cli, config};
 
+    #[track_caller]
+    fn same<Former: 'static, Current: 'static>() {
+        assert_eq!(TypeId::of::<Former>(), TypeId::of::<Current>());
+    }
+
     #[test]
     fn former_names_name_the_same_types() {
-        assert_eq!(
-            TypeId::of::<cli::MigrateOptions>(),
-            TypeId::of::<raft_admin::migrate::MigrateOptions>()
-        );
-        assert_eq!(
-            TypeId::of::<cli::RecoverOptions>(),
-            TypeId::of::<raft_admin::recover::RecoverOptions>()
-        );
-        assert_eq!(
-            TypeId::of::<config::NetworkSection>(),
-            TypeId::of::<raft_backends::TransportConfig>()
-        );
-        assert_eq!(
-            TypeId::of::<config::RedbSection>(),
-            TypeId::of::<raft_backends::RedbSection>()
-        );
-        assert_eq!(
-            TypeId::of::<config::RocksdbSection>(),
-            TypeId::of::<raft_backends::RocksdbSection>()
-        );
-        assert_eq!(
-            TypeId::of::<crate::inspect::InspectOptions>(),
-            TypeId::of::<raft_admin::inspect::InspectOptions>()
-        );
-        assert_eq!(
-            TypeId::of::<crate::terminal::Table>(),
-            TypeId::of::<raft_admin::terminal::Table>()
-        );
+        same::<cli::MigrateOptions, raft_admin::migrate::MigrateOptions>();
+        same::<cli::RecoverOptions, raft_admin::recover::RecoverOptions>();
+        same::<config::NetworkSection, raft_backends::TransportConfig>();
+        same::<config::RedbSection, raft_backends::RedbSection>();
+        same::<config::RocksdbSection, raft_backends::RocksdbSection>();
+        same::<crate::inspect::InspectOptions, raft_admin::inspect::InspectOptions>();
+        same::<crate::terminal::Table, raft_admin::terminal::Table>();
         #[cfg(any(feature = "tls", feature = "quic"))]
-        assert_eq!(
-            TypeId::of::<crate::certs::CertsOptions>(),
-            TypeId::of::<raft_admin::certs::CertsOptions>()
-        );
+        same::<crate::certs::CertsOptions, raft_admin::certs::CertsOptions>();
         let _: fn(&cli::RecoverOptions) -> Result<(), crate::failure::Failure> = cli::recover;
     }
 

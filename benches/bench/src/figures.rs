@@ -62,39 +62,21 @@ impl Figure {
             )
     }
 
-    /// The name for programs.
-    pub(super) const fn name(self) -> &'static str {
+    /// The name in JSON, and the heading of the column.
+    pub(super) const fn names(self) -> (&'static str, &'static str) {
         match self {
-            Self::Rate => "calls_a_second",
-            Self::P50 => "p50_micros",
-            Self::P99 => "p99_micros",
-            Self::P999 => "p99_9_micros",
-            Self::Cpu => "cpu_micros",
-            Self::Switches => "context_switches",
-            Self::Calls => "read_and_write_calls",
-            Self::Messages => "messages",
-            Self::Syncs => "syncs_a_node",
-            Self::DiskBytes => "disk_bytes_a_node_and_payload_byte",
-            Self::Failed => "failed",
-            Self::Others => "cores_used_by_others",
-        }
-    }
-
-    /// The heading of its column.
-    pub(super) const fn heading(self) -> &'static str {
-        match self {
-            Self::Rate => "per second",
-            Self::P50 => "p50 us",
-            Self::P99 => "p99 us",
-            Self::P999 => "p99.9 us",
-            Self::Cpu => "CPU us",
-            Self::Switches => "switches",
-            Self::Calls => "calls",
-            Self::Messages => "messages",
-            Self::Syncs => "fsyncs",
-            Self::DiskBytes => "disk bytes",
-            Self::Failed => "failed",
-            Self::Others => "noise",
+            Self::Rate => ("calls_a_second", "per second"),
+            Self::P50 => ("p50_micros", "p50 us"),
+            Self::P99 => ("p99_micros", "p99 us"),
+            Self::P999 => ("p99_9_micros", "p99.9 us"),
+            Self::Cpu => ("cpu_micros", "CPU us"),
+            Self::Switches => ("context_switches", "switches"),
+            Self::Calls => ("read_and_write_calls", "calls"),
+            Self::Messages => ("messages", "messages"),
+            Self::Syncs => ("syncs_a_node", "fsyncs"),
+            Self::DiskBytes => ("disk_bytes_a_node_and_payload_byte", "disk bytes"),
+            Self::Failed => ("failed", "failed"),
+            Self::Others => ("cores_used_by_others", "noise"),
         }
     }
 

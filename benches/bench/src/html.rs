@@ -199,7 +199,7 @@ fn series(lines: &[&Line], axis: Axis, figure: Figure, name: fn(&Line) -> &'stat
 
 /// All figures of a group.
 fn table(report: &Report, lines: &[&Line]) -> String {
-    let headings = Figure::available().map(|figure| format!("<th>{}</th>", figure.heading()));
+    let headings = Figure::available().map(|figure| format!("<th>{}</th>", figure.names().1));
     let headings: Vec<String> = headings.collect();
     let mut table = format!(
         "<div class=\"wide\"><table><tr><th>load</th><th>library</th>{}</tr>",

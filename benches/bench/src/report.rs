@@ -204,7 +204,7 @@ impl Line {
         for figure in Figure::available() {
             let values = self.runs.iter();
             let values = values.map(|measured| figure.of(measured, nodes, payload));
-            self.figures.insert(figure.name(), Spread::of(values));
+            self.figures.insert(figure.names().0, Spread::of(values));
         }
     }
 
@@ -222,7 +222,10 @@ impl Line {
     }
 
     pub(super) fn spread(&self, figure: Figure) -> Spread {
-        self.figures.get(figure.name()).copied().unwrap_or_default()
+        self.figures
+            .get(figure.names().0)
+            .copied()
+            .unwrap_or_default()
     }
 }
 
@@ -355,7 +358,7 @@ impl Report {
             headings.extend(["library", &ratio]);
         }
         for figure in Figure::available() {
-            headings.push(figure.heading());
+            headings.push(figure.names().1);
         }
         let mut table = Table::new(headings);
         for line in lines {
