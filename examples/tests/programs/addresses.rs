@@ -64,7 +64,7 @@ async fn a_peer_that_is_away_costs_one_line_however_long() {
             .filter(|line| line.contains("peer=3") && line.contains(what));
         of_peer.map(str::to_owned).collect::<Vec<_>>()
     };
-    for (is_killed, away) in [(false, "the peer has stopped"), (true, "no connection")] {
+    for (is_killed, away) in [(false, "the peer has stopped"), (true, "peer unreachable")] {
         // The connection for entries is there when the peer has one of them.
         let changed = client.put("city", b"Delft", PATIENCE).await.unwrap();
         let has_it = |node: &NodeReport| node.applied >= changed.index;
@@ -72,7 +72,7 @@ async fn a_peer_that_is_away_costs_one_line_however_long() {
             .wait_for(3, &client, PATIENCE, has_it)
             .await
             .unwrap();
-        let returns = lines("reached again").len();
+        let returns = lines("reconnected to the peer").len();
         match is_killed {
             true => cluster.kill(3),
             false => cluster.stop(3).await.unwrap(),
@@ -84,7 +84,7 @@ async fn a_peer_that_is_away_costs_one_line_however_long() {
         }
         assert_eq!(lines(away).len(), 1, "{:?}", lines(""));
         cluster.start(3).unwrap();
-        while lines("reached again").len() == returns {
+        while lines("reconnected to the peer").len() == returns {
             client.put("city", b"Delft", PATIENCE).await.unwrap();
         }
     }

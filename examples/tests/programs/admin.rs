@@ -74,7 +74,7 @@ async fn a_leader_hands_over_at_sigterm_and_the_stream_of_events_tells() {
     signal(&cluster, leader, Signal::TERM);
     let mut events = futures_util::stream::select_all(streams);
     let mut told = String::new();
-    while !told.contains("handed") {
+    while !told.contains("leadership was transferred to node") {
         let next = timeout(PATIENCE, events.next()).await.expect(&told);
         told += &String::from_utf8_lossy(&next.unwrap().unwrap());
     }

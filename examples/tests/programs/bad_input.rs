@@ -91,7 +91,7 @@ async fn an_expired_certificate_is_refused_at_the_start_with_the_remedy() {
     let (code, said) = refused(&cluster.unwrap().config_path(1)).await;
     assert_eq!(code, Some(1));
     let remedy = "issue a new one (`raftctl certs --renew`)";
-    assert!(said.contains("has expired 0 days ago"), "{said}");
+    assert!(said.contains("expired 0 days ago"), "{said}");
     assert!(said.contains(remedy), "{said}");
 }
 
@@ -160,7 +160,7 @@ async fn a_second_process_on_the_same_data_is_refused_and_the_first_goes_on() {
     let (code, said) = refused(&second.config_path(1)).await;
     assert_eq!(code, Some(1));
     assert!(
-        said.contains("in use") && said.contains("another directory"),
+        said.contains("in use") && said.contains("a different directory"),
         "{said}"
     );
     client.put("more", b"1", PATIENCE).await.unwrap();
@@ -185,7 +185,7 @@ async fn a_damaged_log_is_named_and_kept_and_an_intact_copy_brings_the_node_back
     let data = cluster.data_directory(1);
     let store = file.strip_prefix(&data).unwrap().iter().next().unwrap();
     let store = data.join(store).display().to_string();
-    assert!(said.contains("damaged") && said.contains(&store), "{said}");
+    assert!(said.contains("corrupt") && said.contains(&store), "{said}");
     assert!(said.contains("intact copy"), "{said}");
     fs::write(&file, &intact).unwrap();
     assert_intact(cluster).await;

@@ -75,7 +75,7 @@ async fn a_killed_node_is_shown(store: StoreKind) {
     assert!(snapshot >= purged && purged > 0, "{report}");
     assert_eq!(report["damage"].as_array().unwrap().len(), 0);
     let (table, _) = texts(&inspect(&data, &["--verify"]));
-    for words in ["last entry", "snapshot through", "every checksum holds"] {
+    for words in ["last entry", "snapshot through", "every checksum matches"] {
         assert!(table.contains(words), "{words:?} is not in\n{table}");
     }
     let (entries, _) = texts(&inspect(&data, &["--entries", &last.to_string()]));
@@ -132,9 +132,9 @@ async fn a_damaged_snapshot_is_named_and_the_rest_is_shown() {
     let (table, said) = texts(&output);
     assert_eq!(output.status.code(), Some(1));
     let name = path.file_name().unwrap().to_str().unwrap();
-    assert!(table.contains("DAMAGED") && table.contains(name), "{table}");
+    assert!(table.contains("CORRUPT") && table.contains(name), "{table}");
     assert!(table.contains("last entry"), "{table}");
-    assert!(said.contains("damaged places: 1"), "{said}");
+    assert!(said.contains("corrupt places: 1"), "{said}");
 }
 
 #[test]

@@ -31,7 +31,7 @@ async fn a_cluster_that_lost_two_of_three_nodes_goes_on_with_the_last() {
     assert!(before == image(&data), "a dry run changed something");
     for part in [
         "voters given up",
-        "the recovered group refuses it",
+        "the recovered group rejects it",
         "elect a leader without node",
         "nothing was changed",
     ] {

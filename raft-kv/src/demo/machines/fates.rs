@@ -302,7 +302,7 @@ fn has_vote(leader: &NodeReport, id: u64) -> bool {
 
 /// Whether this text says that the cluster has to be recovered, and how.
 fn is_remedy(words: &str) -> bool {
-    words.contains("the `recover` command")
+    words.contains("`recover` command")
 }
 
 /// Much longer than any event takes, even on a busy machine.
