@@ -5,11 +5,10 @@ use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
-use raft_core::membership::Membership;
-use raft_core::memory::{MemoryStores, Network};
-use raft_core::node::ReadMode;
-use raft_core::state_machine::{SnapshotView, StateMachineError};
-use raft_core::typed::{EntryMeta, TypedAdapter, TypedNode, TypedStateMachine};
+use raft_core::{
+    EntryMeta, Membership, MemoryStores, Network, ReadMode, SnapshotView, StateMachineError,
+    TypedAdapter, TypedNode, TypedStateMachine,
+};
 
 /// The sum of all proposed numbers. Each node has one, and the program reads it through another handle.
 struct Sum(Arc<AtomicU64>);

@@ -31,12 +31,13 @@ use raft_admin::server::{Access, AccessConfig, AdminOptions, CurrentAccess, rout
 use raft_admin::signals::stop_signal;
 use raft_backends::{Address, BackendConfig, read_toml};
 use raft_core::id::ClusterId;
-use raft_core::membership::Membership;
-use raft_core::node::{ProposeError, ProposeOptions, ReadMode};
-use raft_core::state_machine::{SnapshotView, StateMachineError};
+use raft_core::node::ProposeOptions;
 use raft_core::time::ClusterTime;
-use raft_core::typed::{EntryMeta, TypedAdapter, TypedError, TypedNode, TypedStateMachine};
 use raft_core::units::HumanDuration;
+use raft_core::{
+    EntryMeta, Membership, ProposeError, ReadMode, SnapshotView, StateMachineError, TypedAdapter,
+    TypedError, TypedNode, TypedStateMachine,
+};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
