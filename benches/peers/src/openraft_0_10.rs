@@ -1,4 +1,4 @@
-//! openraft 0.10: the newest pre-release.
+//! A pre-release of openraft 0.10.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
