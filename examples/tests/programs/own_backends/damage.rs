@@ -33,6 +33,12 @@ fn log_bytes(directory: &Path) -> Vec<u8> {
 }
 
 #[test]
+fn the_file_has_the_bytes_that_the_release_wrote() {
+    let bytes = log_bytes(filled().0.path());
+    assert_eq!((bytes.len(), crc32c::crc32c(&bytes)), (535, 0xa99f_0a8e));
+}
+
+#[test]
 fn a_commit_that_no_floor_counts_is_cut_off_where_it_is_torn() {
     let (directory, entries) = filled();
     let whole = log_bytes(directory.path());
