@@ -48,7 +48,9 @@ fn draw(svg: &mut String, ticks: &[u64], series: &Series) -> Result<(), Box<dyn 
     chart
         .configure_mesh()
         .disable_x_mesh()
-        .max_light_lines(0)
+        // Hidden rather than absent: plotters overflows if it is asked for none.
+        .max_light_lines(1)
+        .light_line_style(TRANSPARENT)
         .bold_line_style(GREY.mix(0.25))
         .axis_style(GREY)
         .label_style(("sans-serif", 15, &GREY))
