@@ -38,13 +38,23 @@ fn draw(svg: &mut String, ticks: &[u64], series: &Series) -> Result<(), Box<dyn 
     let ends = spreads.flat_map(|spread| [spread.min, spread.max]);
     // A logarithmic scale has no zero.
     let Spread { min, max, .. } = Spread::of(ends.map(|end| end.max(VALUE_MIN)));
+    let range = min / 2.0..max * 2.0;
+    // Left to itself, plotters labels only powers of ten, of which a narrow range has none.
+    let factors: &[f64] = if max / min < 100.0 {
+        &[1.0, 2.0, 3.0, 5.0]
+    } else {
+        &[1.0]
+    };
+    let labels = (-2..12).flat_map(|power| factors.iter().map(move |it| it * 10_f64.powi(power)));
+    let labels = labels.filter(|label| range.contains(label)).collect();
+    let vertical = LogCoord::from(range.log_scale()).with_key_points(labels);
     let area = SVGBackend::with_string(svg, (560, 280)).into_drawing_area();
     let mut chart = ChartBuilder::on(&area)
         .margin_top(12)
         .margin_right(24)
         .x_label_area_size(28)
         .y_label_area_size(76)
-        .build_cartesian_2d(0..ticks.len() - 1, (min / 1.5..max * 1.5).log_scale())?;
+        .build_cartesian_2d(0..ticks.len() - 1, vertical)?;
     chart
         .configure_mesh()
         .disable_x_mesh()
