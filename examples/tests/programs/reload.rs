@@ -65,7 +65,7 @@ fn a_server_takes_what_may_change_and_names_the_rest() {
     let authority = authority.to_str().unwrap();
     let status = ["status", "--servers", &url, "--ca", authority, "--token"];
     let (said, _) = texts(&kv(&[&status[..], &["secret"]].concat()));
-    assert!(said.contains("no node leads"), "{said}");
+    assert!(said.contains("1     follower"), "{said}");
     let (_, refused) = texts(&kv(&[&status[..], &["another"]].concat()));
     assert!(refused.contains("send a token"), "{refused}");
     drop(server.stdin.take());
