@@ -148,17 +148,15 @@ fn an_entry_of_an_earlier_term_on_a_majority_may_be_replaced() {
 }
 
 /// A search that also checks liveness in every state. It must take at least one action of this kind.
-fn search_with_liveness(kind: &str, set: impl FnOnce(&mut Bounds)) -> Report {
+fn search_with_liveness(kind: &str, set: impl FnOnce(&mut Bounds)) {
     let report = search(|bounds| {
         small(bounds);
         bounds.liveness = true;
         set(bounds);
     });
-    println!("{report:?}");
     assert_ne!(report.end, End::CutOff);
     let taken = report.actions.iter().find(|(name, _)| *name == kind);
     assert!(taken.is_some_and(|(_, count)| *count > 0), "no {kind}");
-    report
 }
 
 #[test]
