@@ -223,7 +223,7 @@ impl Cluster {
 
     fn stand(&mut self, node: NodeId, leadership: Leadership) {
         self.check(node, |checks, disk| {
-            checks.leadership_changed(node, leadership, disk)
+            checks.leadership_changed(node, leadership, disk);
         });
         self.see(format!("{node}: {}", print::leadership(leadership)));
     }
