@@ -6,27 +6,29 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use raft_core::entry::Entry;
-use raft_core::id::LogIndex;
+use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     DirectoryLock, LogBounds, StoreError, SyncCounter, SyncMark, Watermark, WatermarkRecord,
-    check_ends,
+    WriteBuffer,
 };
+use raft_storage_common::{Engine, StableUpdate};
 use rocksdb::{
-    BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB,
-    DBPinnableSlice, DBRawIterator, DBRecoveryMode, ErrorKind, FlushOptions, Options, ReadOptions,
-    Snapshot, WriteBatch, WriteOptions, properties,
+    BottommostLevelCompaction, ColumnFamilyDescriptor, CompactOptions, DB, DBRecoveryMode,
+    FlushOptions, Options, properties,
 };
 
 use crate::config::RocksdbConfig;
 use crate::error::{Failure, guarded};
-use crate::layout::{self, ENTRIES, GROUP, RECORDS, VERSION};
-use crate::reader::read_entry;
+use crate::transaction::{
+    ENTRIES, GROUP, Outcome, RECORDS, ReadTransaction, VERSION, WriteTransaction, bounds,
+    cross_check, entry_key, family, read_range, record, stable_records,
+};
 use crate::verified;
 
 /// The pause between two attempts to commit while RocksDB is behind.
@@ -38,8 +40,6 @@ pub(crate) struct Database {
     rocks: DB,
     /// Used only by the thread that commits.
     commits: Mutex<SyncCounter>,
-    /// New stable records in their encoded form, which the next commit writes.
-    with_log: Mutex<Option<Vec<u8>>>,
     /// The number of failures of RocksDB's background work from which it has recovered.
     recovered_failures: AtomicU64,
     _lock: DirectoryLock,
@@ -102,19 +102,13 @@ impl Database {
             place,
             rocks,
             commits: Mutex::new(commits),
-            with_log: Mutex::default(),
             recovered_failures: AtomicU64::new(0),
             _lock: lock,
         })
     }
 
-    /// The database's directory, for errors.
-    pub(crate) fn place(&self) -> &str {
-        &self.place
-    }
-
     /// Reads from one consistent state, the latest commit.
-    pub(crate) fn read<T>(
+    fn view<T>(
         &self,
         operation: &'static str,
         read: impl FnOnce(&ReadTransaction<'_>, &str) -> Result<T, Failure>,
@@ -124,53 +118,6 @@ impl Database {
                 &ReadTransaction::new(&self.rocks, &self.place)?,
                 &self.place,
             )
-        })
-    }
-
-    /// Makes new stable records durable with the next commit.
-    pub(crate) fn set_with_log(&self, sealed: Vec<u8>) {
-        *self.with_log() = Some(sealed);
-    }
-
-    /// Commits the new stable records, if there are any.
-    pub(crate) fn commit_with_log(&self, operation: &'static str) -> Result<(), StoreError> {
-        if self.with_log().is_none() {
-            return Ok(());
-        }
-        let change = Change {
-            apply: &|_| {},
-            mark: SyncMark::default(),
-        };
-        self.commit(operation, &change)
-    }
-
-    fn with_log(&self) -> MutexGuard<'_, Option<Vec<u8>>> {
-        self.with_log.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Commits a change durably, by one batch with one sync, then raises the watermark.
-    pub(crate) fn commit(
-        &self,
-        operation: &'static str,
-        change: &Change<'_>,
-    ) -> Result<(), StoreError> {
-        // A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing
-        // more.
-        let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
-        let with_log = self.with_log().take();
-        commits.commit(operation, change.mark, |number| {
-            guarded(&self.place, operation, || {
-                self.when_there_is_room(|| {
-                    let mut transaction = WriteTransaction::new(&self.rocks, &self.place)?;
-                    (change.apply)(&mut transaction);
-                    if let Some(stable) = &with_log {
-                        transaction.put_record(&records::stable_name(GROUP), stable);
-                    }
-                    let store = records::encode_store(VERSION, number);
-                    transaction.put_record(records::STORE, &store);
-                    transaction.commit()
-                })
-            })
         })
     }
 
@@ -206,14 +153,14 @@ impl Database {
 
     /// Drops the table files that hold only purged entries, without reading them. This writes the list of
     /// tables. If that fails, the state of the list is unknown, and the use of the store has ended.
-    pub(crate) fn drop_tables(&self, purged: LogIndex) -> Result<(), StoreError> {
+    fn drop_tables(&self, purged: LogIndex) -> Result<(), StoreError> {
         const OPERATION: &str = "drop purged tables";
         let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
         commits.tidy(OPERATION, || {
             guarded(&self.place, OPERATION, || {
                 let entries = family(&self.rocks, &self.place, ENTRIES)?;
-                let from = layout::entry_key(LogIndex::new(0));
-                let through = layout::entry_key(purged);
+                let from = entry_key(LogIndex::new(0));
+                let through = entry_key(purged);
                 Ok(self.rocks.delete_file_in_range_cf(entries, from, through)?)
             })
         })
@@ -263,12 +210,65 @@ impl Database {
     }
 }
 
-/// The content of one commit.
-pub(crate) struct Change<'a> {
-    /// Writes to the column families.
-    pub(crate) apply: &'a dyn Fn(&mut WriteTransaction<'_>),
-    /// The mark for the watermark.
-    pub(crate) mark: SyncMark,
+impl Engine for Database {
+    fn place(&self) -> &str {
+        &self.place
+    }
+
+    fn group(&self) -> GroupId {
+        GROUP
+    }
+
+    fn load(&self) -> Result<(LogBounds, StableRecords), StoreError> {
+        let bounds = self.view("read the bounds", bounds)?;
+        Ok((
+            bounds,
+            self.view("read the stable records", stable_records)?,
+        ))
+    }
+
+    /// Commits one batch, then raises the watermark.
+    fn commit(
+        &self,
+        operation: &'static str,
+        log: Option<&WriteBuffer>,
+        stable: Option<StableUpdate>,
+    ) -> Result<(), StoreError> {
+        let mark = SyncMark {
+            last: log.map(|log| log.bounds().last),
+            sync_floor: log.is_some_and(WriteBuffer::purges),
+        };
+        // A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing
+        // more.
+        let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+        commits.commit(operation, mark, |number| {
+            guarded(&self.place, operation, || {
+                self.when_there_is_room(|| {
+                    let mut transaction = WriteTransaction::new(&self.rocks, &self.place)?;
+                    if let Some(log) = log {
+                        transaction.put_log(log);
+                    }
+                    if let Some((_, stable)) = &stable {
+                        transaction.put_record(&records::stable_name(GROUP), stable);
+                    }
+                    let store = records::encode_store(VERSION, number);
+                    transaction.put_record(records::STORE, &store);
+                    transaction.commit()
+                })
+            })
+        })?;
+        drop(commits);
+        match log.filter(|log| log.purges()) {
+            Some(log) => self.drop_tables(log.bounds().purged.id.index),
+            None => Ok(()),
+        }
+    }
+
+    fn read(&self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
+        self.view("read entries", |transaction, place| {
+            read_range(transaction, place, range, bytes_max)
+        })
+    }
 }
 
 impl fmt::Debug for Database {
@@ -277,147 +277,6 @@ impl fmt::Debug for Database {
             .field("place", &self.place)
             .finish_non_exhaustive()
     }
-}
-
-/// One consistent state of the database, for reading.
-pub(crate) struct ReadTransaction<'a> {
-    rocks: &'a DB,
-    /// `None` to read the latest state each time.
-    snapshot: Option<Snapshot<'a>>,
-    entries: &'a ColumnFamily,
-    records: &'a ColumnFamily,
-}
-
-impl<'a> ReadTransaction<'a> {
-    fn new(rocks: &'a DB, place: &str) -> Result<Self, Failure> {
-        Ok(Self {
-            rocks,
-            snapshot: Some(rocks.snapshot()),
-            entries: family(rocks, place, ENTRIES)?,
-            records: family(rocks, place, RECORDS)?,
-        })
-    }
-
-    /// The same database, always in its latest state.
-    pub(crate) fn latest(&self) -> Self {
-        Self {
-            snapshot: None,
-            ..*self
-        }
-    }
-
-    /// The record of an entry.
-    pub(crate) fn entry(&self, index: LogIndex) -> Result<Option<DBPinnableSlice<'_>>, Failure> {
-        let key = layout::entry_key(index);
-        let read = self.read_options();
-        Ok(self.rocks.get_pinned_cf_opt(self.entries, key, &read)?)
-    }
-
-    /// An iterator over the entries in `range`, before the first one. The bounds keep it from reading the
-    /// removed entries around the range.
-    pub(crate) fn entries(&self, range: Range<LogIndex>) -> DBRawIterator<'_> {
-        let mut read = self.read_options();
-        read.set_iterate_lower_bound(layout::entry_key(range.start));
-        read.set_iterate_upper_bound(layout::entry_key(range.end));
-        self.rocks.raw_iterator_cf_opt(self.entries, read)
-    }
-
-    fn record(&self, name: &str) -> Result<Option<DBPinnableSlice<'_>>, Failure> {
-        let read = self.read_options();
-        Ok(self.rocks.get_pinned_cf_opt(self.records, name, &read)?)
-    }
-
-    fn read_options(&self) -> ReadOptions {
-        let mut read = ReadOptions::default();
-        read.set_verify_checksums(true);
-        if let Some(snapshot) = &self.snapshot {
-            read.set_snapshot(snapshot);
-        }
-        read
-    }
-}
-
-/// The writes of one commit, in order.
-pub(crate) struct WriteTransaction<'a> {
-    rocks: &'a DB,
-    batch: WriteBatch,
-    entries: &'a ColumnFamily,
-    records: &'a ColumnFamily,
-    /// A buffer for the record of one entry.
-    scratch: Vec<u8>,
-}
-
-impl<'a> WriteTransaction<'a> {
-    fn new(rocks: &'a DB, place: &str) -> Result<Self, Failure> {
-        Ok(Self {
-            rocks,
-            batch: WriteBatch::default(),
-            entries: family(rocks, place, ENTRIES)?,
-            records: family(rocks, place, RECORDS)?,
-            scratch: Vec::new(),
-        })
-    }
-
-    /// Removes a range of entries by a single mark.
-    pub(crate) fn remove_entries(&mut self, removed: Range<LogIndex>) {
-        let from = layout::entry_key(removed.start);
-        let to = layout::entry_key(removed.end);
-        self.batch.delete_range_cf(self.entries, from, to);
-    }
-
-    /// Puts an entry.
-    pub(crate) fn put_entry(&mut self, entry: &Entry) {
-        self.scratch.clear();
-        entry.encode_into(&mut self.scratch);
-        let key = layout::entry_key(entry.index());
-        self.batch.put_cf(self.entries, key, &self.scratch);
-    }
-
-    /// Puts a record with its checksum.
-    pub(crate) fn put_record(&mut self, name: &str, sealed: &[u8]) {
-        self.batch.put_cf(self.records, name, sealed);
-    }
-
-    /// Writes everything to the write-ahead log, and syncs it.
-    fn commit(self) -> Result<Outcome, Failure> {
-        let mut write = WriteOptions::default();
-        write.set_sync(true);
-        write.set_no_slowdown(true);
-        match self.rocks.write_opt(self.batch, &write) {
-            Err(error) if error.kind() == ErrorKind::Incomplete => Ok(Outcome::Refused),
-            written => Ok(written.map(|()| Outcome::Committed)?),
-        }
-    }
-}
-
-/// The outcome of a commit.
-#[must_use]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outcome {
-    Committed,
-    /// RocksDB must first write out its buffers or merge its tables. Nothing was written.
-    Refused,
-}
-
-/// The value of a record, with its checksum. Every record is written when the database is created.
-fn record(transaction: &ReadTransaction<'_>, place: &str, name: &str) -> Result<Vec<u8>, Failure> {
-    let value = records::present(place, name, transaction.record(name)?)?;
-    Ok(value.to_vec())
-}
-
-/// The bounds of the log.
-pub(crate) fn bounds(transaction: &ReadTransaction<'_>, place: &str) -> Result<LogBounds, Failure> {
-    let sealed = record(transaction, place, &records::log_name(GROUP))?;
-    Ok(records::decode_log(place, GROUP, &sealed)?)
-}
-
-/// The stable records.
-pub(crate) fn stable_records(
-    transaction: &ReadTransaction<'_>,
-    place: &str,
-) -> Result<StableRecords, Failure> {
-    let sealed = record(transaction, place, &records::stable_name(GROUP))?;
-    Ok(records::decode_stable(place, GROUP, &sealed)?)
 }
 
 /// Reads the stable records of a damaged database. `path` must be a copy of it. Broken records in the
@@ -439,33 +298,4 @@ fn open_families(path: &Path, options: &Options, config: &RocksdbConfig) -> Resu
     let families = ["default", ENTRIES, RECORDS]
         .map(|name| ColumnFamilyDescriptor::new(name, config.family_options(&cache)));
     Ok(DB::open_cf_descriptors(options, path, families)?)
-}
-
-fn family<'a>(rocks: &'a DB, place: &str, name: &str) -> Result<&'a ColumnFamily, Failure> {
-    let found = rocks.cf_handle(name);
-    Ok(found.ok_or_else(|| StoreError::damaged(place, name, &"the column family is missing"))?)
-}
-
-/// Checks that the log begins and ends where its bounds say. The node reads the other entries when it
-/// starts.
-fn cross_check(
-    transaction: &ReadTransaction<'_>,
-    place: &str,
-    bounds: LogBounds,
-) -> Result<(), Failure> {
-    let name = records::log_name(GROUP);
-    let end = bounds.last.id.index.next();
-    let mut behind = transaction.entries(end..LogIndex::new(u64::MAX));
-    behind.seek_to_first();
-    behind.status()?;
-    if bounds.range().start > end || behind.valid() {
-        let detail = format!(
-            "the log lies after {} and through {}, and there are entries behind",
-            bounds.purged, bounds.last
-        );
-        return Err(StoreError::damaged(place, name, &detail).into());
-    }
-    check_ends(place, &name, &bounds, |index| {
-        read_entry(transaction, place, index)
-    })
 }

@@ -16,7 +16,7 @@
 //!   floor           the watermark: how far the database had got, see raft_core::store::Watermark
 //!   snapshots/      see raft_core::store::FileSnapshotStore
 //!   torn/           the torn ends of files that were last cut off, after a crash
-//!   damaged-1/      the damaged files, if these stores were rebuilt, see [`rebuild`]
+//!   damaged-1/      the corrupt files, if these stores were rebuilt, see [`rebuild`]
 //! ```
 //!
 //! # The database
@@ -29,8 +29,8 @@
 //! | | `stable/GROUP` | all stable records |
 //!
 //! The values of `records` have checksums, see [`raft_core::store::records`], and so has the record of each
-//! entry. So every read notices a value that was altered, or stored under another key. All three records
-//! exist from the creation of the database on, so a missing one is damage and never "not yet set". Keys
+//! entry. So every read notices a value that was altered, or stored under a different key. All three records
+//! exist from the creation of the database on, so a missing one is corruption and never "not yet set". Keys
 //! contain the group; so far there is only group 0.
 //!
 //! Calls of the log store are kept in memory until the sync. The sync is one atomic batch with one
@@ -49,47 +49,47 @@
 //! | while a table file is written or merged | files that are in no list | RocksDB removes them |
 //! | while the watermark is written | one torn slot | uses the other slot |
 //!
-//! # Damage
+//! # Corruption
 //!
 //! RocksDB verifies the checksum of every block of its tables on every read, including those for its own
-//! merges. When it is opened, it verifies the size of each table, the list of tables and the list of
+//! merges. When it is opened, it verifies the size of each table, the manifest and the list of
 //! write-ahead logs. But none of its modes of replay can distinguish a torn end of the write-ahead log from
 //! a flipped bit in it.
 //!
-//! | damage to a write-ahead log of 300 commits | `AbsoluteConsistency` | `TolerateCorruptedTailRecords` | `PointInTime` | this store |
+//! | corruption to a write-ahead log of 300 commits | `AbsoluteConsistency` | `TolerateCorruptedTailRecords` | `PointInTime` | this store |
 //! |---|---|---|---|---|
-//! | the last is cut short | refused | 299 | 299 | 299 |
-//! | the end of the last is zeros | refused | refused | 299 | 299 |
-//! | the end of the last is garbage | refused | refused | 299 | 299 |
-//! | a bit of the last is flipped | refused | refused | 299 | damage, by the watermark |
-//! | a bit in the middle is flipped | refused | refused | 149 | damage |
-//! | a bit of a length is flipped | refused | 255 | 255 | damage |
+//! | the last is truncated | rejected | 299 | 299 | 299 |
+//! | the end of the last is zeros | rejected | rejected | 299 | 299 |
+//! | the end of the last is garbage | rejected | rejected | 299 | 299 |
+//! | a bit of the last is flipped | rejected | rejected | 299 | corruption, by the watermark |
+//! | a bit in the middle is flipped | rejected | rejected | 149 | corruption |
+//! | a bit of a length is flipped | rejected | 255 | 255 | corruption |
 //!
-//! The numbers are the commits that are left. The first three cases are left by a loss of power, and the
+//! The numbers are the commits that are left. The first three cases are left by a power failure, and the
 //! database must open. The others would lose acknowledged commits, and it must not. So the store uses the
 //! strictest mode and adds its own checks:
 //!
-//! - before every opening, it reads the write-ahead log and the list of tables. Each record is synced
+//! - before every opening, it reads the write-ahead log and the manifest. Each record is synced
 //!   before the next is written, so a broken record with an intact one after it was acknowledged: that is
-//!   damage. A broken end was torn by a crash; it is cut off and kept in `torn`;
-//! - a database with fewer commits than its watermark is damaged. This reveals a broken record at the very
-//!   end, a missing write-ahead log, and a list of tables whose end is missing;
+//!   corruption. A broken end was torn by a crash; it is cut off and kept in `torn`;
+//! - a database with fewer commits than its watermark is corrupt. This reveals a broken record at the very
+//!   end, a missing write-ahead log, and a manifest whose end is missing;
 //! - every record is verified on every read, and RocksDB's own checks are always on;
-//! - a directory with a watermark or a snapshot but without a database is damaged, and never gets a new
+//! - a directory with a watermark or a snapshot but without a database is corrupt, and never gets a new
 //!   log.
 //!
-//! One gap remains. After a loss of power, the watermark on the disk may not count the newest commits yet.
+//! One gap remains. After a power failure, the watermark on the disk may not count the newest commits yet.
 //! If the disk has lost them although it had synced them, the loss is not noticed. A flipped bit is
 //! overlooked only in the very last commit.
 //!
-//! RocksDB writes several records to its list of tables with one sync. If the power fails at that moment,
-//! the disk may keep a later record and lose an earlier one. The store reports this as damage, because it
-//! looks the same. No data is lost, and the node repairs itself as after any damage. After any other loss
-//! of power the database opens. `tests/it/conformance.rs` tests a loss of power and a failure at every system
+//! RocksDB writes several records to its manifest with one sync. If the power fails at that moment,
+//! the disk may keep a later record and lose an earlier one. The store reports this as corruption, because it
+//! looks the same. No data is lost, and the node repairs itself as after any corruption. After any other loss
+//! of power the database opens. `tests/it/conformance.rs` tests a power failure and a failure at every system
 //! call (see `raft_conformance::disk`).
 //!
 //! The store assumes that the medium keeps what it has synced, and that writing a sector of one slot of the
-//! watermark does not damage the other slot. RocksDB appends within a sector that holds earlier commits, so it needs a disk
+//! watermark does not corrupt the other slot. RocksDB appends within a sector that holds earlier commits, so it needs a disk
 //! that writes a sector completely or not at all.
 //!
 //! On macOS every sync is an `F_FULLFSYNC`, which also flushes the drive's cache. The crate
@@ -123,7 +123,7 @@
 //! above 150 and 350.
 //!
 //! Purged entries take room until their table is dropped or merged. A test appends and purges 4 MiB at a
-//! time with a buffer of 1 MiB, and the directory stays below 16 MiB for ever. [`compact`] gives the
+//! time with a buffer of 1 MiB, and the directory stays below 16 MiB indefinitely. [`compact`] gives the
 //! remaining space back.
 //!
 //! # The end of the process
@@ -138,13 +138,8 @@ mod config;
 mod database;
 mod deprecated;
 mod error;
-mod layout;
-mod log;
 mod open;
-mod read_only;
-mod reader;
-mod rebuild;
-mod stable;
+mod transaction;
 mod verified;
 
 #[cfg(test)]
@@ -155,6 +150,4 @@ use raft_rocksdb_fullfsync as _;
 
 pub use config::RocksdbConfig;
 pub use deprecated::*;
-pub use open::{compact, open, open_with};
-pub use read_only::open_read_only;
-pub use rebuild::{open_or_rebuild, rebuild};
+pub use open::{compact, open, open_or_rebuild, open_read_only, open_with, rebuild};

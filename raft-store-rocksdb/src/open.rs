@@ -1,23 +1,20 @@
-//! Opens a directory. Creates missing stores, and refuses damaged ones and those in use.
+//! Opens, rebuilds and compacts a data directory.
 
 use std::fs;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use raft_core::internal::{WriteSize, record_format, with_reserve};
+use raft_core::internal::{WriteSize, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
-    DirectoryLock, FileSnapshotStore, Rebuild, SnapshotStore, StoreError, Stores, Watermark,
-    create_directory, publish,
+    DirectoryLock, FileSnapshotStore, ReadOnlySnapshots, ReadOnlyStores, StoreError, Stores,
 };
+use raft_storage_common::{Format, Paths, WATERMARK, exists, stores};
+use tempfile::TempDir;
 
 use crate::config::RocksdbConfig;
 use crate::database::{self, Database};
-use crate::log::RocksdbLog;
-use crate::rebuild;
-use crate::stable::RocksdbStable;
-use crate::verified::TORN;
+use crate::verified::{TORN, remove_directory};
 
 /// Opens the stores in `directory` with default settings; creates them if it is new.
 ///
@@ -41,12 +38,75 @@ pub fn open_with(
     let directory = directory.as_ref();
     let open = || open_directory(directory, config);
     let (database, snapshots) = with_reserve(directory, WriteSize::Small, open)?;
-    let database = Arc::new(database);
-    Ok(Stores {
-        log: Box::new(RocksdbLog::new(Arc::clone(&database))?),
-        stable: Box::new(RocksdbStable::new(database)?),
-        snapshots: Arc::new(snapshots),
-    })
+    stores(Arc::new(database), Arc::new(snapshots))
+}
+
+/// Opens the stores in `directory` for reading. No node may have them open, or can open them before the
+/// value is dropped. Several readers may open them at once.
+///
+/// RocksDB writes to a database whenever it opens one, and after a crash the torn end has to be cut off
+/// first. So this function copies the database into a temporary directory and opens the copy, which shows
+/// what a start would find. Table files never change, so they are linked instead of copied if the file
+/// system can do that.
+///
+/// # Errors
+/// [`StoreError::InUse`] if a node has the directory open, [`StoreError::Damaged`] if a file in it has
+/// changed or is missing, [`StoreError::Io`], also if there is no database or no room for the copy.
+pub fn open_read_only(
+    directory: impl AsRef<Path>,
+    config: &RocksdbConfig,
+) -> Result<ReadOnlyStores, StoreError> {
+    let directory = directory.as_ref();
+    let lock = DirectoryLock::share(directory)?;
+    let original = Paths::new::<Rocksdb<'_>>(directory);
+    let (aside, copied) = copy(&original)?;
+    let watermark = |commits, lock: &DirectoryLock| copied.open_watermark(commits, lock);
+    let opened = Database::open(&copied.main, config, lock, watermark);
+    let database = opened.map_err(|error| named(error, aside.path(), directory))?;
+    let snapshots = ReadOnlySnapshots::open(&original.snapshots)?;
+    Ok(ReadOnlyStores::of(stores(Arc::new(database), Arc::new(snapshots))?)?.keeping(aside))
+}
+
+/// As [`open_with`], but rebuilds the stores if they are corrupt: see [`rebuild`].
+///
+/// # Errors
+/// As [`rebuild`], and [`StoreError::InUse`].
+pub fn open_or_rebuild(
+    directory: impl AsRef<Path>,
+    config: &RocksdbConfig,
+) -> Result<Stores, StoreError> {
+    let directory = directory.as_ref();
+    match open_with(directory, config) {
+        Err(error) if error.is_damage() => rebuild(directory, config, &error.to_string()),
+        opened => opened,
+    }
+}
+
+/// Replaces the stores in `directory` by new ones, for `reason`, and opens them. Use this if the stores
+/// were found corrupt, here or by their node, or if their disk was lost.
+///
+/// The old files are moved into `damaged-1` (then `-2`, `-3`), and none is deleted. The new stores are
+/// empty, apart from intact snapshots, and record that every former incarnation of the node is over. A node
+/// that is started on them abstains from elections, gets the lost data from the leader, and becomes a voter
+/// again without an operator, provided that the others form a quorum without it. It never bootstraps a group:
+/// an initial membership is ignored. So do not call this if no other node has the data.
+///
+/// Stop the node and drop every handle to it first, because a handle keeps the snapshots open.
+///
+/// After a crash at any moment the next opening completes the rebuild, whichever function it calls.
+///
+/// # Errors
+/// [`StoreError::Moved`] or [`StoreError::Unfinished`] for stores whose data was moved away, or did not
+/// arrive completely; [`StoreError::KeepsFailing`] for a directory that was rebuilt three times already;
+/// [`StoreError::InUse`], [`StoreError::Io`].
+#[doc(alias = "repair")]
+pub fn rebuild(
+    directory: impl AsRef<Path>,
+    config: &RocksdbConfig,
+    reason: &str,
+) -> Result<Stores, StoreError> {
+    Rocksdb(config).rebuild(directory.as_ref(), reason)?;
+    open_with(directory, config)
 }
 
 /// Shrinks the database in `directory`, which must not be open. Purged entries leave marks and parts of
@@ -64,101 +124,74 @@ fn open_directory(
     directory: &Path,
     config: &RocksdbConfig,
 ) -> Result<(Database, FileSnapshotStore), StoreError> {
-    create_directory(directory)?;
-    let lock = DirectoryLock::acquire(directory)?;
-    record_format(directory)?;
-    let paths = Paths::new(directory);
-    let beginning = Rebuild::new(directory, &lock, DATABASE, &[FLOOR, TORN]);
-    rebuild::finish(&beginning, &paths, config)?;
+    let (paths, lock) = Rocksdb(config).prepare(directory)?;
     let snapshots = FileSnapshotStore::open(&paths.snapshots)?.within(directory);
-    if !exists(&paths.database)? {
-        refuse_if_used(&paths, &snapshots)?;
-        create(&paths, config, &StableRecords::new())?;
-    }
-    let open_watermark =
-        |commits, lock: &DirectoryLock| open_watermark(&paths.watermark, commits, lock);
-    let database = Database::open(&paths.database, config, lock, open_watermark)?;
+    let open_watermark = |commits, lock: &DirectoryLock| paths.open_watermark(commits, lock);
+    let database = Database::open(&paths.main, config, lock, open_watermark)?;
     Ok((database, snapshots))
 }
 
-/// The name of the database.
-pub(crate) const DATABASE: &str = "raft.rocksdb";
-/// The name of the watermark's file.
-pub(crate) const FLOOR: &str = "floor";
+struct Rocksdb<'a>(&'a RocksdbConfig);
 
-/// The files of the store.
-pub(crate) struct Paths {
-    pub(crate) database: PathBuf,
-    aside: PathBuf,
-    pub(crate) watermark: PathBuf,
-    pub(crate) snapshots: PathBuf,
+impl Format for Rocksdb<'_> {
+    const NAME: &'static str = "raft.rocksdb";
+    const NOUN: &'static str = "database";
+    const COMPANIONS: &'static [&'static str] = &[WATERMARK, TORN];
+
+    fn create(&self, path: &Path, stable: &StableRecords) -> Result<(), StoreError> {
+        remove_directory(path)?;
+        database::create(path, self.0, stable)
+    }
+
+    fn salvage(&self, paths: &Paths) -> Result<StableRecords, StoreError> {
+        let (_aside, copied) = copy(paths)?;
+        database::look_at(&copied.main, self.0)
+    }
 }
 
-impl Paths {
-    pub(crate) fn new(directory: &Path) -> Self {
-        Self {
-            database: directory.join(DATABASE),
-            aside: directory.join("raft.rocksdb.tmp"),
-            watermark: directory.join(FLOOR),
-            snapshots: directory.join("snapshots"),
+/// Copies the files that an opening needs to a temporary directory, which no other user can read.
+fn copy(from: &Paths) -> Result<(TempDir, Paths), StoreError> {
+    let mut builder = tempfile::Builder::new();
+    builder.prefix("raft-looking-");
+    #[cfg(unix)]
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    let aside = builder.tempdir();
+    let aside = aside.map_err(StoreError::io("the temporary directory", "create"))?;
+    let to = Paths::new::<Rocksdb<'_>>(aside.path());
+    let place = from.place();
+    let failed = || StoreError::io(&place, "copy");
+    fs::create_dir(&to.main).map_err(failed())?;
+    for item in fs::read_dir(&from.main).map_err(failed())? {
+        let path = item.map_err(failed())?.path();
+        let Some(name) = path.file_name() else {
+            continue;
+        };
+        let target = to.main.join(name);
+        let is_table = path.extension().is_some_and(|kind| kind == "sst");
+        if !is_table || fs::hard_link(&path, &target).is_err() {
+            fs::copy(&path, target).map_err(failed())?;
         }
     }
-}
-
-/// Refuses to create a database where one was used before. An empty log would vote and acknowledge as if
-/// the node had never promised anything.
-fn refuse_if_used(paths: &Paths, snapshots: &FileSnapshotStore) -> Result<(), StoreError> {
-    let trace = if exists(&paths.watermark)? {
-        "its floor"
-    } else if !snapshots.list()?.is_empty() {
-        "a snapshot"
-    } else {
-        return Ok(());
-    };
-    let place = paths.database.display().to_string();
-    let detail = format!("the directory is missing, but {trace} is there");
-    Err(StoreError::damaged(place, "the whole database", &detail))
-}
-
-/// Removes a directory with everything in it, if it exists.
-pub(crate) fn remove_directory(path: &Path) -> Result<(), StoreError> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        done => done.map_err(StoreError::io(path.display().to_string(), "remove")),
+    if exists(&from.watermark)? {
+        let place = from.watermark.display().to_string();
+        fs::copy(&from.watermark, &to.watermark).map_err(StoreError::io(place, "copy"))?;
     }
+    Ok((aside, to))
 }
 
-/// Creates the database under a temporary name, because a crash meanwhile could leave files that never
-/// open.
-pub(crate) fn create(
-    paths: &Paths,
-    config: &RocksdbConfig,
-    stable: &StableRecords,
-) -> Result<(), StoreError> {
-    remove_directory(&paths.aside)?;
-    database::create(&paths.aside, config, stable)?;
-    publish(&paths.aside, &paths.database)
-}
-
-/// Opens the watermark. It is created right after the database, so only a database without commits may lack
-/// it.
-pub(crate) fn open_watermark(
-    path: &Path,
-    commits: u64,
-    lock: &DirectoryLock,
-) -> Result<Watermark, StoreError> {
-    if exists(path)? {
-        return Watermark::open(path);
+/// Makes an error about the copy name the original.
+fn named(error: StoreError, copy: &Path, original: &Path) -> StoreError {
+    let (copy, original) = (copy.display().to_string(), original.display().to_string());
+    match error {
+        StoreError::Damaged {
+            place,
+            what,
+            detail,
+        } => StoreError::Damaged {
+            place: place.replace(&copy, &original),
+            what,
+            detail: detail.replace(&copy, &original),
+        },
+        other => other,
     }
-    if commits == 0 {
-        return Watermark::create(path, lock);
-    }
-    let place = path.display().to_string();
-    let detail = format!("the file is missing, but the database has {commits} commits");
-    Err(StoreError::damaged(place, "the floor", &detail))
-}
-
-pub(crate) fn exists(path: &Path) -> Result<bool, StoreError> {
-    let place = path.display().to_string();
-    path.try_exists().map_err(StoreError::io(place, "look for"))
 }

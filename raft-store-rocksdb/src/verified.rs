@@ -25,8 +25,6 @@ use std::path::{Path, PathBuf};
 
 use raft_core::store::{StoreError, create_directory, publish};
 
-use crate::open::remove_directory;
-
 /// Checks the list of tables and the write-ahead logs of the database in `directory`, and cuts off torn
 /// ends.
 ///
@@ -34,8 +32,8 @@ use crate::open::remove_directory;
 /// [`StoreError::Damaged`] if an intact record follows a broken one, [`StoreError::Io`].
 pub(crate) fn verify(directory: &Path) -> Result<(), StoreError> {
     let tables = manifest(directory).into_iter();
-    let mut torn = verify_files(tables, "read the list of tables")?;
-    torn.extend(verify_files(logs(directory)?, "read the log of writes")?);
+    let mut torn = verify_files(tables, "read the manifest")?;
+    torn.extend(verify_files(logs(directory)?, "read the write-ahead log")?);
     cut_off(directory, &torn)
 }
 
@@ -56,7 +54,7 @@ fn verify_files(
     if let (true, Some(first)) = (scan.whole_behind, scan.broken.first()) {
         let place = first.path.display().to_string();
         let what = format!("byte {}", first.at);
-        let detail = "the record there is broken, and whole ones follow";
+        let detail = "the record is corrupt, and intact records follow it";
         return Err(StoreError::damaged(place, what, &detail));
     }
     Ok(scan.broken)
@@ -74,15 +72,23 @@ fn cut_off(database: &Path, ends: &[Broken]) -> Result<(), StoreError> {
     create_directory(&aside)?;
     for torn in ends {
         let place = torn.path.display().to_string();
-        keep(torn, &aside).map_err(StoreError::io(place, "keep a torn end"))?;
+        keep(torn, &aside).map_err(StoreError::io(place, "save a torn write"))?;
     }
     remove_directory(&kept)?;
     publish(&aside, &kept)?;
     for torn in ends {
         let place = torn.path.display().to_string();
-        cut(torn).map_err(StoreError::io(place, "cut off a torn end"))?;
+        cut(torn).map_err(StoreError::io(place, "truncate a torn write"))?;
     }
     Ok(())
+}
+
+/// Removes a directory with everything in it, if it exists.
+pub(crate) fn remove_directory(path: &Path) -> Result<(), StoreError> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        done => done.map_err(StoreError::io(path.display().to_string(), "remove")),
+    }
 }
 
 /// The directory beside the database that keeps the ends that were last cut off.
@@ -96,7 +102,7 @@ pub(crate) const TORN: &str = "torn";
 pub(crate) fn leave_whole_records(directory: &Path) -> Result<(), StoreError> {
     for path in logs(directory)? {
         let place = path.display().to_string();
-        let bytes = fs::read(&path).map_err(StoreError::io(&place, "read the log of writes"))?;
+        let bytes = fs::read(&path).map_err(StoreError::io(&place, "read the write-ahead log"))?;
         fs::write(&path, whole_records(&bytes)).map_err(StoreError::io(&place, "write"))?;
     }
     Ok(())

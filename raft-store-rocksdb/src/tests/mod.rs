@@ -16,15 +16,11 @@ use tempfile::TempDir;
 
 use crate::config::RocksdbConfig;
 use crate::database::{self, Database};
-use crate::log::RocksdbLog;
-use crate::reader::RocksdbReader;
-use crate::stable::RocksdbStable;
 
 /// An open store, without a snapshot store.
 struct Store {
-    log: RocksdbLog,
-    stable: RocksdbStable,
-    database: Arc<Database>,
+    log: Box<dyn LogStore>,
+    stable: Box<dyn StableStore>,
 }
 
 fn open(directory: &Path) -> Result<Store, StoreError> {
@@ -36,10 +32,13 @@ fn open(directory: &Path) -> Result<Store, StoreError> {
     };
     let place = directory.join("database");
     let database = Arc::new(Database::open(&place, &config(), lock, watermark)?);
-    Ok(Store {
-        log: RocksdbLog::new(Arc::clone(&database))?,
-        stable: RocksdbStable::new(Arc::clone(&database))?,
+    let stores = raft_storage_common::stores(
         database,
+        raft_core::memory::MemoryStores::new().open().snapshots,
+    )?;
+    Ok(Store {
+        log: stores.log,
+        stable: stores.stable,
     })
 }
 
@@ -73,11 +72,10 @@ struct State {
 
 impl Store {
     fn state(&self) -> Result<State, StoreError> {
-        use raft_core::store::LogReader;
         let bounds = self.log.bounds()?;
         let entries = match bounds.is_empty() {
             true => Vec::new(),
-            false => RocksdbReader::new(&self.database).read(bounds.range(), usize::MAX)?,
+            false => self.log.reader()?.read(bounds.range(), usize::MAX)?,
         };
         Ok(State {
             purged: bounds.purged,

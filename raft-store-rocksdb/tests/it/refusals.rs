@@ -85,7 +85,7 @@ fn a_missing_database_beside_a_snapshot_is_damage() {
     drop(stores);
     fs::remove_dir_all(directory.path().join("raft.rocksdb")).expect("remove");
     fs::remove_file(directory.path().join("floor")).expect("remove");
-    assert_damaged(directory.path(), "a snapshot is there");
+    assert_damaged(directory.path(), "a snapshot exists");
 }
 
 #[test]
@@ -332,7 +332,7 @@ fn a_record_behind_the_last_one_is_damage() {
         let last = record(database, 12);
         put(database, 40, &last);
     });
-    assert_damaged(directory.path(), "there are entries behind");
+    assert_damaged(directory.path(), "entries past its end");
 }
 
 #[test]
