@@ -18,8 +18,8 @@ fn created() -> Medium {
 
 /// Runs the script until it ends or fails. Returns the acknowledged state, and the state after the next
 /// step.
-fn run(store: &mut Store, steps: &[Step]) -> (State, Option<State>) {
-    let mut state = store.state().unwrap();
+fn run(store: &mut Stores, steps: &[Step]) -> (State, Option<State>) {
+    let mut state = State::of(store).unwrap();
     for step in steps {
         let next = step.apply(&state);
         if step.run(store).is_err() {
@@ -36,7 +36,7 @@ fn a_new_database_is_whole_once_its_creation_returns() {
     for seed in 0..8 {
         let cut = medium.power_cut(seed);
         let store = open(&cut, &directory()).unwrap();
-        assert_eq!(store.state().unwrap(), State::default());
+        assert_eq!(State::of(&store).unwrap(), State::default());
     }
 }
 
@@ -82,7 +82,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_acknowledged() {
             let cut = medium.power_cut(at as u64 * 100 + seed);
             let copy = copied(&watermark);
             let mut store = open(&cut, &copy).unwrap();
-            let found = store.state().unwrap();
+            let found = State::of(&store).unwrap();
             if Some(&found) == unfinished.as_ref() {
                 unfinished_found += 1;
             } else {
@@ -91,7 +91,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_acknowledged() {
             // The store continues from there, and keeps further commits too.
             let more = [Step::Vote(9), Step::Append { term: 9, count: 2 }];
             let (expected, none) = run(&mut store, &more);
-            assert_eq!((store.state().unwrap(), none), (expected, None));
+            assert_eq!((State::of(&store).unwrap(), none), (expected, None));
         }
     }
     assert!(unfinished_found > 0, "no unfinished commit was ever found");
@@ -119,7 +119,7 @@ fn a_power_cut_while_opening_after_a_power_cut_loses_nothing() {
         for seed in 0..3 {
             let cut = again.power_cut(seed);
             let store = open_copy(&cut, &watermark);
-            assert_eq!(store.state().unwrap(), expected, "operation {at}");
+            assert_eq!(State::of(&store).unwrap(), expected, "operation {at}");
         }
     }
 }
@@ -138,7 +138,7 @@ fn a_failed_sync_ends_the_use_of_the_store() {
     }
     drop(store);
     let cut = medium.power_cut(1);
-    let found = open(&cut, &watermark).unwrap().state().unwrap();
+    let found = State::of(&open(&cut, &watermark).unwrap()).unwrap();
     assert_eq!(found, before);
 }
 
@@ -173,7 +173,7 @@ fn commits_lost_by_syncs_that_lie_are_noticed() {
         drop(store);
         match open(&cut, &watermark) {
             Ok(store) => {
-                assert_eq!(store.state().unwrap(), acknowledged, "seed {seed}");
+                assert_eq!(State::of(&store).unwrap(), acknowledged, "seed {seed}");
                 kept += 1;
             }
             Err(error) => {
@@ -187,7 +187,7 @@ fn commits_lost_by_syncs_that_lie_are_noticed() {
 
 /// Opens the store with a copy of the watermark, so that another loss of power can be tried on the same
 /// one.
-fn open_copy(medium: &Medium, watermark: &TempDir) -> Store {
+fn open_copy(medium: &Medium, watermark: &TempDir) -> Stores {
     open(medium, &copied(watermark)).unwrap()
 }
 

@@ -1,14 +1,17 @@
 //! The integration tests of `raft-store-redb`. They are one program, because each program is compiled and linked separately.
 
+#![expect(clippy::indexing_slicing, reason = "a test that fails panics")]
+
 mod conformance;
 mod damage;
-mod growth;
-mod kill;
-mod read_only;
+#[path = "../../../raft-conformance/tests/databases/mod.rs"]
+mod databases;
 mod refusals;
-mod repair;
 #[path = "../../../raft-conformance/tests/it/sampled.rs"]
 mod sampled;
+#[path = "../../../raft-conformance/tests/shared/mod.rs"]
+mod shared;
 #[path = "../../../raft-conformance/tests/it/short_log.rs"]
 mod short_log;
+mod store;
 mod written;

@@ -47,7 +47,7 @@ fn commits() -> Vec<Commit> {
         });
         (before, had) = (after, has);
     }
-    assert_eq!(store.state().unwrap(), had);
+    assert_eq!(State::of(&store).unwrap(), had);
     commits
 }
 
@@ -56,7 +56,7 @@ fn a_new_database_is_whole_once_its_creation_returns() {
     let directory = created();
     let killed = copy(directory.path());
     let store = open(killed.path()).unwrap();
-    assert_eq!(store.state().unwrap(), State::default());
+    assert_eq!(State::of(&store).unwrap(), State::default());
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn a_power_cut_in_any_commit_loses_nothing_that_was_acknowledged() {
             let image = torn(before, commit.after.path(), added.clone(), tear, chance);
             let opened = open(image.path());
             let mut store = opened.unwrap_or_else(|error| panic!("{number}, {tear:?}: {error}"));
-            let found = store.state().unwrap();
+            let found = State::of(&store).unwrap();
             if found == commit.has {
                 kept += 1;
             } else {
@@ -93,7 +93,7 @@ fn a_power_cut_in_any_commit_loses_nothing_that_was_acknowledged() {
             }
             drop(store);
             let store = open(image.path()).unwrap();
-            assert_eq!(store.state().unwrap(), expected, "{number}, {tear:?}");
+            assert_eq!(State::of(&store).unwrap(), expected, "{number}, {tear:?}");
         }
     }
     assert!(lost > 50 && kept > 20, "{lost} lost, {kept} kept");
@@ -125,7 +125,7 @@ fn a_flipped_byte_before_the_newest_commit_is_damage_whatever_the_floor_knows() 
         let error = error.unwrap_or_else(|| panic!("byte {at} of {end} is not noticed"));
         assert!(error.is_damage(), "byte {at}: {error}");
         assert!(
-            error.to_string().contains(".log: damaged at byte"),
+            matches!(&error, StoreError::Damaged { place, what, .. } if place.ends_with(".log") && what.starts_with("byte")),
             "{error}"
         );
     }
@@ -155,7 +155,7 @@ fn a_flipped_byte_of_the_newest_commit_is_never_other_data() {
         fs::copy(last.after.path().join("floor"), known.path().join("floor")).unwrap();
         assert!(open(known.path()).err().unwrap().is_damage());
         let store = open(image.path()).unwrap();
-        assert_eq!(store.state().unwrap(), last.had, "byte {at}");
+        assert_eq!(State::of(&store).unwrap(), last.had, "byte {at}");
     }
 }
 
@@ -174,10 +174,10 @@ fn a_power_cut_while_opening_after_a_power_cut_loses_nothing() {
     let again = copy(image.path());
     let name = old_log.file_name().unwrap();
     fs::write(again.path().join("database").join(name), torn_bytes).unwrap();
-    assert_eq!(store.state().unwrap(), last.had);
+    assert_eq!(State::of(&store).unwrap(), last.had);
     drop(store);
     let store = open(again.path()).unwrap();
-    assert_eq!(store.state().unwrap(), last.had);
+    assert_eq!(State::of(&store).unwrap(), last.had);
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn a_device_that_lied_about_a_sync_is_found_out() {
 fn large_commits_are_verified_over_all_their_blocks() {
     let directory = created();
     let mut store = open(directory.path()).unwrap();
-    let append = |store: &mut Store| {
+    let append = |store: &mut Stores| {
         let last = store.log.bounds().unwrap().last;
         let large = raft_conformance::sized(last, 1, 70_000);
         store.log.append(&[large]).unwrap();
@@ -220,7 +220,7 @@ fn large_commits_are_verified_over_all_their_blocks() {
         match open(image.path()) {
             Ok(store) => {
                 assert!(at >= start, "byte {at} of {start} is not noticed");
-                assert_eq!(store.state().unwrap().entries.len(), 1);
+                assert_eq!(State::of(&store).unwrap().entries.len(), 1);
             }
             Err(error) => assert!(error.is_damage() && at < start, "byte {at}: {error}"),
         }

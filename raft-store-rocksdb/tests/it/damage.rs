@@ -1,127 +1,48 @@
-//! Every flipped byte is noticed or harmless. The store never returns other data, fewer entries or an empty
-//! log, and never panics.
-//!
-//! Every byte of every file that RocksDB reads is flipped. `refusals` shows that it does not need the other
-//! files.
+//! Every byte of every file that RocksDB reads is flipped. `refusals` shows that it does not need the other files.
 
-#![expect(clippy::indexing_slicing, reason = "a test that fails panics")]
-
-use std::fs::{self, File};
-use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use raft_conformance::{directory, entries_after, sized};
-use raft_core::entry::Entry;
 use raft_core::id::ChainLink;
-use raft_core::store::{StableKey, StoreError, Stores};
+use raft_core::store::{StableRecord, StoreError, Stores};
 use raft_core::units::ByteSize;
 use raft_store_rocksdb::{RocksdbConfig, compact};
-use tempfile::TempDir;
 
+use crate::databases::flips::Flips;
 use crate::sampled::sampled;
+use crate::shared::used::{Filled, append, identity, vote};
 
 /// A small store. It has entries of two terms after a purge, one of them large, and both records. Some are
 /// in table files, and some in the write-ahead log.
-struct Small {
-    directory: TempDir,
-    purged: ChainLink,
-    entries: Vec<Entry>,
-}
-
-const DATABASE: &str = "raft.rocksdb";
-const FLOOR: &str = "floor";
-const HARD_STATE: &[u8] = b"term 2, vote 3";
-const IDENTITY: &[u8] = b"node 1";
-
-impl Small {
-    fn new() -> Self {
-        let directory = directory();
-        let mut stores = open(directory.path()).expect("open");
-        let old = entries_after(ChainLink::ORIGIN, 1, 12);
-        let mut entries = entries_after(old[7].link(), 2, 6);
-        set(&mut stores, StableKey::Identity, IDENTITY);
-        stores.log.append(&old).expect("append");
-        stores.log.sync().expect("sync");
-        // Writes to table files that RocksDB has no reason to merge. A merge that finds a flipped byte
-        // waits for a second, and closing the database waits for the merge.
-        drop(stores);
-        compact(directory.path(), &config()).expect("compact");
-        let mut stores = open(directory.path()).expect("open");
-        set(&mut stores, StableKey::HardState, HARD_STATE);
-        let from = entries[0].index();
-        stores.log.truncate_suffix(from).expect("truncate");
-        stores.log.append(&entries).expect("append");
-        stores.log.purge_prefix(old[3].link()).expect("purge");
-        stores.log.sync().expect("sync");
-        let large = sized(entries[5].link(), 2, 900);
-        stores
-            .log
-            .append(std::slice::from_ref(&large))
-            .expect("append");
-        stores.log.sync().expect("sync");
-        entries.push(large);
-        entries.splice(..0, old[4..8].iter().cloned());
-        Self {
+fn small() -> Flips {
+    let directory = directory();
+    let mut stores = open(directory.path()).expect("open");
+    let old = entries_after(ChainLink::ORIGIN, 1, 12);
+    let mut entries = entries_after(old[7].link(), 2, 6);
+    identity().save(&mut *stores.stable).expect("save");
+    append(&mut stores, &old);
+    // Writes to table files that RocksDB has no reason to merge. A merge that finds a flipped byte
+    // waits for a second, and closing the database waits for the merge.
+    drop(stores);
+    compact(directory.path(), &config()).expect("compact");
+    let mut stores = open(directory.path()).expect("open");
+    vote().save(&mut *stores.stable).expect("save");
+    let (from, purged) = (entries[0].index(), old[3].link());
+    stores.log.truncate_suffix(from).expect("truncate");
+    stores.log.purge_prefix(purged).expect("purge");
+    append(&mut stores, &entries);
+    entries.push(sized(entries[5].link(), 2, 900));
+    append(&mut stores, &entries[6..]);
+    entries.splice(..0, old[4..8].iter().cloned());
+    drop(stores);
+    Flips::of(
+        Filled {
             directory,
-            purged: old[3].link(),
+            purged,
             entries,
-        }
-    }
-
-    /// Opens the store and reads everything. Panics if the data differ from those that were written.
-    fn verify(&self, directory: &Path) -> Result<(), StoreError> {
-        self.verify_open(&open(directory)?)
-    }
-
-    fn verify_open(&self, stores: &Stores) -> Result<(), StoreError> {
-        let bounds = stores.log.bounds()?;
-        assert_eq!(bounds.purged, self.purged);
-        assert_eq!(bounds.last, self.entries[self.entries.len() - 1].link());
-        let found = stores.log.reader()?.read(bounds.range(), usize::MAX)?;
-        assert_eq!(found, self.entries);
-        let hard_state = stores.stable.get(StableKey::HardState)?;
-        assert_eq!(hard_state.as_deref(), Some(HARD_STATE));
-        let identity = stores.stable.get(StableKey::Identity)?;
-        assert_eq!(identity.as_deref(), Some(IDENTITY));
-        Ok(())
-    }
-
-    /// The files that RocksDB reads and whose names begin or end with `part`, relative to the store's
-    /// directory.
-    fn files(&self, part: &str) -> Vec<String> {
-        let listed = fs::read_dir(self.directory.path().join(DATABASE)).expect("a directory");
-        let mut names: Vec<String> = listed
-            .map(|item| {
-                item.expect("an item")
-                    .file_name()
-                    .into_string()
-                    .expect("a name")
-            })
-            .filter(|name| name.starts_with(part) || name.ends_with(part))
-            .map(|name| format!("{DATABASE}/{name}"))
-            .collect();
-        names.sort();
-        names
-    }
-
-    fn length(&self, file: &str) -> usize {
-        let metadata = fs::metadata(self.directory.path().join(file)).expect("a file");
-        usize::try_from(metadata.len()).expect("a small file")
-    }
-
-    /// A copy, without the files that RocksDB does not need.
-    fn copy(&self) -> TempDir {
-        let copy = directory();
-        fs::create_dir(copy.path().join(DATABASE)).expect("create");
-        let needed = [".log", ".sst", "MANIFEST", "CURRENT"];
-        for name in needed.iter().flat_map(|part| self.files(part)) {
-            let from = self.directory.path().join(&name);
-            fs::copy(from, copy.path().join(&name)).expect("copy");
-        }
-        let from = self.directory.path().join(FLOOR);
-        fs::copy(from, copy.path().join(FLOOR)).expect("copy");
-        copy
-    }
+        },
+        open,
+    )
 }
 
 /// A small buffer makes small files.
@@ -137,55 +58,16 @@ fn config() -> RocksdbConfig {
     }
 }
 
-fn set(stores: &mut Stores, key: StableKey, value: &[u8]) {
-    stores.stable.set(key, value).expect("set");
-}
-
-fn flip(directory: &TempDir, file: &str, at: usize) {
-    let mut options = File::options();
-    let path = directory.path().join(file);
-    let mut file = options.read(true).write(true).open(path).expect("open");
-    let mut byte = [0];
-    file.seek(SeekFrom::Start(at as u64)).expect("seek");
-    file.read_exact(&mut byte).expect("read");
-    byte[0] ^= if at.is_multiple_of(3) {
-        0xff
-    } else {
-        1 << (at % 8)
-    };
-    file.seek(SeekFrom::Start(at as u64)).expect("seek");
-    file.write_all(&byte).expect("write");
-}
-
-/// Flips one byte after the other in copies of a closed store. Returns the number of flips, and how many of
-/// them were noticed.
+/// Flips bytes of the files with `part` in their names. Returns the number of flips, and how many of them were noticed.
 fn flip_at_rest(part: &str, stride: usize) -> (usize, usize) {
-    let small = Small::new();
-    let (mut tried, mut noticed) = (0, 0);
-    for file in small.files(part) {
-        for at in (0..small.length(&file)).step_by(stride) {
-            let copy = small.copy();
-            flip(&copy, &file, at);
-            tried += 1;
-            if let Err(error) = small.verify(copy.path()) {
-                noticed += 1;
-                assert_names(&error, DATABASE, &format!("{file}, byte {at}"));
-            }
-        }
-    }
-    (tried, noticed)
+    let flips = small();
+    let places = flips.places(part, (0..).step_by(stride));
+    (places.len(), flips.while_closed(&places))
 }
 
 /// The sample has one of so many bytes. It is a prime, so the sample meets every alignment.
 fn stride() -> usize {
     sampled(17, 1)
-}
-
-fn assert_names(error: &StoreError, place: &str, flipped: &str) {
-    let text = error.to_string();
-    assert!(text.contains(place), "{flipped}: {text}");
-    let named = error.is_damage() || matches!(error, StoreError::Format { .. });
-    assert!(named, "{flipped}: {text}");
 }
 
 #[test]
@@ -220,61 +102,13 @@ fn a_flipped_byte_of_the_name_of_the_manifest_is_noticed() {
     assert_eq!(noticed, tried);
 }
 
-#[test]
-fn a_flipped_byte_of_the_floor_is_noticed_or_harmless() {
-    let small = Small::new();
-    let (slot, length) = (small.length(FLOOR) / 2, 44);
-    for at in (0..length).flat_map(|at| [at, slot + at]) {
-        let copy = small.copy();
-        flip(&copy, FLOOR, at);
-        if let Err(error) = small.verify(copy.path()) {
-            assert_names(&error, FLOOR, &format!("floor, byte {at}"));
-        }
-    }
-    // The rest of each slot is empty, so it is tested at once.
-    let copy = small.copy();
-    for at in (length..slot).flat_map(|at| [at, slot + at]) {
-        flip(&copy, FLOOR, at);
-    }
-    small.verify(copy.path()).expect("nothing is kept there");
-}
-
 /// The medium changes while RocksDB has the database open.
 #[test]
 fn a_byte_that_flips_while_the_store_is_open_is_noticed_or_harmless() {
-    let small = Small::new();
-    let mut noticed = 0;
-    let files = [small.files(".sst"), small.files(".log")].concat();
-    let bytes = |file: &String| (0..small.length(file)).step_by(23);
-    for (file, at) in files
-        .iter()
-        .flat_map(|file| bytes(file).map(move |at| (file, at)))
-    {
-        let copy = small.copy();
-        let mut stores = open(copy.path()).expect("open");
-        if copy.path().join(file).exists() {
-            flip(&copy, file, at);
-        }
-        noticed += usize::from(small.verify_open(&stores).is_err());
-        let last = stores.log.bounds().expect("the bounds").last;
-        let more = entries_after(last, 3, 3);
-        stores.log.append(&more).expect("append");
-        let synced = stores.log.sync();
-        drop(stores);
-        let mut expected = Small {
-            directory: directory(),
-            purged: small.purged,
-            entries: small.entries.clone(),
-        };
-        if synced.is_ok() {
-            expected.entries.extend(more);
-        }
-        if let Err(error) = expected.verify(copy.path()) {
-            assert!(error.is_damage(), "{file}, byte {at}: {error}");
-            noticed += 1;
-        }
-    }
-    assert!(noticed > 20, "{noticed} noticed");
+    let flips = small();
+    let places = [".sst", ".log"].map(|part| flips.places(part, (0..).step_by(23)));
+    let (at_once, later) = flips.while_open(&places.concat());
+    assert!(at_once + later > 20, "{at_once} and {later} noticed");
 }
 
 /// The effect of a damaged write-ahead log in each of RocksDB's modes, and why none is sufficient by

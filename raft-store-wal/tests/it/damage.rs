@@ -150,17 +150,3 @@ fn damage_in_the_middle_names_the_place_and_the_entries_that_are_lost() {
         fs::write(segment, whole).expect("write");
     }
 }
-
-#[test]
-fn a_flipped_byte_of_the_floor_is_noticed_or_harmless() {
-    let used = used();
-    let whole = fs::read(used.watermark()).expect("read");
-    let slot = whole.len() / 2;
-    for at in (0..44).flat_map(|at| [at, slot + at]) {
-        fs::write(used.watermark(), &whole).expect("write");
-        change(&used.watermark(), |bytes| bytes[at] ^= 1);
-        if let Err(error) = used.verify() {
-            assert_names(&error, "floor", at);
-        }
-    }
-}

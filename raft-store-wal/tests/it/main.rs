@@ -14,14 +14,16 @@ mod nodes;
 mod on_disk;
 mod read_only;
 mod reading;
-mod rebuilding;
 mod refusals;
 #[path = "../../../raft-conformance/tests/it/sampled.rs"]
 mod sampled;
+#[path = "../../../raft-conformance/tests/shared/mod.rs"]
+mod shared;
 mod shared_log;
 #[path = "../../../raft-conformance/tests/it/short_log.rs"]
 mod short_log;
 mod small_segments;
+mod store;
 mod used;
 #[cfg(target_os = "linux")]
 mod written;

@@ -2,69 +2,13 @@
 
 use std::fs;
 
-use raft_conformance::{directory, store_snapshot};
-use raft_core::id::LogIndex;
-use raft_core::store::StoreError;
-
+use crate::shared::used::assert_corrupt;
 use crate::used::{Used, change, open_small};
 
 #[track_caller]
 fn assert_damaged(used: &Used, words: &str) {
-    let error = open_small(used.path()).expect_err("it is damaged");
-    assert!(error.is_damage(), "{error}");
-    let text = error.to_string();
-    assert!(text.contains(words), "{text}");
-    // Another attempt has the same result.
-    let again = open_small(used.path()).expect_err("it is still damaged");
-    assert_eq!(again.to_string(), text);
-}
-
-#[test]
-fn a_second_opening_is_refused_until_the_first_is_closed() {
-    let used = Used::new(12);
-    let stores = used.open();
-    let mut reader = stores.log.reader().expect("a reader");
-    let refused = open_small(used.path()).map(drop);
-    assert!(
-        matches!(refused, Err(StoreError::InUse { .. })),
-        "{refused:?}"
-    );
-    drop(stores);
-    used.verify().expect("it opens again");
-    // An old reader does not keep the store open, and reports that the store is closed.
-    let left = reader.read(LogIndex::new(1)..LogIndex::new(3), 1);
-    assert!(matches!(left, Err(StoreError::Misuse { .. })), "{left:?}");
-}
-
-#[test]
-fn a_missing_log_beside_a_floor_is_damage() {
-    let used = Used::new(12);
-    fs::remove_dir_all(used.path().join("raft.wal")).expect("remove");
-    assert_damaged(&used, "raft.wal: damaged at the whole log");
-    assert!(!used.path().join("raft.wal").exists());
-}
-
-#[test]
-fn a_missing_log_beside_a_snapshot_is_damage() {
-    let used = Used::new(12);
-    let stores = used.open();
-    store_snapshot(&stores, used.entries[3].link());
-    drop(stores);
-    fs::remove_dir_all(used.path().join("raft.wal")).expect("remove");
-    fs::remove_file(used.watermark()).expect("remove");
-    assert_damaged(&used, "a snapshot exists");
-}
-
-#[test]
-fn a_missing_floor_beside_a_used_log_is_damage_and_a_new_log_gets_one() {
-    let used = Used::new(12);
-    fs::remove_file(used.watermark()).expect("remove");
-    assert_damaged(&used, "floor: damaged");
-    let new = directory();
-    drop(open_small(new.path()).expect("open"));
-    fs::remove_file(new.path().join("floor")).expect("remove");
-    drop(open_small(new.path()).expect("open"));
-    assert!(new.path().join("floor").exists());
+    let [first, second] = assert_corrupt(used.path(), words);
+    assert_eq!(first, second);
 }
 
 #[test]
@@ -118,11 +62,11 @@ fn a_segment_that_is_cut_short_is_damage_unless_only_room_was_cut_off() {
 fn what_is_no_log_is_damage() {
     let used = Used::new(12);
     fs::write(used.newest(), "my notes\n".repeat(2_000)).expect("write");
-    assert_damaged(&used, "damaged at the header");
+    assert_damaged(&used, ": the header: ");
     let log = used.path().join("raft.wal");
     fs::remove_dir_all(&log).expect("remove");
     fs::write(&log, "my notes").expect("write");
-    assert_damaged(&used, "raft.wal: damaged at the whole log");
+    assert_damaged(&used, "raft.wal: the whole log");
     fs::remove_file(&log).expect("remove");
     fs::create_dir(&log).expect("create");
     assert_damaged(&used, "it has no segments");
@@ -166,18 +110,6 @@ fn other_files_are_no_segments() {
     }
     used.verify().expect("it opens");
     assert!(names.iter().all(|name| log.join(name).exists()));
-}
-
-#[test]
-fn an_unfinished_creation_is_absent() {
-    let directory = directory();
-    let aside = directory.path().join("raft.wal.tmp");
-    fs::create_dir(&aside).expect("create");
-    fs::write(aside.join("0000000000000001.segment"), "raftw").expect("write");
-    fs::write(directory.path().join("floor.tmp"), "floor").expect("write");
-    let stores = open_small(directory.path()).expect("open");
-    assert!(stores.log.bounds().expect("the bounds").is_empty());
-    assert!(!aside.exists());
 }
 
 /// The store writes to an open file, which would succeed.

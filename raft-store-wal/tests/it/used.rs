@@ -11,6 +11,9 @@ use raft_core::units::ByteSize;
 use raft_store_wal::{WalConfig, open_with};
 use tempfile::TempDir;
 
+pub(crate) use crate::shared::files::change;
+pub(crate) use crate::shared::used::append;
+
 /// The size of segments that a few commits fill.
 pub(crate) const SMALL: u64 = 64 << 10;
 
@@ -104,11 +107,6 @@ impl Used {
     }
 }
 
-pub(crate) fn append(stores: &mut Stores, entries: &[Entry]) {
-    stores.log.append(entries).expect("append");
-    stores.log.sync().expect("sync");
-}
-
 pub(crate) fn assert_holds(
     stores: &Stores,
     purged: ChainLink,
@@ -155,11 +153,4 @@ pub(crate) fn frames(segment: &[u8]) -> Vec<std::ops::Range<usize>> {
         };
     }
     frames
-}
-
-/// Changes a file in place.
-pub(crate) fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
-    let mut bytes = fs::read(path).expect("read");
-    change(&mut bytes);
-    fs::write(path, bytes).expect("write");
 }

@@ -4,8 +4,6 @@
 //! after each commit before it makes the commit, and then reports that it is done. When the child is dead,
 //! the store must hold the last state that was reported as done, or the one that was announced next.
 
-#![expect(clippy::indexing_slicing, reason = "a test that fails panics")]
-
 use std::env;
 use std::hint;
 use std::io::{self, BufRead, BufReader, Write};
@@ -19,6 +17,7 @@ use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
 
 use crate::sampled::sampled;
+use crate::store::{FULL_DISK_FILE_KIB, open_small as open};
 
 #[test]
 fn a_process_killed_under_load_loses_nothing_that_it_acknowledged() {
@@ -67,7 +66,7 @@ fn a_process_killed_while_it_creates_its_store_leaves_a_whole_one_or_none() {
 fn a_write_that_fails_ends_the_use_of_the_store_and_loses_nothing() {
     let directory = directory();
     let new = describe(&open(directory.path()).expect("open")).expect("whole");
-    let mut child = start(directory.path(), 3, Some(FILE_KIB));
+    let mut child = start(directory.path(), 3, Some(FULL_DISK_FILE_KIB));
     let mut said = Said::new(&mut child, new);
     said.listen(usize::MAX);
     assert!(child.wait().expect("wait").success(), "{said:?}");
@@ -250,7 +249,12 @@ fn start(directory: &Path, seed: u64, file_kib: Option<u64>) -> Child {
     });
     command.arg("-c").arg(format!("{limit} exec \"$0\" \"$@\""));
     command.arg(program);
-    command.args(["kill::child", "--exact", "--ignored", "--nocapture"]);
+    command.args([
+        "databases::kill::child",
+        "--exact",
+        "--ignored",
+        "--nocapture",
+    ]);
     command.env("RAFT_KILL_DIRECTORY", directory);
     command.env("RAFT_KILL_SEED", seed.to_string());
     if file_kib.is_some() {
@@ -279,9 +283,3 @@ fn below(chance: &mut Pcg64, end: u64) -> usize {
 
 /// Set if the child does not purge, so that the files must grow.
 const GROWS: &str = "RAFT_KILL_GROWS";
-/// The largest size of a file in the test of failing writes.
-const FILE_KIB: u64 = 512;
-
-fn open(directory: &Path) -> Result<Stores, StoreError> {
-    raft_store_redb::open(directory)
-}

@@ -1,25 +1,29 @@
 //! The disk space and the memory that a store takes while its log is appended to and purged, and the space
 //! that compaction gives back.
 
-#![expect(clippy::indexing_slicing, reason = "a test that fails panics")]
-
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use raft_conformance::sized;
+use raft_conformance::{directory, sized};
 use raft_core::entry::Entry;
 use raft_core::id::ChainLink;
 use raft_core::store::{StableKey, Stores};
-use raft_core::units::ByteSize;
-use raft_store_rocksdb::{RocksdbConfig, compact, open_with};
-use tempfile::TempDir;
+
+use crate::sampled::sampled;
+use crate::shared::used::assert_in_use;
+use crate::store::{STORED_ROUNDS_MAX, compact, open_small};
 
 #[test]
 fn a_log_that_is_purged_takes_bounded_disk_space_and_memory_for_ever() {
     let program = std::env::current_exe().expect("this program");
     let mut child = std::process::Command::new(program);
-    child.args(["growth::child", "--exact", "--ignored", "--nocapture"]);
+    child.args([
+        "databases::growth::child",
+        "--exact",
+        "--ignored",
+        "--nocapture",
+    ]);
     let output = child.output().expect("the child is started");
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(said.contains("ok. 1 passed"), "{output:?}");
@@ -29,20 +33,24 @@ fn a_log_that_is_purged_takes_bounded_disk_space_and_memory_for_ever() {
 #[test]
 #[ignore = "the child of the other test, which starts it"]
 fn child() {
-    let directory = TempDir::new().expect("a directory");
-    let mut stores = open_with(directory.path(), &config()).expect("open");
+    let directory = directory();
+    let mut stores = open_small(directory.path()).expect("open");
     let mut last = ChainLink::ORIGIN;
     let (mut most, mut resident) = (0, 0);
-    for round in 0..ROUNDS {
+    let rounds = sampled(10, 24);
+    for round in 0..rounds {
         last = append(&mut stores, last);
         most = most.max(stored_bytes(directory.path()));
         stores.log.purge_prefix(last).expect("purge");
         stores.log.sync().expect("sync");
-        if round == ROUNDS / 2 {
+        if round == rounds / 2 {
             resident = resident_bytes();
         }
     }
-    assert!(most < BYTES_MAX, "{most} bytes for {ROUND_BYTES} at a time");
+    assert!(
+        most < STORED_ROUNDS_MAX * ROUND_BYTES,
+        "{most} bytes for {ROUND_BYTES} at a time"
+    );
     let grown = resident_bytes().saturating_sub(resident);
     assert!(grown < ROUND_BYTES, "{grown} bytes more than half way");
     assert!(stores.log.bounds().expect("the bounds").is_empty());
@@ -50,8 +58,8 @@ fn child() {
 
 #[test]
 fn compaction_shrinks_the_database_and_changes_nothing() {
-    let directory = TempDir::new().expect("a directory");
-    let mut stores = open_with(directory.path(), &config()).expect("open");
+    let directory = directory();
+    let mut stores = open_small(directory.path()).expect("open");
     let vote = b"term 1";
     stores.stable.set(StableKey::HardState, vote).expect("set");
     let purged = append(&mut stores, ChainLink::ORIGIN);
@@ -59,12 +67,13 @@ fn compaction_shrinks_the_database_and_changes_nothing() {
     stores.log.append(&kept).expect("append");
     stores.log.purge_prefix(purged).expect("purge");
     stores.log.sync().expect("sync");
+    assert_in_use(compact(directory.path()));
     drop(stores);
     let before = stored_bytes(directory.path());
-    assert!(compact(directory.path(), &config()).expect("compact"));
+    assert!(compact(directory.path()).expect("compact"));
     let after = stored_bytes(directory.path());
     assert!(after * 4 < before, "{before} to {after} bytes");
-    let stores = open_with(directory.path(), &config()).expect("open");
+    let stores = open_small(directory.path()).expect("open");
     let range = stores.log.bounds().expect("the bounds").range();
     let mut reader = stores.log.reader().expect("a reader");
     let found = reader.read(range, usize::MAX).expect("all is there");
@@ -115,18 +124,6 @@ fn resident_bytes() -> usize {
     pages.map_or(0, |pages: usize| pages * 4096)
 }
 
-const ROUNDS: usize = 24;
 const ROUND_BYTES: usize = 4 << 20;
 const COMMIT_BYTES: usize = 64 << 10;
 const ENTRY_BYTES: usize = 1 << 10;
-
-/// One round in table files, another that is merged with it, and the write-ahead logs.
-const BYTES_MAX: usize = 4 * ROUND_BYTES;
-
-fn config() -> RocksdbConfig {
-    RocksdbConfig {
-        write_buffer: ByteSize(1 << 20),
-        block_cache: ByteSize(1 << 20),
-        ..RocksdbConfig::default()
-    }
-}

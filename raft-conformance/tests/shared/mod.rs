@@ -1,0 +1,11 @@
+//! Tests that the WAL, redb and RocksDB stores share. Each of them includes this folder, and describes itself in its module
+//! `store`.
+//!
+//! They are not among the public suites, because they know the files of a data directory and the texts of errors.
+
+pub(crate) mod files;
+pub(crate) mod opening;
+mod read_only;
+pub(crate) mod rebuild;
+mod rejoin;
+pub(crate) mod used;

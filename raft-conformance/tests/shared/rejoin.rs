@@ -1,0 +1,178 @@
+//! A node whose store is corrupt becomes a voter again without an operator.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::Path;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_conformance::directory;
+use raft_core::config::Config;
+use raft_core::consensus::RoleName;
+use raft_core::id::NodeId;
+use raft_core::membership::Membership;
+use raft_core::memory::Network;
+use raft_core::node::{EventStream, Node, NodeEvent};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use tokio::runtime::Handle;
+
+use super::files::change;
+use super::used::assert_corrupt;
+use crate::store::{newest_file, open_or_rebuild};
+
+/// A machine that keeps its commands as lines.
+#[derive(Clone, Default)]
+struct Book(Arc<Mutex<Vec<String>>>);
+
+impl StateMachine for Book {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        let mut lines = self.0.lock().expect("no panic");
+        for committed in batch {
+            lines.push(String::from_utf8_lossy(&committed.command).into_owned());
+        }
+        Ok(vec![Bytes::new(); batch.len()])
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::of_bytes(
+            self.0.lock().expect("no panic").join("\n"),
+        ))
+    }
+
+    fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
+        let mut text = String::new();
+        from.read_to_string(&mut text)?;
+        *self.0.lock().expect("no panic") = text.lines().map(str::to_owned).collect();
+        Ok(())
+    }
+}
+
+async fn soon<T>(what: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(60), what)
+        .await
+        .expect("it never happened")
+}
+
+async fn event(events: &mut EventStream, wanted: impl Fn(&NodeEvent) -> bool) {
+    soon(async {
+        loop {
+            if wanted(&events.next().await.expect("the node has stopped")) {
+                return;
+            }
+        }
+    })
+    .await;
+}
+
+async fn start(network: &Network, id: u64, directory: &Path) -> (Node, Book) {
+    let book = Book::default();
+    let stores = open_or_rebuild(directory).expect("open");
+    let members = (1..=3_u64).map(|id| (id, format!("memory:{id}")));
+    let mut config = Config::default();
+    // The election timeout is long, so that a stall of the test machine changes no leader.
+    config.election_timeout = Duration::from_secs(2);
+    config.disk_stall_timeout = Duration::from_secs(20);
+    let node = Node::builder(id, stores, network.transport(id), book.clone())
+        .config(config)
+        .initial_membership(Membership::of_voters(members).expect("voters"))
+        .runtime(Handle::current());
+    (node.start().await.expect("it starts"), book)
+}
+
+async fn leader(nodes: &BTreeMap<u64, (Node, Book)>) -> u64 {
+    let waits = nodes.iter().map(|(id, (node, _))| {
+        let (id, mut leadership) = (*id, node.watch());
+        let wait: Pin<Box<dyn Future<Output = u64>>> = Box::pin(async move {
+            let leads = leadership.wait_for(|now| now.role == RoleName::Leader);
+            leads.await.expect("it runs");
+            id
+        });
+        wait
+    });
+    let mut waits: Vec<_> = waits.collect();
+    soon(std::future::poll_fn(|context| {
+        let polled = waits.iter_mut().map(|wait| wait.as_mut().poll(context));
+        let ready = polled.filter(Poll::is_ready).last();
+        ready.unwrap_or(Poll::Pending)
+    }))
+    .await
+}
+
+async fn write(nodes: &BTreeMap<u64, (Node, Book)>, lines: std::ops::Range<u32>) {
+    let leader = leader(nodes).await;
+    for line in lines {
+        soon(nodes[&leader].0.propose(format!("line {line}")))
+            .await
+            .expect("written");
+    }
+}
+
+#[tokio::test]
+async fn a_group_writes_on_while_one_of_its_logs_rots_and_gets_the_voter_back() {
+    let directories: Vec<_> = (0..3).map(|_| directory()).collect();
+    let network = Network::new();
+    let mut nodes = BTreeMap::new();
+    for (id, directory) in (1..).zip(&directories) {
+        nodes.insert(id, start(&network, id, directory.path()).await);
+    }
+    write(&nodes, 0..30).await;
+    // The incarnations are recorded, so from here on any node may lose its disk.
+    for (node, _) in nodes.values() {
+        let mut events = node.events();
+        let status = soon(node.status()).await.expect("it runs");
+        if status.raft.membership.unrecorded().next().is_some() {
+            event(&mut events, |event| match event {
+                NodeEvent::MembershipChanged { membership, .. } => {
+                    membership.unrecorded().next().is_none()
+                }
+                _ => false,
+            })
+            .await;
+        }
+    }
+    let leads = leader(&nodes).await;
+    let victim = if leads == 3 { 2 } else { 3 };
+    let (node, _) = nodes.remove(&victim).expect("it runs");
+    soon(node.shutdown()).await.expect("stopped");
+    // A handle would keep the snapshots open.
+    drop(node);
+    let place = usize::try_from(victim - 1).expect("small");
+    change(&newest_file(directories[place].path()), |bytes| {
+        bytes.iter_mut().step_by(512).for_each(|byte| *byte ^= 0xff);
+    });
+    write(&nodes, 30..60).await;
+    assert_corrupt(directories[place].path(), "");
+    let (node, book) = start(&network, victim, directories[place].path()).await;
+    let mut events = node.events();
+    let status = soon(node.status()).await.expect("it runs");
+    if status.raft.rebuilding.is_some() {
+        event(&mut events, |event| matches!(event, NodeEvent::Rebuilt)).await;
+    }
+    let status = soon(node.status()).await.expect("it runs");
+    assert!(status.raft.rebuilding.is_none() && status.raft.superseded_by.is_none());
+    let own = status.identity.incarnation;
+    assert!(status.raft.membership.admits(NodeId::new(victim), own));
+    nodes.insert(victim, (node, book));
+    // The vote and the disk of the rebuilt node count in full: the group needs them now.
+    let other = *nodes
+        .keys()
+        .find(|id| **id != leads && **id != victim)
+        .expect("three");
+    let (node, _) = nodes.remove(&other).expect("it runs");
+    soon(node.shutdown()).await.expect("stopped");
+    write(&nodes, 60..90).await;
+    let (node, book) = &nodes[&victim];
+    soon(node.read_barrier(raft_core::node::ReadMode::Linearizable))
+        .await
+        .expect("confirmed");
+    let expected: Vec<String> = (0..90).map(|line| format!("line {line}")).collect();
+    assert_eq!(*book.0.lock().expect("no panic"), expected);
+    // RocksDB must be closed before the process ends.
+    for (node, _) in nodes.values() {
+        soon(node.shutdown()).await.expect("stopped");
+    }
+}
