@@ -5,6 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 use super::backend::{TransportBackend, Verdict};
 use super::endpoint::{End, Setup};
@@ -126,7 +127,7 @@ pub fn an_absent_peer_holds_up_no_other_and_is_reached_when_it_comes(
 
 /// Breaks [`TransportBackend::reconnects`] connections, and checks that no task, thread or file descriptor
 /// is left. Threads and descriptors are checked only if the system reports them. Other tests of the process
-/// have some, too, so a difference of a few hundred is accepted. Several nodes restart at the same time, so
+/// have some, too, so a third of that number is tolerated. Several nodes restart at the same time, so
 /// a transport that needs a moment to close its connections delays the test only once for all of them.
 pub fn thousands_of_reconnects_leave_nothing_behind(backend: &mut dyn TransportBackend) -> Verdict {
     const AT_ONCE: u64 = 32;
@@ -146,7 +147,7 @@ pub fn thousands_of_reconnects_leave_nothing_behind(backend: &mut dyn TransportB
             one.drain();
         }
         hear_each_other(&mut one, &mut others).await;
-        Held::assert_near(&before, reconnects).await;
+        Held::assert_near(&before, reconnects, net.patience().0).await;
         Verdict::Held
     })
 }
@@ -189,17 +190,16 @@ impl Held {
 
     /// Gives what is left a limited time to go. A closed connection may keep its task until a timer ends, and
     /// other tests of this process hold threads and files for a while. No event tells of either.
-    async fn assert_near(before: &Self, reconnects: usize) {
-        const LOOKS_MAX: usize = 200;
+    async fn assert_near(before: &Self, reconnects: usize, timeout: Duration) {
+        let deadline = Instant::now() + timeout;
         let mut looks = tokio::time::interval(Duration::from_millis(50));
-        let mut left = None;
-        for _ in 0..LOOKS_MAX {
+        let left = loop {
             looks.tick().await;
-            left = Self::now().excess(before, reconnects);
-            if left.is_none() {
-                break;
+            let left = Self::now().excess(before, reconnects);
+            if left.is_none() || Instant::now() >= deadline {
+                break left;
             }
-        }
+        };
         let text = left.map(|(more, what)| format!("{more} {what} leaked"));
         assert!(
             text.is_none(),

@@ -12,7 +12,7 @@ use raft_core::store::{StableKey, Stores};
 
 use crate::sampled::sampled;
 use crate::shared::used::assert_in_use;
-use crate::store::{STORED_ROUNDS_MAX, compact, open_small};
+use crate::store::{SAMPLED_ROUNDS, STORED_ROUNDS_MAX, compact, open_small};
 
 #[test]
 fn a_log_that_is_purged_takes_bounded_disk_space_and_memory_for_ever() {
@@ -37,7 +37,7 @@ fn child() {
     let mut stores = open_small(directory.path()).expect("open");
     let mut last = ChainLink::ORIGIN;
     let (mut most, mut resident) = (0, 0);
-    let rounds = sampled(10, 24);
+    let rounds = sampled(SAMPLED_ROUNDS, 24);
     for round in 0..rounds {
         last = append(&mut stores, last);
         most = most.max(stored_bytes(directory.path()));

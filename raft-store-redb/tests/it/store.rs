@@ -17,6 +17,8 @@ pub(crate) const MAIN: &str = "raft.redb";
 pub(crate) const FULL_DISK_FILE_KIB: u64 = 512;
 /// The file is as large as it ever had to be: one round, the pages of the commits that wrote it, and redb's own pages.
 pub(crate) const STORED_ROUNDS_MAX: usize = 3;
+/// The rounds of the quick test of growth: twice as many as the file may hold.
+pub(crate) const SAMPLED_ROUNDS: usize = 6;
 
 pub(crate) const CORRUPTIONS: &[Corruption] = &[
     (

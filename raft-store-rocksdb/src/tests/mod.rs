@@ -2,6 +2,8 @@
 
 mod medium;
 mod power;
+#[path = "../../../raft-conformance/tests/it/sampled.rs"]
+mod sampled;
 #[path = "../../../raft-conformance/tests/databases/script.rs"]
 mod script;
 

@@ -6,6 +6,7 @@ use rand_core::SeedableRng;
 use rand_pcg::Pcg64;
 
 use super::medium::{Tear, copy, newest_log, torn};
+use super::sampled::sampled;
 use super::*;
 
 /// One step of the script, with copies of the store before and after it.
@@ -110,7 +111,7 @@ fn a_flipped_byte_before_the_newest_commit_is_damage_whatever_the_floor_knows() 
     let chance = &mut Pcg64::seed_from_u64(3);
     let whole = 0..log.len();
     // The first record is RocksDB's own, and empty.
-    for at in (first.added().start..end).step_by(5) {
+    for at in (first.added().start..end).step_by(sampled(37, 5)) {
         let image = torn(
             first.before.path(),
             last.after.path(),
@@ -137,7 +138,7 @@ fn a_flipped_byte_of_the_newest_commit_is_never_other_data() {
     let last = &commits[commits.len() - 1];
     let chance = &mut Pcg64::seed_from_u64(4);
     let added = last.added();
-    for at in added.clone().step_by(11) {
+    for at in added.clone().step_by(sampled(101, 11)) {
         let tear = Tear::Cut(added.len());
         let image = torn(
             last.before.path(),

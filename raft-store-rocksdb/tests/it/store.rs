@@ -17,6 +17,8 @@ pub(crate) const MAIN: &str = "raft.rocksdb";
 pub(crate) const FULL_DISK_FILE_KIB: u64 = 256;
 /// One round in table files, another that is merged with it, and the write-ahead logs.
 pub(crate) const STORED_ROUNDS_MAX: usize = 4;
+/// The rounds of the quick test of growth: all, so that the caches are full half way.
+pub(crate) const SAMPLED_ROUNDS: usize = 24;
 
 pub(crate) const CORRUPTIONS: &[Corruption] = &[(
     |it| fs::write(it.main().join("CURRENT"), "my notes\n").expect("write"),

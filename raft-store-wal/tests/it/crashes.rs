@@ -4,7 +4,7 @@ use std::fs;
 
 use raft_core::entry::Entry;
 
-use crate::used::{Used, change, frames};
+use crate::used::{Used, change, frames, stride};
 
 /// A store whose watermark does not count the last commit, as after a loss of power.
 struct Torn {
@@ -51,7 +51,7 @@ impl Torn {
 fn a_commit_that_is_torn_anywhere_never_was() {
     let torn = Torn::new(Used::new(1), 3);
     let last = frames(&torn.after).pop().expect("a frame");
-    for at in last.start..last.end - 8 {
+    for at in (last.start..last.end - 8).step_by(stride()) {
         let mut found = torn.after.clone();
         // The end is missing, the beginning is missing, or the middle has other bytes.
         found[at..last.end].fill(0);
@@ -85,7 +85,7 @@ fn frames_that_a_file_held_before_do_not_count() {
     assert!(is_old(&found[end + 200..]), "old frames are there");
     let torn = Torn::new(used, 1);
     let last = frames(&torn.after).pop().expect("a frame");
-    for at in last.start..last.end - 8 {
+    for at in (last.start..last.end - 8).step_by(stride()) {
         // Some of the new bytes have reached the disk.
         let found = [&torn.after[..at], &torn.before[at..]].concat();
         torn.ends_before(&found);

@@ -6,8 +6,7 @@ use std::fs;
 use raft_core::entry::Entry;
 use raft_core::store::StoreError;
 
-use crate::sampled::sampled;
-use crate::used::{Used, assert_holds, change, frames};
+use crate::used::{Used, assert_holds, change, frames, stride};
 
 /// Entries of several terms and sizes after a purge and a truncation, in several segments.
 fn used() -> Used {
@@ -38,7 +37,7 @@ fn a_flipped_bit_anywhere_in_the_log_is_damage_or_harmless() {
     for segment in segments {
         let whole = fs::read(&segment).expect("read");
         let frames = frames(&whole);
-        let is_sampled = |at: &usize| at.is_multiple_of(sampled(7, 1));
+        let is_sampled = |at: &usize| at.is_multiple_of(stride());
         let framed = frames.iter().cloned().flatten().filter(is_sampled).count();
         let mut noticed = 0;
         for at in (0..whole.len()).filter(is_sampled) {
@@ -72,7 +71,7 @@ fn a_bit_that_flips_while_the_store_is_open_is_damage_or_harmless() {
     let mut noticed = 0;
     for segment in used.segments() {
         let whole = fs::read(&segment).expect("read");
-        for at in frames(&whole).into_iter().flatten() {
+        for at in frames(&whole).into_iter().flatten().step_by(stride()) {
             change(&segment, |bytes| bytes[at] ^= 1 << (at % 8));
             if let Err(error) = assert_holds(&stores, used.purged, &used.entries) {
                 noticed += 1;
@@ -82,7 +81,10 @@ fn a_bit_that_flips_while_the_store_is_open_is_damage_or_harmless() {
         }
     }
     let entry_bytes: usize = used.entries.iter().map(Entry::record_bytes).sum();
-    assert!(noticed >= entry_bytes, "{noticed} of {entry_bytes} bytes");
+    assert!(
+        noticed >= entry_bytes / stride(),
+        "{noticed} of {entry_bytes} bytes"
+    );
 }
 
 /// After a loss of power the watermark may lag behind. Then only a damaged last commit looks like a torn
@@ -103,7 +105,7 @@ fn a_flipped_bit_before_the_last_commit_is_damage_whatever_the_floor_knows() {
     let last = all.last().expect("a frame").clone();
     let is_tried =
         |at: &usize| at.is_multiple_of(101) || all.iter().any(|frame| frame.contains(at));
-    for at in (40..last.end - 8).filter(is_tried) {
+    for at in (40..last.end - 8).filter(is_tried).step_by(stride()) {
         let mut flipped = whole.clone();
         flipped[at] ^= 1 << (at % 8);
         fs::write(&segment, flipped).expect("write");

@@ -3,12 +3,11 @@
 
 #![cfg(target_os = "linux")]
 
-use std::path::Path;
-
 use raft_conformance::OnDirectory;
 use tempfile::TempDir;
 
 use crate::short_log::ShortLog;
+use crate::used::open_large;
 
 fn directory() -> TempDir {
     TempDir::new().expect("a directory")
@@ -19,4 +18,4 @@ fn backend() -> OnDirectory<TempDir> {
 }
 
 raft_conformance::log_conformance!(ShortLog(backend()));
-raft_conformance::disk_conformance!(directory(), |path: &Path| raft_store_wal::open(path), 20);
+raft_conformance::disk_conformance!(directory(), open_large, 20);

@@ -11,6 +11,7 @@ use raft_core::units::ByteSize;
 use raft_store_wal::{WalConfig, open_with};
 use tempfile::TempDir;
 
+use crate::sampled::sampled;
 pub(crate) use crate::shared::files::change;
 pub(crate) use crate::shared::used::append;
 
@@ -27,6 +28,24 @@ pub(crate) fn small() -> WalConfig {
 
 pub(crate) fn open_small(directory: &Path) -> Result<Stores, StoreError> {
     open_with(directory, &small())
+}
+
+/// Opens with segments that the scripts of the conformance suites do not fill. The long tier has the default size. Those
+/// suites copy and replay whole segments hundreds of times.
+pub(crate) fn open_large(directory: &Path) -> Result<Stores, StoreError> {
+    let segment = sampled(ByteSize(512 << 10), WalConfig::default().segment);
+    open_with(
+        directory,
+        &WalConfig {
+            segment,
+            ..WalConfig::default()
+        },
+    )
+}
+
+/// The distance between the bytes that a test alters. The sample's is a prime, so it meets every alignment.
+pub(crate) fn stride() -> usize {
+    sampled(7, 1)
 }
 
 /// A closed store with some entries, each a commit of its own, and a vote after the first.

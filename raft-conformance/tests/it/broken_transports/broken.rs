@@ -123,9 +123,10 @@ impl TransportBackend for Broken {
         32 << 20
     }
 
-    /// So few that a deliberate leak stays within the tolerance of the other tests in this process.
+    /// The number that the quick tests of TCP and QUIC use. It is so small that a deliberate leak stays within the tolerance
+    /// of the other tests in this process.
     fn reconnects(&self) -> usize {
-        448
+        256
     }
 
     fn cut(&mut self, one: NodeId, other: NodeId) -> Option<Heal> {

@@ -10,9 +10,6 @@ mod router;
 
 use raft_transport_quic::QuicTransport;
 
-/// Each reconnect costs a handshake.
-const RECONNECTS_SAMPLED: usize = 640;
-
 /// The transport under test.
 pub(crate) type Carrier = QuicTransport;
 

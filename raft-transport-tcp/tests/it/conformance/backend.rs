@@ -23,10 +23,11 @@ where
         endpoint(bound.expect("a free address"))
     }
 
-    /// The variable `RAFT_RECONNECTS` sets another number.
+    /// Each reconnect costs two handshakes. The sample is the number at which the suite's own tests find every leak. The
+    /// variable `RAFT_RECONNECTS` sets a different one.
     fn reconnects(&self) -> usize {
         let chosen = std::env::var("RAFT_RECONNECTS").ok();
-        let usual = sampled(super::RECONNECTS_SAMPLED, 2_000);
+        let usual = sampled(256, 2_000);
         chosen.map_or(usual, |text| text.parse().expect("a number"))
     }
 

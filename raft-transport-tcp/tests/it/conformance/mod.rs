@@ -7,9 +7,6 @@ mod rough;
 
 use raft_transport_tcp::TcpTransport;
 
-/// The tolerance for leaks grows with this number, and must cover the sockets of the other tests.
-const RECONNECTS_SAMPLED: usize = 2_000;
-
 /// The transport under test.
 pub(crate) type Carrier = TcpTransport;
 

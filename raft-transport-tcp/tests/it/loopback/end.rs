@@ -144,12 +144,14 @@ impl End {
     /// Waits until the counters satisfy `wanted`.
     pub(crate) async fn counts(&self, wanted: impl Fn(&TransportStats) -> bool) -> TransportStats {
         let reached = async {
+            // No event tells of a change, and some take seconds to come.
+            let mut looks = tokio::time::interval(Duration::from_millis(1));
             loop {
                 let stats = self.transport.stats();
                 if wanted(&stats) {
                     return stats;
                 }
-                tokio::task::yield_now().await;
+                looks.tick().await;
             }
         };
         match tokio::time::timeout(PATIENCE, reached).await {
