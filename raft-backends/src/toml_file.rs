@@ -59,7 +59,13 @@ fn explain(text: &str, error: &toml::de::Error) -> TomlError {
         let before = text.get(..span.start).unwrap_or(text);
         let number = before.matches('\n').count() + 1;
         let line = text.lines().nth(number - 1).unwrap_or_default();
-        (number, line.trim().to_owned())
+        match line.split_once('=') {
+            // The value of a misspelt key may be a secret.
+            Some((key, _)) if message.starts_with("unknown field") => {
+                (number, format!("{} = ...", key.trim()))
+            }
+            Some(_) | None => (number, line.trim().to_owned()),
+        }
     });
     TomlError {
         path: None,

@@ -96,6 +96,15 @@ fn a_wrong_word_is_answered_with_the_nearest_and_never_with_plain_text_for_tls()
 }
 
 #[test]
+fn the_value_of_an_unknown_key_is_not_quoted() {
+    let error = error_after("election_timeout = \"500ms\"", "tokn = \"secret\"");
+    assert!(
+        error.ends_with("16 | tokn = ...") && !error.contains("secret"),
+        "{error}"
+    );
+}
+
+#[test]
 fn a_bad_value_is_refused_with_its_line_and_an_example() {
     let error = error_after("127.0.0.1:7001", "127.0.0.1");
     assert!(
