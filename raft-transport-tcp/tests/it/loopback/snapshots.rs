@@ -273,7 +273,7 @@ async fn a_receiver_that_cannot_write_says_why_and_its_other_lanes_work() {
     let sent = outbound(meta(&bytes), Cursor::new(bytes));
     one.transport.send_snapshot(&two.peer(), sent);
     let reason = outcome(&mut one).await.unwrap_err();
-    assert!(reason.contains("the device broke down"), "{reason}");
+    assert!(reason.contains("the device failed"), "{reason}");
     one.beat(&two.peer(), 1);
     assert_eq!(two.round().await, 1);
 }

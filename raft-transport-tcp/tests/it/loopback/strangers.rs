@@ -251,7 +251,7 @@ async fn a_damaged_frame_ends_the_connection() {
     let refusal = raw.refusal().await;
     assert_eq!(refusal.reason, RefusalReason::Malformed);
     assert!(
-        refusal.text.starts_with("payload of entry 1.1 is damaged"),
+        refusal.text.starts_with("payload of entry 1.1 is corrupt"),
         "{refusal}"
     );
 }
