@@ -26,11 +26,13 @@ features() {
 }
 
 # Describes the workspace of the current directory in the new directory $1: a JSON file for each library, and the features.
+# With `api_check`, items that the documentation hides are compared like any other.
 describe() {
   mkdir "$1"
+  local flags="-Z unstable-options --output-format json --document-private-items --document-hidden-items"
   rm -f "$CARGO_TARGET_DIR"/doc/*.json
   RUSTDOC="$scratch/rustdoc" \
-    RUSTDOCFLAGS="-Z unstable-options --output-format json --document-private-items --document-hidden-items --cap-lints allow" \
+    RUSTDOCFLAGS="$flags --cap-lints allow --cfg api_check" \
     cargo doc --quiet --locked --workspace --all-features --lib --no-deps
   mv "$CARGO_TARGET_DIR"/doc/*.json "$1"
   { features exists --all-features && features is-default; } | LC_ALL=C sort -u >"$1/features"
@@ -57,8 +59,23 @@ describe_release() {
   mv "$released.$$" "$released"
 }
 
+# Release ffeac9a has the key-value store and the benchmark in raft-examples, which re-exports them from their own crates.
+# The tool does not follow re-exports, so each part is compared with the crate that defines it.
+# examples/tests/programs/released/paths.rs tests the re-exports.
+split_examples() {
+  local whole="$released/raft_examples.json"
+  # shellcheck disable=SC2016 # The variables are those of jq.
+  local select='.index as $all | .index[.root | tostring] |= (.name = $crate
+    | .inner.module.items |= map(select($all[tostring].name | (. == "own") == $own and . != "bench")))'
+  jq -c --arg crate raft_examples --argjson own true "$select" "$whole" >"$1/raft_examples.json"
+  jq -c --arg crate raft_kv --argjson own false "$select" "$whole" >"$1/raft_kv.json"
+  jq -c '.index as $all | .root = ($all[.root | tostring].inner.module.items[] | select($all[tostring].name == "bench"))
+    | .index[.root | tostring] |= (.name = "raft_bench" | .inner.module.is_crate = true)' "$whole" >"$1/raft_bench.json"
+}
+
 need_toolchain
 need_rocksdb
+need_package jq jq
 CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-target}"
 mkdir -p "$CARGO_TARGET_DIR"
 CARGO_TARGET_DIR="$(cd "$CARGO_TARGET_DIR" && pwd)"
@@ -76,8 +93,11 @@ released="$cache_directory/api/$commit-$(rustc -vV | cksum | cut -d ' ' -f 1)"
 [ -d "$released" ] || describe_release
 describe "$scratch/current"
 
+cp -R "$released" "$scratch/baselines"
+[ -e "$released/raft_kv.json" ] || split_examples "$scratch/baselines"
+
 broken=()
-for baseline in "$released"/*.json; do
+for baseline in "$scratch/baselines"/*.json; do
   file="$(basename "$baseline")"
   # As a minor release, any breaking change fails, whatever the version numbers are.
   if "$tool" semver-checks --release-type minor --baseline-rustdoc "$baseline" \
