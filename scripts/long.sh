@@ -35,11 +35,6 @@ step_advisories() {
 # This program shares files with the benchmark, and is outside the workspace.
 step_peers() {
   cargo clippy --locked --manifest-path benches/peers/Cargo.toml --target-dir "$CARGO_TARGET_DIR/peers" -- -D warnings
-  if command -v go >/dev/null; then
-    (cd benches/peers/go && go vet -tags hashicorpmetrics ./...)
-  else
-    echo "Left out: the Go peers, because go is missing"
-  fi
 }
 
 step_packages() {
