@@ -72,10 +72,13 @@ fn planted(file: &str, text: &str, faults: &[Fault]) -> String {
 
 /// The folders of the workspace's crates.
 fn crates() -> Vec<OsString> {
-    let folders = fs::read_dir(workspace()).expect("the workspace can be listed");
-    let folders = folders.map(|folder| folder.expect("it can be listed"));
-    let crates = folders.filter(|folder| folder.path().join("Cargo.toml").exists());
-    crates.map(|folder| folder.file_name()).collect()
+    let manifest = fs::read_to_string(workspace().join("Cargo.toml")).expect("it can be read");
+    let (_, members) = manifest
+        .split_once("\nmembers = [")
+        .expect("it has members");
+    let (members, _) = members.split_once(']').expect("the list ends");
+    let names = members.split('"').skip(1).step_by(2);
+    names.map(OsString::from).collect()
 }
 
 /// The module that tells the copy which fault is active. `PLANTED_FAULT` names it.
