@@ -22,7 +22,7 @@ fn swapped_records_are_corruption() {
     let filled = Filled::new(12);
     set_record(&filled, 3, Some(&record(&filled.entries[3])));
     set_record(&filled, 4, Some(&record(&filled.entries[2])));
-    assert_read_reports(&filled, "entry 3: entry 4.1");
+    assert_read_reports(&filled, "entry 3: found entry 4.1");
 }
 
 #[test]
