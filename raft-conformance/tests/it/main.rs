@@ -2,6 +2,7 @@
 
 mod broken_stores;
 mod broken_transports;
+mod quiet;
 mod sampled;
 mod short_log;
 mod stores;

@@ -8,7 +8,7 @@ use raft_conformance::{directory, disk};
 use tempfile::TempDir;
 
 use crate::broken_stores::journal::{Fault, try_open_in};
-use crate::broken_stores::quiet::quietly;
+use crate::quiet::quietly;
 
 mod healthy {
     raft_conformance::disk_conformance!(

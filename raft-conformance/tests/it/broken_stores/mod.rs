@@ -14,8 +14,6 @@ mod log;
 #[cfg(test)]
 mod on_files;
 #[cfg(test)]
-mod quiet;
-#[cfg(test)]
 mod snapshots;
 #[cfg(test)]
 mod stable;
@@ -31,7 +29,7 @@ mod table {
     use super::journal::{self, Fault as JournalFault, Journal};
     use super::lazy::{Fault as LazyFault, Lazy};
     use super::on_files::{on_files, open_snapshots};
-    use super::quiet::quietly;
+    use crate::quiet::quietly;
 
     /// A property, a correct store, and one that violates the property.
     struct Row {

@@ -29,6 +29,7 @@ use super::world::{Started, World};
 /// A backend whose transports have the fault, if there is one.
 pub(crate) struct Broken {
     fault: Option<Fault>,
+    timeout: Duration,
     network: Network,
     world: Arc<World>,
 }
@@ -67,19 +68,23 @@ type Item = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// The largest message that the transport claims to carry.
 const LIMIT: usize = 1 << 20;
 const NOWHERE: &str = "memory:nowhere";
+/// Enough for any step of a property, even on a loaded machine.
+pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(120);
 
 impl Broken {
-    pub(crate) fn with(fault: Fault) -> Self {
-        Self::new(Some(fault))
+    /// A property gives up on the transport after `timeout`.
+    pub(crate) fn with(fault: Fault, timeout: Duration) -> Self {
+        Self::new(Some(fault), timeout)
     }
 
     pub(crate) fn healthy() -> Self {
-        Self::new(None)
+        Self::new(None, TIMEOUT_MAX)
     }
 
-    fn new(fault: Option<Fault>) -> Self {
+    fn new(fault: Option<Fault>, timeout: Duration) -> Self {
         Self {
             fault,
+            timeout,
             network: Network::new(),
             world: Arc::default(),
         }
@@ -114,9 +119,7 @@ impl TransportBackend for Broken {
     }
 
     fn patience(&self) -> Duration {
-        // A faulty transport is given up after this time. A correct one may be slow on a loaded machine.
-        let broken = self.fault.map(|_| Duration::from_secs(10));
-        broken.unwrap_or(Duration::from_secs(120))
+        self.timeout
     }
 
     fn snapshot_bytes(&self) -> u64 {

@@ -8,21 +8,20 @@ mod copying;
 #[cfg(test)]
 mod fault;
 #[cfg(test)]
-mod quiet;
-#[cfg(test)]
 mod world;
 
 #[cfg(test)]
 mod table {
     use std::collections::{BTreeMap, BTreeSet};
     use std::thread;
+    use std::time::Duration;
 
     use raft_conformance::transport::{self, Endpoint, TransportBackend, Verdict};
     use raft_core::Identity;
 
-    use super::broken::Broken;
+    use super::broken::{Broken, TIMEOUT_MAX};
     use super::fault::Fault;
-    use super::quiet::quietly;
+    use crate::quiet::quietly;
 
     type Property = fn(&mut dyn TransportBackend) -> Verdict;
 
@@ -217,8 +216,19 @@ mod table {
     /// The problem if `row` does not find its fault as expected.
     fn check_broken(row: &Row) -> Option<String> {
         let Row { fault, name, .. } = row;
-        let mut backend = Broken::with(*fault);
-        match quietly(|| (row.property)(&mut backend)) {
+        let run = |timeout| quietly(|| (row.property)(&mut Broken::with(*fault, timeout)));
+        // Many faults show as a timeout, so the first one is short. On a loaded machine it may expire at a step
+        // that the fault does not affect, and then the run proves nothing.
+        let is_inconclusive = |panicked: &String| {
+            panicked.starts_with("timed out after") && !panicked.contains(row.says)
+        };
+        let mut timeout = Duration::from_secs(5);
+        let mut outcome = run(timeout);
+        while outcome.as_ref().is_err_and(is_inconclusive) && timeout < TIMEOUT_MAX {
+            timeout = TIMEOUT_MAX.min(timeout * 3);
+            outcome = run(timeout);
+        }
+        match outcome {
             Ok(verdict) => Some(format!("`{name}` does not find {fault:?}: {verdict:?}")),
             Err(panicked) if panicked.contains(row.says) => None,
             Err(panicked) => Some(format!("`{name}` says of {fault:?}: {panicked}")),
@@ -237,8 +247,12 @@ mod table {
     #[test]
     fn a_property_fails_on_what_breaks_it_and_holds_on_the_healthy_transport() {
         let rows = rows();
-        let broken = rows.iter().map(|row| || check_broken(row));
-        let mut wrong = all_at_once(broken.collect());
+        // Descriptors are counted for the whole process. Those that other rows close would hide the leak.
+        let (alone, together): (Vec<_>, Vec<_>) =
+            rows.iter().partition(|row| row.fault == Fault::LeaksFiles);
+        let mut wrong: Vec<String> = alone.into_iter().filter_map(check_broken).collect();
+        let broken = together.into_iter().map(|row| || check_broken(row));
+        wrong.extend(all_at_once(broken.collect()));
         let properties = rows.iter().map(|row| (row.name, row.property));
         let properties: BTreeMap<&str, Property> = properties.collect();
         let healthy = properties

@@ -11,7 +11,7 @@ thread_local! {
 }
 
 /// Runs `property`. If it panics, returns the message.
-pub(crate) fn quietly(property: impl FnOnce()) -> Result<(), String> {
+pub(crate) fn quietly<T>(property: impl FnOnce() -> T) -> Result<T, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let loud = panic::take_hook();
