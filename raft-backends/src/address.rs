@@ -32,6 +32,10 @@ impl FromStr for Address {
     /// Checks the form: a host that is not empty, a colon, a port from 1 to 65535, at most 255 bytes.
     fn from_str(text: &str) -> Result<Self, InvalidAddress> {
         let text = text.to_owned();
+        if text.contains("://") {
+            let why = "it is a URL; leave out the scheme and the path";
+            return Err(InvalidAddress { text, why });
+        }
         match AddressForm::HostPort.check(&text) {
             Ok(()) => Ok(Self(text)),
             Err(why) => Err(InvalidAddress { text, why }),
@@ -80,5 +84,7 @@ mod tests {
             let error = bad.parse::<Address>().unwrap_err().to_string();
             assert!(error.contains("write HOST:PORT"), "{error}");
         }
+        let error = "http://a:1".parse::<Address>().unwrap_err().to_string();
+        assert!(error.contains("it is a URL"), "{error}");
     }
 }

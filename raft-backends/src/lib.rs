@@ -71,7 +71,7 @@ pub use kinds::{NotCompiled, StoreKind, TransportKind, UnknownWord};
 pub use sections::{RedbSection, RocksdbSection, TlsSection, WalSection};
 pub use store::{OpenError, StoreConfig};
 #[cfg(feature = "toml")]
-pub use toml_file::{TomlError, from_toml, read_toml};
+pub use toml_file::{TomlDocument, TomlError, from_toml, read_toml};
 pub use transport::BindError;
 
 pub use raft_transport_stream::TransportConfig;

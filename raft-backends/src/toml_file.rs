@@ -2,9 +2,12 @@
 
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
+use toml::Spanned;
+use toml::de::{DeString, DeTable, DeValue, ValueDeserializer};
 
 /// The reason why a configuration was not read.
 #[derive(Debug)]
@@ -21,6 +24,22 @@ enum Problem {
         line: Option<(usize, String)>,
         message: String,
     },
+    /// The problem is in a value that overrides the text.
+    Override {
+        source: String,
+        message: String,
+    },
+}
+
+/// A configuration that is read in parts, or whose keys are overridden from elsewhere. [`from_toml`] does neither.
+#[derive(Clone)]
+pub struct TomlDocument<'a> {
+    text: &'a str,
+    root: DeTable<'a>,
+    /// The source and the value of each override. Their spans follow the end of the text, one position for each.
+    overrides: Vec<(&'a str, &'a str)>,
+    /// The sections that were taken.
+    sections: Vec<&'a str>,
 }
 
 /// Reads a program's configuration from a file.
@@ -31,10 +50,7 @@ pub fn read_toml<T: DeserializeOwned>(path: impl AsRef<Path>) -> Result<T, TomlE
     let path = path.as_ref();
     let read = match std::fs::read_to_string(path) {
         Ok(text) => from_toml(&text),
-        Err(error) => Err(TomlError {
-            path: None,
-            problem: Problem::Io(error),
-        }),
+        Err(error) => Err(Problem::Io(error).into()),
     };
     read.map_err(|error| TomlError {
         path: Some(path.to_owned()),
@@ -47,31 +63,243 @@ pub fn read_toml<T: DeserializeOwned>(path: impl AsRef<Path>) -> Result<T, TomlE
 /// # Errors
 /// As [`read_toml`], without a file.
 pub fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, TomlError> {
-    toml::from_str(text).map_err(|error| explain(text, &error))
+    TomlDocument::parse(text)?.finish()
 }
 
-fn explain(text: &str, error: &toml::de::Error) -> TomlError {
-    let mut message = error.message().to_owned();
-    if let Some(name) = meant(&message) {
-        message = format!("{message}; did you mean `{name}`?");
+impl<'a> TomlDocument<'a> {
+    /// Checks the syntax.
+    ///
+    /// # Errors
+    /// [`TomlError`] names the line.
+    pub fn parse(text: &'a str) -> Result<Self, TomlError> {
+        let root = DeTable::parse(text).map_err(|error| {
+            // Any part of such a line may be a secret.
+            let line = error.span().map(|span| line_at(text, span.start));
+            let hint = line.map_or("", |(_, line)| syntax_hint(line));
+            let line = line.map(|(number, line)| (number, without_value(line)));
+            let message = format!("{}{hint}", error.message());
+            TomlError::from(Problem::Text { line, message })
+        })?;
+        Ok(Self {
+            text,
+            root: root.into_inner(),
+            overrides: Vec::new(),
+            sections: Vec::new(),
+        })
     }
-    let line = error.span().map(|span| {
-        let before = text.get(..span.start).unwrap_or(text);
-        let number = before.matches('\n').count() + 1;
-        let line = text.lines().nth(number - 1).unwrap_or_default();
-        match line.split_once('=') {
-            // The value of a misspelt key may be a secret.
-            Some((key, _)) if message.starts_with("unknown field") => {
-                (number, format!("{} = ...", key.trim()))
+
+    /// Whether there is a top-level key or section of this name.
+    pub fn contains(&self, key: &str) -> bool {
+        self.root.contains_key(key)
+    }
+
+    /// Overrides or adds the key at `path`, such as `["raft", "listen"]`. `value` is a string without quotes if the key
+    /// takes one, and otherwise a TOML value. Errors name `source`, such as an environment variable, instead of a line.
+    pub fn set(&mut self, source: &'a str, path: impl IntoIterator<Item = String>, value: &'a str) {
+        let at = self.text.len() + 1 + self.overrides.len();
+        self.overrides.push((source, value));
+        let mut path = path.into_iter().peekable();
+        let mut table = &mut self.root;
+        while let Some(key) = path.next() {
+            let empty = || Spanned::new(at..at, DeValue::Table(DeTable::new()));
+            let slot = table
+                .entry(Spanned::new(at..at, key.into()))
+                .or_insert_with(empty);
+            if path.peek().is_none() {
+                *slot = Spanned::new(at..at + 1, DeValue::String(value.into()));
+            } else if !slot.get_ref().is_table() {
+                *slot = empty();
             }
-            Some(_) | None => (number, line.trim().to_owned()),
+            let DeValue::Table(inner) = slot.get_mut() else {
+                return;
+            };
+            table = inner;
         }
-    });
-    TomlError {
-        path: None,
-        problem: Problem::Text { line, message },
+    }
+
+    /// Removes a top-level key and reads it. `None` if it is missing.
+    ///
+    /// # Errors
+    /// As [`from_toml`].
+    pub fn take<T: DeserializeOwned>(&mut self, key: &str) -> Result<Option<T>, TomlError> {
+        let value = self.root.remove(key);
+        value.map(|value| self.read(value)).transpose()
+    }
+
+    /// Removes a section and reads it. A missing section counts as an empty one. Errors of [`TomlDocument::finish`] list
+    /// its name among the known keys.
+    ///
+    /// # Errors
+    /// As [`from_toml`].
+    pub fn take_section<T: DeserializeOwned>(&mut self, name: &'a str) -> Result<T, TomlError> {
+        self.sections.push(name);
+        if let Some(section) = self.take(name)? {
+            return Ok(section);
+        }
+        let empty = Spanned::new(0..0, DeValue::Table(DeTable::new()));
+        T::deserialize(ValueDeserializer::from(empty)).map_err(|error| {
+            let message = format!("add the section [{name}]: {}", error.message());
+            TomlError::from(Problem::Text {
+                line: None,
+                message,
+            })
+        })
+    }
+
+    /// Reads everything that was not taken.
+    ///
+    /// # Errors
+    /// As [`from_toml`].
+    pub fn finish<T: DeserializeOwned>(self) -> Result<T, TomlError> {
+        self.read(Spanned::new(0..0, DeValue::Table(self.root.clone())))
+    }
+
+    fn read<T: DeserializeOwned>(&self, mut value: Spanned<DeValue<'a>>) -> Result<T, TomlError> {
+        loop {
+            let error = match T::deserialize(ValueDeserializer::from(value.clone())) {
+                Ok(read) => return Ok(read),
+                Err(error) => error,
+            };
+            // Only the type knows whether `7` is a string or a number, so an override is a string until that fails.
+            let span = error.span().unwrap_or_default();
+            let typed = self.override_at(span.start).filter(|_| !span.is_empty());
+            let typed = typed.and_then(|(_, text)| DeValue::parse(text.trim()).ok());
+            let typed = typed.filter(|typed| !typed.get_ref().is_str());
+            match typed.zip(string_at(&mut value, &span)) {
+                // The span is empty now, so each override is tried only once.
+                Some((typed, slot)) => *slot = moved(typed, span.start),
+                None => return Err(self.explain(&error).into()),
+            }
+        }
+    }
+
+    fn override_at(&self, position: usize) -> Option<(&'a str, &'a str)> {
+        let number = position.checked_sub(self.text.len() + 1)?;
+        self.overrides.get(number).copied()
+    }
+
+    fn explain(&self, error: &toml::de::Error) -> Problem {
+        let mut message = error.message().to_owned();
+        let is_unknown = message.starts_with("unknown field");
+        let is_it = |key: &Spanned<DeString<'_>>| {
+            Some(key.span()) == error.span()
+                && message.starts_with(&format!("unknown field `{}`", key.get_ref()))
+        };
+        if self.root.keys().any(is_it) {
+            message.extend(self.sections.iter().map(|name| format!(", `{name}`")));
+        }
+        if let Some(name) = meant(&message) {
+            message = format!("{message}; did you mean `{name}`?");
+        }
+        let Some(span) = error.span() else {
+            return Problem::Text {
+                line: None,
+                message,
+            };
+        };
+        if let Some((source, _)) = self.override_at(span.start) {
+            let (source, message) = (source.to_owned(), without_found(&message));
+            return Problem::Override { source, message };
+        }
+        let (number, line) = line_at(self.text, span.start);
+        let lowercase = line.to_lowercase();
+        let is_secret = SECRETS.iter().any(|word| lowercase.contains(word));
+        if is_secret {
+            message = without_found(&message);
+        }
+        // The value of a misspelt key may be a secret.
+        let shown = match is_secret || is_unknown {
+            true => without_value(line),
+            false => line.to_owned(),
+        };
+        let line = Some((number, shown));
+        Problem::Text { line, message }
     }
 }
+
+impl fmt::Debug for TomlDocument<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TomlDocument").finish_non_exhaustive()
+    }
+}
+
+/// The string with this span, in `value` or below it.
+fn string_at<'v, 'a>(
+    value: &'v mut Spanned<DeValue<'a>>,
+    span: &Range<usize>,
+) -> Option<&'v mut Spanned<DeValue<'a>>> {
+    if value.span() == *span && value.get_ref().is_str() {
+        return Some(value);
+    }
+    let DeValue::Table(table) = value.get_mut() else {
+        return None;
+    };
+    table
+        .iter_mut()
+        .find_map(|(_, inner)| string_at(inner, span))
+}
+
+/// The value with all its spans at one position.
+fn moved(value: Spanned<DeValue<'_>>, at: usize) -> Spanned<DeValue<'_>> {
+    let value = match value.into_inner() {
+        DeValue::Array(items) => {
+            DeValue::Array(items.into_iter().map(|item| moved(item, at)).collect())
+        }
+        DeValue::Table(table) => {
+            let entries = table.into_iter();
+            let entries = entries
+                .map(|(key, inner)| (Spanned::new(at..at, key.into_inner()), moved(inner, at)));
+            DeValue::Table(entries.collect())
+        }
+        other => other,
+    };
+    Spanned::new(at..at, value)
+}
+
+/// The number and the text of the line at a position.
+fn line_at(text: &str, position: usize) -> (usize, &str) {
+    let number = text.get(..position).unwrap_or(text).matches('\n').count() + 1;
+    let line = text.lines().nth(number - 1).unwrap_or_default();
+    (number, line.trim_start_matches('\u{feff}').trim())
+}
+
+/// The key of a line, or its section header. The key of a bare `dG9rZW4=` would be the secret itself.
+fn without_value(line: &str) -> String {
+    match line.split_once('=') {
+        Some((key, value)) if !key.contains([':', '"']) && !value.trim_matches('=').is_empty() => {
+            format!("{} = ...", key.trim())
+        }
+        None if line.starts_with('[') && !line.contains(['"', '#']) => line.to_owned(),
+        Some(_) | None => "...".to_owned(),
+    }
+}
+
+/// The message without the value that serde quotes in "invalid type: string "x", expected a table".
+fn without_found(message: &str) -> String {
+    let kind = message.split_once(": ").map(|(kind, _)| kind);
+    match (kind, message.rsplit_once(", expected ")) {
+        (Some(kind @ ("invalid type" | "invalid value")), Some((_, expected))) => {
+            format!("{kind}, expected {expected}")
+        }
+        _ => message.to_owned(),
+    }
+}
+
+/// Names a cause that is hard to see in a line with a syntax error.
+fn syntax_hint(line: &str) -> &'static str {
+    if line.contains(['\u{201c}', '\u{201d}', '\u{2018}', '\u{2019}']) {
+        "; replace the typographic quotes by \""
+    } else if line.contains(['\u{a0}', '\u{200b}', '\u{feff}']) {
+        "; remove the invisible character, such as a no-break space or a byte-order mark"
+    } else if line.contains('\\') {
+        "; write a Windows path in single quotes"
+    } else {
+        ""
+    }
+}
+
+/// Errors do not quote the values in a line with one of these words.
+const SECRETS: [&str; 4] = ["token", "secret", "password", "access"];
 
 /// The known name that is most similar to an unknown one, if any is similar.
 ///
@@ -81,8 +309,8 @@ fn meant(message: &str) -> Option<&str> {
         return None;
     }
     let mut quoted = message.split('`').skip(1).step_by(2);
-    let unknown = quoted.next()?;
-    let distance = |known: &str| strsim::damerau_levenshtein(unknown, known);
+    let unknown = quoted.next()?.to_lowercase();
+    let distance = |known: &str| strsim::damerau_levenshtein(&unknown, known);
     let nearest = quoted.min_by_key(|known| distance(known))?;
     (distance(nearest) <= unknown.len().max(4) / 2).then_some(nearest)
 }
@@ -93,6 +321,7 @@ impl fmt::Display for TomlError {
         match (&self.problem, path) {
             (Problem::Io(error), Some(path)) => write!(f, "cannot read {path}: {error}"),
             (Problem::Io(error), None) => write!(f, "cannot read the configuration: {error}"),
+            (Problem::Override { source, message }, _) => write!(f, "{source}: {message}"),
             (Problem::Text { line, message }, path) => {
                 if let Some(path) = path {
                     write!(f, "{path}: ")?;
@@ -104,6 +333,15 @@ impl fmt::Display for TomlError {
                     None => f.write_str(message),
                 }
             }
+        }
+    }
+}
+
+impl From<Problem> for TomlError {
+    fn from(problem: Problem) -> Self {
+        Self {
+            path: None,
+            problem,
         }
     }
 }
