@@ -1,57 +1,67 @@
 //! The command line of `kv`.
 
 mod change;
-mod json_log;
-mod logging;
 mod options;
 
-pub use logging::LogFormat;
 pub use options::{KvCommand, KvOptions, ServersOptions};
+pub use raft_service::logging::LogFormat;
 
 use std::process::ExitCode;
 
+use clap::Parser as _;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::online::{AdminClient, OnlineCommand};
-use raft_admin::terminal::complain;
+use raft_admin::terminal::say;
+use raft_service::logging::Log;
 
 use crate::demo;
 use crate::kv::{Change, Command};
-use crate::server::{ServeOptions, serve};
-use logging::start_logging;
+use crate::server::{ServeOptions, runtime, serve};
+use options::AnyCommand;
+
+/// Carries out the command line of this process, and returns its exit code.
+pub fn main() -> ExitCode {
+    run_any(AnyCommand::parse())
+}
 
 /// Carries out the command, and returns its exit code: 0 done, 1 not done (or no such key), 3 unknown.
 pub fn run(options: KvOptions) -> ExitCode {
-    start_logging(options.command.log_format());
+    run_any(AnyCommand::Public(options.command))
+}
+
+fn run_any(command: AnyCommand) -> ExitCode {
+    let log = Log::start(command.log_format());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .or_fail(|| "cannot start".into());
     let code = runtime.and_then(|runtime| {
-        let code = runtime.block_on(carry_out(options.command));
+        let code = runtime.block_on(carry_out_any(command));
         // A thread may still wait for the standard input.
         runtime.shutdown_background();
         code
     });
-    code.unwrap_or_else(|failure| {
-        complain(format_args!("kv: {failure}"));
-        ExitCode::FAILURE
-    })
+    log.finish("kv", code)
+}
+
+async fn carry_out_any(command: AnyCommand) -> Result<ExitCode, Failure> {
+    match command {
+        AnyCommand::Public(command) => return carry_out(command).await,
+        AnyCommand::Check { config } => {
+            runtime().check(&config)?;
+            say(format_args!("{} is valid", config.display()));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn carry_out(command: KvCommand) -> Result<ExitCode, Failure> {
     let done = match command {
         KvCommand::Serve {
             config,
-            log_format,
             stop_with_parent,
-        } => {
-            let served = serve(&config, ServeOptions { stop_with_parent }).await;
-            if let (Err(failure), LogFormat::Json) = (&served, log_format) {
-                tracing::error!("{failure}");
-                return Ok(ExitCode::FAILURE);
-            }
-            served
-        }
+            ..
+        } => serve(&config, ServeOptions { stop_with_parent }).await,
         KvCommand::Put {
             key,
             value,

@@ -8,10 +8,12 @@ use raft_admin::OfflineCommand;
 use raft_admin::failure::Failure;
 use raft_admin::online::{AdminClient, ClientProof};
 use raft_core::units::HumanDuration;
+use raft_service::ServiceConfig;
+use raft_service::config::NoSettings;
+use raft_service::logging::LogFormat;
 
-use super::logging::LogFormat;
 use crate::client::Client;
-use crate::config::{Address, InvalidAddress, ServerConfig};
+use crate::config::{Address, InvalidAddress};
 use crate::demo::DemoOptions;
 use crate::kv::Freshness;
 
@@ -25,6 +27,25 @@ pub struct KvOptions {
     /// The command.
     #[command(subcommand)]
     pub command: KvCommand,
+}
+
+/// A replicated key-value store on raft-core.
+///
+/// Exit codes: 0 done; 1 not done, or no such key; 2 invalid command line; 3 the outcome of a change is
+/// unknown.
+#[derive(Debug, Parser)]
+#[command(name = "kv", version)]
+#[expect(clippy::large_enum_variant, reason = "a process has one command")]
+pub(super) enum AnyCommand {
+    // A public enum cannot grow, so further commands are here.
+    #[command(flatten)]
+    Public(KvCommand),
+    /// Validate a configuration file and its certificates. Writes nothing, and opens no port.
+    Check {
+        /// The configuration file (TOML).
+        #[arg(long)]
+        config: PathBuf,
+    },
 }
 
 /// The commands.
@@ -104,11 +125,11 @@ pub enum KvCommand {
     Offline(OfflineCommand),
 }
 
-impl KvCommand {
+impl AnyCommand {
     /// The format of the command's log.
     pub(super) fn log_format(&self) -> LogFormat {
         match self {
-            Self::Serve { log_format, .. } => *log_format,
+            Self::Public(KvCommand::Serve { log_format, .. }) => *log_format,
             _ => LogFormat::Text,
         }
     }
@@ -142,7 +163,7 @@ impl ServersOptions {
     /// The URL of each server, and the proof for them.
     fn servers(&self) -> Result<(Vec<String>, ClientProof), Failure> {
         if let Some(path) = &self.source.config {
-            let config = ServerConfig::read(path)?;
+            let (config, _) = ServiceConfig::read::<NoSettings>(path, "kv")?;
             return Ok((config.urls().collect(), config.client_proof()));
         }
         let url = |text: &String| {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use raft_admin::server::Problem;
 use raft_core::node::Node;
+use raft_service::Replica;
 
 use crate::kv::SharedState;
 use crate::session::LazySession;
@@ -13,6 +14,7 @@ use crate::session::LazySession;
 /// A node, its state, and the session for the changes of its clients. All requests share it.
 #[derive(Debug)]
 pub struct Service {
+    pub(super) replica: Replica,
     pub(super) session: LazySession<Node>,
     pub(super) state: SharedState,
 }
@@ -20,14 +22,19 @@ pub struct Service {
 impl Service {
     /// A service of `node`, whose machine writes `state`.
     pub fn new(node: Node, state: SharedState) -> Arc<Self> {
+        Self::on(Replica::new(node), state)
+    }
+
+    pub(super) fn on(replica: Replica, state: SharedState) -> Arc<Self> {
         Arc::new(Self {
-            session: LazySession::new(node),
+            session: LazySession::new(replica.node().clone()),
+            replica,
             state,
         })
     }
 
     pub(super) fn node(&self) -> &Node {
-        self.session.proposer()
+        self.replica.node()
     }
 }
 

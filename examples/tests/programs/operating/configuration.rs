@@ -107,7 +107,8 @@ fn accepted(prefix: &str) -> BTreeSet<String> {
 fn keys_and_defaults_match_including_those_of_rocksdb_if_it_is_built() {
     let keys = documented();
     let paths: BTreeSet<String> = keys.iter().map(|key| key.path.clone()).collect();
-    let accepted = accepted("");
+    let mut accepted = accepted("");
+    assert!(accepted.remove("app"), "the application defines its keys");
     let differences: Vec<_> = paths.symmetric_difference(&accepted).collect();
     assert_eq!(
         differences, [""; 0],

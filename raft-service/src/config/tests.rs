@@ -1,4 +1,4 @@
-//! The checks that `kv` adds. `raft-backends` tests the others.
+//! The checks that a service adds. `raft-backends` tests the others.
 
 use super::ServerConfig;
 

@@ -1,23 +1,7 @@
-//! The server as a process: its parent, its service manager, SIGHUP, and its limit of open files.
+//! The server as a process: its service manager, SIGHUP, and its limit of open files.
 
 use std::ffi::OsStr;
 use std::io;
-
-use tokio::io::{AsyncBufReadExt, BufReader, stdin};
-
-/// The line by which a parent lets its child continue alone.
-pub const GO_ON: &str = "go on alone";
-
-/// Waits until the standard input ends. This happens when the parent process has ended in any way. After
-/// the line [`GO_ON`] it never returns.
-pub(super) async fn parent_gone() {
-    let mut lines = BufReader::new(stdin()).lines();
-    while let Ok(Some(line)) = lines.next_line().await {
-        if line == GO_ON {
-            std::future::pending::<()>().await;
-        }
-    }
-}
 
 /// The server can be reached.
 pub(super) const READY: &str = "READY=1";
@@ -37,7 +21,14 @@ pub(super) fn notify(state: &str) {
 
 #[cfg(unix)]
 fn send(state: &str, manager: &OsStr) -> io::Result<usize> {
-    std::os::unix::net::UnixDatagram::unbound()?.send_to(state.as_bytes(), manager)
+    let socket = std::os::unix::net::UnixDatagram::unbound()?;
+    #[cfg(target_os = "linux")]
+    if let Some(name) = manager.as_encoded_bytes().strip_prefix(b"@") {
+        use std::os::linux::net::SocketAddrExt as _;
+        let address = std::os::unix::net::SocketAddr::from_abstract_name(name)?;
+        return socket.send_to_addr(state.as_bytes(), &address);
+    }
+    socket.send_to(state.as_bytes(), manager)
 }
 
 #[cfg(not(unix))]
@@ -75,8 +66,19 @@ impl Hangups {
 /// most `wanted`, so that the store and the other nodes always have enough files left.
 pub(super) fn connections_max(wanted: usize) -> usize {
     let limit = raise_limit().and_then(|files| usize::try_from(files).ok());
-    let free = limit.map_or(wanted, |files| files.saturating_sub(KEPT_BACK));
-    wanted.min(free).max(1)
+    let Some(files) = limit.filter(|files| for_clients(*files) < wanted) else {
+        return wanted.max(1);
+    };
+    let connections = for_clients(files);
+    tracing::warn!(
+        "the limit of {files} open files leaves room for {connections} clients, and limits.connections_max is \
+         {wanted}: raise the limit (`ulimit -n`, or LimitNOFILE)"
+    );
+    connections
+}
+
+fn for_clients(files: usize) -> usize {
+    (files - KEPT_BACK.min(files / 2)).max(1)
 }
 
 /// Returns the limit that holds afterwards, or `None` if there is no limit.
@@ -102,3 +104,33 @@ fn raise_limit() -> Option<u64> {
 }
 
 const KEPT_BACK: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_get_at_least_half_of_a_low_limit_of_open_files() {
+        assert_eq!([0, 256, 512, 1024].map(for_clients), [1, 128, 256, 768]);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_service_manager_is_reached_by_path_or_by_abstract_name() {
+        use std::os::linux::net::SocketAddrExt as _;
+        use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+        let place = tempfile::tempdir().unwrap();
+        let path = place.path().join("notify").display().to_string();
+        for (variable, address) in [
+            (path.clone(), SocketAddr::from_pathname(&path)),
+            (format!("@{path}"), SocketAddr::from_abstract_name(&path)),
+        ] {
+            let manager = UnixDatagram::bind_addr(&address.unwrap()).unwrap();
+            send(READY, variable.as_ref()).unwrap();
+            let mut got = [0; 7];
+            manager.recv(&mut got).unwrap();
+            assert_eq!(&got, b"READY=1");
+        }
+    }
+}

@@ -14,14 +14,24 @@ use tokio::time::{Instant, timeout_at};
 #[derive(Debug)]
 pub struct LazySession<P> {
     proposer: P,
+    limits: SessionLimits,
     open: Mutex<Option<Arc<SessionClient<P>>>>,
 }
 
 impl<P: Proposer + Clone> LazySession<P> {
-    /// A session that is not open yet.
+    /// A session with the [`LIMITS`] that is not open yet.
     pub fn new(proposer: P) -> Self {
+        Self::with_limits(proposer, LIMITS)
+    }
+
+    /// As [`LazySession::new`], with different limits.
+    pub fn with_limits(proposer: P, limits: SessionLimits) -> Self {
         let open = Mutex::default();
-        Self { proposer, open }
+        Self {
+            proposer,
+            limits,
+            open,
+        }
     }
 
     /// The proposer of the commands.
@@ -72,7 +82,7 @@ impl<P: Proposer + Clone> LazySession<P> {
             return Ok(Arc::clone(session));
         }
         let within = deadline.saturating_duration_since(Instant::now());
-        let opened = SessionClient::open(self.proposer.clone(), LIMITS, within).await?;
+        let opened = SessionClient::open(self.proposer.clone(), self.limits, within).await?;
         Ok(Arc::clone(open.insert(Arc::new(opened))))
     }
 
@@ -89,7 +99,7 @@ fn never_applied(cause: ProposeError) -> SessionError {
     }
 }
 
-/// A program that was killed leaves its session behind for ten minutes.
+/// Limits for responses of up to 64 bytes. A program that was killed leaves its session behind for ten minutes.
 pub const LIMITS: SessionLimits = SessionLimits {
     lifetime: Duration::from_secs(600),
     sessions_max: 10_000,

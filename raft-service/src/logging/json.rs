@@ -1,7 +1,7 @@
 //! Writes the log as JSON.
 
 use std::fmt::Debug;
-use std::io::{Write as _, stderr};
+use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
@@ -13,9 +13,11 @@ use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use tracing_subscriber::layer::Context;
 use tracing_subscriber::registry::{LookupSpan, Scope};
 
-/// Writes each event to the standard error, as a JSON object on a line of its own. It has the fields of the event
+use super::queue::Queue;
+
+/// Queues each event as a JSON object on a line of its own. It has the fields of the event
 /// and of the spans around it.
-pub(super) struct JsonLines;
+pub(super) struct JsonLines(pub(super) Arc<Queue>);
 
 /// The fields of an event or a span.
 #[derive(Clone, Default)]
@@ -77,7 +79,6 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for JsonLines {
         line.set("timestamp", now);
         line.set("level", event.metadata().level().as_str());
         line.set("target", event.metadata().target());
-        // Nobody could be told that the log is gone.
-        let _ = writeln!(stderr().lock(), "{}", Value::Object(line.0));
+        self.0.push(format!("{}\n", Value::Object(line.0)).into());
     }
 }

@@ -1,19 +1,17 @@
-//! The HTTP server of a node: the keys, and the admin API.
+//! The HTTP server of a node: the application's routes, and the admin API.
 
 use std::sync::Arc;
 
 use axum::Router;
-use raft_admin::failure::{Failure, OrFail};
 use raft_admin::http::{Credentials, HttpLimits, HttpServer};
 use raft_admin::server::{Access, AdminOptions, CurrentAccess, router};
-use raft_core::node::Node;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::process::{READY, STOPPING, connections_max, notify};
-use super::service::Service;
-use crate::config::ServerConfig;
-use crate::kv::SharedState;
+use crate::config::ServiceConfig;
+use crate::replica::Replica;
+use crate::service::Parts;
 
 /// The API, ready to be served.
 pub(super) struct Api {
@@ -31,36 +29,43 @@ pub(super) struct LiveSettings {
 }
 
 impl LiveSettings {
-    fn of(config: &ServerConfig) -> Self {
+    fn of(parts: &Parts, config: &ServiceConfig) -> Self {
         Self {
-            access: CurrentAccess::new(config.client_access()),
+            access: CurrentAccess::new(access(parts, config)),
             limits: watch::Sender::new(limits(config)),
         }
     }
 
     /// Takes the settings of this configuration.
-    pub(super) fn set(&self, config: &ServerConfig) {
-        self.access.set(config.client_access());
+    pub(super) fn set(&self, parts: &Parts, config: &ServiceConfig) {
+        self.access.set(access(parts, config));
         self.limits.send_replace(limits(config));
     }
 }
 
-fn limits(config: &ServerConfig) -> HttpLimits {
+fn access(parts: &Parts, config: &ServiceConfig) -> Access {
+    match &parts.access {
+        Some(rule) => rule(config),
+        None => config.client_access(),
+    }
+}
+
+fn limits(config: &ServiceConfig) -> HttpLimits {
     let mut limits = config.limits.clone();
     limits.connections_max = connections_max(limits.connections_max);
     limits
 }
 
-/// The API of a node.
-///
-/// # Errors
-/// [`Failure`] if the certificate cannot be used.
-pub(super) fn api(config: &ServerConfig, node: &Node, state: SharedState) -> Result<Api, Failure> {
-    let files = config.certificate_files().cloned();
-    let credentials = files.map(Credentials::load).transpose();
-    let credentials = credentials.or_fail(|| "cannot use the certificate".into())?;
+/// The API of a node, with the `routes` of its application.
+pub(super) fn api(
+    parts: &Parts,
+    config: &ServiceConfig,
+    credentials: Option<Arc<Credentials>>,
+    replica: &Replica,
+    routes: Router,
+) -> Api {
     let admin = |url: String| format!("{url}/raft");
-    let live = LiveSettings::of(config);
+    let live = LiveSettings::of(parts, config);
     let access = Access::Current(live.access.clone());
     let options = AdminOptions::new(access.clone())
         .cluster_name(&config.cluster)
@@ -69,16 +74,19 @@ pub(super) fn api(config: &ServerConfig, node: &Node, state: SharedState) -> Res
         .credentials(credentials.clone())
         .autopilot(config.autopilot.clone())
         // Only a node that was given no founders asks.
-        .join(config.backends().network.advertise);
-    let access = (!config.open).then_some(access);
-    let routes = Service::new(node.clone(), state)
-        .router(access)
-        .nest("/raft", router(node.clone(), options));
-    Ok(Api {
+        .join(config.joins_at());
+    let access = (!config.open || parts.access.is_some()).then_some(access);
+    let routes = replica
+        .guard_with(routes, access, Arc::clone(&parts.permission))
+        .nest(
+            "/raft",
+            router(replica.node().clone(), (parts.admin)(options)),
+        );
+    Api {
         credentials: credentials.filter(|_| config.https),
         live,
         routes,
-    })
+    }
 }
 
 impl Api {

@@ -16,7 +16,8 @@ use raft_core::membership::Membership;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The configuration of one node of the key-value store. Unknown keys are rejected.
+/// The keys of a configuration file that describe the node and its cluster. Unknown keys are rejected. A
+/// [`ServiceConfig`](super::ServiceConfig) adds the other sections.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServerConfig {
@@ -29,7 +30,7 @@ pub struct ServerConfig {
     /// Whether clients are served by HTTPS, with the certificate of `[raft.tls]`. The same on every node.
     #[serde(default, skip_serializing_if = "is_no")]
     pub https: bool,
-    /// Whether anybody who reaches the address may read and change all keys. Otherwise the address must be one
+    /// Whether anybody who reaches the address may read and change all data. Otherwise the address must be one
     /// that only this machine can reach, or `https` must be on.
     #[serde(default, skip_serializing_if = "is_no")]
     pub open: bool,
@@ -201,10 +202,16 @@ impl ServerConfig {
     }
 
     pub(super) fn check(&self) -> Result<(), String> {
+        self.check_server()?;
+        self.check_own_address()?;
+        self.check_peers()
+    }
+
+    /// Checks everything but the members.
+    pub(super) fn check_server(&self) -> Result<(), String> {
         if self.cluster.trim().is_empty() {
             return Err("cluster is empty: give the cluster a name, the same on every node".into());
         }
-        self.check_own_address()?;
         if self.raft.listen == self.http {
             return Err(format!(
                 "raft.listen and http are both {}: nodes and clients need a port each",
@@ -222,7 +229,7 @@ impl ServerConfig {
                 self.http
             ));
         }
-        self.check_peers()
+        Ok(())
     }
 
     /// Checks that others can know where this node is.

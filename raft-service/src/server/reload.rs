@@ -1,7 +1,6 @@
 //! SIGHUP: the server reads its configuration file again, and uses what may change while it runs.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::reload::{Reloaded, line, reload};
@@ -10,14 +9,16 @@ use toml::Value;
 
 use super::listen::LiveSettings;
 use super::process::Hangups;
-use crate::config::ServerConfig;
+use crate::config::ServiceConfig;
+use crate::service::Parts;
 
 /// A running server that takes new settings.
 pub(super) struct Reload<'a> {
-    /// The configuration file.
-    pub(super) path: &'a Path,
+    /// Reads the configuration file.
+    pub(super) read: &'a (dyn Fn() -> Result<ServiceConfig, Failure> + Sync),
+    pub(super) parts: &'a Parts,
     /// The configuration in use, except `raft.tuning`, which the node knows.
-    pub(super) config: ServerConfig,
+    pub(super) config: ServiceConfig,
     pub(super) node: &'a Node,
     pub(super) api: LiveSettings,
 }
@@ -37,18 +38,16 @@ impl Reload<'_> {
     }
 
     async fn reload(&mut self) -> Result<Reloaded, Failure> {
-        let file = ServerConfig::read(self.path)?;
+        let file = (self.read)()?;
         let reloaded = reload(self.node, &file.raft.tuning).await;
         let mut reloaded = reloaded.map_err(|error| Failure::of(&error))?;
-        self.config.raft.tuning = file.raft.tuning.clone();
-        let mut next = ServerConfig {
-            access: file.access.clone(),
-            limits: file.limits.clone(),
-            ..self.config.clone()
-        };
+        self.config.server.raft.tuning = file.raft.tuning.clone();
+        let mut next = self.config.clone();
+        next.server.access = file.access.clone();
+        next.server.limits = file.limits.clone();
         let rate = file.raft.network.snapshot_rate;
-        next.raft.network.snapshot_rate = rate;
-        self.api.set(&next);
+        next.server.raft.network.snapshot_rate = rate;
+        self.api.set(self.parts, &next);
         self.node.set_snapshot_rate(rate.map(|rate| rate.0));
         // Tokens are secret, so only the names are logged.
         let mut changed = differences(&self.config, &next)?;
@@ -61,8 +60,12 @@ impl Reload<'_> {
 }
 
 /// The names of the values and tables that differ, for example `raft.network.snapshot_rate`.
-fn differences(one: &ServerConfig, other: &ServerConfig) -> Result<Vec<String>, Failure> {
-    let table = |config| Value::try_from(config).or_fail(|| "cannot compare the files".into());
+fn differences(one: &ServiceConfig, other: &ServiceConfig) -> Result<Vec<String>, Failure> {
+    let table = |config: &ServiceConfig| {
+        config
+            .to_value()
+            .or_fail(|| "cannot compare the files".into())
+    };
     let mut names = Vec::new();
     compare("", Some(&table(one)?), Some(&table(other)?), &mut names);
     Ok(names)

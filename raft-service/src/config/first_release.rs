@@ -1,11 +1,11 @@
-//! Reads the configuration files of the first release, whose keys have moved since.
+//! Reads the configuration files of the first release of `kv`, whose keys have moved since.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use raft_backends::{
-    Address, BackendConfig, RedbSection, RocksdbSection, StoreKind, TlsSection, TransportConfig,
-    TransportKind,
+    Address, BackendConfig, RedbSection, RocksdbSection, StoreKind, TlsSection, TomlDocument,
+    TransportConfig, TransportKind,
 };
 use raft_core::units::{ByteSize, HumanDuration};
 use serde::Deserialize;
@@ -19,10 +19,9 @@ pub(super) const NEW_KEYS: &str = "rename `clients` to `http`, also in [peers.N]
     [tls], [network], [redb] and [rocksdb] to [raft.tls] and so on. Paths are then relative to the file, and \
     not to the working directory";
 
-/// Whether `text` has the keys of the first release.
-pub(super) fn is_written_for_it(text: &str) -> bool {
-    let keys = text.parse::<toml::Table>();
-    keys.is_ok_and(|keys| keys.contains_key("clients") && !keys.contains_key("raft"))
+/// Whether a file has the keys of the first release.
+pub(super) fn is_written_for_it(file: &TomlDocument<'_>) -> bool {
+    file.contains("clients") && !file.contains("raft")
 }
 
 #[derive(Deserialize)]

@@ -1,0 +1,53 @@
+//! The part of a service that its author writes.
+
+use std::fmt;
+
+use axum::Router;
+use raft_core::node::SessionMeter;
+use raft_core::sessions::Sessions;
+use raft_core::{StateMachine, TypedAdapter};
+
+use crate::replica::Replica;
+use crate::replicated::{InMemory, Replicated, TypedReplica};
+
+/// A state machine and the HTTP routes that use it, for one run of a node. See
+/// [`Service::open`](crate::Service::open).
+pub struct App {
+    pub(crate) machine: Box<dyn StateMachine>,
+    pub(crate) meter: SessionMeter,
+    pub(crate) routes: Box<dyn FnOnce(Replica) -> Router + Send>,
+}
+
+impl App {
+    /// An application with any state machine. Wrap a machine in memory with [`Sessions::new`], and one on disk with
+    /// [`Sessions::durable`].
+    ///
+    /// `routes` is called when the node has started. The paths below `/raft` belong to the admin API.
+    pub fn new<M: StateMachine>(
+        machine: Sessions<M>,
+        routes: impl FnOnce(Replica) -> Router + Send + 'static,
+    ) -> Self {
+        Self {
+            meter: machine.meter(),
+            machine: Box::new(machine),
+            routes: Box::new(routes),
+        }
+    }
+
+    /// An application whose state is in memory. `initial` is the state before the first command, and must be the same
+    /// on every node.
+    pub fn in_memory<S: Replicated>(
+        initial: S,
+        routes: impl FnOnce(TypedReplica<S>) -> Router + Send + 'static,
+    ) -> Self {
+        let state = InMemory::new(initial);
+        let machine = Sessions::new(TypedAdapter(state.share()));
+        Self::new(machine, |replica| routes(TypedReplica::new(replica, state)))
+    }
+}
+
+impl fmt::Debug for App {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("App").finish_non_exhaustive()
+    }
+}

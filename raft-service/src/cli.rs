@@ -1,0 +1,77 @@
+//! The command line of a service.
+
+use std::future::pending;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use raft_admin::terminal::say;
+use serde::de::DeserializeOwned;
+
+use crate::logging::{Log, LogFormat};
+use crate::service::Service;
+
+/// One node of a replicated service. Use `raftctl` to operate the cluster.
+#[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+struct Options {
+    /// Short for `serve --config FILE`.
+    #[arg(required = true)]
+    file: Option<PathBuf>,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Run one node.
+    Serve {
+        /// The configuration file (TOML).
+        #[arg(long)]
+        config: PathBuf,
+        /// The format of the log, which goes to the standard error.
+        #[arg(long, value_enum, default_value_t)]
+        log_format: LogFormat,
+    },
+    /// Validate a configuration file and its certificates. Writes nothing, and opens no port.
+    Check {
+        /// The configuration file (TOML).
+        #[arg(long)]
+        config: PathBuf,
+    },
+}
+
+impl<A: DeserializeOwned> Service<A> {
+    /// Starts the log, and carries out the command line of this process:
+    ///
+    /// ```text
+    /// NAME serve --config FILE [--log-format json]    runs a node, and prints its URL when it is up
+    /// NAME FILE                                       the same
+    /// NAME check --config FILE                        validates the file
+    /// ```
+    ///
+    /// The exit code is 0 after a signal to stop, 1 after an error, and 2 for an invalid command line.
+    pub async fn run(mut self) -> ExitCode {
+        let (name, version) = (self.parts.name, self.parts.version);
+        let parser = Options::command().name(name).version(version);
+        let options = Options::from_arg_matches(&parser.get_matches());
+        let Options { file, command } = options.unwrap_or_else(|error| error.exit());
+        let command = command.unwrap_or_else(|| Command::Serve {
+            config: file.unwrap_or_default(),
+            log_format: LogFormat::Text,
+        });
+        let (log, done) = match command {
+            Command::Serve { config, log_format } => {
+                self.parts.prints_url = true;
+                let log = Log::start(log_format);
+                (log, self.serve(&config, pending()).await)
+            }
+            Command::Check { config } => {
+                let log = Log::start(LogFormat::Text);
+                let valid = |()| say(format_args!("{} is valid", config.display()));
+                (log, self.check(&config).map(valid))
+            }
+        };
+        log.finish(name, done.map(|()| ExitCode::SUCCESS))
+    }
+}

@@ -1,0 +1,244 @@
+//! Reads the whole configuration of a service, from its file and its environment.
+
+use std::ffi::OsString;
+use std::fmt;
+use std::ops::Deref;
+use std::path::Path;
+
+use raft_admin::failure::{Failure, OrFail};
+use raft_backends::{Address, BackendConfig, TomlDocument, TomlError};
+use raft_core::membership::Membership;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use toml::{Table, Value};
+
+use super::server_config::{ServerConfig, is_of_this_machine};
+use super::{first_release, paths};
+
+/// The configuration of one node of a service. It dereferences to the keys of [`ServerConfig`].
+///
+/// It comes from a TOML file, whose paths are relative to the file. Environment variables override single keys. A
+/// variable's name is the service's name and the key's path in capitals, joined by two underscores: `LOCKS__ID=2`,
+/// `LOCKS__ACCESS__WRITE_TOKEN=secret`. A string needs no quotes there; any other value is written as in TOML.
+#[derive(Clone, PartialEq)]
+pub struct ServiceConfig {
+    pub(crate) server: ServerConfig,
+    /// The Raft addresses of nodes 1, 2 and so on, in a file with `founders` or `others` instead of `[peers]`. Its
+    /// `others` are in `server.join`.
+    pub(crate) founders: Option<Vec<Address>>,
+    /// The section `[app]`, to tell whether it has changed.
+    app: Table,
+}
+
+/// The section `[app]` of a service that has no settings of its own. It must be empty or missing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct NoSettings {}
+
+/// The names and values of the environment variables that override keys.
+type Variables = [(String, String)];
+
+impl ServiceConfig {
+    /// Reads and checks a file, with the environment variables of the service `name`. Also returns the section `[app]`.
+    ///
+    /// # Errors
+    /// [`Failure`] names the file and the line, or the variable, and the fix.
+    pub fn read<A: DeserializeOwned>(path: &Path, name: &str) -> Result<(Self, A), Failure> {
+        Self::read_with(path, &variables(name, std::env::vars_os())?)
+    }
+
+    /// Reads and checks a text, without environment variables. Its paths stay as they are.
+    ///
+    /// # Errors
+    /// [`Failure`] names the line and the fix.
+    pub fn parse<A: DeserializeOwned>(text: &str) -> Result<(Self, A), Failure> {
+        Self::parse_with(text, &[])
+    }
+
+    pub(super) fn read_with<A: DeserializeOwned>(
+        path: &Path,
+        variables: &Variables,
+    ) -> Result<(Self, A), Failure> {
+        let name = path.display();
+        let bytes = std::fs::read(path).or_fail(|| format!("cannot read {name}"))?;
+        let text = String::from_utf8(bytes)
+            .ok()
+            .filter(|text| !text.contains('\0'));
+        let text = text.ok_or_else(|| {
+            Failure::new(format!(
+                "{name} is in UTF-16 or a different encoding, or is not text: save it as UTF-8"
+            ))
+        })?;
+        let in_file = |error| Failure::new(format!("{name}: {error}"));
+        let (mut config, app) = Self::parse_with(&text, variables).map_err(in_file)?;
+        if TomlDocument::parse(&text).is_ok_and(|file| first_release::is_written_for_it(&file)) {
+            tracing::warn!("{name} has deprecated keys: {}", first_release::NEW_KEYS);
+            return Ok((config, app));
+        }
+        let (raft, base) = (
+            &mut config.server.raft,
+            path.parent().unwrap_or(Path::new("")),
+        );
+        if config.founders.is_some() {
+            paths::keep_in_working_directory(raft, base);
+        }
+        paths::resolve(raft, base).map_err(in_file)?;
+        Ok((config, app))
+    }
+
+    pub(super) fn parse_with<A: DeserializeOwned>(
+        text: &str,
+        variables: &Variables,
+    ) -> Result<(Self, A), Failure> {
+        let read = Self::deserialize(text, variables);
+        let (mut config, others, app) = read.map_err(|error| Failure::of(&error))?;
+        let server = &mut config.server;
+        let checked = match config.founders {
+            None => server.check(),
+            Some(_) if !server.peers.is_empty() || !server.join.is_empty() => Err(
+                "founders and others take the place of [peers] and join: use only one of the two forms".into(),
+            ),
+            Some(_) => {
+                server.join = others;
+                // Files of this form have always served every client that reaches a plain HTTP address.
+                server.open |= !server.https && !is_of_this_machine(&server.http);
+                server.check_server()
+            }
+        };
+        checked.map_err(Failure::new)?;
+        Ok((config, app))
+    }
+
+    /// The unchecked configuration, its `others`, and its section `[app]`.
+    fn deserialize<A: DeserializeOwned>(
+        text: &str,
+        variables: &Variables,
+    ) -> Result<(Self, Vec<Address>, A), TomlError> {
+        let mut file = TomlDocument::parse(text)?;
+        let is_first_release = first_release::is_written_for_it(&file);
+        for (name, value) in variables {
+            let path = name.split("__").skip(1).map(str::to_ascii_lowercase);
+            file.set(name, path, value);
+        }
+        let (raw, app) = (file.clone().take_section("app")?, file.take_section("app")?);
+        let founders: Option<Vec<Address>> = file.take("founders")?;
+        let others: Option<Vec<Address>> = file.take("others")?;
+        let server = match is_first_release {
+            true => file.finish().map(first_release::File::upgrade)?,
+            false => file.finish()?,
+        };
+        let config = Self {
+            server,
+            founders: founders.or_else(|| others.as_ref().map(|_| Vec::new())),
+            app: raw,
+        };
+        Ok((config, others.unwrap_or_default(), app))
+    }
+
+    /// The cluster's initial membership. `None` if this node joins a cluster.
+    ///
+    /// # Errors
+    /// [`Failure`] if the nodes of the file cannot form a cluster.
+    pub fn membership(&self) -> Result<Option<Membership>, Failure> {
+        let founders = match self.founders.as_deref() {
+            None => return self.server.membership(),
+            Some([]) => return Ok(None),
+            Some(founders) => founders.iter().map(Address::to_string),
+        };
+        let members = Membership::of_voters((1_u64..).zip(founders));
+        members.map(Some).or_fail(|| "founders".into())
+    }
+
+    /// The section `[raft]`, with the address that the node announces.
+    pub fn backends(&self) -> BackendConfig {
+        match self.founders {
+            None => self.server.backends(),
+            // The list may be outdated, so the address in the membership stays.
+            Some(_) => self.raft.clone(),
+        }
+    }
+
+    /// Whether the node repairs corrupt data by itself.
+    pub fn repairs_itself(&self) -> bool {
+        match self.founders.as_deref() {
+            None | Some([]) => self.server.repairs_itself(),
+            Some(founders) => self.self_repair && founders.len() > 2,
+        }
+    }
+
+    /// The address under which a new node asks to be added.
+    pub(crate) fn joins_at(&self) -> String {
+        self.server.backends().network.advertise
+    }
+
+    /// All keys, to compare them.
+    pub(crate) fn to_value(&self) -> Result<Value, toml::ser::Error> {
+        let mut keys = Table::try_from(&self.server)?;
+        keys.insert("app".into(), self.app.clone().into());
+        if let Some(founders) = &self.founders {
+            keys.insert("founders".into(), Value::try_from(founders)?);
+            let others = keys.remove("join");
+            keys.extend(others.map(|others| ("others".into(), others)));
+        }
+        Ok(keys.into())
+    }
+}
+
+impl Deref for ServiceConfig {
+    type Target = ServerConfig;
+
+    fn deref(&self) -> &ServerConfig {
+        &self.server
+    }
+}
+
+/// Leaves out `[app]`, which may hold secrets.
+impl fmt::Debug for ServiceConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ServiceConfig")
+            .field("server", &self.server)
+            .field("founders", &self.founders)
+            .finish_non_exhaustive()
+    }
+}
+
+impl ServerConfig {
+    /// Reads and checks a file, without environment variables. Its paths are relative to its own directory. A file with
+    /// the keys of the first release is read with a warning, and its paths are relative to the working directory.
+    ///
+    /// # Errors
+    /// [`Failure`] names the file, the line and the fix.
+    pub fn read(path: &Path) -> Result<Self, Failure> {
+        Ok(ServiceConfig::read_with::<NoSettings>(path, &[])?.0.server)
+    }
+
+    /// Reads and checks a text.
+    ///
+    /// # Errors
+    /// [`Failure`] names the line and the fix.
+    pub fn parse(text: &str) -> Result<Self, Failure> {
+        Ok(ServiceConfig::parse::<NoSettings>(text)?.0.server)
+    }
+}
+
+/// The variables of a service. Their prefix has two underscores, because Kubernetes sets `NAME_PORT` and others.
+pub(super) fn variables(
+    service: &str,
+    environment: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<Vec<(String, String)>, Failure> {
+    let prefix = service.replace(|char: char| !char.is_ascii_alphanumeric(), "_");
+    let prefix = prefix.to_ascii_uppercase() + "__";
+    let mut variables = Vec::new();
+    for (name, value) in environment {
+        let name = name.to_string_lossy().into_owned();
+        if name.starts_with(&prefix) {
+            let not_text =
+                |_| Failure::new(format!("the environment variable {name} is not UTF-8"));
+            let value = value.into_string().map_err(not_text)?;
+            variables.push((name, value));
+        }
+    }
+    variables.sort();
+    Ok(variables)
+}

@@ -1,0 +1,154 @@
+//! Commands and reads that ride out an election.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use raft_admin::server::Problem;
+use raft_core::TypedStateMachine;
+use raft_core::codec::{self, CodecError};
+use raft_core::node::{Node, Outcome, ReadError, ReadMode, ReadPoint};
+use raft_core::sessions::{Proposer, SessionError, SessionLimits, plain};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::session::{LIMITS, LazySession};
+
+/// The handle through which routes use the local node. A clone is a handle to the same node and session.
+///
+/// Every call works on any member, and is retried through elections until the [timeout](Replica::timeout). Every error
+/// converts into a [`Problem`], so a handler can return it with `?`.
+#[derive(Clone, Debug)]
+pub struct Replica {
+    session: Arc<LazySession<Node>>,
+    timeout: Duration,
+}
+
+impl Replica {
+    /// A handle to a node that you have started yourself. Its machine must be in
+    /// [`Sessions`](raft_core::sessions::Sessions) on every member.
+    pub fn new(node: Node) -> Self {
+        Self::with_limits(node, SESSION_LIMITS)
+    }
+
+    pub(crate) fn with_limits(node: Node, limits: SessionLimits) -> Self {
+        Self {
+            session: Arc::new(LazySession::with_limits(node, limits)),
+            timeout: TIMEOUT,
+        }
+    }
+
+    /// The node, for calls without retries.
+    pub fn node(&self) -> &Node {
+        self.session.proposer()
+    }
+
+    /// The time limit of each call, including its retries. Default 10 s.
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// The same handle with a different time limit, of at most a day.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self {
+            session: Arc::clone(&self.session),
+            timeout: timeout.min(TIMEOUT_MAX),
+        }
+    }
+
+    /// Applies a command exactly once, and returns the machine's response. The command is then durable on a quorum.
+    ///
+    /// This covers the retries of this call. If a client repeats its request, that is a new command: see
+    /// [`execute_named`](raft_core::sessions::execute_named).
+    ///
+    /// # Errors
+    /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command may have been applied.
+    pub async fn execute(&self, command: impl Into<Bytes>) -> Result<Bytes, SessionError> {
+        self.session.execute(&command.into(), self.timeout).await
+    }
+
+    /// As [`Replica::execute`], if the node's machine is an `M`.
+    ///
+    /// # Errors
+    /// A [`Problem`] with the code `unknown` if the command may have been applied. With any other code it was not.
+    pub async fn execute_typed<M: TypedStateMachine>(
+        &self,
+        command: &M::Command,
+    ) -> Result<M::Response, Problem> {
+        let response = self.execute(encode(command)?).await?;
+        decode(&response)
+    }
+
+    /// Applies a command at least once, without a session.
+    pub(crate) async fn execute_idempotent(&self, command: Bytes) -> Result<Bytes, SessionError> {
+        let (node, command) = (self.node(), plain(command));
+        let deadline = Instant::now() + self.timeout;
+        let mut outcome = Outcome::NeverApplied;
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let cause = match Proposer::propose(node, command.clone(), left).await {
+                Ok(applied) => return Ok(applied.response),
+                Err(cause) => cause,
+            };
+            if cause.outcome() == Outcome::Unknown {
+                outcome = Outcome::Unknown;
+            }
+            if !cause.is_retryable() || node.is_gone() || !pause_before(deadline).await {
+                return Err(SessionError::Unanswered { outcome, cause });
+            }
+        }
+    }
+
+    /// Waits until the local state is as recent as `mode` requires. Read the state afterwards.
+    ///
+    /// # Errors
+    /// [`ReadError`] if no leader has confirmed the read within the timeout. Overload is reported at once.
+    pub async fn read_point(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
+        let deadline = Instant::now() + self.timeout;
+        let mut last = ReadError::TimedOut;
+        while let Ok(read) = timeout_at(deadline, self.node().read_point(mode)).await {
+            match read {
+                Err(
+                    error @ (ReadError::NotLeader { .. }
+                    | ReadError::TimedOut
+                    | ReadError::TooStale { .. }),
+                ) => last = error,
+                settled => return settled,
+            }
+            if !pause_before(deadline).await {
+                break;
+            }
+        }
+        Err(last)
+    }
+}
+
+/// Pauses before a retry. `false` if no time is left for one.
+async fn pause_before(deadline: Instant) -> bool {
+    let has_time = Instant::now() + PAUSE < deadline;
+    if has_time {
+        sleep(PAUSE).await;
+    }
+    has_time
+}
+
+pub(crate) fn encode(command: &impl serde::Serialize) -> Result<Bytes, Problem> {
+    let rejected = |error| Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "refused", &error);
+    Ok(codec::encode("command", command).map_err(rejected)?.into())
+}
+
+pub(crate) fn decode<T: serde::de::DeserializeOwned>(response: &[u8]) -> Result<T, Problem> {
+    let unknown =
+        |error: CodecError| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "unknown", &error);
+    codec::decode("response", response).map_err(unknown)
+}
+
+pub(crate) const SESSION_LIMITS: SessionLimits = SessionLimits {
+    response_bytes_max: 64 << 10,
+    ..LIMITS
+};
+const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// An election takes several of these.
+const PAUSE: Duration = Duration::from_millis(25);

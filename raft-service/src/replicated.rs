@@ -1,0 +1,218 @@
+//! A state in memory, for which an application writes only `apply`.
+
+use std::fmt;
+use std::io::{BufReader, Read};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use raft_admin::server::Problem;
+use raft_core::node::{Outcome, ProposeError, ReadMode, ReadPoint};
+use raft_core::sessions::SessionError;
+use raft_core::state_machine::RestoreCheck;
+use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::replica::{Replica, decode, encode};
+
+/// A state that every node keeps in memory, and changes by the same commands in the same order.
+///
+/// Snapshots and backups hold the state as JSON. So its maps need strings or integers as keys, its floating-point numbers
+/// must be finite, and a field that you add later needs `#[serde(default)]`. Commands wait while a snapshot is encoded.
+/// For a large state, or one on disk, implement [`StateMachine`](raft_core::StateMachine) and use
+/// [`Service::open`](crate::Service::open).
+pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// The commands, of at most 1 MiB each. They are stored in the log: add variants to an enum at its end, and never
+    /// change or remove one.
+    type Command: Serialize + DeserializeOwned + Send;
+    /// The responses, which [`TypedReplica::execute`] returns.
+    type Response: Serialize + DeserializeOwned;
+
+    /// The latest version of the commands. See [`TypedStateMachine::COMMAND_VERSION`].
+    const COMMAND_VERSION: u16 = 0;
+
+    /// Whether it is harmless to apply any command twice, even with other commands in between. Commands are then retried
+    /// without a session, so members need no [`Sessions`](raft_core::sessions::Sessions).
+    const IDEMPOTENT: bool = false;
+
+    /// Applies one command. The result may depend only on the state and the arguments: use `at.time` instead of a
+    /// clock, and do not iterate over a `HashMap`. If the command makes no sense, say so in the response.
+    fn apply(&mut self, at: EntryMeta, command: Self::Command) -> Self::Response;
+
+    /// The version in which `command` was added.
+    fn version_of(command: &Self::Command) -> u16 {
+        let _ = command;
+        0
+    }
+
+    /// A command of an earlier version that takes the place of `command` while a member does not know it, as in a
+    /// rolling upgrade. By default there is none, and the command is rejected.
+    fn fallback(command: Self::Command) -> Option<Self::Command> {
+        let _ = command;
+        None
+    }
+
+    /// The kind that backups record; a backup of a different kind is rejected. The default is the crate and the name of
+    /// the type, such as `locks::Locks`. If you rename either, return the former kind.
+    fn backup_kind() -> String {
+        let name = std::any::type_name::<Self>();
+        let path = name.split('<').next().unwrap_or(name);
+        match (path.split_once("::"), path.rsplit_once("::")) {
+            (Some((first, _)), Some((_, last))) => format!("{first}::{last}"),
+            _ => path.to_owned(),
+        }
+    }
+}
+
+/// The state machine of a [`Replicated`] state. A service makes its own; this one is for tests and the simulator.
+#[derive(Debug)]
+pub struct InMemory<S>(Arc<RwLock<S>>);
+
+/// A [`Replica`] with typed commands, and with the node's copy of a [`Replicated`] state.
+pub struct TypedReplica<S> {
+    replica: Replica,
+    state: InMemory<S>,
+}
+
+impl<S> InMemory<S> {
+    /// A machine with this initial state.
+    pub fn new(state: S) -> Self {
+        Self(Arc::new(RwLock::new(state)))
+    }
+
+    pub(crate) fn share(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+
+    /// Only a panic in `apply` poisons the lock, and that stops the node.
+    fn read(&self) -> RwLockReadGuard<'_, S> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, S> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<S: Replicated> TypedStateMachine for InMemory<S> {
+    type Command = S::Command;
+    type Response = S::Response;
+    const COMMAND_VERSION: u16 = S::COMMAND_VERSION;
+
+    fn version_of(command: &S::Command) -> u16 {
+        S::version_of(command)
+    }
+
+    fn apply(&mut self, at: EntryMeta, command: S::Command) -> S::Response {
+        self.write().apply(at, command)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        let json = serde_json::to_vec(&*self.read()).map_err(StateMachineError::new)?;
+        Ok(SnapshotView::of_bytes(json))
+    }
+
+    fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
+        let state = from_json(from)?;
+        *self.write() = state;
+        Ok(())
+    }
+
+    fn restore_check(&self) -> Option<RestoreCheck> {
+        Some(RestoreCheck::new(|_, from| from_json::<S>(from).map(drop)))
+    }
+
+    fn backup_kind(&self) -> String {
+        S::backup_kind()
+    }
+}
+
+fn from_json<S: DeserializeOwned>(from: &mut dyn Read) -> Result<S, StateMachineError> {
+    serde_json::from_reader(BufReader::new(from)).map_err(StateMachineError::new)
+}
+
+impl<S: Replicated> TypedReplica<S> {
+    pub(crate) fn new(replica: Replica, state: InMemory<S>) -> Self {
+        Self { replica, state }
+    }
+
+    /// Applies a command exactly once, or at least once if the commands are [idempotent](Replicated::IDEMPOTENT). See
+    /// [`Replica::execute`].
+    ///
+    /// # Errors
+    /// A [`Problem`] with the code `unknown` if the command may have been applied. With any other code it was not.
+    pub async fn execute(&self, mut command: S::Command) -> Result<S::Response, Problem> {
+        loop {
+            let encoded = encode(&command)?;
+            let executed = match S::IDEMPOTENT {
+                true => self.replica.execute_idempotent(encoded).await,
+                false => self.replica.execute(encoded).await,
+            };
+            let error = match executed {
+                Ok(response) => return decode(&response),
+                Err(error) => error,
+            };
+            let is_too_new = matches!(
+                error,
+                SessionError::Unanswered {
+                    outcome: Outcome::NeverApplied,
+                    cause: ProposeError::TooNew { .. }
+                }
+            );
+            let version = S::version_of(&command);
+            let older = is_too_new.then(|| S::fallback(command)).flatten();
+            // The version falls in each round, so the loop ends.
+            let older = older.filter(|older| S::version_of(older) < version);
+            command = older.ok_or(error)?;
+        }
+    }
+
+    /// Reads the state. The read is linearizable: it sees every command that any node acknowledged before the call.
+    /// Commands wait while `read` runs.
+    ///
+    /// # Errors
+    /// A [`Problem`] for the errors of [`Replica::read_point`].
+    pub async fn read<T>(&self, read: impl FnOnce(&S) -> T) -> Result<T, Problem> {
+        let read = |state: &S, _| read(state);
+        self.read_with(ReadMode::Linearizable, read).await
+    }
+
+    /// As [`TypedReplica::read`], with a different consistency. With [`ReadMode::Timed`], the [`ReadPoint`] has the
+    /// group's current time.
+    ///
+    /// # Errors
+    /// As [`TypedReplica::read`].
+    pub async fn read_with<T>(
+        &self,
+        mode: ReadMode,
+        read: impl FnOnce(&S, ReadPoint) -> T,
+    ) -> Result<T, Problem> {
+        let point = self.replica.read_point(mode).await?;
+        Ok(read(&self.state.read(), point))
+    }
+
+    /// The same handle with a different [time limit](Replica::with_timeout).
+    #[must_use]
+    pub fn with_timeout(&self, timeout: std::time::Duration) -> Self {
+        Self::new(self.replica.with_timeout(timeout), self.state.share())
+    }
+
+    /// The node, for its status, events and leadership.
+    pub fn node(&self) -> &raft_core::Node {
+        self.replica.node()
+    }
+}
+
+impl<S> Clone for TypedReplica<S> {
+    fn clone(&self) -> Self {
+        Self {
+            replica: self.replica.clone(),
+            state: self.state.share(),
+        }
+    }
+}
+
+impl<S> fmt::Debug for TypedReplica<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TypedReplica").field(&self.replica).finish()
+    }
+}

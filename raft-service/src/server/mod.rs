@@ -1,0 +1,8 @@
+//! Runs one node of a service, and serves its clients.
+
+mod guard;
+mod known_addresses;
+mod listen;
+mod process;
+mod reload;
+mod run;

@@ -1,0 +1,301 @@
+//! Starts a node from its configuration, and runs it until it is told to stop.
+
+use std::path::Path;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use raft_admin::failure::{Failure, OrFail};
+use raft_admin::http::Credentials;
+use raft_admin::signals::stop_signal;
+use raft_admin::terminal::say;
+use raft_backends::{OpenError, StoreConfig};
+use raft_core::id::{ClusterId, RecoveryEpoch};
+use raft_core::node::Node;
+use raft_core::store::StoreError;
+use serde::de::DeserializeOwned;
+use tokio::net::TcpListener;
+use tokio::time::{Instant, sleep};
+
+use super::known_addresses::difference;
+use super::listen::api;
+use super::process::Hangups;
+use super::reload::Reload;
+use crate::config::ServiceConfig;
+use crate::replica::Replica;
+use crate::service::{Parts, Service};
+
+impl<A: DeserializeOwned> Service<A> {
+    /// Validates a configuration file, its environment variables and its certificates, and logs a warning for each risky
+    /// setting. It writes nothing and opens no port, so it works beside a running node.
+    ///
+    /// # Errors
+    /// [`Failure`] says what to correct.
+    pub fn check(&self, path: &Path) -> Result<(), Failure> {
+        let (config, _) = self.read(path)?;
+        warn_of(&self.parts, &config);
+        config.membership()?;
+        check_certificate(&config)
+    }
+
+    /// Runs a node until SIGINT, SIGTERM or `stop`, or until the node stops by itself. At SIGHUP it reads the file again,
+    /// and uses the settings that may change while the server runs. Unlike [`Service::run`], it does not start the
+    /// [log](crate::logging::Log).
+    ///
+    /// # Errors
+    /// [`Failure`] if the node cannot start, or stopped because going on was not safe.
+    pub async fn serve(&self, path: &Path, stop: impl Future<Output = ()>) -> Result<(), Failure> {
+        // Signals are handled from the start, so that an early one does not interrupt the process half way.
+        let stop_signal = stop_signal().or_fail(|| "cannot install the SIGTERM handler".into())?;
+        let mut hangups = Hangups::take().or_fail(|| "cannot install the SIGHUP handler".into())?;
+        let mut told_to_stop = pin!(async {
+            tokio::select! {
+                () = stop_signal => {}
+                () = stop => {}
+            }
+        });
+        let mut file = self.read(path)?;
+        warn_of(&self.parts, &file.0);
+        let mut epoch = RecoveryEpoch::default();
+        // A directory is rebuilt only a few times, and each epoch is joined once, so this loop ends.
+        loop {
+            let config = &file.0;
+            let live = self.live((path, &file), epoch, told_to_stop.as_mut(), &mut hangups);
+            match Box::pin(live).await? {
+                End::AsTold => return Ok(()),
+                End::Damage(reason) => rebuild(config, &reason).await?,
+                End::LaterEpoch(later) => {
+                    tracing::info!(
+                        "node {} starts again, to join recovery epoch {later}",
+                        config.id
+                    );
+                    epoch = later;
+                    if self.parts.stores.is_none() {
+                        // The next start reports any error.
+                        drop(when_closed(|| config.raft.open_stores()).await);
+                    }
+                }
+            }
+            // The file may have changed since the start. If it cannot be used now, the former settings stay.
+            file = self.read(path).unwrap_or(file);
+        }
+    }
+
+    fn read(&self, path: &Path) -> Result<(ServiceConfig, A), Failure> {
+        ServiceConfig::read(path, self.parts.name)
+    }
+
+    /// Starts the node, and serves until it is told to stop, or has to start again. `epoch` is the recovery epoch
+    /// that it has learnt from the cluster.
+    async fn live(
+        &self,
+        (path, file): (&Path, &(ServiceConfig, A)),
+        epoch: RecoveryEpoch,
+        told_to_stop: impl Future<Output = ()>,
+        hangups: &mut Hangups,
+    ) -> Result<End, Failure> {
+        let (parts, config) = (&self.parts, &file.0);
+        let credentials = credentials(config)?;
+        let listener = TcpListener::bind(config.http.as_str())
+            .await
+            .or_fail(|| format!("cannot listen for clients on {}", config.http))?;
+        let (replica, routes) = match self.start(file, epoch).await? {
+            Ok(started) => started,
+            Err(damage) => return Ok(End::Damage(damage)),
+        };
+        let node = replica.node();
+        // The configuration counts until the cluster has begun.
+        if config.founders.is_none()
+            && let Ok(status) = node.status().await
+            && status.raft.membership.founding().is_some()
+            && let Some(difference) = difference(config, &status.raft.membership)
+        {
+            tracing::warn!("node {}: {difference}", config.id);
+        }
+        let api = api(parts, config, credentials, &replica, routes);
+        tracing::info!(
+            "node {} of cluster {} is up: nodes on {}, clients on {}, data in {}",
+            config.id,
+            config.cluster,
+            config.raft.listen,
+            config.own_url(),
+            config.raft.directory.display()
+        );
+        if parts.prints_url {
+            let line = format!("node {} is up: {}/raft", config.id, config.own_url());
+            // The standard output may be a full pipe. Without a thread, only this line is lost.
+            let _ = std::thread::Builder::new().spawn(move || say(format_args!("{line}")));
+        }
+        let reload = Reload {
+            read: &|| Ok(self.read(path)?.0),
+            parts,
+            config: config.clone(),
+            node,
+            api: api.live_settings(),
+        };
+        let mut ended = None;
+        let stop = async {
+            tokio::select! {
+                end = node.later_epoch() => ended = Some(end),
+                () = told_to_stop => {}
+                () = Box::pin(reload.at_each(hangups)) => {} // It never ends.
+            }
+        };
+        api.serve(listener, stop).await;
+        if let Some(Err(reason)) = &ended {
+            let stopped = Failure::new(format!("node {}: {}", config.id, Failure::of(reason)));
+            return damage_or(parts, config, reason.is_damage(), stopped).map(End::Damage);
+        }
+        tracing::info!("node {} stops", config.id);
+        node.shutdown()
+            .await
+            .or_fail(|| format!("node {} did not stop cleanly", config.id))?;
+        Ok(ended
+            .and_then(Result::ok)
+            .map_or(End::AsTold, End::LaterEpoch))
+    }
+
+    /// Starts the node. Returns the description of the damage if the data is damaged and the node is to repair
+    /// itself.
+    async fn start(
+        &self,
+        (config, settings): &(ServiceConfig, A),
+        epoch: RecoveryEpoch,
+    ) -> Result<Result<(Replica, Router), String>, Failure> {
+        let parts = &self.parts;
+        let founders = config.membership()?;
+        let transport = match &parts.transport {
+            Some(bind) => bind(config)?,
+            None => config
+                .backends()
+                .bind_transport()
+                .map_err(|error| Failure::of(&error))?,
+        };
+        // A first start records the cluster and the ID permanently. Later, the stores report a wrong one more exactly.
+        if StoreConfig::detect(&config.raft.directory).is_none() {
+            check_certificate(config)?;
+        }
+        let stores = match &parts.stores {
+            Some(open) => open(config)?,
+            None => match config.raft.open_stores() {
+                Ok(stores) => stores,
+                Err(error) => {
+                    let is_damage = error.is_damage();
+                    let named =
+                        Failure::new(format!("node {}: {}", config.id, Failure::of(&error)));
+                    return damage_or(parts, config, is_damage, named).map(Err);
+                }
+            },
+        };
+        let app = (self.open)(config, settings)?;
+        let mut builder = Node::builder_boxed(config.id, stores, transport, app.machine)
+            .session_meter(app.meter)
+            .cluster(ClusterId::from_name(&config.cluster))
+            .config(config.raft.tuning.clone())
+            .recovery_epoch(epoch.max(RecoveryEpoch::new(config.recovery_epoch)));
+        if let Some(founders) = founders {
+            builder = builder.initial_membership(founders);
+        }
+        match builder.start().await {
+            Ok(node) => {
+                let replica = Replica::with_limits(node, parts.sessions);
+                Ok(Ok((replica.clone(), (app.routes)(replica))))
+            }
+            Err(error) => {
+                let failure = Failure::of(&error);
+                let failure = Failure::new(format!("node {} cannot start: {failure}", config.id));
+                damage_or(parts, config, error.is_damage(), failure).map(Err)
+            }
+        }
+    }
+}
+
+/// The reason why the node has ended.
+enum End {
+    AsTold,
+    /// Data was damaged, and the node is to repair itself.
+    Damage(String),
+    /// The node has no data, and its cluster has this recovery epoch.
+    LaterEpoch(RecoveryEpoch),
+}
+
+fn credentials(config: &ServiceConfig) -> Result<Option<Arc<Credentials>>, Failure> {
+    let files = config.certificate_files().cloned();
+    let credentials = files.map(Credentials::load).transpose();
+    credentials.or_fail(|| "cannot use the certificate".into())
+}
+
+/// Checks that the other nodes will accept the certificate for this node.
+fn check_certificate(config: &ServiceConfig) -> Result<(), Failure> {
+    credentials(config).map(drop)
+}
+
+/// Returns the description of the damage if the node repairs itself, and otherwise the failure.
+fn damage_or(
+    parts: &Parts,
+    config: &ServiceConfig,
+    is_damage: bool,
+    failure: Failure,
+) -> Result<String, Failure> {
+    match is_damage && parts.stores.is_none() && config.repairs_itself() {
+        true => Ok(failure.to_string()),
+        false => Err(failure),
+    }
+}
+
+async fn rebuild(config: &ServiceConfig, reason: &str) -> Result<(), Failure> {
+    tracing::warn!(
+        "node {} is being repaired, and gets its data from the other nodes: {reason}",
+        config.id
+    );
+    let store = config.raft.store_config();
+    let rebuilt = when_closed(|| store.rebuild(reason)).await;
+    let cannot = || format!("node {} cannot be repaired", config.id);
+    rebuilt.map(drop).or_fail(cannot)
+}
+
+/// Repeats `open` while the stopped node still has its directory.
+async fn when_closed<T>(open: impl Fn() -> Result<T, OpenError>) -> Result<T, OpenError> {
+    let deadline = Instant::now() + CLOSED_WITHIN;
+    loop {
+        match open() {
+            // A client's last request may still hold the node.
+            Err(OpenError::Store {
+                source: StoreError::InUse { .. },
+                ..
+            }) if Instant::now() < deadline => {}
+            opened => return opened,
+        }
+        sleep(CLOSED_WITHIN / 100).await;
+    }
+}
+
+/// The time within which a stopped node closes its directory.
+const CLOSED_WITHIN: Duration = Duration::from_secs(5);
+
+/// Warns of settings that are risky.
+fn warn_of(parts: &Parts, config: &ServiceConfig) {
+    let id = config.id;
+    if parts.stores.is_none() && !config.raft.store.is_durable() {
+        tracing::warn!("node {id} keeps its log in memory: a restart loses its entries and votes");
+    }
+    if config.founders.is_some() && config.open {
+        tracing::warn!(
+            "anybody who reaches {} may read and change the data of node {id}: write https = true to require \
+             authentication",
+            config.http
+        );
+    }
+    if parts.transport.is_none() && !config.raft.transport.is_secure() {
+        let unused = match config.raft.tls {
+            Some(_) => ", and [raft.tls] is not used",
+            None => "",
+        };
+        tracing::warn!(
+            "node {id} talks to its peers in plain text (transport = \"{}\"){unused}: anyone with access to \
+             the network can read and forge its messages",
+            config.raft.transport
+        );
+    }
+}

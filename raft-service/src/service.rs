@@ -1,0 +1,190 @@
+//! Describes a service: its application, and the parts of the runtime that it replaces.
+
+use std::fmt;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use raft_admin::failure::Failure;
+use raft_admin::server::{Access, AdminOptions, Right};
+use raft_core::sessions::SessionLimits;
+use raft_core::{Stores, Transport};
+
+use crate::app::App;
+use crate::config::{NoSettings, ServiceConfig};
+use crate::replica::SESSION_LIMITS;
+use crate::replicated::{Replicated, TypedReplica};
+
+/// A replicated service, ready to [run](Service::run). `A` is the type of the section `[app]` in its configuration.
+///
+/// A node starts again within its process when it repairs itself or joins a recovered cluster. So a service takes
+/// functions, and calls them at each start.
+#[must_use = "a service does nothing until it runs"]
+pub struct Service<A = NoSettings> {
+    pub(crate) open: Open<A>,
+    pub(crate) parts: Parts,
+}
+
+type Open<A> = Box<dyn Fn(&ServiceConfig, &A) -> Result<App, Failure> + Send + Sync>;
+type Make<T> = Box<dyn Fn(&ServiceConfig) -> T + Send + Sync>;
+pub(crate) type Permission = Arc<dyn Fn(&Request) -> Option<Right> + Send + Sync>;
+
+/// Everything but the application. `None` stands for the part that the configuration selects.
+pub(crate) struct Parts {
+    pub(crate) name: &'static str,
+    pub(crate) version: &'static str,
+    pub(crate) stores: Option<Make<Result<Stores, Failure>>>,
+    pub(crate) transport: Option<Make<Result<Box<dyn Transport>, Failure>>>,
+    pub(crate) access: Option<Make<Access>>,
+    pub(crate) permission: Permission,
+    pub(crate) admin: Box<dyn Fn(AdminOptions) -> AdminOptions + Send + Sync>,
+    pub(crate) sessions: SessionLimits,
+    /// Whether the standard output gets a line when the node is up.
+    pub(crate) prints_url: bool,
+}
+
+impl Service {
+    /// A service whose state is in memory. `initial` makes the state before the first command, which must be the same on
+    /// every node. `routes` makes the HTTP API; the paths below `/raft` belong to the admin API.
+    ///
+    /// `name` is the name of the program, and the prefix of its [environment variables](ServiceConfig).
+    pub fn new<S: Replicated>(
+        name: &'static str,
+        initial: impl Fn() -> S + Send + Sync + 'static,
+        routes: impl Fn(TypedReplica<S>) -> Router + Send + Sync + 'static,
+    ) -> Self {
+        let routes = Arc::new(routes);
+        Self::open(name, move |_, _| {
+            let routes = Arc::clone(&routes);
+            Ok(App::in_memory(initial(), move |replica| routes(replica)))
+        })
+    }
+}
+
+impl<A> Service<A> {
+    /// A service with any state machine, or with settings of its own.
+    ///
+    /// `open` gets the configuration and its section `[app]`; a missing section counts as an empty one. It must make a
+    /// new machine at each call, and may block. It is called after the stores are open, so the data directory exists and
+    /// no other node uses it. A machine on disk may keep its files there.
+    ///
+    /// ```no_run
+    /// # use raft_core::sessions::DurableSessions;
+    /// # fn example<Database: DurableSessions + Clone>(
+    /// #     open_database: fn(&std::path::Path, u64) -> std::io::Result<Database>,
+    /// #     routes: fn(raft_service::Replica, Database) -> axum::Router,
+    /// # ) {
+    /// use raft_core::sessions::Sessions;
+    /// use raft_service::{App, OrFail, Service};
+    ///
+    /// #[derive(serde::Deserialize)]
+    /// #[serde(deny_unknown_fields)]
+    /// struct Settings {
+    ///     cache_pages: u64,
+    /// }
+    ///
+    /// let service = Service::open("orders", move |config, settings: &Settings| {
+    ///     let file = config.raft.directory.join("orders.db");
+    ///     let database = open_database(&file, settings.cache_pages).or_fail(|| "cannot open orders.db".into())?;
+    ///     let machine = Sessions::durable(database.clone()).or_fail(|| "cannot read the sessions".into())?;
+    ///     Ok(App::new(machine, move |replica| routes(replica, database)))
+    /// });
+    /// # }
+    /// ```
+    pub fn open(
+        name: &'static str,
+        open: impl Fn(&ServiceConfig, &A) -> Result<App, Failure> + Send + Sync + 'static,
+    ) -> Self {
+        let parts = Parts {
+            name,
+            version: concat!("(raft-service ", env!("CARGO_PKG_VERSION"), ")"),
+            stores: None,
+            transport: None,
+            access: None,
+            permission: Arc::new(permission_by_method),
+            admin: Box::new(|options| options),
+            sessions: SESSION_LIMITS,
+            prints_url: false,
+        };
+        let open = Box::new(open);
+        Self { open, parts }
+    }
+
+    /// Sets the text of `--version`, usually `env!("CARGO_PKG_VERSION")`. The default is the version of this crate.
+    pub fn version(mut self, version: &'static str) -> Self {
+        self.parts.version = version;
+        self
+    }
+
+    /// Opens stores of your own instead of `raft.store`. The node then stops if they are corrupt, and does not repair
+    /// itself.
+    pub fn stores(
+        mut self,
+        open: impl Fn(&ServiceConfig) -> Result<Stores, Failure> + Send + Sync + 'static,
+    ) -> Self {
+        self.parts.stores = Some(Box::new(open));
+        self
+    }
+
+    /// Binds a transport of your own instead of `raft.transport`. Files without `[raft.tls]` still need
+    /// `transport = "tcp"`.
+    pub fn transport(
+        mut self,
+        bind: impl Fn(&ServiceConfig) -> Result<Box<dyn Transport>, Failure> + Send + Sync + 'static,
+    ) -> Self {
+        self.parts.transport = Some(Box::new(bind));
+        self
+    }
+
+    /// Replaces the rule of `[access]` and `open`, for your routes and the admin API. `rule` is also called at each
+    /// reload. The nodes need [`Right::Operate`] with each other, which
+    /// [`client_access`](crate::config::ServerConfig::client_access) grants.
+    pub fn access(
+        mut self,
+        rule: impl Fn(&ServiceConfig) -> Access + Send + Sync + 'static,
+    ) -> Self {
+        self.parts.access = Some(Box::new(rule));
+        self
+    }
+
+    /// Sets the permission that a request to your routes needs. `None` lets anybody make the request. By default the safe
+    /// methods, such as `GET`, need [`Right::Read`], and all others [`Right::Write`].
+    pub fn permission(
+        mut self,
+        needed: impl Fn(&Request) -> Option<Right> + Send + Sync + 'static,
+    ) -> Self {
+        self.parts.permission = Arc::new(needed);
+        self
+    }
+
+    /// Changes the options of the admin API after the configuration has set them.
+    pub fn admin(
+        mut self,
+        change: impl Fn(AdminOptions) -> AdminOptions + Send + Sync + 'static,
+    ) -> Self {
+        self.parts.admin = Box::new(change);
+        self
+    }
+
+    /// Sets the limits of the session in which this node executes commands. By default it has up to 4,096 concurrent
+    /// commands, and keeps responses of up to 64 KiB for their retries.
+    pub fn sessions(mut self, limits: SessionLimits) -> Self {
+        self.parts.sessions = limits;
+        self
+    }
+}
+
+impl<A> fmt::Debug for Service<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Service")
+            .field("name", &self.parts.name)
+            .finish_non_exhaustive()
+    }
+}
+
+pub(crate) fn permission_by_method(request: &Request) -> Option<Right> {
+    Some(match request.method().is_safe() {
+        true => Right::Read,
+        false => Right::Write,
+    })
+}
