@@ -339,7 +339,9 @@ fn open(store: &StoreConfig) -> Result<Stores, Failure> {
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
     let text = fs::read(path).or_fail(|| format!("cannot read {}", path.display()))?;
-    serde_json::from_slice(&text).or_fail(|| format!("cannot use {}", path.display()))
+    // Some editors write a byte-order mark.
+    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
+    serde_json::from_slice(text).or_fail(|| format!("cannot use {}", path.display()))
 }
 
 /// Prints the result, unless the output is for a program.
@@ -348,4 +350,16 @@ fn told(json: bool, words: &str) -> Result<(), Failure> {
         say_text(&words);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_json_file_may_begin_with_a_byte_order_mark() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "\u{feff}[7]").unwrap();
+        assert_eq!(read::<[u64; 1]>(file.path()).unwrap(), [7]);
+    }
 }
