@@ -84,3 +84,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The certificate of node {{ $labels.node }} expires soon. Renew it with raftctl certs --renew.
+      - alert: RaftBackupIsOld
+        # Also fires if a schedule is configured and no node knows a backup.
+        expr: >-
+          max by (job, group) (raft_backup_interval_seconds)
+          unless
+          time() - max by (job, group) (raft_backup_last_success_timestamp_seconds) < 1.5 * max by (job, group) (raft_backup_interval_seconds)
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: Group {{ $labels.group }} of {{ $labels.job }} has no recent scheduled backup.
+      - alert: RaftBackupFails
+        expr: increase(raft_backups_failed_total[1h]) > 2.5
+        labels: { severity: warning }
+        annotations:
+          summary: Scheduled backups fail repeatedly on node {{ $labels.node }} of {{ $labels.job }}.

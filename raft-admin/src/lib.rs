@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! raftctl inspect data/one --verify                    shows the node's data; changes nothing
+//! raftctl inspect state.backup                         describes and verifies a backup
 //! raftctl migrate --from old --to new --to-store wal   moves the data to a different store backend
 //! raftctl recover data/one                             recovers a group that has permanently lost its quorum
 //! raftctl certs --cluster orders --node 1,2,3 --directory certs
@@ -41,6 +42,7 @@
 mod api;
 #[cfg(feature = "server")]
 pub mod autopilot;
+pub mod backup;
 mod cli;
 #[cfg(feature = "server")]
 pub mod health;

@@ -1,6 +1,5 @@
 //! The requests and responses of the admin API. The server and the command line share them.
 
-pub(crate) mod backup_file;
 mod members;
 mod node;
 mod problem;

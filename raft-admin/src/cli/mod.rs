@@ -1,5 +1,6 @@
 //! The commands of `raftctl`, which any service can add to its own command line.
 
+mod backup_input;
 pub mod failure;
 pub(crate) mod offline;
 #[cfg(feature = "client")]

@@ -49,7 +49,7 @@ use axum::Router;
 use raft_core::node::Node;
 
 use state::Api;
-use tasks::{announce, autopilot, join};
+use tasks::{announce, autopilot, backup, join};
 
 /// The admin API of `node`. Nest it at a path of your choice, for example `/raft`. Call this within a Tokio
 /// runtime.
@@ -78,9 +78,13 @@ pub fn router(node: Node, options: impl Into<AdminOptions>) -> Router {
     #[cfg(feature = "metrics")]
     let publish_every = options.publish_every;
     let joins_at = options.joins_at.clone();
+    let backups = options.backups.clone();
     let api = Api::new(node, options);
     tokio::spawn(announce::run(api.downgrade()));
     tokio::spawn(autopilot::run(api.downgrade(), pilot));
+    if !backups.is_default() {
+        tokio::spawn(backup::run(api.downgrade(), backups));
+    }
     if let Some(address) = joins_at {
         tokio::spawn(join::run(api.downgrade(), address));
     }

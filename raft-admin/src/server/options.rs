@@ -6,6 +6,7 @@ use raft_transport_stream::tls::Credentials;
 
 use super::access::Access;
 use crate::autopilot::Autopilot;
+use crate::backup::BackupConfig;
 
 /// The options of a [`router`](super::router). An [`Access`] alone will do, too.
 ///
@@ -20,6 +21,7 @@ pub struct AdminOptions {
     pub(super) others: Vec<String>,
     pub(super) credentials: Option<Arc<Credentials>>,
     pub(super) autopilot: Autopilot,
+    pub(super) backups: BackupConfig,
     pub(super) joins_at: Option<String>,
     #[cfg(feature = "metrics")]
     pub(super) publish_every: Option<std::time::Duration>,
@@ -35,13 +37,14 @@ impl AdminOptions {
             others: Vec::new(),
             credentials: None,
             autopilot: Autopilot::default(),
+            backups: BackupConfig::default(),
             joins_at: None,
             #[cfg(feature = "metrics")]
             publish_every: None,
         }
     }
 
-    /// The name of the cluster, which backups record for people. Without it they record only the cluster's id,
+    /// The name of the cluster, for backups, reports and metrics. Without it they have only the cluster's id,
     /// which is a hash of the name.
     #[must_use]
     pub fn cluster_name(mut self, name: impl Into<String>) -> Self {
@@ -88,6 +91,15 @@ impl AdminOptions {
     #[must_use]
     pub fn autopilot(mut self, autopilot: Autopilot) -> Self {
         self.autopilot = autopilot;
+        self
+    }
+
+    /// Takes [backups on a schedule](crate::backup) while this node leads. By default it takes none.
+    ///
+    /// Call [`BackupConfig::check`] first. With invalid settings the node runs, and reports every backup as failed.
+    #[must_use]
+    pub fn backups(mut self, backups: BackupConfig) -> Self {
+        self.backups = backups;
         self
     }
 }

@@ -22,6 +22,7 @@ use super::directory::{Directory, Location};
 use super::events::RecentEvents;
 use super::options::AdminOptions;
 use crate::api::{NodeReport, Problem};
+use crate::backup::meter::BackupMeter;
 use crate::http::watchdog::while_alive;
 use crate::http::{ConnectTo, HttpClient, OpenConnections};
 
@@ -36,6 +37,7 @@ pub(crate) struct Shared {
     /// The URLs of the other nodes' APIs.
     pub(super) directory: Directory,
     pub(super) recent: Arc<RecentEvents>,
+    pub(super) backups: BackupMeter,
     /// Whether the node asks to be added to the group.
     pub(super) joins: bool,
     /// Held while the files are measured, so that a stalled disk blocks only one thread.
@@ -94,6 +96,7 @@ impl Api {
         Self(Arc::new(Shared {
             directory: Directory::new(node.id(), options.url, options.others),
             recent: RecentEvents::of(&node),
+            backups: BackupMeter::new(&options.backups),
             joins: options.joins_at.is_some(),
             node,
             cluster_name: options.cluster_name,

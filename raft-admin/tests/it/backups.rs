@@ -1,4 +1,4 @@
-//! `raftctl restore` with backups that must not become the state.
+//! `raftctl backup`, `inspect` and `restore`, also with backups that must not become the state.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 #![cfg(feature = "client")]
@@ -17,7 +17,7 @@ use raft_core::change::MembershipChange;
 use raft_core::id::ClusterId;
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
-use raft_core::node::{Node, NodeBuilder};
+use raft_core::node::{Node, NodeBuilder, NodeEvent};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_core::store::{FileSnapshotStore, Stores};
@@ -158,7 +158,9 @@ async fn the_reason_for_rejecting_a_large_backup_reaches_the_operator() {
 async fn a_corrupt_file_is_rejected_with_and_without_confirmation() {
     let service = Service::start("prod", Zeros("orders", 9)).await;
     let cut = &service.backup[..service.backup.len() - 1];
+    let renamed = String::from_utf8_lossy(&service.backup).replace("prod", "prud");
     for (file, words) in [
+        (renamed.as_bytes(), "first line does not match its checksum"),
         (cut, "ends after 8 of 9 bytes"),
         (&[cut, b"x"].concat(), "checksum"),
         (&[cut, b"\0\0"].concat(), "continues after"),
@@ -167,6 +169,49 @@ async fn a_corrupt_file_is_rejected_with_and_without_confirmation() {
         service.rejects(file, &[], words).await;
         service.rejects(file, &["--yes"], words).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_is_piped_into_a_different_cluster_and_only_an_intact_one_changes_its_state() {
+    let prod = Service::start("prod", Zeros("orders", 9)).await;
+    let backup = prod.raftctl(&["backup", "-", "--json"], Vec::new()).await;
+    let backup = backup.unwrap().into_bytes();
+    let staging = Service::start("staging", Zeros("orders", 9)).await;
+    let mut events = staging.node.events();
+    let restore = ["restore", "-", "--yes", "--any-cluster"];
+    let cut = &backup[..backup.len() - 1];
+    for corrupt in [cut.to_vec(), [cut, b"x"].concat()] {
+        staging.raftctl(&restore, corrupt).await.unwrap_err();
+    }
+    let failed = staging.node.status().await.unwrap().raft.last.index;
+    staging.raftctl(&restore, backup).await.unwrap();
+    loop {
+        if let NodeEvent::BackupRestored { at } = events.next().await.unwrap() {
+            return assert!(at.index > failed, "{at}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn inspect_describes_and_verifies_a_backup_without_a_cluster() {
+    let service = Service::start("prod", Zeros("orders", 9)).await;
+    service.node.shutdown().await.unwrap();
+    let text = service.raftctl(&["inspect", "own"], Vec::new()).await;
+    let text = text.unwrap();
+    for part in ["prod", "orders", "9 bytes", "intact"] {
+        assert!(text.contains(part), "{text}");
+    }
+    let piped = async |file: &[u8]| {
+        service
+            .raftctl(&["inspect", "-", "--json"], file.into())
+            .await
+    };
+    let json: Value = serde_json::from_str(&piped(&service.backup).await.unwrap()).unwrap();
+    assert_eq!(json["cluster_name"], "prod");
+    assert_eq!(json["recovery_epoch"], 0);
+    assert_eq!(json["intact"], true);
+    let cut = piped(&service.backup[..service.backup.len() - 1]).await;
+    assert!(cut.unwrap_err().contains("ends after 8 of 9 bytes"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -10,4 +10,5 @@ mod monitoring;
 mod online;
 mod raftctl;
 mod salvage;
+mod scheduled_backups;
 mod settings;

@@ -10,6 +10,7 @@ use crate::settings::unhurried;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
+use raft_admin::backup::BackupConfig;
 use raft_admin::certs::{make, section};
 use raft_admin::http::{Credentials, HttpClient, HttpServer};
 use raft_admin::server::{Access, AdminOptions, router};
@@ -47,6 +48,9 @@ async fn metrics() -> String {
     make("orders", &[1], place.path(), 20).unwrap();
     let credentials = Credentials::load(section(place.path(), 1)).unwrap();
     let options = AdminOptions::new(Access::Loopback).credentials(credentials);
+    let mut backups = BackupConfig::default();
+    backups.directory = Some(place.path().join("backups"));
+    let options = options.backups(backups).cluster_name("or\"ders\\\n");
     let api = Router::new().nest("/raft", router(leader.clone(), options));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/raft/metrics", listener.local_addr().unwrap());
@@ -79,10 +83,14 @@ async fn every_metric_that_is_used_exists_and_measures() {
     for text in [ALERTS, DASHBOARD] {
         let used = named(text);
         assert!(used.len() > 10, "{used:?}");
-        // These nodes have no network.
+        // These nodes have no network, and the first backup may still be running.
+        let absent = [
+            "raft_peer_connections",
+            "raft_backup_last_success_timestamp_seconds",
+        ];
         let missing = used
             .difference(&existing)
-            .filter(|name| **name != "raft_peer_connections");
+            .filter(|name| !absent.contains(name));
         assert_eq!(missing.collect::<Vec<_>>(), [&""; 0]);
     }
     let types = metrics.lines().filter_map(|it| it.strip_prefix("# TYPE "));
@@ -94,6 +102,10 @@ async fn every_metric_that_is_used_exists_and_measures() {
         let count = value(&metrics, &format!("raft_{measured}_seconds_count"));
         assert!(count >= 1.0, "{measured}: {metrics}");
     }
+    let version = env!("CARGO_PKG_VERSION");
+    let info = format!(r#",cluster_name="or\"ders\\\n",version="{version}"}} 1"#);
+    assert!(metrics.contains(&info), "{metrics}");
+    assert_eq!(value(&metrics, "raft_backup_interval_seconds"), 86_400.0);
     assert_eq!(value(&metrics, "raft_leader_changes_total"), 1.0);
     assert_eq!(value(&metrics, "raft_certificate_expires_soon"), 0.0);
     assert_eq!(value(&metrics, "raft_client_connections"), 1.0);

@@ -1,37 +1,36 @@
-//! Backs a group up to a file, and restores it.
+//! Backs a group up to a file or to standard output, and restores it from a file or from standard input.
 
-use std::cmp::Ordering;
-use std::fs::File;
-use std::io::{self, BufReader, Cursor, Read, Seek as _, SeekFrom, Write as _};
+use std::io::{self, BufReader, IsTerminal as _, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::http::header::CONTENT_LENGTH;
 use axum::response::Response;
-use futures_util::StreamExt as _;
-use futures_util::stream::iter;
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use indicatif::ProgressBar;
-use raft_core::node::BackupDescription;
-use raft_core::snapshot::ContentDigest;
 use raft_core::store::publish;
 use serde_json::json;
 use tokio::time::sleep;
 
 use super::client::Session;
 use crate::api::Changed;
-use crate::api::backup_file::{first_line, read_description};
+use crate::backup::file::{Header, Verifier};
+use crate::backup::stream::{BackupStream, write_piece};
+use crate::cli::backup_input::{BackupInput, is_standard_stream};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::private_file;
-use crate::cli::terminal::{progress_of_bytes, say_text, show_text, thousands};
+use crate::cli::terminal::{complain, progress_of_bytes, say_text, show_text, thousands};
 use crate::health::ClusterReport;
 
-const PIECE_BYTES: usize = 256 << 10;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Writes the backup to another name, syncs it, and renames it. So a file with this name is always
+/// Writes the backup to another name, verifies and syncs it, and renames it. So a file with this name is always
 /// complete. Only its owner may read it.
 pub(super) async fn backup(session: &Session<'_>, file: &Path) -> Result<(), Failure> {
+    if is_standard_stream(file) {
+        return to_standard_output(session).await;
+    }
     if file.exists() {
         return Err(Failure::new(format!("{} already exists", file.display())));
     }
@@ -39,9 +38,14 @@ pub(super) async fn backup(session: &Session<'_>, file: &Path) -> Result<(), Fai
     let mut part = part.into_os_string();
     part.push(".part");
     let part = Path::new(&part);
-    let bytes = session
-        .download("/backup", async |answer| receive(answer, part).await)
-        .await?;
+    let cannot = || format!("cannot write {}", part.display());
+    let to_part = async |answer| {
+        // The rest of an earlier attempt may have other permissions. If it stays, the next call says so.
+        let _ = std::fs::remove_file(part);
+        let out = private_file::create(part).or_fail(cannot)?;
+        receive(answer, out, cannot).await
+    };
+    let bytes = session.download("/backup", to_part).await?;
     let published = publish(part, &part.with_extension(""));
     published.or_fail(|| format!("cannot write {}", file.display()))?;
     session.tell(
@@ -50,49 +54,68 @@ pub(super) async fn backup(session: &Session<'_>, file: &Path) -> Result<(), Fai
     )
 }
 
-/// Copies the body of the answer to a file, and returns its size in bytes.
-async fn receive(answer: Response, file: &Path) -> Result<u64, Failure> {
-    let cannot = || format!("cannot write {}", file.display());
-    // The rest of an earlier attempt may have other permissions. If it stays, the next call says so.
-    let _ = std::fs::remove_file(file);
-    let mut out = private_file::create(file).or_fail(cannot)?;
+/// The result goes to standard error, so that standard output has nothing but the backup.
+async fn to_standard_output(session: &Session<'_>) -> Result<(), Failure> {
+    if io::stdout().is_terminal() {
+        let text =
+            "standard output is a terminal, and a backup is binary: redirect it, or name a file";
+        return Err(Failure::new(text));
+    }
+    let cannot = || "cannot write to standard output".to_owned();
+    let to_output = async |answer| receive(answer, io::stdout(), cannot).await;
+    let bytes = session.download("/backup", to_output).await?;
+    match session.is_for_program() {
+        true => complain(format_args!("{}", json!({ "file": "-", "bytes": bytes }))),
+        false => complain(format_args!("wrote {} bytes", thousands(bytes))),
+    }
+    Ok(())
+}
+
+/// Copies the body of the answer to `out`, verifies it, and returns its size in bytes.
+async fn receive(
+    answer: Response,
+    mut out: impl Write + Send + 'static,
+    cannot_write: impl Fn() -> String,
+) -> Result<u64, Failure> {
+    let invalid = || "the download failed verification, so repeat it".to_owned();
     let total = answer.headers().get(CONTENT_LENGTH);
     let total = total.and_then(|total| total.to_str().ok()?.parse().ok());
     let bar = progress_of_bytes("receiving the backup", total.unwrap_or_default());
+    let mut verifier = Verifier::default();
     let mut data = answer.into_body().into_data_stream();
     while let Some(piece) = data.next().await {
         let piece = piece.or_fail(|| "the backup download was interrupted".into())?;
-        out.write_all(&piece).or_fail(cannot)?;
+        verifier.add(&piece).or_fail(invalid)?;
         bar.inc(piece.len() as u64);
+        out = write_piece(out, piece).await.or_fail(&cannot_write)?;
     }
     bar.finish_and_clear();
+    verifier.finish().or_fail(invalid)?;
     Ok(bar.position())
 }
 
 pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Result<(), Failure> {
-    let cannot = || format!("cannot restore {}", file.display());
-    let mut data = BufReader::new(File::open(file).or_fail(cannot)?);
-    let backup = read_description(&mut data).or_fail(cannot)?;
+    let name = BackupInput::name(file);
+    let cannot = || format!("cannot restore {name}, so the group is unchanged");
+    let mut input = BackupInput::open(file).or_fail(cannot)?;
     if !yes {
-        verify(&backup, &mut data).or_fail(cannot)?;
+        let Header { backup, .. } = input.verify().or_fail(cannot)?;
         say_text(&format_args!(
-            "{0} is an intact {backup}\nnothing was changed: with --yes, the state of the group becomes that of {0}, and what was written since is lost",
-            file.display()
+            "{name} is an intact {backup}\nnothing was changed: with --yes, the state of the group becomes that of {name}, and what was written since is lost"
         ));
         return Ok(());
     }
-    // A corrupt file need not enter the log. A pipe can be read only once, so only the leader verifies it.
-    if let Ok(start) = data.stream_position() {
-        verify(&backup, &mut data).or_fail(cannot)?;
-        data.seek(SeekFrom::Start(start)).or_fail(cannot)?;
-    }
-    let backup = session.overrides().apply(backup);
-    let first = first_line(&backup).or_fail(cannot)?;
-    let total = backup.snapshot.size.saturating_add(first.len() as u64);
-    let bar = progress_of_bytes("sending the backup", total);
-    // Reading blocks this thread, which has little else to do.
-    let data = Cursor::new(first).chain(data);
-    let body = Body::from_stream(iter(pieces(data, bar.clone())));
+    // A corrupt file need not enter the log. A pipe can be read only once, so only the leader verifies it, which it
+    // does before the state changes.
+    input.verify_if_rewindable().or_fail(cannot)?;
+    let mut data = BufReader::new(input);
+    let mut header = Header::read(&mut data).or_fail(cannot)?;
+    header.backup = session.overrides().apply(header.backup);
+    let stream = BackupStream::new(&header, data).or_fail(cannot)?;
+    let bar = progress_of_bytes("sending the backup", stream.length);
+    let sent = bar.clone();
+    let pieces = stream.pieces;
+    let body = Body::from_stream(pieces.inspect_ok(move |piece| sent.inc(piece.len() as u64)));
     let restored = tokio::select! {
         restored = session.upload("/restore", body) => restored,
         () = show_rest(session, &bar) => return Ok(()), // It has no end.
@@ -104,53 +127,6 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
         &restored,
         &format_args!("the backup is the state of the group (entry {index}.{term})"),
     )
-}
-
-/// Reads the bytes after the description to their end, and compares them with it.
-fn verify(backup: &BackupDescription, data: impl Read + Send) -> io::Result<()> {
-    let expected = &backup.snapshot;
-    let bar = progress_of_bytes("verifying the backup", expected.size);
-    let mut found = ContentDigest::NOTHING;
-    let data = data.take(expected.size.saturating_add(1));
-    let read = pieces(data, bar.clone()).try_for_each(|piece| piece.map(|piece| found.add(&piece)));
-    bar.finish_and_clear();
-    read?;
-    let (size, checksum) = (thousands(expected.size), expected.checksum);
-    let fault = match found.size.cmp(&expected.size) {
-        Ordering::Equal if found.checksum == checksum => return Ok(()),
-        Ordering::Equal => format!("checksum {:08x}, expected {checksum:08x}", found.checksum),
-        Ordering::Less => format!("it ends after {} of {size} bytes", thousands(found.size)),
-        Ordering::Greater => format!("it continues after its {size} bytes"),
-    };
-    let text =
-        format!("the backup is corrupt ({fault}): use a different copy; the group is unchanged");
-    Err(io::Error::new(io::ErrorKind::InvalidData, text))
-}
-
-/// The content of a file, in pieces. Ends after an error.
-fn pieces(
-    data: impl Read + Send,
-    bar: ProgressBar,
-) -> impl Iterator<Item = io::Result<Bytes>> + Send {
-    let mut data = Some(data);
-    std::iter::from_fn(move || {
-        let mut piece = Vec::with_capacity(PIECE_BYTES);
-        let read = data
-            .as_mut()?
-            .take(PIECE_BYTES as u64)
-            .read_to_end(&mut piece);
-        match read {
-            Ok(0) => None,
-            Ok(bytes) => {
-                bar.inc(bytes as u64);
-                Some(Ok(piece.into()))
-            }
-            Err(error) => {
-                data = None;
-                Some(Err(error))
-            }
-        }
-    })
 }
 
 /// Shows at a terminal what the group does after it has got the whole backup, until it is dropped.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use raft_core::node::{Histogram, Latencies, Status, StopReason};
 
 use crate::api::{NodeReport, ProgressReport};
+use crate::backup::meter::BackupMeter;
 use crate::health::{days_of_old_certificate, tolerance};
 use crate::server::state::Shared;
 
@@ -19,10 +20,12 @@ pub(super) struct Metric {
 
 #[derive(Clone, Debug)]
 pub(super) struct Sample {
-    /// The member that is measured. `None` if it is this node.
-    pub(super) member: Option<u64>,
+    pub(super) labels: Labels,
     pub(super) value: Value,
 }
+
+/// The names and values of a sample's labels, apart from `node` and `group`.
+pub(super) type Labels = Vec<(&'static str, String)>;
 
 #[derive(Clone, Debug)]
 pub(super) enum Value {
@@ -41,7 +44,10 @@ pub(super) async fn measure(api: &Shared) -> Result<Vec<Metric>, StopReason> {
         stored_bytes: api.stored_bytes().await,
         clients: api.clients(),
     };
-    Ok(measured.metrics())
+    let mut all = vec![info(api)];
+    all.extend(measured.metrics());
+    all.extend(of_backups(&api.backups));
+    Ok(all)
 }
 
 /// Everything that is measured.
@@ -311,11 +317,49 @@ impl Measured<'_> {
     }
 }
 
+/// Texts are labels of one constant sample, so that an upgrade interrupts no other series.
+fn info(api: &Shared) -> Metric {
+    let id = || api.node.identity().cluster.to_string();
+    let labels = vec![
+        ("cluster_name", api.cluster_name.clone().unwrap_or_else(id)),
+        ("version", env!("CARGO_PKG_VERSION").to_owned()),
+    ];
+    let value = Value::Gauge(1.0);
+    Metric {
+        name: "raft_node_info",
+        help: "Always 1. Its labels are the cluster's name and the version of this node's program.",
+        samples: vec![Sample { labels, value }],
+    }
+}
+
+fn of_backups(meter: &BackupMeter) -> Vec<Metric> {
+    let Some(every) = meter.every else {
+        return Vec::new();
+    };
+    vec![
+        gauge(
+            "raft_backup_interval_seconds",
+            "The configured interval between scheduled backups.",
+            every.as_secs_f64(),
+        ),
+        gauge(
+            "raft_backup_last_success_timestamp_seconds",
+            "The time of the newest scheduled backup that this node has written or found as leader.",
+            meter.newest().map(number),
+        ),
+        counter(
+            "raft_backups_failed_total",
+            "Failed attempts to take, verify or delete scheduled backups.",
+            meter.failures(),
+        ),
+    ]
+}
+
 fn of_latencies(latencies: &Latencies) -> Vec<Metric> {
     let own = |name, help, histogram: &Histogram| {
         let value = Value::Histogram(*histogram);
         let samples = vec![Sample {
-            member: None,
+            labels: Labels::new(),
             value,
         }];
         Metric {
@@ -358,7 +402,7 @@ fn of_latencies(latencies: &Latencies) -> Vec<Metric> {
 impl Sample {
     fn of(member: u64, value: Value) -> Self {
         Self {
-            member: Some(member),
+            labels: vec![("member", member.to_string())],
             value,
         }
     }
@@ -367,7 +411,7 @@ impl Sample {
 /// A gauge of this node. It has no sample if the value is not known.
 fn gauge(name: &'static str, help: &'static str, value: impl Into<Option<f64>>) -> Metric {
     let value = value.into().map(|value| Sample {
-        member: None,
+        labels: Labels::new(),
         value: Value::Gauge(value),
     });
     Metric {
@@ -379,7 +423,7 @@ fn gauge(name: &'static str, help: &'static str, value: impl Into<Option<f64>>) 
 
 fn counter(name: &'static str, help: &'static str, count: u64) -> Metric {
     let samples = vec![Sample {
-        member: None,
+        labels: Labels::new(),
         value: Value::Counter(count),
     }];
     Metric {

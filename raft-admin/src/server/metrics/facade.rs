@@ -10,11 +10,11 @@ use metrics::{
 use raft_core::node::Histogram;
 use tokio::time::sleep;
 
-use super::catalog::{Metric, Sample, Value, measure};
+use super::catalog::{Labels, Metric, Sample, Value, measure};
 use crate::server::state::Shared;
 
-/// A metric of this node, or of a member.
-type Name = (&'static str, Option<u64>);
+/// A metric with the labels of one sample.
+type Name = (&'static str, Labels);
 
 /// The metrics that the recorder has got.
 struct Published {
@@ -55,13 +55,13 @@ impl Published {
             samples,
         } in metrics
         {
-            for Sample { member, value } in samples {
-                let labels = self.labels(member);
+            for Sample { labels: own, value } in samples {
+                let labels = self.labels(&own);
                 match value {
                     Value::Gauge(value) => {
                         describe_gauge!(name, help);
                         gauge!(name, labels).set(value);
-                        gauges.insert((name, member));
+                        gauges.insert((name, own));
                     }
                     Value::Counter(count) => {
                         describe_counter!(name, help);
@@ -69,7 +69,7 @@ impl Published {
                     }
                     Value::Histogram(now) => {
                         describe_histogram!(name, help);
-                        let before = self.histograms.insert((name, member), now);
+                        let before = self.histograms.insert((name, own), now);
                         let recorder = histogram!(name, labels);
                         for (seconds, count) in news(&before.unwrap_or_default(), &now) {
                             recorder.record_many(seconds, count);
@@ -80,15 +80,17 @@ impl Published {
         }
         // A recorder keeps the last value for ever. The number of failures that a former leader could tolerate would
         // raise false alarms.
-        for (name, member) in self.gauges.difference(&gauges) {
-            gauge!(*name, self.labels(*member)).set(f64::NAN);
+        for (name, own) in self.gauges.difference(&gauges) {
+            gauge!(*name, self.labels(own)).set(f64::NAN);
         }
         self.gauges = gauges;
     }
 
-    fn labels(&self, member: Option<u64>) -> Vec<Label> {
-        let member = member.map(|id| Label::new("member", id.to_string()));
-        self.labels.iter().cloned().chain(member).collect()
+    fn labels(&self, own: &Labels) -> Vec<Label> {
+        let own = own
+            .iter()
+            .map(|(name, value)| Label::new(*name, value.clone()));
+        self.labels.iter().cloned().chain(own).collect()
     }
 }
 

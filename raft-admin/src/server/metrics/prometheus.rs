@@ -38,8 +38,10 @@ fn text(metrics: &[Metric], labels: &str) -> String {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
         for sample in samples {
-            let member = sample.member.map(|id| format!(",member=\"{id}\""));
-            let labels = format!("{labels}{}", member.unwrap_or_default());
+            let mut labels = labels.to_owned();
+            for (name, value) in &sample.labels {
+                let _ = write!(labels, ",{name}=\"{}\"", escaped(value));
+            }
             let _ = match &sample.value {
                 Value::Gauge(value) => writeln!(text, "{name}{{{labels}}} {value}"),
                 Value::Counter(count) => writeln!(text, "{name}{{{labels}}} {count}"),
@@ -51,6 +53,11 @@ fn text(metrics: &[Metric], labels: &str) -> String {
         }
     }
     text
+}
+
+fn escaped(label: &str) -> String {
+    let label = label.replace('\\', r"\\").replace('"', r#"\""#);
+    label.replace('\n', r"\n")
 }
 
 fn buckets(name: &str, labels: &str, histogram: &Histogram) -> String {

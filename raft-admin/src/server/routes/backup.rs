@@ -1,6 +1,6 @@
-//! Snapshots, backups and restores. `backup_file` has the format of a backup.
+//! Snapshots, backups and restores.
 
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader};
 use std::time::Duration;
 
 use axum::Json;
@@ -13,18 +13,20 @@ use futures_util::future::join_all;
 use futures_util::stream::poll_fn;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use raft_core::id::NodeId;
-use raft_core::node::{BackupDescription, BackupRejection, Node, ReadMode, RestoreError};
+use raft_core::node::{BackupDescription, BackupRejection, Node, RestoreError};
 use raft_core::units::ByteSize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
-use crate::api::backup_file::{first_line, read_description};
 use crate::api::{NodeReport, Problem, SettingsReport};
+use crate::backup::file::Header;
+use crate::backup::stream::BackupStream;
 use crate::server::directory::Location;
 use crate::server::state::Api;
 use crate::server::survey::ANSWER_WITHIN;
+use crate::server::tasks::backup::take;
 
 pub(super) async fn snapshot(State(node): State<Node>) -> Result<Json<Value>, Problem> {
     let meta = node.snapshot().await?;
@@ -35,45 +37,18 @@ pub(super) async fn snapshot(State(node): State<Node>) -> Result<Json<Value>, Pr
 
 /// Sends the state with every write that was answered before the request.
 pub(super) async fn backup(State(api): State<Api>) -> Result<impl IntoResponse, Problem> {
-    api.node.read_barrier(ReadMode::Linearizable).await?;
-    let (mut backup, data) = api.node.create_backup().await?;
-    backup.cluster_name.clone_from(&api.cluster_name);
-    let first = first_line(&backup)
+    let (header, state) = take(&api).await?;
+    let file = BackupStream::new(&header, state)
         .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "refused", &error))?;
-    // So the client can tell how much is missing.
-    let length = first.len() as u64 + backup.snapshot.size;
-    let (parts, mut body) = mpsc::channel(PARTS_AHEAD);
-    // Ends after the last part, or when the client has gone.
-    tokio::task::spawn_blocking(move || send_parts(first, data, &parts));
     let headers = [
         (
             CONTENT_TYPE,
             HeaderValue::from_static("application/octet-stream"),
         ),
-        (CONTENT_LENGTH, length.into()),
+        // So the client can tell how much is missing.
+        (CONTENT_LENGTH, file.length.into()),
     ];
-    let body = poll_fn(move |context| body.poll_recv(context));
-    Ok((headers, Body::from_stream(body)))
-}
-
-fn send_parts(first: Vec<u8>, mut data: impl Read, parts: &mpsc::Sender<io::Result<Bytes>>) {
-    let mut part = Ok(Bytes::from(first));
-    loop {
-        let is_last = part.is_err();
-        if parts.blocking_send(part).is_err() || is_last {
-            return;
-        }
-        let mut buffer = Vec::with_capacity(PART_BYTES);
-        let read = data
-            .by_ref()
-            .take(PART_BYTES as u64)
-            .read_to_end(&mut buffer);
-        part = match read {
-            Ok(0) => return,
-            Ok(_) => Ok(Bytes::from(buffer)),
-            Err(error) => Err(error),
-        };
-    }
+    Ok((headers, Body::from_stream(file.pieces)))
 }
 
 pub(super) async fn restore(State(api): State<Api>, body: Body) -> Result<Json<Value>, Problem> {
@@ -81,10 +56,13 @@ pub(super) async fn restore(State(api): State<Api>, body: Body) -> Result<Json<V
     tokio::spawn(receive_parts(body, sender));
     let parts = poll_fn(move |context| parts.poll_recv(context));
     let mut data = BufReader::new(SyncIoBridge::new(StreamReader::new(parts)));
-    let read = tokio::task::spawn_blocking(move || Ok((read_description(&mut data)?, data))).await;
+    let read =
+        tokio::task::spawn_blocking(move || Ok((Header::read(&mut data)?.backup, data))).await;
     let read = read.map_err(io::Error::other).flatten();
-    let (backup, data) =
-        read.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, "refused", &error))?;
+    let (backup, data) = read.map_err(|error| {
+        let text = format!("{error}; the group is unchanged");
+        Problem::new(StatusCode::BAD_REQUEST, "refused", &text)
+    })?;
     check_space_of_peers(&api, &backup).await?;
     let restored = api.node.restore_backup(backup.clone(), data).await;
     let restored = restored.map_err(|error| for_operator(error, &backup))?;
@@ -160,7 +138,6 @@ fn for_operator(error: RestoreError, backup: &BackupDescription) -> Problem {
     Problem::new(StatusCode::CONFLICT, "refused", &text)
 }
 
-const PART_BYTES: usize = 256 << 10;
 const PARTS_AHEAD: usize = 4;
 /// The time that a client has to notice the answer to an upload that it has not completed.
 const DISCARD_WITHIN: Duration = Duration::from_secs(30);

@@ -2,4 +2,5 @@
 
 pub(super) mod announce;
 pub(super) mod autopilot;
+pub(super) mod backup;
 pub(super) mod join;

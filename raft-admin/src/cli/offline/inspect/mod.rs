@@ -1,5 +1,6 @@
-//! `inspect`: reads the directory of a stopped node, and changes nothing there.
+//! `inspect`: reads the directory of a stopped node or a backup file, and changes nothing there.
 
+mod backup;
 pub(super) mod entries;
 mod report;
 mod scan;
@@ -15,6 +16,7 @@ use raft_core::{HardState, Identity};
 use self::entries::{DescribeCommand, Range, say_entries};
 use self::report::{Damage, Report, Whose};
 use self::scan::{Scan, look_at_snapshots, scan};
+use crate::cli::backup_input::is_standard_stream;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::terminal::{say, say_text};
 use raft_backends::{OpenError, StoreConfig, StoreKind};
@@ -23,7 +25,7 @@ use raft_backends::{OpenError, StoreConfig, StoreKind};
 #[derive(Clone, Debug, Args)]
 pub struct InspectOptions {
     /// The node's directory, or a store that was set aside in it (damaged-1). The node must be stopped; it cannot start
-    /// while this runs.
+    /// while this runs. Or a backup file, which is verified; - reads one from standard input.
     pub directory: PathBuf,
     /// The store backend. Default: detected from the directory's files.
     #[arg(long)]
@@ -42,17 +44,25 @@ pub struct InspectOptions {
     pub json: bool,
 }
 
-/// Reads the directory and prints its contents. `describe` describes single commands.
+/// Reads the directory or the backup file, and prints its contents. `describe` describes single commands.
 ///
 /// # Errors
 /// [`Failure`] if a node has the directory open, there is no store, or data is corrupt. The report about the
 /// intact data is printed all the same.
 pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Failure> {
     let directory = &options.directory;
+    if is_standard_stream(directory) || directory.metadata().is_ok_and(|it| !it.is_dir()) {
+        return match options.entries.is_some() || options.store.is_some() || options.group != 0 {
+            true => Err(Failure::new(
+                "--entries, --store and --group need a node's directory, not a backup file",
+            )),
+            false => backup::inspect(directory, options.json),
+        };
+    }
     let named = options.store.map(|kind| StoreConfig::new(kind, directory));
     let Some(store) = named.or_else(|| StoreConfig::detect(directory)) else {
         return Err(Failure::new(format!(
-            "{} holds no store: name the directory that a node's configuration names",
+            "{} holds no store: name the directory that a node's configuration names, or a backup file",
             directory.display()
         )));
     };

@@ -1,0 +1,183 @@
+//! The settings of scheduled backups.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use raft_core::units::HumanDuration;
+use serde::{Deserialize, Serialize};
+
+/// Where scheduled backups go, how often, and how many are retained. It can be a section of the service's
+/// configuration file. By default there is no destination, so no backup is taken.
+///
+/// ```
+/// use raft_admin::backup::BackupConfig;
+/// use raft_admin::server::{Access, AdminOptions};
+///
+/// let mut backups = BackupConfig::default();
+/// backups.directory = Some("/mnt/backups".into());
+/// backups.every = "6h".parse()?;
+/// backups.check()?;
+/// let options = AdminOptions::new(Access::Loopback).backups(backups);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct BackupConfig {
+    /// The directory for backups, which is created if it is missing. The nodes may share it, or each have their own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub directory: Option<PathBuf>,
+    /// The interval between backups, in whole seconds and at least 1 s. Intervals are counted from 1970 in UTC, so the
+    /// default of 24 hours begins at midnight UTC.
+    pub every: HumanDuration,
+    /// The number of backups to retain, at least 1. Default 14. The destination needs space for one more.
+    pub keep: usize,
+    /// A bucket instead of a directory. It needs the Cargo feature `s3`.
+    pub s3: S3Config,
+}
+
+/// An S3-compatible bucket.
+///
+/// The credentials come from these fields, or else from the environment variables `AWS_ACCESS_KEY_ID`,
+/// `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`. Profiles and instance metadata are never consulted.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct S3Config {
+    /// The name of an existing bucket. `None` if backups do not go to a bucket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bucket: Option<String>,
+    /// The folder within the bucket, such as `prod/orders`.
+    pub prefix: String,
+    /// The server's URL, without the bucket. `None` means Amazon S3. With `http://`, backups travel unencrypted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<String>,
+    /// The bucket's region. `None` means the variable `AWS_REGION`, or else `us-east-1`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// The access key. `None` means that all credentials come from the environment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access_key_id: Option<String>,
+    /// The secret of `access_key_id`. `Debug` hides it; `Serialize` does not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_access_key: Option<String>,
+}
+
+/// The reason why a [`BackupConfig`] cannot be used. It names the key and the remedy, and never a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct BackupConfigError(String);
+
+/// A validated destination.
+pub(super) enum Place {
+    Directory(PathBuf),
+}
+
+impl BackupConfig {
+    /// Whether no setting differs from its default. Use it for serde's `skip_serializing_if`.
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Validates the settings. It reads environment variables, but touches neither the disk nor the network.
+    ///
+    /// # Errors
+    /// [`BackupConfigError`] for an invalid value, for settings without a destination or with two, for missing
+    /// credentials, and for a bucket in a build without the feature `s3`.
+    pub fn check(&self) -> Result<(), BackupConfigError> {
+        match self.is_default() {
+            true => Ok(()),
+            false => self.place().map(drop),
+        }
+    }
+
+    pub(super) fn place(&self) -> Result<Place, BackupConfigError> {
+        let HumanDuration(every) = self.every;
+        if every.is_zero() || every.subsec_nanos() != 0 {
+            return invalid("backup.every must be whole seconds, at least \"1s\"");
+        }
+        if self.keep == 0 {
+            return invalid("backup.keep must be at least 1");
+        }
+        match (&self.directory, self.s3 != S3Config::default()) {
+            (None, false) => {
+                invalid("set backup.directory or backup.s3.bucket, or remove [backup]")
+            }
+            (Some(_), true) => invalid("set backup.directory or [backup.s3], not both"),
+            (Some(directory), false) if directory.as_os_str().is_empty() => {
+                invalid("backup.directory is empty: name a directory")
+            }
+            (Some(directory), false) => Ok(Place::Directory(directory.clone())),
+            (None, true) => invalid(
+                "[backup.s3] needs the Cargo feature `s3`, which this build lacks: build with `--features s3`, or \
+                 set backup.directory instead",
+            ),
+        }
+    }
+}
+
+fn invalid<T>(text: &str) -> Result<T, BackupConfigError> {
+    Err(BackupConfigError(text.into()))
+}
+
+impl Default for BackupConfig {
+    fn default() -> Self {
+        Self {
+            directory: None,
+            every: HumanDuration(Duration::from_secs(24 * 3600)),
+            keep: 14,
+            s3: S3Config::default(),
+        }
+    }
+}
+
+impl fmt::Debug for S3Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let secret = self.secret_access_key.as_ref().map(|_| "hidden");
+        f.debug_struct("S3Config")
+            .field("bucket", &self.bucket)
+            .field("prefix", &self.prefix)
+            .field("endpoint", &self.endpoint)
+            .field("region", &self.region)
+            .field("access_key_id", &self.access_key_id)
+            .field("secret_access_key", &secret)
+            .finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    fn checked(config: Value) -> Result<(), String> {
+        let config: BackupConfig = from_value(config).unwrap();
+        config.check().map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn an_invalid_setting_is_named() {
+        checked(json!({})).unwrap();
+        checked(json!({ "directory": "b", "every": "1s", "keep": 1 })).unwrap();
+        for (config, words) in [
+            (json!({ "directory": "b", "every": "0s" }), "backup.every"),
+            (json!({ "directory": "b", "every": "1500ms" }), "whole"),
+            (json!({ "directory": "b", "keep": 0 }), "backup.keep"),
+            (json!({ "directory": "" }), "is empty"),
+            (json!({ "every": "1h" }), "set backup.directory or"),
+            (json!({ "directory": "b", "s3": { "bucket": "b" } }), "both"),
+            (json!({ "s3": { "bucket": "b" } }), "--features s3"),
+        ] {
+            let error = checked(config).unwrap_err();
+            assert!(error.contains(words), "{error}");
+        }
+    }
+
+    #[test]
+    fn debug_hides_the_secret() {
+        let config: S3Config = from_value(json!({ "secret_access_key": "hunter2" })).unwrap();
+        assert!(!format!("{config:?}").contains("hunter2"));
+    }
+}

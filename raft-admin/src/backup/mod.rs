@@ -1,0 +1,22 @@
+//! Scheduled backups, to a directory or an S3-compatible bucket.
+//!
+//! Pass a `BackupConfig` to `AdminOptions::backups` on every voter. The leader then writes one backup in each
+//! interval, reads it back to verify it, and deletes the oldest ones. `raftctl inspect` and `raftctl restore` read
+//! these files. See `docs/backup-and-recovery.md` in the repository.
+
+#[cfg(feature = "server")]
+pub(crate) mod archive;
+#[cfg(feature = "server")]
+mod config;
+#[cfg(feature = "server")]
+pub(crate) mod destination;
+pub(crate) mod file;
+#[cfg(feature = "server")]
+pub(crate) mod meter;
+#[cfg(feature = "server")]
+mod name;
+#[cfg(feature = "server")]
+pub(crate) mod stream;
+
+#[cfg(feature = "server")]
+pub use config::{BackupConfig, BackupConfigError, S3Config};

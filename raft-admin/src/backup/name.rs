@@ -1,0 +1,74 @@
+//! The file names of scheduled backups: `orders_g0_2026-03-01T02-00-00Z_n1_e0_i1234.backup`.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+/// The last second of the year 9999. Later times have no RFC 3339 form.
+const TIME_MAX: u64 = 253_402_300_799;
+
+/// The parts of a name after its prefix. Names are ordered by time first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Name {
+    /// When the backup began, in seconds since 1970.
+    pub(super) time: u64,
+    /// The recovery epoch.
+    pub(super) epoch: u64,
+    /// The last log index in the backup.
+    pub(super) index: u64,
+    /// The node that wrote it.
+    pub(super) node: u64,
+}
+
+impl Name {
+    pub(super) fn with(self, prefix: &str) -> String {
+        let time = UNIX_EPOCH + Duration::from_secs(self.time.min(TIME_MAX));
+        // Windows allows no colon in a name.
+        let time = humantime::format_rfc3339_seconds(time).to_string();
+        let time = time.replace(':', "-");
+        let (node, epoch, index) = (self.node, self.epoch, self.index);
+        format!("{prefix}_{time}_n{node}_e{epoch}_i{index}.backup")
+    }
+
+    /// `None` unless [`Name::with`] gives exactly this text.
+    pub(super) fn parse(text: &str, prefix: &str) -> Option<Self> {
+        let parts = text.strip_prefix(prefix)?.strip_suffix(".backup")?;
+        let mut parts = parts.split('_').skip(1);
+        let (day, time) = parts.next()?.split_once('T')?;
+        let time = humantime::parse_rfc3339(&format!("{day}T{}", time.replace('-', ":"))).ok()?;
+        let mut number = |letter| parts.next()?.strip_prefix(letter)?.parse().ok();
+        let name = Self {
+            time: time.duration_since(UNIX_EPOCH).ok()?.as_secs(),
+            node: number('n')?,
+            epoch: number('e')?,
+            index: number('i')?,
+        };
+        (name.with(prefix) == text).then_some(name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_exact_form_is_a_name() {
+        let text = "a_b_g0_2026-03-01T02-00-00Z_n1_e7_i1234.backup";
+        let name = Name {
+            time: 1_772_330_400,
+            epoch: 7,
+            index: 1234,
+            node: 1,
+        };
+        assert_eq!(name.with("a_b_g0"), text);
+        assert_eq!(Name::parse(text, "a_b_g0"), Some(name));
+        assert_eq!(Name::parse(text, "a_b_g"), None);
+        for (part, other) in [
+            ("n1", "n01"),
+            ("i1234", "i1234_copy"),
+            (".backup", ".backup.gz"),
+            ("-03-", "-13-"),
+            ("g0", "g01"),
+        ] {
+            assert_eq!(Name::parse(&text.replace(part, other), "a_b_g0"), None);
+        }
+    }
+}

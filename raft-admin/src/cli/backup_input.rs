@@ -1,0 +1,85 @@
+//! The backup that a command line names: a file, a pipe, or standard input.
+
+use std::fs::File;
+use std::io::{self, BufReader, IsTerminal as _, Read};
+use std::path::Path;
+
+use super::terminal::progress_of_bytes;
+use crate::backup::file::Verifier;
+
+const BUFFER_BYTES: usize = 256 << 10;
+
+pub(super) enum BackupInput {
+    File(File),
+    Standard(io::Stdin),
+}
+
+/// Whether the argument stands for standard input or output. A file of that name is `./-`.
+pub(super) fn is_standard_stream(path: &Path) -> bool {
+    path.as_os_str() == "-"
+}
+
+impl BackupInput {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        match is_standard_stream(path) {
+            false => File::open(path).map(Self::File),
+            true if io::stdin().is_terminal() => Err(io::Error::other(
+                "it is a terminal: pipe a backup into the command, or name a file",
+            )),
+            true => Ok(Self::Standard(io::stdin())),
+        }
+    }
+
+    /// The argument as messages call it.
+    pub(super) fn name(path: &Path) -> String {
+        match is_standard_stream(path) {
+            true => "standard input".into(),
+            false => path.display().to_string(),
+        }
+    }
+
+    /// Reads the input to its end, and checks that it is an intact backup.
+    #[cfg(feature = "client")]
+    pub(super) fn verify(&mut self) -> io::Result<crate::backup::file::Header> {
+        let mut verifier = Verifier::default();
+        self.read_into(&mut verifier)?;
+        verifier.finish()
+    }
+
+    /// Passes the whole input to `verifier`, with a progress bar.
+    pub(super) fn read_into(&mut self, verifier: &mut Verifier) -> io::Result<()> {
+        let bar = progress_of_bytes("verifying the backup", self.size().unwrap_or_default());
+        let mut data = BufReader::with_capacity(BUFFER_BYTES, bar.wrap_read(self));
+        let read = io::copy(&mut data, verifier);
+        bar.finish_and_clear();
+        read.map(drop)
+    }
+
+    /// Verifies a regular file, and goes back to its beginning. Leaves a pipe alone.
+    #[cfg(feature = "client")]
+    pub(super) fn verify_if_rewindable(&mut self) -> io::Result<()> {
+        if self.size().is_some() {
+            self.verify()?;
+            if let Self::File(file) = self {
+                io::Seek::rewind(file)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The size in bytes. `None` unless the input is a regular file.
+    fn size(&self) -> Option<u64> {
+        let Self::File(file) = self else { return None };
+        let metadata = file.metadata().ok()?;
+        metadata.is_file().then_some(metadata.len())
+    }
+}
+
+impl Read for BackupInput {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Self::File(file) => file.read(buffer),
+            Self::Standard(input) => input.read(buffer),
+        }
+    }
+}

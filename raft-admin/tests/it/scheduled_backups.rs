@@ -1,0 +1,172 @@
+//! Running nodes take scheduled backups. The unit tests of `backup::archive` cover the rules in detail.
+
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
+#![cfg(feature = "client")]
+
+use std::io::Read;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use bytes::Bytes;
+use raft_admin::backup::BackupConfig;
+use raft_admin::http::{HttpClient, HttpServer};
+use raft_admin::server::{Access, AdminOptions, router};
+use raft_core::change::MembershipChange;
+use raft_core::membership::Membership;
+use raft_core::memory::{MemoryStores, Network};
+use raft_core::node::Node;
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio::time::{interval, timeout};
+
+use crate::settings::unhurried;
+
+const NEWEST: &str = "raft_backup_last_success_timestamp_seconds{";
+/// No test sees the end of this interval.
+const ONCE: &str = "1000years";
+
+/// A machine with a state of this size.
+struct Filler(usize);
+
+impl StateMachine for Filler {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        Ok(vec![Bytes::new(); batch.len()])
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        let bytes: Vec<u8> = (0..251).cycle().take(self.0).collect();
+        Ok(SnapshotView::of_bytes(bytes))
+    }
+
+    fn restore(&mut self, _: &SnapshotMeta, _: &mut dyn Read) -> Result<(), StateMachineError> {
+        Ok(())
+    }
+}
+
+/// Node 1 is a group of one, and any other node waits to be added.
+async fn start(network: &Network, id: u64, state_bytes: usize) -> Node {
+    let stores = MemoryStores::new().open();
+    let builder = Node::builder(id, stores, network.transport(id), Filler(state_bytes));
+    let mut config = unhurried();
+    config.disk_reserve = 1;
+    let builder = builder.config(config);
+    if id != 1 {
+        return builder.start().await.unwrap();
+    }
+    let members = Membership::of_voters([(1, "a:1")]).unwrap();
+    let node = builder.initial_membership(members).start().await.unwrap();
+    node.found().await.unwrap();
+    node
+}
+
+/// Starts an admin API with this `[backup]` section, as a start of the process does. Returns its URL.
+async fn serve(node: &Node, section: Value) -> String {
+    let backups: BackupConfig = serde_json::from_value(section).unwrap();
+    let options = AdminOptions::new(Access::Loopback).cluster_name("orders");
+    let api = router(node.clone(), options.backups(backups));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(HttpServer::new(listener).serve(api, std::future::pending()));
+    url
+}
+
+/// Waits until the page at `url` satisfies `is_done`, and returns it.
+async fn until(url: &str, is_done: impl Fn(&str) -> bool) -> String {
+    let (client, mut ticks) = (HttpClient::new(), interval(Duration::from_millis(20)));
+    let mut text = String::new();
+    let done = timeout(Duration::from_secs(60), async {
+        while !is_done(&text) {
+            ticks.tick().await;
+            let request = Request::get(url).body(Body::empty()).unwrap();
+            let body = client.send(request).await.unwrap().into_body();
+            text = String::from_utf8(to_bytes(body, 1 << 20).await.unwrap().into()).unwrap();
+        }
+    });
+    assert!(done.await.is_ok(), "{text}");
+    text
+}
+
+/// Waits until the node knows a backup, and returns its time.
+async fn newest(api: &str) -> u64 {
+    let metrics = until(&format!("{api}/metrics"), |text| text.contains(NEWEST)).await;
+    let line = metrics.lines().find(|line| line.starts_with(NEWEST));
+    line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
+}
+
+/// Waits until the node has reported this many events of a kind, and returns all its events.
+async fn events(api: &str, kind: &str, count: usize) -> String {
+    let url = format!("{api}/node");
+    until(&url, |text| text.matches(kind).count() >= count).await
+}
+
+fn inspect(file: &Path) -> Value {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_raftctl"));
+    let output = command.args(["inspect", "--json"]).arg(file).output();
+    let output = output.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+#[tokio::test]
+async fn the_leader_takes_one_backup_that_a_restart_finds_and_a_successor_continues() {
+    let (place, network) = (tempfile::tempdir().unwrap(), Network::new());
+    let section = |name| json!({ "directory": place.path().join(name), "every": ONCE });
+    let (first, second) = (start(&network, 1, 9).await, start(&network, 2, 9).await);
+    let add = MembershipChange::new().add_learner(2, "b:1");
+    first.change_membership(add).await.unwrap();
+    let successor = serve(&second, section("2")).await;
+    let written = first.propose("a command").await.unwrap().id.index.get();
+
+    let time = newest(&serve(&first, section("1")).await).await;
+    assert_eq!(newest(&serve(&first, section("1")).await).await, time);
+    let files: Vec<_> = place.path().join("1").read_dir().unwrap().collect();
+    let [Ok(file)] = files.as_slice() else {
+        unreachable!("{files:?}");
+    };
+    let backup = inspect(&file.path());
+    assert_eq!(backup["scheduled_as"].as_str(), file.file_name().to_str());
+    let index = backup.pointer("/snapshot/header/last/id/index").unwrap();
+    assert!(index.as_u64().unwrap() >= written);
+    assert!(!place.path().join("2").exists(), "a learner takes none");
+
+    let replace = MembershipChange::new().promote(2).remove(1);
+    first.change_membership(replace).await.unwrap();
+    events(&successor, "backup_written", 1).await;
+}
+
+#[tokio::test]
+async fn a_failure_is_reported_and_counted_and_the_backup_is_retried() {
+    let (place, network) = (tempfile::tempdir().unwrap(), Network::new());
+    let directory = place.path().join("backups");
+    std::fs::write(&directory, "a file is in the way").unwrap();
+    let node = start(&network, 1, 9).await;
+    let api = serve(&node, json!({ "directory": directory, "every": "1s" })).await;
+    assert!(events(&api, "backup_failed", 1).await.contains("cannot "));
+    let url = format!("{api}/metrics");
+    let metrics = until(&url, |text| {
+        let mut lines = text.lines();
+        lines.any(|line| line.starts_with("raft_backups_failed_total") && !line.ends_with(" 0"))
+    });
+    assert!(!metrics.await.contains(NEWEST));
+    std::fs::remove_file(&directory).unwrap();
+    events(&api, "backup_written", 1).await;
+}
+
+#[tokio::test]
+async fn a_node_that_a_recovery_has_given_up_stops_its_backups() {
+    let (place, network) = (tempfile::tempdir().unwrap(), Network::new());
+    let node = start(&network, 1, 9).await;
+    let api = serve(&node, json!({ "directory": place.path(), "every": "1s" })).await;
+    let cluster = node.identity().cluster.to_string();
+    let news =
+        json!({ "from": 2, "cluster": cluster, "group": 0, "known": {}, "recovery_epoch": 7 });
+    let request = Request::post(format!("{api}/nodes")).header("content-type", "application/json");
+    let request = request.body(news.to_string().into()).unwrap();
+    assert_eq!(HttpClient::new().send(request).await.unwrap().status(), 200);
+    events(&api, "has given this node up", 1).await;
+}
