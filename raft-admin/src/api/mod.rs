@@ -1,10 +1,12 @@
 //! The requests and responses of the admin API. The server and the command line share them.
 
+mod about;
 mod members;
 mod node;
 mod problem;
 mod settings;
 
+pub(crate) use about::{About, Extended};
 pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferred};
 pub(crate) use node::now;
 pub use node::{EventReport, MemberReport, NodeReport, NodeView, ProgressReport};

@@ -2,6 +2,7 @@
 
 mod advice;
 pub(crate) mod cluster;
+pub(crate) mod overview;
 mod verdict;
 
 pub(crate) use advice::days_of_old_certificate;

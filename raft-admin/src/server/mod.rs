@@ -8,6 +8,7 @@
 //! | `GET /can-stop` | [`StopVerdict`](crate::health::StopVerdict) for this node, or for `?node=3` | read |
 //! | `GET /node` | [`NodeView`]: this node and its last events | read |
 //! | `GET /events` | the events from now on, one [`EventReport`] on each line | read |
+//! | `GET /history` | throughput and commit latency of the last 30 minutes on this node, or on `?node=3` | read |
 //! | `GET /metrics` | the node's metrics, in the text format of Prometheus | read |
 //! | `GET /healthz` | 200 while the node runs | none |
 //! | `GET /readyz` | 200 if the node serves a linearizable read now and, on a voter, its vote counts; otherwise 503 with the reason | none |
@@ -29,6 +30,7 @@
 mod access;
 mod directory;
 mod events;
+mod history;
 mod metrics;
 mod options;
 mod routes;
@@ -81,6 +83,7 @@ pub fn router(node: Node, options: impl Into<AdminOptions>) -> Router {
     let backups = options.backups.clone();
     let api = Api::new(node, options);
     tokio::spawn(announce::run(api.downgrade()));
+    tokio::spawn(state::record_history(api.downgrade()));
     tokio::spawn(autopilot::run(api.downgrade(), pilot));
     if !backups.is_default() {
         tokio::spawn(backup::run(api.downgrade(), backups));

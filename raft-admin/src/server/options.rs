@@ -17,6 +17,7 @@ use crate::backup::BackupConfig;
 pub struct AdminOptions {
     pub(super) access: Access,
     pub(super) cluster_name: Option<String>,
+    pub(super) version: String,
     pub(super) url: Option<String>,
     pub(super) others: Vec<String>,
     pub(super) credentials: Option<Arc<Credentials>>,
@@ -33,6 +34,7 @@ impl AdminOptions {
         Self {
             access,
             cluster_name: None,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             url: None,
             others: Vec::new(),
             credentials: None,
@@ -44,11 +46,19 @@ impl AdminOptions {
         }
     }
 
-    /// The name of the cluster, for backups, reports and metrics. Without it they have only the cluster's id,
-    /// which is a hash of the name.
+    /// The name of the cluster, which `raftctl status`, the web UI, the metrics and backups show. Without it they show
+    /// only the cluster's id, which is a hash of the name.
     #[must_use]
     pub fn cluster_name(mut self, name: impl Into<String>) -> Self {
         self.cluster_name = Some(name.into());
+        self
+    }
+
+    /// The version of the service's program, which `raftctl status`, the web UI and the metrics show for this node. The
+    /// default is the version of this crate.
+    #[must_use]
+    pub fn version(mut self, version: impl Into<String>) -> Self {
+        self.version = version.into();
         self
     }
 

@@ -1,6 +1,7 @@
 //! The state that the handlers of the admin API share.
 
-use std::sync::{Arc, OnceLock};
+use std::collections::BTreeMap;
+use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
@@ -15,13 +16,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::access::Access;
 use super::directory::{Directory, Location};
 use super::events::RecentEvents;
+use super::history::{self, History};
 use super::options::AdminOptions;
-use crate::api::{NodeReport, Problem};
+use crate::api::{About, Extended, NodeReport, NodeView, Problem};
 use crate::backup::meter::BackupMeter;
 use crate::http::watchdog::while_alive;
 use crate::http::{ConnectTo, HttpClient, OpenConnections};
@@ -34,6 +36,11 @@ pub(crate) struct Shared {
     pub(super) node: Node,
     /// The name of the cluster, if the service has given it.
     pub(super) cluster_name: Option<String>,
+    /// The version of this program.
+    pub(super) version: String,
+    /// What the other nodes have last said about themselves.
+    abouts: std::sync::Mutex<BTreeMap<u64, About>>,
+    pub(super) history: History,
     /// The URLs of the other nodes' APIs.
     pub(super) directory: Directory,
     pub(super) recent: Arc<RecentEvents>,
@@ -61,6 +68,18 @@ pub(super) async fn learn_server(
 ) -> Response {
     api.connections.get_or_init(|| connections);
     next.run(request).await
+}
+
+/// Samples the node's counters until the API is dropped or the node stops.
+pub(super) async fn record_history(api: Weak<Shared>) {
+    while let Some(api) = api.upgrade() {
+        let Ok(status) = api.node.status().await else {
+            return;
+        };
+        api.history.record(&status);
+        drop(api);
+        sleep(history::INTERVAL).await;
+    }
 }
 
 /// The longest answer of another node.
@@ -100,6 +119,9 @@ impl Api {
             joins: options.joins_at.is_some(),
             node,
             cluster_name: options.cluster_name,
+            version: options.version,
+            abouts: std::sync::Mutex::default(),
+            history: History::default(),
             measuring: Arc::default(),
             connections: OnceLock::new(),
             client,
@@ -109,7 +131,7 @@ impl Api {
         }))
     }
 
-    pub(super) fn downgrade(&self) -> std::sync::Weak<Shared> {
+    pub(super) fn downgrade(&self) -> Weak<Shared> {
         Arc::downgrade(&self.0)
     }
 }
@@ -119,6 +141,41 @@ impl Shared {
     pub(super) async fn report(&self) -> Result<NodeReport, StopReason> {
         let status = self.node.status().await?;
         Ok(self.report_of(&status))
+    }
+
+    pub(super) fn about(&self) -> About {
+        About {
+            cluster_name: self.cluster_name.clone(),
+            version: Some(self.version.clone()),
+        }
+    }
+
+    /// What each node has last said about itself, this one included.
+    pub(super) fn abouts(&self) -> BTreeMap<u64, About> {
+        let mut abouts = self.abouts_of_others().clone();
+        abouts.insert(self.node.id().get(), self.about());
+        abouts
+    }
+
+    fn abouts_of_others(&self) -> MutexGuard<'_, BTreeMap<u64, About>> {
+        self.abouts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Asks node `id` for its view, and remembers its version.
+    ///
+    /// The error is a text for people.
+    pub(super) async fn ask_for_view(
+        &self,
+        id: u64,
+        node: &Location,
+        within: Duration,
+    ) -> Result<NodeView, String> {
+        let view = self.ask::<Extended<NodeView>>(node, (Method::GET, "/node"), &(), within);
+        let Extended { base, more } = view.await?;
+        if base.id == id {
+            self.abouts_of_others().insert(id, more);
+        }
+        Ok(base)
     }
 
     /// Waits for `work`, unless the node stops first. A task that waits holds a handle of the node, and that keeps the

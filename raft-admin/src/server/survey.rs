@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use axum::http::Method;
 use futures_util::future::join_all;
 
 use super::directory::Location;
@@ -47,8 +46,7 @@ async fn view_of(api: &Shared, id: u64) -> NodeView {
     let asked = match &url {
         Some(url) => {
             let node = Location::from(url.clone());
-            api.ask::<NodeView>(&node, (Method::GET, "/node"), &(), ANSWER_WITHIN)
-                .await
+            api.ask_for_view(id, &node, ANSWER_WITHIN).await
         }
         None => Err("this node has not announced the URL of its admin API".into()),
     };

@@ -26,7 +26,8 @@ pub(super) fn all(api: Api, access: &Access) -> Router {
         .route("/events", get(reports::events))
         .route("/metrics", get(prometheus::metrics));
     let to_named = || from_fn_with_state(api.clone(), forward::to_named);
-    let settings = Router::new()
+    let read_any = Router::new()
+        .route("/history", get(reports::history))
         .route("/settings", get(reports::settings))
         .route_layer(to_named());
     let of_leader = Router::new()
@@ -45,7 +46,7 @@ pub(super) fn all(api: Api, access: &Access) -> Router {
     let open = Router::new()
         .route("/healthz", get(probes::is_running))
         .route("/readyz", get(probes::is_ready));
-    let read = access.guard(read.merge(settings), Right::Read);
+    let read = access.guard(read.merge(read_any), Right::Read);
     let operate = access.guard(operate.merge(of_any).merge(of_leader), Right::Operate);
     let guarded = read.merge(operate).layer(map_response(Problem::complete));
     let all = guarded.merge(open).merge(page::routes());

@@ -10,14 +10,21 @@ use futures_util::stream::poll_fn;
 use raft_core::node::Node;
 
 use super::forward::named_node;
-use crate::api::{NodeReport, NodeView, Problem, SettingReport, SettingsReport};
-use crate::health::{ClusterReport, StopVerdict};
+use crate::api::{Extended, NodeReport, NodeView, Problem, SettingReport, SettingsReport};
+use crate::health::StopVerdict;
+use crate::health::overview::Overview;
 use crate::http::Streams;
+use crate::server::history::HistoryReport;
 use crate::server::state::Api;
 use crate::server::survey::{own_view, survey};
 
-pub(super) async fn status(State(api): State<Api>) -> Result<Json<NodeReport>, Problem> {
-    Ok(Json(api.report().await?))
+pub(super) async fn status(State(api): State<Api>) -> Result<Json<Extended<NodeReport>>, Problem> {
+    let (base, more) = (api.report().await?, api.about());
+    Ok(Json(Extended { base, more }))
+}
+
+pub(super) async fn history(State(api): State<Api>) -> Json<HistoryReport> {
+    Json(api.history.report())
 }
 
 pub(super) async fn settings(State(node): State<Node>) -> Json<SettingsReport> {
@@ -47,12 +54,14 @@ pub(super) async fn events(
 }
 
 /// Reports this node alone.
-pub(super) async fn own(State(api): State<Api>) -> Json<NodeView> {
-    Json(own_view(&api).await)
+pub(super) async fn own(State(api): State<Api>) -> Json<Extended<NodeView>> {
+    let (base, more) = (own_view(&api).await, api.about());
+    Json(Extended { base, more })
 }
 
-pub(super) async fn cluster(State(api): State<Api>) -> Json<ClusterReport> {
-    Json(survey(&api).await)
+pub(super) async fn cluster(State(api): State<Api>) -> Json<Overview> {
+    let report = survey(&api).await;
+    Json(Overview::new(report, &api.abouts()))
 }
 
 /// Tells whether the node that the query names is safe to stop, or else this one.

@@ -1,0 +1,60 @@
+//! The fields that the JSON of a report has in addition to its Rust type.
+
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
+
+/// What a node's service says about itself. A node of an older release says nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct About {
+    /// The name of the cluster, if the service has given it.
+    pub(crate) cluster_name: Option<String>,
+    /// The version of the node's program.
+    pub(crate) version: Option<String>,
+}
+
+/// One JSON object with the fields of both parts. The released report types are exhaustive, so only their JSON can grow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Extended<T, X = About> {
+    #[serde(flatten)]
+    pub(crate) base: T,
+    #[serde(flatten)]
+    pub(crate) more: X,
+}
+
+/// The derived implementation cannot read a map with numbers as keys below a flattened field, and a report has one.
+impl<'de, T: DeserializeOwned, X: DeserializeOwned> Deserialize<'de> for Extended<T, X> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let object = Value::deserialize(deserializer)?;
+        Ok(Self {
+            base: T::deserialize(&object).map_err(D::Error::custom)?,
+            more: X::deserialize(&object).map_err(D::Error::custom)?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_str, to_string};
+
+    use super::*;
+    use crate::api::NodeReport;
+
+    #[test]
+    fn old_and_new_programs_read_each_others_reports() {
+        let mut base = NodeReport::default();
+        base.latencies.round_trips.entry(2.into()).or_default();
+        let more = About {
+            cluster_name: Some("orders".into()),
+            version: Some("1.2.3".into()),
+        };
+        let report = Extended { base, more };
+        let (old, new) = (to_string(&report.base), to_string(&report));
+        let (old, new) = (old.unwrap(), new.unwrap());
+        assert_eq!(from_str::<Extended<NodeReport>>(&new).unwrap(), report);
+        assert_eq!(from_str::<NodeReport>(&new).unwrap(), report.base);
+        let of_old = from_str::<Extended<NodeReport>>(&old).unwrap();
+        assert_eq!((of_old.base, of_old.more), (report.base, About::default()));
+    }
+}

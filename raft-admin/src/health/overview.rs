@@ -1,0 +1,203 @@
+//! The verdict for each node, and the effect of removing it: the JSON of `GET /cluster` and of `raftctl status`.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::advice::Health;
+use super::cluster::ClusterReport;
+use super::verdict::{Fault, Verdict, can_lose};
+use crate::api::{About, Extended, NodeView};
+
+/// A [`ClusterReport`] with everything that the web UI would otherwise have to judge by itself.
+#[derive(Debug, Serialize)]
+pub(crate) struct Overview {
+    pub(crate) cluster_name: Option<String>,
+    /// The leader of the newest recovery epoch, if it has answered.
+    leader: Option<u64>,
+    health: Health,
+    nodes: Vec<Extended<NodeView, Details>>,
+}
+
+#[derive(Debug, Serialize)]
+struct Details {
+    #[serde(flatten)]
+    about: About,
+    condition: Condition,
+    /// The rest of a sentence that begins with the node. `None` if the node is up.
+    fault: Option<String>,
+    /// The effect of removing or demoting the node. `None` without a report of the leader.
+    if_removed: Option<Effect>,
+    /// The effect of putting a working voter in its place. `None` without a report of the leader.
+    if_replaced: Option<Effect>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Condition {
+    /// No fault is known.
+    Up,
+    /// The node runs, and the group cannot rely on it.
+    Faulty,
+    /// Neither the leader nor the node that was asked reaches it.
+    Down,
+    /// There is no leader's report, and no URL at which to ask the node.
+    Unknown,
+}
+
+/// The effect of a membership change on the fault tolerance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Effect {
+    /// `false` if the change would stop a group that commits now.
+    pub(crate) allowed: bool,
+    /// How many more voters may fail afterwards.
+    pub(crate) tolerance: u64,
+    /// The effect, for people.
+    pub(crate) text: String,
+}
+
+impl Overview {
+    /// `abouts` has what each node has last said about itself.
+    pub(crate) fn new(report: ClusterReport, abouts: &BTreeMap<u64, About>) -> Self {
+        let about = |id| abouts.get(&id).cloned().unwrap_or_default();
+        let verdict = Verdict::of(&report.nodes);
+        let verdict = verdict.as_ref();
+        let details = report.nodes.iter().map(|node| {
+            let (condition, fault) = condition(node, verdict);
+            Details {
+                about: about(node.id),
+                condition,
+                fault,
+                if_removed: verdict.map(|it| Effect::of_removal(it, node.id)),
+                if_replaced: verdict.map(|it| Effect::of_replacement(it, &report.nodes, node.id)),
+            }
+        });
+        let details: Vec<Details> = details.collect();
+        // Another node may be one whose configuration has the wrong name.
+        let of_newest = report.newest().and_then(|it| about(it.id).cluster_name);
+        let of_any = || details.iter().find_map(|it| it.about.cluster_name.clone());
+        Self {
+            cluster_name: of_newest.or_else(of_any),
+            leader: verdict.map(|verdict| verdict.leader.id),
+            health: report.health,
+            nodes: (report.nodes.into_iter().zip(details))
+                .map(|(base, more)| Extended { base, more })
+                .collect(),
+        }
+    }
+}
+
+fn condition(node: &NodeView, verdict: Option<&Verdict<'_>>) -> (Condition, Option<String>) {
+    let answers = node.report.is_some();
+    match verdict.map(|verdict| verdict.fault(node.id)) {
+        Some(Some(fault @ Fault::Silent(_))) if !answers => {
+            (Condition::Down, Some(fault.to_string()))
+        }
+        Some(Some(fault)) => (Condition::Faulty, Some(fault.to_string())),
+        None if !answers && node.url.is_some() => {
+            (Condition::Down, Some(Fault::ApiSilent.to_string()))
+        }
+        None if !answers => (Condition::Unknown, Some("cannot be asked".into())),
+        Some(None) | None => (Condition::Up, None),
+    }
+}
+
+impl Effect {
+    /// The effect of removing a member, or of demoting it to a learner.
+    pub(crate) fn of_removal(verdict: &Verdict<'_>, id: u64) -> Self {
+        let faults = verdict.other_faults(id);
+        let tolerance = verdict.tolerance(&[id]).unwrap_or(0);
+        let has_quorum = verdict.commits(&[id]);
+        let text = match has_quorum {
+            true => format!("the group {}", can_lose(tolerance)),
+            false => "the remaining voters do not form a quorum".to_owned(),
+        };
+        Self {
+            allowed: has_quorum || !verdict.commits(&[]),
+            tolerance,
+            text: format!("without node {id}, {text}{faults}"),
+        }
+    }
+
+    fn of_replacement(verdict: &Verdict<'_>, nodes: &[NodeView], id: u64) -> Self {
+        let mut leader = verdict.leader.clone();
+        for voters in &mut leader.voter_sets {
+            voters.retain(|voter| *voter != id);
+            // This voter is not a member, so it has no fault.
+            voters.push(u64::MAX);
+        }
+        let tolerance = Verdict::new(&leader, nodes).tolerance(&[]).unwrap_or(0);
+        let (can_lose, faults) = (can_lose(tolerance), verdict.other_faults(id));
+        Self {
+            allowed: true,
+            tolerance,
+            text: format!("once the new voter has caught up, the group {can_lose}{faults}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{MemberReport, NodeReport, ProgressReport};
+
+    /// Three voters, of which node 1 has this role. Node 3 does not answer, and was heard so long ago.
+    fn overview(role: &str, heard: u64) -> Overview {
+        let member = |(id, last_contact)| MemberReport {
+            id,
+            voter: true,
+            progress: Some(ProgressReport {
+                state: "replicate".into(),
+                last_contact,
+                vote_counts: true,
+                ..ProgressReport::default()
+            }),
+            ..MemberReport::default()
+        };
+        let view = |id| NodeView {
+            id,
+            url: Some(format!("http://node-{id}/raft")),
+            report: (id != 3).then(|| NodeReport {
+                id,
+                role: if id == 1 { role } else { "follower" }.into(),
+                voter_sets: vec![vec![1, 2, 3]],
+                members: [(1, 0), (2, 0), (3, heard)].map(member).into(),
+                ..NodeReport::default()
+            }),
+            ..NodeView::default()
+        };
+        Overview::new(
+            ClusterReport::new([1, 2, 3].map(view).into()),
+            &BTreeMap::new(),
+        )
+    }
+
+    #[test]
+    fn a_node_is_down_if_nobody_reaches_it() {
+        use Condition::{Down, Faulty, Up};
+        for (role, heard, third) in [
+            ("leader", 0, Faulty),
+            ("leader", 9_000, Down),
+            ("follower", 0, Down),
+        ] {
+            let nodes = overview(role, heard).nodes;
+            let conditions: Vec<_> = nodes.iter().map(|it| it.more.condition).collect();
+            assert_eq!(conditions, [Up, Up, third], "{role}, {heard}");
+        }
+    }
+
+    #[test]
+    fn with_a_dead_voter_only_its_own_removal_or_replacement_helps() {
+        let nodes = overview("leader", 9_000).nodes;
+        let effects = |at: usize| {
+            let details = &nodes[at].more;
+            [&details.if_removed, &details.if_replaced].map(|effect| {
+                let effect = effect.as_ref().unwrap();
+                (effect.allowed, effect.tolerance)
+            })
+        };
+        assert_eq!(effects(1), [(false, 0), (true, 0)]);
+        assert_eq!(effects(2), [(true, 0), (true, 1)]);
+        assert_eq!(overview("follower", 0).nodes[0].more.if_removed, None);
+    }
+}
