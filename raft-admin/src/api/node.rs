@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use raft_core::Identity;
 use raft_core::consensus::{PeerStatus, RaftStatus};
 use raft_core::id::{Incarnation, LogId, NodeId};
 use raft_core::membership::Membership;
@@ -162,7 +163,15 @@ impl NodeReport {
 
     /// Makes the report of a node with this status.
     pub fn of(status: &Status) -> Self {
-        let (identity, raft) = (status.identity, &status.raft);
+        Self {
+            disk_free: status.disk_free,
+            latencies: status.latencies.clone(),
+            ..Self::of_core(status.identity, &status.raft)
+        }
+    }
+
+    /// The part of the report that the consensus core knows.
+    pub(crate) fn of_core(identity: Identity, raft: &RaftStatus) -> Self {
         let members = raft.membership.members().iter();
         let members = members.map(|(id, member)| MemberReport {
             id: id.get(),
@@ -192,17 +201,15 @@ impl NodeReport {
             purged: raft.purged.get(),
             disk_waits: millis(raft.disk_waits),
             disk_is_full: raft.disk_is_full,
-            disk_free: status.disk_free,
-            certificate: None,
             apply_lag: millis(raft.apply_lag),
             rebuilding: raft.rebuilding.as_ref().map(|former| former.reason.clone()),
             superseded_by: raft.superseded_by.map(Incarnation::get),
             obstacle: raft.obstacle.as_ref().map(ToString::to_string),
-            latencies: status.latencies.clone(),
             changing_to: raft.membership.goal().map(ToString::to_string),
             voter_sets: voter_sets(&raft.membership),
             membership_at: raft.membership_at,
             members: members.collect(),
+            ..Self::default()
         }
     }
 }
