@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::{Shell, generate};
 use raft_admin::OfflineCommand;
-use raft_admin::online::{CanStop, OnlineCommand};
+use raft_admin::online::{CanStop, DebugBundle, OnlineCommand, Wait};
 use raft_admin::terminal::complain;
 
 /// Tools for the nodes of a service that is built on raft-core.
@@ -28,17 +28,22 @@ Commands for running nodes ask the admin API of any of them, and find the leader
   raftctl replace 2 4 10.0.0.4:7001   replace node 2 with node 4
   raftctl drain 3                     before you stop the machine of node 3
   raftctl can-stop 3                  succeeds if the group keeps its quorum without node 3
+  raftctl wait --within 5m            succeeds as soon as the group is healthy
+  raftctl debug bundle.json           everything for a bug report, without secrets
   raftctl events --follow             elections, changes and faults, as they happen
 
 Commands for a stopped node take its directory:
 
-  raftctl inspect /var/lib/kv --verify";
+  raftctl inspect /var/lib/kv --verify
+  raftctl inspect orders.backup       describe and verify a backup";
 
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(flatten)]
     Online(OnlineCommand),
     CanStop(CanStop),
+    Wait(Wait),
+    Debug(DebugBundle),
     #[command(flatten)]
     Offline(OfflineCommand),
     /// Print a script that completes these commands in a shell. For bash: source <(raftctl completions bash)
@@ -52,6 +57,8 @@ fn main() -> ExitCode {
     let done = match Options::parse().command {
         Command::Online(command) => command.run(),
         Command::CanStop(command) => command.run(),
+        Command::Wait(command) => command.run(),
+        Command::Debug(command) => command.run(),
         Command::Offline(command) => command.run(|_| None),
         Command::Completions { shell } => {
             generate(shell, &mut Options::command(), "raftctl", &mut stdout());

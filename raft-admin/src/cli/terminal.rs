@@ -31,6 +31,11 @@ pub fn complain(words: fmt::Arguments<'_>) {
     let _ = writeln!(std::io::stderr().lock(), "{words}");
 }
 
+/// The text with its control characters escaped, including line feeds and those that reverse the direction of writing.
+pub fn escaped(text: &str) -> String {
+    printable::line(text)
+}
+
 /// The name by which this program was started, for commands that it prints.
 pub fn program() -> String {
     let called = std::env::args_os().next().map(PathBuf::from);
@@ -46,6 +51,13 @@ pub fn progress(what: &'static str, total: u64) -> ProgressBar {
 /// As [`progress`], for `total` bytes, with their speed.
 pub fn progress_of_bytes(what: &'static str, total: u64) -> ProgressBar {
     styled(ProgressBar::new(total).with_message(what), BYTES)
+}
+
+/// A text on the standard output that each message replaces. It is hidden unless that is a terminal.
+#[cfg(feature = "client")]
+pub(crate) fn redrawn_text() -> ProgressBar {
+    let screen = indicatif::ProgressDrawTarget::stdout();
+    styled(ProgressBar::with_draw_target(None, screen), "{msg}")
 }
 
 /// Replaces the bar by a text, for work whose end cannot be foreseen.
@@ -98,7 +110,9 @@ impl fmt::Display for Table {
         let widths: Vec<usize> = (0..columns).map(width_of).collect();
         for (at, row) in self.rows.iter().enumerate() {
             let cells = row.iter().zip(&widths);
-            let padded = cells.map(|(cell, width)| format!("{cell:<width$}"));
+            // `format!` panics for a width above 65,535.
+            let padded =
+                cells.map(|(cell, width)| cell.clone() + &" ".repeat(width - cell.chars().count()));
             let line = padded.collect::<Vec<_>>().join("  ");
             if at > 0 {
                 writeln!(f)?;
@@ -124,6 +138,8 @@ mod tests {
         table.row(["1", "leader"]);
         table.row(["22", "follower"]);
         assert_eq!(table.to_string(), "id  role\n1   leader\n22  follower");
+        table.row(["x".repeat(70_000)]);
+        assert_eq!(table.to_string().find("role"), Some(70_002));
     }
 
     #[test]

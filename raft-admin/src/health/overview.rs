@@ -137,12 +137,12 @@ impl Effect {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::api::{MemberReport, NodeReport, ProgressReport};
 
     /// Three voters, of which node 1 has this role. Node 3 does not answer, and was heard so long ago.
-    fn overview(role: &str, heard: u64) -> Overview {
+    pub(crate) fn three_voters(role: &str, heard: u64) -> ClusterReport {
         let member = |(id, last_contact)| MemberReport {
             id,
             voter: true,
@@ -160,16 +160,18 @@ mod tests {
             report: (id != 3).then(|| NodeReport {
                 id,
                 role: if id == 1 { role } else { "follower" }.into(),
+                leader: Some(1),
                 voter_sets: vec![vec![1, 2, 3]],
                 members: [(1, 0), (2, 0), (3, heard)].map(member).into(),
                 ..NodeReport::default()
             }),
             ..NodeView::default()
         };
-        Overview::new(
-            ClusterReport::new([1, 2, 3].map(view).into()),
-            &BTreeMap::new(),
-        )
+        ClusterReport::new([1, 2, 3].map(view).into())
+    }
+
+    fn overview(role: &str, heard: u64) -> Overview {
+        Overview::new(three_voters(role, heard), &BTreeMap::new())
     }
 
     #[test]

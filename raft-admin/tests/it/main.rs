@@ -3,6 +3,7 @@
 mod any_node;
 mod backups;
 mod common;
+mod group;
 mod http;
 mod in_a_browser;
 mod metrics_facade;
@@ -12,3 +13,4 @@ mod raftctl;
 mod salvage;
 mod scheduled_backups;
 mod settings;
+mod watching;

@@ -7,11 +7,12 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use super::client::Session;
-use super::status::stop_verdict;
+use super::wait::stop_verdict;
 use crate::api::{ChangeRequest, Changed, TransferRequest, Transferred};
 use crate::cli::failure::Failure;
 use crate::cli::terminal::{complain, progress};
 use crate::health::Verdict;
+use crate::health::overview::Effect;
 
 pub(super) async fn change(
     session: &Session<'_>,
@@ -46,26 +47,26 @@ async fn check_removal(session: &Session<'_>, id: u64) -> Result<(), Failure> {
     if !voters.contains(&id) || voters.len() == 1 {
         return Ok(());
     }
-    let faults = verdict.other_faults(id);
-    if verdict.commits(&[]) && !verdict.commits(&[id]) {
+    let effect = Effect::of_removal(&verdict, id);
+    if !effect.allowed {
         return Err(Failure::new(format!(
-            "nothing was done: without node {id}, the remaining voters do not form a quorum{faults}. Fix or remove \
-             those first"
+            "nothing was done: {}. Fix or remove those first",
+            effect.text
         )));
     }
-    if verdict.tolerance(&[id]).unwrap_or(0) == 0 {
-        complain(format_args!(
-            "warning: without node {id}, the group cannot lose another node{faults}"
-        ));
+    if effect.tolerance == 0 {
+        complain(format_args!("warning: {}", effect.text));
     }
     Ok(())
 }
 
-/// Shows at a terminal how much of the log the new members have, until it is dropped.
+/// Says once that the change waits, and shows at a terminal how much of the log the new members have, until it is
+/// dropped.
 async fn show_progress(session: &Session<'_>, change: &ChangeRequest) {
     let added = change.add.iter().map(|member| member.id);
     let joining: Vec<u64> = added.chain(change.promote.iter().copied()).collect();
     let bar = progress("entries to new members", 0);
+    let mut has_told = false;
     loop {
         sleep(LOOK_EVERY).await;
         let Ok((cluster, _)) = session.cluster().await else {
@@ -74,6 +75,15 @@ async fn show_progress(session: &Session<'_>, change: &ChangeRequest) {
         let Some(leader) = cluster.leader() else {
             continue;
         };
+        if let Some(goal) = leader.changing_to.as_ref().filter(|_| !has_told) {
+            has_told = true;
+            bar.suspend(|| {
+                complain(format_args!(
+                    "waiting for the change to {goal}. It continues if you interrupt this command: see `status` and \
+                     `abort`"
+                ));
+            });
+        }
         let members = leader.members.iter();
         let joining = members.filter(|member| joining.contains(&member.id));
         let matched = joining.filter_map(|member| Some(member.progress.as_ref()?.matched));

@@ -1,5 +1,6 @@
 //! Sends requests to nodes, and finds the leader among them.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::future::Future;
 use std::path::PathBuf;
@@ -11,18 +12,19 @@ use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::request::Builder;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::Response;
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use clap::Args;
 use futures_util::future::{join, join_all};
-use raft_core::node::BackupDescription;
 use raft_core::units::HumanDuration;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::api::{NodeReport, Problem};
+use super::flags::ExtraFlags;
+use crate::api::{About, Extended, NodeReport, NodeView, Problem};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::terminal::{say, say_text};
 use crate::health::ClusterReport;
+use crate::health::overview::Overview;
 use crate::http::watchdog::{SILENCE_MAX, while_alive};
 use crate::http::{HttpClient, TlsConfig};
 
@@ -41,7 +43,7 @@ pub struct AdminClient {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    overrides: RestoreOverrides,
+    flags: ExtraFlags,
 }
 
 /// A client's credentials, as command-line options.
@@ -61,73 +63,37 @@ pub struct ClientProof {
     pub key: Option<PathBuf>,
 }
 
-/// The options of `restore` that skip a check.
-///
-/// `OnlineCommand` is exhaustive, so its variant cannot have fields for them. The variant declares
-/// [`Self::arguments`], and its `AdminClient` reads them. For all other commands they are off.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct RestoreOverrides {
-    any_cluster: bool,
-    any_kind: bool,
-}
-
-const ANY_CLUSTER: &str = "any-cluster";
-const ANY_KIND: &str = "any-kind";
-
-impl RestoreOverrides {
-    pub(super) fn arguments() -> [Arg; 2] {
-        let flag = |name| Arg::new(name).long(name).action(ArgAction::SetTrue);
-        [
-            flag(ANY_CLUSTER)
-                .help("Accept a backup of a different cluster, for instance in a disaster recovery drill"),
-            flag(ANY_KIND).help(
-                "Accept a backup of a different kind of state machine. Only for a machine that was renamed: \
-                 a state that the machine cannot read can stop every node permanently",
-            ),
-        ]
-    }
-
-    pub(super) fn apply(self, mut backup: BackupDescription) -> BackupDescription {
-        if self.any_cluster {
-            backup = backup.for_any_cluster();
-        }
-        if self.any_kind {
-            backup = backup.for_any_kind();
-        }
-        backup
-    }
-}
-
-impl FromArgMatches for RestoreOverrides {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let is_set = |name| matches!(matches.try_get_one(name), Ok(Some(&true)));
-        Ok(Self {
-            any_cluster: is_set(ANY_CLUSTER),
-            any_kind: is_set(ANY_KIND),
-        })
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
-    }
-}
-
-impl Args for RestoreOverrides {
-    fn augment_args(command: Command) -> Command {
-        command
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        command
-    }
-}
-
 /// A client that is ready to send requests.
 pub(super) struct Session<'a> {
     options: &'a AdminClient,
     http: HttpClient,
     token: Option<HeaderValue>,
+}
+
+/// The group as all the given nodes see it.
+pub(super) struct Survey<'a> {
+    pub(super) report: ClusterReport,
+    pub(super) abouts: BTreeMap<u64, About>,
+    /// The URLs that have not answered.
+    pub(super) failures: Vec<(&'a str, Failure)>,
+}
+
+impl Survey<'_> {
+    /// Whether no member of any group has answered. A mistyped host or port looks the same as a group that is down.
+    pub(super) fn is_unknown(&self) -> bool {
+        let mut reports = self.report.nodes.iter().flat_map(|node| &node.report);
+        reports.all(|report| report.members.is_empty())
+    }
+
+    pub(super) fn overview(&self) -> Overview {
+        Overview::new(self.report.clone(), &self.abouts)
+    }
+}
+
+/// The part of the response to `GET /cluster` from which the rest follows.
+#[derive(Deserialize)]
+struct Views {
+    nodes: Vec<Extended<NodeView>>,
 }
 
 /// The result of one request to one node.
@@ -163,9 +129,9 @@ impl<T> Answer<T> {
 /// The time for looking at a node.
 const LOOK_WITHIN: Duration = Duration::from_secs(3);
 /// The time to find a leader.
-const LEADER_WITHIN: Duration = Duration::from_secs(30);
+pub(super) const LEADER_WITHIN: Duration = Duration::from_secs(30);
 /// An election takes a few of these pauses.
-const PAUSE: Duration = Duration::from_millis(200);
+pub(super) const PAUSE: Duration = Duration::from_millis(200);
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 impl AdminClient {
@@ -176,7 +142,7 @@ impl AdminClient {
             proof,
             within: Some(HumanDuration(within)),
             json: false,
-            overrides: RestoreOverrides::default(),
+            flags: ExtraFlags::default(),
         }
     }
 
@@ -254,14 +220,20 @@ impl ClientProof {
 }
 
 impl Session<'_> {
-    /// The group as all these nodes see it, and the nodes that have not answered.
+    /// The group as all these nodes see it, and the nodes that have not answered. Fails as [`Self::survey`] does.
+    pub(super) async fn cluster(&self) -> Result<(ClusterReport, Vec<(&str, Failure)>), Failure> {
+        let survey = self.survey().await?;
+        Ok((survey.report, survey.failures))
+    }
+
+    /// Asks all the given nodes for their view of the group.
     ///
     /// Fails if there is no report although something responds: the URL, the token or a certificate is wrong. That
     /// says nothing about the group.
-    pub(super) async fn cluster(&self) -> Result<(ClusterReport, Vec<(&str, Failure)>), Failure> {
+    pub(super) async fn survey(&self) -> Result<Survey<'_>, Failure> {
         let nodes = self.options.nodes.iter();
         let asked = nodes.map(async |node| {
-            let report = self.get::<ClusterReport>(node, "/cluster").await;
+            let report = self.get::<Views>(node, "/cluster").await;
             (node.as_str(), report)
         });
         let answers = join_all(asked).await;
@@ -278,12 +250,31 @@ impl Session<'_> {
                 }
             }
         }
-        Ok((ClusterReport::new(views), failures))
+        // A node that does not reach another one remembers its former version. An older node passes no version on.
+        let mut told: Vec<_> = (views.iter().filter(|it| it.more.version.is_some())).collect();
+        told.sort_by_key(|view| view.base.report.as_ref().map(|it| it.recovery_epoch));
+        let abouts = told.iter().map(|view| (view.base.id, view.more.clone()));
+        let mut survey = Survey {
+            abouts: abouts.collect(),
+            report: ClusterReport::new(views.into_iter().map(|view| view.base).collect()),
+            failures,
+        };
+        if survey.is_unknown() {
+            let has_answer = survey.report.newest().is_some();
+            let health = &mut survey.report.health;
+            health.summary = "UNKNOWN".to_owned();
+            if has_answer {
+                let trouble =
+                    "the nodes that answer belong to no group yet: name a member in --nodes";
+                health.troubles.insert(0, trouble.to_owned());
+            }
+        }
+        Ok(survey)
     }
 
-    /// The checks that `restore` is to skip.
-    pub(super) fn overrides(&self) -> RestoreOverrides {
-        self.options.overrides
+    /// The flags that only some commands have.
+    pub(super) fn overrides(&self) -> ExtraFlags {
+        self.options.flags
     }
 
     /// Whether the results are for a program.
@@ -424,10 +415,26 @@ impl Session<'_> {
         self.get(node, path).await.into_result()
     }
 
+    /// Returns what one node shows as plain text.
+    pub(super) async fn look_at_text(&self, node: &str, path: &str) -> Result<String, Failure> {
+        let body = self.get_with(node, path, async |answer| body(node, answer).await);
+        Ok(String::from_utf8_lossy(&body.await.into_result()?).into_owned())
+    }
+
     async fn get<T: DeserializeOwned>(&self, node: &str, path: &str) -> Answer<T> {
+        self.get_with(node, path, async |answer| json(node, answer).await)
+            .await
+    }
+
+    async fn get_with<T>(
+        &self,
+        node: &str,
+        path: &str,
+        read: impl AsyncFnOnce(Response) -> Result<T, Failure>,
+    ) -> Answer<T> {
         let exchange = async {
             let read = async |answer| {
-                json(node, answer)
+                read(answer)
                     .await
                     .map_or_else(Answer::Elsewhere, Answer::Done)
             };
@@ -447,7 +454,7 @@ impl Session<'_> {
     /// and serve a state that is no longer the group's.
     ///
     /// Fails if only such nodes were given.
-    async fn nodes_of_newest_epoch(&self) -> Result<Vec<&str>, Failure> {
+    pub(super) async fn nodes_of_newest_epoch(&self) -> Result<Vec<&str>, Failure> {
         let own = self.options.nodes.iter().map(async |node| {
             let report = self.look::<NodeReport>(node, "/status").await;
             (node.as_str(), report.ok().map(|it| it.recovery_epoch))
@@ -556,10 +563,14 @@ async fn refusal<T>(node: &str, answer: Response, only_reads: bool) -> Answer<T>
     }
 }
 
-async fn json<T: DeserializeOwned>(node: &str, answer: Response) -> Result<T, Failure> {
+async fn body(node: &str, answer: Response) -> Result<Bytes, Failure> {
     let body = timeout(SILENCE_MAX, to_bytes(answer.into_body(), ANSWER_BYTES_MAX)).await;
     let broken = || format!("the response of {node} was interrupted");
-    let body = body.or_fail(broken)?.or_fail(broken)?;
+    body.or_fail(broken)?.or_fail(broken)
+}
+
+async fn json<T: DeserializeOwned>(node: &str, answer: Response) -> Result<T, Failure> {
+    let body = body(node, answer).await?;
     serde_json::from_slice(&body).or_fail(|| format!("{node} sent an unexpected response"))
 }
 

@@ -6,7 +6,8 @@ use clap::{Args, Subcommand};
 use raft_core::id::{LogId, LogIndex, Term};
 use raft_core::membership::Priority;
 
-use super::client::{AdminClient, RestoreOverrides, block_on};
+use super::client::{AdminClient, block_on};
+use super::flags::ExtraFlags;
 use super::settings::{self, Among, NewSetting};
 use super::{actions, backup, events, status};
 use crate::api::{ChangeRequest, NewMember};
@@ -28,7 +29,7 @@ pub struct ChangeClient {
 pub enum OnlineCommand {
     /// Show the members and the health of the group, and how to fix each problem. Fails if the group cannot commit
     /// anything.
-    #[command(visible_alias = "members")]
+    #[command(visible_alias = "members", arg = ExtraFlags::of_status())]
     Status {
         /// The nodes to ask.
         #[command(flatten)]
@@ -159,16 +160,16 @@ pub enum OnlineCommand {
     },
     /// Write the state of the group to a file.
     Backup {
-        /// The file. It must not exist yet.
+        /// The file, which must not exist yet, or - for standard output.
         file: PathBuf,
         /// The nodes to ask.
         #[command(flatten)]
         client: AdminClient,
     },
     /// Replace the state of the group with a backup. Without --yes, only verify the file and describe it.
-    #[command(args = RestoreOverrides::arguments())]
+    #[command(args = ExtraFlags::of_restore())]
     Restore {
-        /// The file.
+        /// The file, or - for standard input.
         file: PathBuf,
         /// Confirm the command. Everything that was written since the backup is lost.
         #[arg(long)]
@@ -189,28 +190,6 @@ pub enum OnlineCommand {
     },
 }
 
-/// Tell whether a node can be stopped without an outage. Fails if it cannot, or if that is not known.
-///
-/// With --within, wait that long for it to become safe. The answer holds for one node at a time.
-#[derive(Clone, Debug, Args)]
-pub struct CanStop {
-    /// The node.
-    id: u64,
-    /// The nodes to ask.
-    #[command(flatten)]
-    client: AdminClient,
-}
-
-impl CanStop {
-    /// Carries out the command.
-    ///
-    /// # Errors
-    /// [`Failure`] if the node is not known to be safe to stop, with the reason.
-    pub fn run(&self) -> Result<(), Failure> {
-        block_on(async || status::can_stop(&self.client.open()?, self.id).await)?
-    }
-}
-
 impl OnlineCommand {
     /// Carries out the command.
     ///
@@ -224,6 +203,7 @@ impl OnlineCommand {
         let (client, unchanged_since) = self.client();
         let session = &client.open()?;
         match self {
+            Self::Status { .. } if session.overrides().watch => status::watch(session).await,
             Self::Status { .. } => status::show(session).await,
             Self::Drain { id, .. } => actions::drain(session, *id).await,
             Self::Found { .. } => actions::found(session).await,

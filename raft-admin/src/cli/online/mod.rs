@@ -4,10 +4,15 @@ mod actions;
 mod backup;
 mod client;
 mod commands;
+mod debug;
 mod events;
+mod flags;
 mod settings;
 mod status;
+mod wait;
 
 pub use client::{AdminClient, ClientProof};
-pub use commands::{CanStop, OnlineCommand};
+pub use commands::OnlineCommand;
+pub use debug::DebugBundle;
 pub use settings::NewSetting;
+pub use wait::{CanStop, Wait};

@@ -127,8 +127,10 @@ async fn reports(
     session: &Session<'_>,
     among: Among,
 ) -> Result<Vec<(String, SettingsReport)>, Failure> {
+    let given = session.nodes_of_newest_epoch().await?;
+    let given: Vec<String> = given.into_iter().map(str::to_owned).collect();
     let urls = match among {
-        Among::One => session.nodes().to_vec(),
+        Among::One => given,
         Among::All => {
             let (cluster, _) = session.cluster().await?;
             let members = cluster.newest().map_or(&[][..], |report| &report.members);
@@ -142,8 +144,7 @@ async fn reports(
             let urls = nodes.iter().map(|node| node.url.clone());
             // If the nodes have told no URLs, those on the command line are all.
             let urls = urls.collect::<Option<Vec<String>>>();
-            urls.filter(|urls| !urls.is_empty())
-                .unwrap_or_else(|| session.nodes().to_vec())
+            urls.filter(|urls| !urls.is_empty()).unwrap_or(given)
         }
     };
     let (mut reports, mut last) = (Vec::new(), None);
@@ -157,9 +158,9 @@ async fn reports(
             break;
         }
     }
-    match last.filter(|_| reports.is_empty()) {
-        Some(failure) => Err(failure),
-        None => Ok(reports),
+    match reports.is_empty() {
+        true => Err(last.unwrap_or_else(|| Failure::new("no node of the group answers"))),
+        false => Ok(reports),
     }
 }
 

@@ -1,58 +1,70 @@
-//! Prints the health of a group, its nodes and its members, and whether a node is safe to stop.
+//! Prints the health of a group, its nodes and its members.
 
-use std::time::Duration;
+use std::io::{Write as _, stdout};
+use std::time::{Duration, UNIX_EPOCH};
 
-use tokio::time::{Instant, sleep};
+use humantime::format_rfc3339_seconds;
+use serde_json::json;
+use tokio::time::sleep;
 
-use super::client::Session;
-use crate::api::NodeReport;
+use super::client::{Session, Survey};
+use crate::api::{NodeReport, now};
 use crate::cli::failure::Failure;
-use crate::cli::terminal::Table;
-use crate::health::{ClusterReport, StopVerdict};
+use crate::cli::terminal::{Table, redrawn_text};
+use crate::printable;
+
+const WATCH_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) async fn show(session: &Session<'_>) -> Result<(), Failure> {
-    let (cluster, failures) = session.cluster().await?;
-    let mut text = format!("{}\n\n{}", cluster.health, nodes(&cluster, &failures));
-    if let Some(report) = cluster.newest() {
-        let (members, at) = (members(report), report.membership_at);
-        text += &format!("\n\n{members}\nmembership of entry {at}");
-    }
-    session.tell(&cluster, &text)?;
-    match cluster.health.is_available() {
+    let survey = session.survey().await?;
+    session.tell(&survey.overview(), &text(&survey))?;
+    match survey.report.health.is_available() {
         true => Ok(()),
+        false if survey.is_unknown() => Err(Failure::new("the state of the group is not known")),
         false => Err(Failure::new("the group cannot commit")),
     }
 }
 
-pub(super) async fn can_stop(session: &Session<'_>, id: u64) -> Result<(), Failure> {
-    let verdict = stop_verdict(session, id, session.within().unwrap_or_default()).await?;
-    if verdict.safe || session.is_for_program() {
-        session.tell(&verdict, &verdict)?;
-    }
-    match verdict.safe {
-        true => Ok(()),
-        false => Err(Failure::new(verdict.to_string())),
+/// Shows the status again and again, also through an outage. Ends when the output is closed.
+pub(super) async fn watch(session: &Session<'_>) -> Result<(), Failure> {
+    let screen = redrawn_text();
+    loop {
+        let survey = session.survey().await;
+        let at = format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(now()));
+        let shown = match (&survey, session.is_for_program()) {
+            (Ok(survey), true) => json!(survey.overview()).to_string(),
+            (Err(failure), true) => json!({ "error": failure.to_string() }).to_string(),
+            (Ok(survey), false) => printable::lines(&format!("{at}\n{}\n", text(survey))),
+            (Err(failure), false) => printable::lines(&format!("{at}\n{failure}\n")),
+        };
+        if !screen.is_hidden() && !session.is_for_program() {
+            screen.set_message(shown);
+        } else if writeln!(stdout(), "{shown}").is_err() {
+            return Ok(());
+        }
+        sleep(WATCH_EVERY).await;
     }
 }
 
-/// Asks until the node is safe to stop, or the time is over.
-pub(super) async fn stop_verdict(
-    session: &Session<'_>,
-    id: u64,
-    within: Duration,
-) -> Result<StopVerdict, Failure> {
-    let began = Instant::now();
-    loop {
-        let verdict = session.cluster().await?.0.can_stop(id);
-        if verdict.safe || began.elapsed() >= within {
-            return Ok(verdict);
-        }
-        sleep(Duration::from_millis(200)).await;
+fn text(survey: &Survey<'_>) -> String {
+    let mut text = format!("{}\n\n", survey.report.health);
+    let newest = survey.report.newest();
+    if let Some(NodeReport { cluster, .. }) = newest {
+        text += &match survey.overview().cluster_name {
+            Some(name) => format!("cluster {} ({cluster})\n", printable::line(&name)),
+            None => format!("cluster {cluster}\n"),
+        };
     }
+    text += &nodes(survey).to_string();
+    if let Some(report) = newest {
+        let (members, at) = (members(report), report.membership_at);
+        text += &format!("\n\n{members}\nmembership of entry {at}");
+    }
+    text
 }
 
 /// The nodes of the group, and the URLs that were asked in vain.
-fn nodes(cluster: &ClusterReport, failures: &[(&str, Failure)]) -> Table {
+fn nodes(survey: &Survey<'_>) -> Table {
     let mut table = Table::new([
         "node",
         "role",
@@ -60,10 +72,13 @@ fn nodes(cluster: &ClusterReport, failures: &[(&str, Failure)]) -> Table {
         "last",
         "committed",
         "applied",
+        "version",
         "admin API",
     ]);
-    for node in &cluster.nodes {
+    for node in &survey.report.nodes {
         let id = node.id.to_string();
+        let about = survey.abouts.get(&node.id);
+        let version = about.and_then(|it| it.version.as_deref()).unwrap_or("?");
         match &node.report {
             Some(report) => table.row([
                 id,
@@ -72,16 +87,17 @@ fn nodes(cluster: &ClusterReport, failures: &[(&str, Failure)]) -> Table {
                 report.last.to_string(),
                 report.committed.to_string(),
                 report.applied.to_string(),
+                version.to_owned(),
                 node.url.clone().unwrap_or_default(),
             ]),
             None => {
                 let reason = node.error.as_deref().unwrap_or_default();
-                table.row([&id, "?", "", "", "", "", reason]);
+                table.row([&id, "?", "", "", "", "", version, reason]);
             }
         }
     }
-    for (_, failure) in failures {
-        table.row(["?", "", "", "", "", "", &failure.to_string()]);
+    for (_, failure) in &survey.failures {
+        table.row(["?", "", "", "", "", "", "", &failure.to_string()]);
     }
     table
 }

@@ -1,0 +1,123 @@
+//! Collects everything that the admin APIs show into one file, for a bug report.
+
+use std::io::Write as _;
+use std::path::PathBuf;
+
+use clap::Args;
+use futures_util::future::{join_all, join3};
+use serde_json::{Value, json};
+
+use super::client::{AdminClient, Session, block_on};
+use crate::api::{NodeReport, now};
+use crate::cli::failure::{Failure, OrFail as _};
+use crate::cli::private_file;
+use crate::cli::terminal::say_text;
+
+/// Write a JSON file for a bug report: the status, and each node's events, settings, metrics and history.
+///
+/// The file has no token, key, certificate, log entry or application data. It has host names and addresses. The
+/// command needs only the read permission, and works without a quorum.
+#[derive(Clone, Debug, Args)]
+pub struct DebugBundle {
+    /// The file, which must not exist yet, or - for the standard output.
+    file: PathBuf,
+    /// The nodes to ask.
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+impl DebugBundle {
+    /// Carries out the command.
+    ///
+    /// # Errors
+    /// [`Failure`] if no node answers, or if the file cannot be written. The errors of single nodes are in the file.
+    pub fn run(&self) -> Result<(), Failure> {
+        block_on(|| self.write())?
+    }
+
+    async fn write(&self) -> Result<(), Failure> {
+        let session = self.client.open()?;
+        let bundle = without_credentials(&format!("{:#}", collect(&session).await?));
+        if self.file.as_os_str() == "-" {
+            say_text(&bundle);
+            return Ok(());
+        }
+        let name = self.file.display();
+        let written = private_file::create(&self.file).and_then(|mut it| writeln!(it, "{bundle}"));
+        written.or_fail(|| format!("cannot write {name}"))?;
+        let text = format!("wrote {name}: it has host names and addresses, but no secrets");
+        session.tell(&json!({ "file": name.to_string() }), &text)
+    }
+}
+
+async fn collect(session: &Session<'_>) -> Result<Value, Failure> {
+    let survey = session.survey().await?;
+    let errors: Vec<String> = (survey.failures.iter().map(|(_, it)| it.to_string())).collect();
+    if survey.report.nodes.is_empty() {
+        let errors = errors.join("; ");
+        return Err(Failure::new(format!("no node answers: {errors}")));
+    }
+    // The caller may not reach the URLs that the nodes use among themselves, so the given ones come first.
+    let given = session.nodes().iter().map(async |url| {
+        let report = session.look::<NodeReport>(url, "/status").await;
+        Some((report.ok()?.id, url))
+    });
+    let mut urls: Vec<(u64, &String)> = join_all(given).await.into_iter().flatten().collect();
+    for node in &survey.report.nodes {
+        if urls.iter().all(|(id, _)| *id != node.id) {
+            urls.extend(node.url.as_ref().map(|url| (node.id, url)));
+        }
+    }
+    let nodes = urls.into_iter().map(|(id, url)| of_node(session, id, url));
+    Ok(json!({
+        "created": now(),
+        "raftctl_version": env!("CARGO_PKG_VERSION"),
+        "nodes": join_all(nodes).await,
+        "status": survey.overview(),
+        "errors": errors,
+    }))
+}
+
+async fn of_node(session: &Session<'_>, id: u64, url: &str) -> Value {
+    let or_error = |part: Result<Value, Failure>| {
+        part.unwrap_or_else(|failure| json!({ "error": failure.to_string() }))
+    };
+    let (settings, history, metrics) = join3(
+        session.look(url, "/settings"),
+        session.look(url, "/history"),
+        session.look_at_text(url, "/metrics"),
+    )
+    .await;
+    json!({
+        "id": id,
+        "url": url,
+        "settings": or_error(settings),
+        "history": or_error(history),
+        "metrics": or_error(metrics.map(|text| text.lines().collect())),
+    })
+}
+
+/// Removes `user:password@` from every URL in a JSON text. A node may announce such a URL, and errors quote it.
+fn without_credentials(json: &str) -> String {
+    let mut parts = json.split("://");
+    let first = parts.next();
+    let rest = parts.map(|part| {
+        let authority = part.split(['/', '"']).next().unwrap_or_default();
+        let host = authority.rfind('@').map_or(0, |at| at + 1);
+        part.get(host..).unwrap_or_default()
+    });
+    let parts: Vec<&str> = first.into_iter().chain(rest).collect();
+    parts.join("://")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_url_keeps_its_password() {
+        let json = r#"["http://ann:p@ss@a/raft: see https://b:c@d", "http://e", "f@g"]"#;
+        let clean = r#"["http://a/raft: see https://d", "http://e", "f@g"]"#;
+        assert_eq!(without_credentials(json), clean);
+    }
+}

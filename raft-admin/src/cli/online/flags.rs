@@ -1,0 +1,78 @@
+//! The flags for which the variants of [`OnlineCommand`](super::OnlineCommand) have no fields.
+
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use raft_core::node::BackupDescription;
+
+/// `OnlineCommand` is exhaustive, so its variants cannot get more fields. A variant declares the arguments, and its
+/// `AdminClient` reads them. For all other commands they are off.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ExtraFlags {
+    any_cluster: bool,
+    any_kind: bool,
+    pub(super) watch: bool,
+}
+
+const ANY_CLUSTER: &str = "any-cluster";
+const ANY_KIND: &str = "any-kind";
+const WATCH: &str = "watch";
+
+impl ExtraFlags {
+    /// The options of `restore` that skip a check.
+    pub(super) fn of_restore() -> [Arg; 2] {
+        [
+            flag(ANY_CLUSTER)
+                .help("Accept a backup of a different cluster, for instance in a disaster recovery drill"),
+            flag(ANY_KIND).help(
+                "Accept a backup of a different kind of state machine. Only for a machine that was renamed: \
+                 a state that the machine cannot read can stop every node permanently",
+            ),
+        ]
+    }
+
+    pub(super) fn of_status() -> Arg {
+        flag(WATCH).short('w').help(
+            "Show the status every second, until you interrupt the command. With --json, print one object on each line",
+        )
+    }
+
+    /// Marks the checks that `restore` is to skip.
+    pub(super) fn apply(self, mut backup: BackupDescription) -> BackupDescription {
+        if self.any_cluster {
+            backup = backup.for_any_cluster();
+        }
+        if self.any_kind {
+            backup = backup.for_any_kind();
+        }
+        backup
+    }
+}
+
+fn flag(name: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::SetTrue)
+}
+
+impl FromArgMatches for ExtraFlags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_set = |name| matches!(matches.try_get_one(name), Ok(Some(&true)));
+        Ok(Self {
+            any_cluster: is_set(ANY_CLUSTER),
+            any_kind: is_set(ANY_KIND),
+            watch: is_set(WATCH),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for ExtraFlags {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
+}

@@ -1,0 +1,170 @@
+//! Commands for scripts: whether a node is safe to stop, and waiting for a state of the group.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use tokio::time::{Instant, sleep};
+
+use super::client::{AdminClient, LEADER_WITHIN, PAUSE, Session, block_on};
+use crate::cli::failure::Failure;
+use crate::health::{ClusterReport, HealthState, StopVerdict, Verdict};
+
+/// Tell whether a node can be stopped without an outage. Fails if it cannot, or if that is not known.
+///
+/// With --within, wait that long for it to become safe. The answer holds for one node at a time.
+#[derive(Clone, Debug, Args)]
+pub struct CanStop {
+    /// The node.
+    id: u64,
+    /// The nodes to ask.
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// Wait until the group is in a state. Fails with the reason after 30s, or after the time of --within.
+///
+/// The nodes need not be running yet.
+#[derive(Clone, Debug, Args)]
+pub struct Wait {
+    #[command(flatten)]
+    goal: Goal,
+    /// The nodes to ask.
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+#[derive(Clone, Debug, Args)]
+struct Goal {
+    /// The state to wait for.
+    #[arg(default_value = "healthy")]
+    state: State,
+    /// Also wait until this node is a member that has caught up and has no fault.
+    #[arg(long, value_name = "ID")]
+    node: Option<u64>,
+    /// Also wait until the group can lose this many voters.
+    #[arg(long, value_name = "VOTERS", default_value_t = 0)]
+    tolerance: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum State {
+    /// No problem is known.
+    Healthy,
+    /// A leader answers, and the group can commit.
+    Available,
+}
+
+impl CanStop {
+    /// Carries out the command.
+    ///
+    /// # Errors
+    /// [`Failure`] if the node is not known to be safe to stop, with the reason.
+    pub fn run(&self) -> Result<(), Failure> {
+        block_on(async || {
+            let session = self.client.open()?;
+            let within = session.within().unwrap_or_default();
+            let verdict = stop_verdict(&session, self.id, within).await?;
+            if verdict.safe || session.is_for_program() {
+                session.tell(&verdict, &verdict)?;
+            }
+            match verdict.safe {
+                true => Ok(()),
+                false => Err(Failure::new(verdict.to_string())),
+            }
+        })?
+    }
+}
+
+/// Asks until the node is safe to stop, or the time is over.
+pub(super) async fn stop_verdict(
+    session: &Session<'_>,
+    id: u64,
+    within: Duration,
+) -> Result<StopVerdict, Failure> {
+    let began = Instant::now();
+    loop {
+        let verdict = session.cluster().await?.0.can_stop(id);
+        if verdict.safe || began.elapsed() >= within {
+            return Ok(verdict);
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+impl Wait {
+    /// Carries out the command.
+    ///
+    /// # Errors
+    /// [`Failure`] if the time is over, with what was missing last.
+    pub fn run(&self) -> Result<(), Failure> {
+        block_on(|| self.wait())?
+    }
+
+    async fn wait(&self) -> Result<(), Failure> {
+        let session = self.client.open()?;
+        let (began, within) = (Instant::now(), session.within().unwrap_or(LEADER_WITHIN));
+        loop {
+            // A proxy in front of a node that is starting answers with an error, so no failure is final.
+            let missing = match session.cluster().await {
+                Ok((cluster, _)) => match self.goal.missing(&cluster) {
+                    None => return session.tell(&cluster.health, &cluster.health),
+                    Some(missing) => missing,
+                },
+                Err(failure) => failure.to_string(),
+            };
+            if began.elapsed() >= within {
+                return Err(Failure::new(format!("waited for {within:?}: {missing}")));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+impl Goal {
+    /// The reason why the group has not reached this goal. `None` if it has.
+    fn missing(&self, cluster: &ClusterReport) -> Option<String> {
+        let health = &cluster.health;
+        let has_state = match self.state {
+            State::Healthy => health.state == HealthState::Healthy,
+            State::Available => health.is_available(),
+        };
+        let verdict = Verdict::of(&cluster.nodes);
+        let Some(verdict) = verdict.filter(|_| has_state && health.tolerance >= self.tolerance)
+        else {
+            return Some(health.to_string());
+        };
+        let id = self.node?;
+        match verdict.leader.members.iter().any(|member| member.id == id) {
+            true => verdict.fault(id).map(|fault| format!("node {id} {fault}")),
+            false => Some(format!("node {id} is not a member")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::overview::tests::three_voters;
+
+    #[test]
+    fn a_goal_is_reached_only_with_all_of_its_parts() {
+        let goal = |state, node, tolerance| Goal {
+            state,
+            node,
+            tolerance,
+        };
+        let degraded = three_voters("leader", 9_000);
+        assert_eq!(goal(State::Available, Some(2), 0).missing(&degraded), None);
+        for (goal, reason) in [
+            (goal(State::Healthy, None, 0), "was not heard"),
+            (goal(State::Available, None, 1), "cannot lose another"),
+            (goal(State::Available, Some(3), 0), "node 3 was not heard"),
+            (goal(State::Available, Some(4), 0), "not a member"),
+        ] {
+            let missing = goal.missing(&degraded).unwrap();
+            assert!(missing.contains(reason), "{goal:?}: {missing}");
+        }
+        let hearsay = three_voters("follower", 0);
+        assert!(goal(State::Available, None, 0).missing(&hearsay).is_some());
+    }
+}

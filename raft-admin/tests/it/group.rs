@@ -1,0 +1,101 @@
+//! A group in this process whose leader changes only on request, however slow the machine is.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "helpers of tests fail by panicking"
+)]
+#![cfg(feature = "client")]
+
+use std::time::Duration;
+
+use axum::Router;
+use raft_admin::http::HttpServer;
+use raft_admin::server::{Access, AdminOptions, router};
+use raft_core::config::Config;
+use raft_core::id::ClusterId;
+use raft_core::membership::Membership;
+use raft_core::memory::{MemoryStores, Network};
+use raft_core::node::Node;
+use tokio::net::TcpListener;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::common::Nothing;
+
+/// Nodes of the cluster `orders`, with ids from 1. Node 2 has the version `v2` and the address `2:1`.
+pub(crate) struct Group {
+    nodes: Vec<Node>,
+    /// The URLs of the admin APIs.
+    pub(crate) urls: Vec<String>,
+    servers: Vec<Option<DropGuard>>,
+}
+
+impl Group {
+    /// Starts the voters, and spare nodes that wait to be added. Node 1 leads, unless it is the only voter: then it
+    /// waits to be bootstrapped.
+    pub(crate) async fn start(voters: u64, spares: u64, access: &Access) -> Self {
+        let network = Network::new();
+        let mut config = Config::default();
+        config.election_timeout = Duration::from_secs(600);
+        config.disk_stall_timeout = config.election_timeout;
+        let (mut prepared, mut urls) = (Vec::new(), Vec::new());
+        for id in 1..=voters + spares {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            urls.push(format!("http://{}/raft", listener.local_addr().unwrap()));
+            prepared.push((id, listener, network.transport(id)));
+        }
+        let (mut nodes, mut servers) = (Vec::new(), Vec::new());
+        for ((id, listener, transport), url) in prepared.into_iter().zip(&urls) {
+            let mut builder = Node::builder(id, MemoryStores::new().open(), transport, Nothing)
+                .cluster(ClusterId::from_name("orders"))
+                .config(config.clone());
+            if id <= voters {
+                let membership =
+                    Membership::of_voters((1..=voters).map(|id| (id, format!("{id}:1"))));
+                builder = builder.initial_membership(membership.unwrap());
+            }
+            let node = builder.start().await.unwrap();
+            let options = AdminOptions::new(access.clone())
+                .cluster_name("orders")
+                .version(format!("v{id}"))
+                .url(url)
+                .others(&urls);
+            let api = Router::new().nest("/raft", router(node.clone(), options));
+            let closed = CancellationToken::new();
+            servers.push(Some(closed.clone().drop_guard()));
+            tokio::spawn(HttpServer::new(listener).serve(api, closed.cancelled_owned()));
+            nodes.push(node);
+        }
+        if voters > 1 {
+            elect(&nodes[0]).await;
+        }
+        Self {
+            nodes,
+            urls,
+            servers,
+        }
+    }
+
+    pub(crate) fn node(&self, id: usize) -> &Node {
+        &self.nodes[id - 1]
+    }
+
+    pub(crate) fn close_api(&mut self, id: usize) {
+        self.servers[id - 1] = None;
+    }
+}
+
+/// A campaign fails until the initial members have heard each other.
+async fn elect(node: &Node) {
+    let (began, mut leadership) = (Instant::now(), node.watch());
+    loop {
+        node.campaign();
+        let leads = leadership.wait_for(|now| now.leader.is_some());
+        let retry_after = Duration::from_millis(50) + began.elapsed();
+        if timeout(retry_after, leads).await.is_ok() {
+            return;
+        }
+        assert!(began.elapsed() < Duration::from_secs(60), "no leader");
+    }
+}
