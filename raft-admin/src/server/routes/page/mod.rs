@@ -2,7 +2,8 @@
 //! elsewhere.
 
 use axum::Router;
-use axum::extract::OriginalUri;
+use axum::extract::{OriginalUri, Path};
+use axum::http::StatusCode;
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS,
 };
@@ -24,6 +25,22 @@ pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
         )
         .route("/page.css", file("text/css", include_str!("page.css")))
         .route("/page.js", file("text/javascript", include_str!("page.js")))
+        .route("/ui/{file}", get(module))
+}
+
+/// The modules that `page.js` imports.
+async fn module(Path(file): Path<String>) -> Result<impl IntoResponse, StatusCode> {
+    let text = match file.as_str() {
+        "actions.js" => include_str!("ui/actions.js"),
+        "api.js" => include_str!("ui/api.js"),
+        "charts.js" => include_str!("ui/charts.js"),
+        "dialog.js" => include_str!("ui/dialog.js"),
+        "dom.js" => include_str!("ui/dom.js"),
+        "events.js" => include_str!("ui/events.js"),
+        "members.js" => include_str!("ui/members.js"),
+        _ => return Err(StatusCode::NOT_FOUND),
+    };
+    Ok(answer("text/javascript", text))
 }
 
 /// The links of the page are relative to the place where the service has mounted the API.

@@ -1,0 +1,53 @@
+// Finds and makes elements, and formats their texts.
+
+/**
+ * An element of index.html.
+ * @param {string} id
+ */
+export const $ = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
+
+/**
+ * Makes an element. Text is never read as HTML.
+ * @template {keyof HTMLElementTagNameMap} Tag
+ * @param {Tag} tag
+ * @param {Partial<HTMLElementTagNameMap[Tag]>} properties
+ * @param {(Node | string)[]} children
+ * @returns {HTMLElementTagNameMap[Tag]}
+ */
+export function make(tag, properties, ...children) {
+  const element = Object.assign(document.createElement(tag), properties);
+  element.append(...children);
+  return element;
+}
+
+/**
+ * Replaces the children of an element if they differ. So an unchanged text stays selected, and is not drawn again.
+ * @param {Element} element
+ * @param {(Node | string)[]} children
+ */
+export function fill(element, ...children) {
+  const next = /** @type {Element} */ (element.cloneNode());
+  next.append(...children);
+  if (!next.isEqualNode(element)) element.replaceChildren(...next.childNodes);
+}
+
+/**
+ * A link to the web UI of a node, or only the text if the node has announced no HTTP URL.
+ * @param {string | null} url
+ * @param {string} text
+ */
+export const linkToNode = (url, text) => (url && /^https?:\/\//.test(url) ? make("a", { href: `${url}/page` }, text) : text);
+
+/**
+ * The time of day in the browser's time zone, from 00:00:00 to 23:59:59.
+ * @param {number} at Milliseconds since 1970.
+ */
+export const timeOfDay = (at) => new Date(at).toTimeString().slice(0, 8);
+
+const DIGITS = new Intl.NumberFormat("en", { maximumSignificantDigits: 3, notation: "compact" });
+
+/** @param {number} value */
+export const compact = (value) => DIGITS.format(value);
+
+/** @param {number} ms */
+export const duration = (ms) => (ms < 1000 ? `${compact(ms)} ms` : `${compact(ms / 1000)} s`);

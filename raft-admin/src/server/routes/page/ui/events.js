@@ -1,0 +1,62 @@
+// The list of events.
+
+/** @import { NodeEvent, NodeView } from "./types.js" */
+import { $, fill, make, timeOfDay } from "./dom.js";
+
+/** @type {Record<string, RegExp | undefined>} */
+const KINDS = {
+  leader: /^leader/,
+  member: /^(member|removed|rebuil)/,
+  fault: /(full|lost|loss|superseded|failed|unreadable|unreachable|obstructed|stopped|leaderless|not_sent|invalid|duplicate)/,
+};
+/** Reports that are closer than this many milliseconds are about the same event. */
+const SAME_WITHIN = 5000;
+/** These events name an entry of the log. A node that restarts or catches up reports them again, long after the fact. */
+const OF_AN_ENTRY = ["membership_changed", "backup_restored"];
+/** The texts of these events do not say what has happened. */
+const NEEDS_KIND = /^(snapshot|backup|settings|rebuilding|invalid)/;
+const LINES_MAX = 200;
+
+/**
+ * Gives the reports of one event a single line, with the time of the first. The latest line comes first.
+ * @param {NodeEvent[]} events
+ */
+function merged(events) {
+  /** @type {(NodeEvent & {nodes: Set<number>})[]} */
+  const lines = [];
+  for (const event of events.sort((a, b) => a.at - b.at)) {
+    const same = lines.findLast((line) => line.text === event.text && line.kind === event.kind);
+    const isSame = same && (OF_AN_ENTRY.includes(event.kind) || (event.at - same.at < SAME_WITHIN && !same.nodes.has(event.node)));
+    if (isSame) same.nodes.add(event.node);
+    else lines.push({ ...event, nodes: new Set([event.node]) });
+  }
+  return lines.reverse();
+}
+
+/**
+ * The date and the time in the browser's time zone. The tooltip has UTC, as the logs do.
+ * @param {number} at
+ */
+function time(at) {
+  const date = new Date(at);
+  const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()].map((part) => String(part).padStart(2, "0")).join("-");
+  return make("time", { dateTime: date.toJSON(), title: date.toJSON() }, `${day} ${timeOfDay(at)}`);
+}
+
+$("zone").textContent = `Times in ${new Intl.DateTimeFormat().resolvedOptions().timeZone}, by each node's clock`;
+
+/** @param {Pick<NodeView, "events">[]} nodes */
+export function showEvents(nodes) {
+  const wanted = KINDS[/** @type {HTMLInputElement} */ ($("filter").querySelector(":checked")).value];
+  const lines = merged(nodes.flatMap((node) => node.events).filter((event) => !wanted || wanted.test(event.kind)));
+  const items = lines.slice(0, LINES_MAX).map((line) =>
+    make(
+      "li",
+      { className: KINDS.fault?.test(line.kind) ? "fault" : "" },
+      time(line.at),
+      make("span", { className: "node" }, `node ${[...line.nodes].sort((a, b) => a - b).join(", ")}`),
+      make("span", { className: "text" }, NEEDS_KIND.test(line.kind) ? `${line.kind.replaceAll("_", " ")}: ${line.text}` : line.text),
+    ),
+  );
+  fill($("events"), ...items);
+}

@@ -1,0 +1,52 @@
+// The JSON of the admin API, as far as the web UI reads it. Only the type checker loads this file.
+
+/** @typedef {{index: number, term: number}} LogId */
+/** @typedef {{counts: number[]}} Histogram */
+/** @typedef {{log_sync: Histogram, commit: Histogram, round_trips: Record<number, Histogram>}} Latencies */
+/** @typedef {{matched: number, vote_counts: boolean}} Progress */
+/** @typedef {{id: number, voter: boolean, progress: Progress | null}} Member */
+/** @typedef {{at: number, node: number, kind: string, text: string}} NodeEvent */
+/** @typedef {{allowed: boolean, tolerance: number, text: string}} Effect */
+/** @typedef {{safe: boolean, reason: string}} StopVerdict */
+/** @typedef {{name: string, value: string | number | boolean | null, needs_restart: boolean}} Setting */
+/** @typedef {{at: number, entries_per_second: number | null, commit_p50: number | null, commit_p99: number | null}} Sample */
+/** @typedef {{now: number, interval: number, samples: Sample[]}} History */
+
+/**
+ * @typedef {object} Report
+ * @property {number} id
+ * @property {string} cluster
+ * @property {number} term
+ * @property {number} last
+ * @property {number} committed
+ * @property {number} applied
+ * @property {number | null} disk_free
+ * @property {string | null} changing_to
+ * @property {Latencies} latencies
+ * @property {LogId} membership_at
+ * @property {Member[]} members
+ */
+
+/**
+ * @typedef {object} NodeView
+ * @property {number} id
+ * @property {string} address
+ * @property {string | null} url
+ * @property {string | null} version
+ * @property {Report | null} report
+ * @property {NodeEvent[]} events
+ * @property {"up" | "faulty" | "down" | "unknown"} condition
+ * @property {string | null} fault
+ * @property {Effect | null} if_removed
+ * @property {Effect | null} if_replaced
+ */
+
+/**
+ * @typedef {object} Cluster
+ * @property {string | null} cluster_name
+ * @property {number | null} leader
+ * @property {{state: string, summary: string, troubles: string[]}} health
+ * @property {NodeView[]} nodes
+ */
+
+export {};

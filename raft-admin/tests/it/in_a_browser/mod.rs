@@ -1,0 +1,271 @@
+//! The web UI in a real browser: what an operator sees, and what the buttons do.
+//!
+//! It needs Chromium (Debian: `apt-get install chromium chromium-driver`). Without `chromedriver`, `scripts/test.sh`
+//! skips this module by its name, and says so. The gate installs both.
+//!
+//! Starting a browser costs more than all checks together, so they are the steps of one test.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "helpers of tests fail by panicking"
+)]
+#![cfg(feature = "client")]
+
+mod browser;
+
+use raft_admin::server::{Access, Tokens};
+use raft_core::change::MembershipChange;
+use raft_core::config::Config;
+use raft_core::consensus::TransferTarget;
+use raft_core::membership::Priority;
+use serde_json::json;
+use tokio::runtime::{Builder, Handle};
+
+use crate::group::Group;
+use browser::{Browser, ENTER};
+
+#[test]
+fn an_operator_watches_a_group_and_changes_it() {
+    let mut runtime = Builder::new_multi_thread();
+    let runtime = runtime.worker_threads(1).enable_all().build().unwrap();
+    let _context = runtime.enter();
+    let browser = &Browser::start();
+    a_single_node_is_bootstrapped(browser);
+    events_have_the_time_of_their_first_report(browser);
+    charts_have_axes_and_gaps(browser);
+
+    let access = Access::Tokens(Tokens {
+        read: "look".into(),
+        operate: "change".into(),
+        ..Tokens::default()
+    });
+    let mut group = wait(Group::start(3, 2, &access));
+    browser.open(&group.urls[0]);
+    a_token_grants_only_its_permission(browser);
+    every_membership_change_can_be_made(browser, &group);
+    a_node_is_looked_after(browser);
+    a_backup_is_downloaded_with_a_token_and_restored(browser);
+    a_change_by_an_old_view_is_rejected(browser, &group);
+    a_dead_node_is_marked_and_makes_the_others_indispensable(browser, &group);
+    everything_is_readable_in_both_themes_and_on_a_phone(browser);
+    a_group_without_a_quorum_is_unavailable(browser, &group);
+    a_dead_server_points_to_the_other_nodes(browser, &mut group);
+}
+
+fn wait<T>(work: impl Future<Output = T>) -> T {
+    Handle::current().block_on(work)
+}
+
+fn a_single_node_is_bootstrapped(browser: &Browser) {
+    let group = wait(Group::start(1, 0, &Access::Loopback));
+    browser.open(&group.urls[0]);
+    browser.sees("#health", "UNAVAILABLE");
+    browser.click("fieldset.danger #found");
+    browser.answer(&[]);
+    browser.sees("#health", "healthy, cannot lose another node");
+    // Without a token, the link itself downloads.
+    browser.click("#backup");
+    browser.downloaded("raft.backup");
+}
+
+fn events_have_the_time_of_their_first_report(browser: &Browser) {
+    let zone = json!({ "timezoneId": "Asia/Tokyo" });
+    browser.devtools("Emulation.setTimezoneOverride", &zone);
+    // 15:00 UTC is midnight there.
+    let midnight = 15 * 3_600_000;
+    let events = [
+        (1, 0, "membership_changed", "voters"),
+        (1, 1_000, "leadership_changed", "none"),
+        (1, 1_000, "leadership_changed", "leads"),
+        (1, 3_000, "leadership_changed", "none"),
+        (2, 2_000, "leadership_changed", "leads"),
+        (2, 86_400_000, "membership_changed", "voters"),
+    ];
+    let events = events.map(|(node, after, kind, text)| {
+        json!({ "node": node, "at": midnight + after, "kind": kind, "text": text })
+    });
+    let script = "
+        (await import('./ui/events.js')).showEvents([{ events: [...arguments] }]);
+        return [...events.children].map((line) => [...line.children].map((part) => part.textContent).join(' '))";
+    let lines = json!([
+        "1970-01-02 00:00:03 node 1 none",
+        "1970-01-02 00:00:01 node 1, 2 leads",
+        "1970-01-02 00:00:01 node 1 none",
+        "1970-01-02 00:00:00 node 1, 2 voters",
+    ]);
+    assert_eq!(browser.run(script, &json!(events)), lines);
+}
+
+fn charts_have_axes_and_gaps(browser: &Browser) {
+    let samples = [(0, 900), (5, 1_400), (115, 20)].map(|(second, rate)| {
+        json!({ "at": second * 1_000, "entries_per_second": rate, "commit_p50": 2, "commit_p99": 7 })
+    });
+    let history = json!([{ "now": 120_000, "interval": 5_000, "samples": samples }]);
+    let script = "
+        (await import('./ui/charts.js')).showCharts(arguments[0], [[1, arguments[0]]]);
+        return [throughput, latency].map((chart) => [
+            [...chart.querySelectorAll('text')].map((label) => label.textContent).join(', '),
+            chart.querySelector('.line').getAttribute('d').replace(/[^ML]/g, ''),
+        ])";
+    let charts = json!([
+        ["0, 500, 1K, 1.5K, 09:00, 09:01, 09:02", "MLM"],
+        ["0 ms, 2 ms, 4 ms, 6 ms, 8 ms, 09:00, 09:01, 09:02", "MLM"],
+    ]);
+    assert_eq!(browser.run(script, &history), charts);
+}
+
+fn a_token_grants_only_its_permission(browser: &Browser) {
+    browser.sees("#question", "asks for a token");
+    browser.press_keys("#fields input", &format!("look{ENTER}"));
+    browser.sees("#health", "healthy, can lose 1 more node");
+    browser.sees("title", "orders · healthy");
+    browser.sees("#progress", "Term");
+    browser.sees("#members tr:nth-child(5)", "v5");
+    browser.sees("#events", "node 1 leads");
+    browser.change(2, "lead");
+    browser.sees("#result", "may only read");
+    browser.click("#token");
+    browser.answer(&[("token", "change")]);
+    browser.change(2, "lead");
+    browser.sees("#result", "Node 2 leads.");
+}
+
+/// Leaves the voters 1, 4 and 5.
+fn every_membership_change_can_be_made(browser: &Browser, group: &Group) {
+    browser.change(1, "demote");
+    browser.sees("#effect", "Without node 1, the group cannot lose another");
+    browser.answer(&[]);
+    browser.sees("#result", "Node 1 is a learner.");
+    browser.sees("#members", "learner");
+    browser.change(1, "promote");
+    browser.sees("#result", "Node 1 votes.");
+    browser.click("button[data-action=add]");
+    browser.answer(&[("id", "4"), ("address", "4:1")]);
+    browser.sees("#result", "Node 4 is a member.");
+    browser.change(2, "replace");
+    browser.sees("#effect", "has caught up, the group can lose 1 more node");
+    browser.answer(&[("id", "5"), ("address", "5:1")]);
+    browser.sees("#result", "Node 5 has replaced node 2.");
+    browser.change(5, "move");
+    browser.answer(&[("address", "5:2")]);
+    browser.sees("#result", "Node 5 is reached at 5:2.");
+    browser.change(4, "lead");
+    browser.sees("#result", "Node 4 leads.");
+    browser.sees("#members tr:has(.leader)", "4:1");
+    browser.change(4, "drain");
+    browser.sees("#result", "Node 4 can be stopped: ");
+    browser.change(4, "prioritize");
+    browser.answer(&[("priority", "90")]);
+    browser.sees("#result", "Node 4 has priority 90.");
+    browser.change(3, "remove");
+    browser.answer(&[]);
+    browser.sees("#result", "Node 3 is removed.");
+    for id in [2, 3] {
+        wait(group.node(id).shutdown()).unwrap();
+    }
+
+    // Nobody runs node 9, so it never catches up.
+    browser.click("button[data-action=add]");
+    browser.answer(&[("id", "9"), ("address", "9:1")]);
+    browser.click("#change button");
+    browser.answer(&[]);
+    browser.sees("#change[hidden]", "");
+}
+
+fn a_node_is_looked_after(browser: &Browser) {
+    browser.change(4, "configure");
+    browser.click("#fields button[value=reads_max]");
+    browser.answer(&[("value", "77")]);
+    browser.sees("#result", "Node 4: reads_max");
+    browser.change(4, "configure");
+    browser.sees("#fields", "reads_max: 77");
+    browser.click("#cancel");
+    browser.change(4, "compact");
+    browser.sees("#result", "The snapshot of node 4 ends with entry");
+    browser.click("button[data-action=snapshot]");
+    browser.sees("#result", "The snapshot ends with entry");
+}
+
+fn a_backup_is_downloaded_with_a_token_and_restored(browser: &Browser) {
+    browser.change(5, "lead");
+    browser.sees("#result", "Node 5 leads.");
+    browser.sees("#members tr:has(.leader)", "5:2");
+    browser.click("#backup");
+    browser.sees("#result", "is in the file");
+    let backup = browser.downloaded("raft.backup");
+    browser.click("fieldset.danger button[data-action=restore]");
+    browser.press_keys("#fields input", backup.to_str().unwrap());
+    browser.answer(&[]);
+    browser.sees("#result", "The backup is the state of the group.");
+}
+
+/// While the operator thinks, somebody else changes the membership, and the leadership moves to node 1.
+fn a_change_by_an_old_view_is_rejected(browser: &Browser, group: &Group) {
+    browser.change(1, "remove");
+    let other = MembershipChange::new().set_priority(5, Priority::new(80));
+    wait(group.node(5).change_membership(other)).unwrap();
+    // Node 5 may have begun this transfer by itself, because node 1 has the highest priority.
+    let _ = wait((group.node(5)).transfer_leadership(TransferTarget::Node(1.into())));
+    browser.sees("#members tr:has(.leader)", "1:1");
+    browser.answer(&[]);
+    browser.sees("#result.failed", "read it again and retry");
+}
+
+fn a_dead_node_is_marked_and_makes_the_others_indispensable(browser: &Browser, group: &Group) {
+    wait(group.node(1).propose("a command")).unwrap();
+    browser.change(4, "remove");
+    browser.sees("#effect", "the group cannot lose another node.");
+    wait(group.node(5).shutdown()).unwrap();
+    browser.sees("#members tr.down:has([data-member='5'])", "was not heard");
+    browser.sees("#effect", "do not form a quorum (node 5 was not heard");
+    browser.sees("#do.danger:disabled", "Remove");
+    browser.click("#cancel");
+    browser.change(4, "drain");
+    browser.sees_after_timeout("#result.failed", "Do not stop node 4");
+}
+
+fn everything_is_readable_in_both_themes_and_on_a_phone(browser: &Browser) {
+    // Node 1 has recorded the latency of the proposal.
+    browser.sees("#latency .line[d^=M]", "");
+    browser.click("button[data-member='4']");
+    browser.sees("#fields fieldset.danger", "Remove it");
+    for width in [1_100, 360] {
+        let device =
+            json!({ "width": width, "height": 740, "deviceScaleFactor": 1, "mobile": width < 500 });
+        browser.devtools("Emulation.setDeviceMetricsOverride", &device);
+        for scheme in ["light", "dark"] {
+            let colors = json!({ "name": "prefers-color-scheme", "value": scheme });
+            browser.devtools(
+                "Emulation.setEmulatedMedia",
+                &json!({ "features": [colors] }),
+            );
+            let script = "
+                dispatchEvent(new Event('resize'));
+                return driver.unreadable(...arguments)";
+            let faults = browser.run(script, &json!([width]));
+            assert_eq!(faults, json!([]), "{scheme}, {width} px");
+        }
+    }
+    // The remaining steps happen on the phone.
+    browser.click("#cancel");
+}
+
+fn a_group_without_a_quorum_is_unavailable(browser: &Browser, group: &Group) {
+    wait(group.node(4).shutdown()).unwrap();
+    let mut impatient = group.node(1).config();
+    impatient.election_timeout = Config::default().election_timeout;
+    wait(group.node(1).set_config(impatient)).unwrap();
+    browser.sees("#members:not(:has(.leader))", "");
+    browser.sees("#health", "UNAVAILABLE");
+    browser.change(5, "lead");
+    browser.sees_after_timeout("#result.failed", "leader");
+}
+
+fn a_dead_server_points_to_the_other_nodes(browser: &Browser, group: &mut Group) {
+    group.close_api(1);
+    browser.sees("#health", "This node does not answer");
+    let link = format!("#others a[href='{}/page']", group.urls[3]);
+    browser.sees(&format!("#elsewhere:not([hidden]) {link}"), "node 4");
+    assert_eq!(browser.run("return others.children.length", &json!([])), 2);
+}
