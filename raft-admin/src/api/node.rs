@@ -59,7 +59,8 @@ pub struct NodeReport {
     /// The free space on the disk, in bytes. `None` if it is not known.
     pub disk_free: Option<u64>,
     /// The beginning and the end of the time for which the certificate of the node's API is valid, in seconds
-    /// since 1970. `None` if it has no certificate.
+    /// since 1970. If a CA above it expires first, the period ends then, and keeps its length. `None` if it has no
+    /// certificate.
     pub certificate: Option<(u64, u64)>,
     /// How long the oldest committed entry has been waiting for the state machine.
     pub apply_lag: u64,

@@ -46,7 +46,7 @@ struct Sample {
     commit_p99: Option<f64>,
 }
 
-/// What a node has counted since it started.
+/// The counts of a node since it started.
 #[derive(Clone, Copy, Debug)]
 struct Counters {
     at: Instant,

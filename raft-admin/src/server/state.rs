@@ -38,7 +38,7 @@ pub(crate) struct Shared {
     pub(super) cluster_name: Option<String>,
     /// The version of this program.
     pub(super) version: String,
-    /// What the other nodes have last said about themselves.
+    /// The last known description of each other node.
     abouts: std::sync::Mutex<BTreeMap<u64, About>>,
     pub(super) history: History,
     /// The URLs of the other nodes' APIs.
@@ -150,7 +150,7 @@ impl Shared {
         }
     }
 
-    /// What each node has last said about itself, this one included.
+    /// The last known description of each node, including this one.
     pub(super) fn abouts(&self) -> BTreeMap<u64, About> {
         let mut abouts = self.abouts_of_others().clone();
         abouts.insert(self.node.id().get(), self.about());
