@@ -4,11 +4,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN, REFERER};
-use axum::http::{StatusCode, Uri};
+use axum::http::{Extensions, HeaderMap, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
+use futures_util::StreamExt as _;
+use futures_util::future::select_all;
+use futures_util::stream::unfold;
 use raft_core::id::ClusterId;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -83,7 +87,8 @@ pub enum Right {
 }
 
 impl Access {
-    /// Rejects every request to these routes that lacks the permission.
+    /// Rejects every request to these routes that lacks the permission. A streamed request or response body fails
+    /// as soon as a [`CurrentAccess`] no longer grants it.
     pub fn guard<S>(&self, routes: Router<S>, right: Right) -> Router<S>
     where
         S: Clone + Send + Sync + 'static,
@@ -91,7 +96,22 @@ impl Access {
         routes.route_layer(from_fn_with_state((self.clone(), right), answer))
     }
 
-    /// Checks whether a request has the permission.
+    /// Does what [`Access::guard`] does for one request, in a middleware that chooses the permission itself.
+    pub async fn admit(&self, right: Right, request: Request, next: Next) -> Response {
+        if let Err(problem) = self.check(right, &request) {
+            return problem.into_response();
+        }
+        let grant = Arc::new(Grant {
+            access: self.clone(),
+            right,
+            headers: request.headers().clone(),
+            extensions: request.extensions().clone(),
+        });
+        let response = next.run(request.map(|body| grant.limit(body))).await;
+        response.map(|body| grant.limit(body))
+    }
+
+    /// Checks whether a request has the permission now. [`Access::guard`] and [`Access::admit`] also end streams.
     ///
     /// # Errors
     /// The [`Problem`] says how to authenticate. Send it as the response.
@@ -122,6 +142,20 @@ impl Access {
         }
     }
 
+    /// Subscribes to every part of the rule that can be replaced.
+    fn subscribe(&self) -> Vec<watch::Receiver<Self>> {
+        match self {
+            Self::Loopback | Self::Tokens(_) | Self::Certificates(_) => Vec::new(),
+            Self::Any(rules) => rules.iter().flat_map(Self::subscribe).collect(),
+            Self::Current(current) => {
+                let outer = current.0.subscribe();
+                let mut parts = outer.borrow().subscribe();
+                parts.push(outer);
+                parts
+            }
+        }
+    }
+
     /// The token with which a node passes requests on.
     pub(super) fn own_token(&self) -> Option<String> {
         match self {
@@ -139,7 +173,8 @@ impl CurrentAccess {
         Self(Arc::new(watch::Sender::new(access)))
     }
 
-    /// Replaces the rule. The next request is judged by the new one.
+    /// Replaces the rule. The new one judges the next request, and the streams that are open behind an
+    /// [`Access::guard`].
     pub fn set(&self, access: Access) {
         self.0.send_replace(access);
     }
@@ -150,9 +185,55 @@ async fn answer(
     request: Request,
     next: Next,
 ) -> Response {
-    match access.check(right, &request) {
-        Ok(()) => next.run(request).await,
-        Err(problem) => problem.into_response(),
+    access.admit(right, request, next).await
+}
+
+/// The permission of a request in progress, and the credentials that it rests on.
+struct Grant {
+    access: Access,
+    right: Right,
+    headers: HeaderMap,
+    extensions: Extensions,
+}
+
+impl Grant {
+    /// Makes a streamed body fail when the permission ends. A regular end would pass for a complete body.
+    fn limit(self: &Arc<Self>, body: Body) -> Body {
+        if body.size_hint().exact().is_some() {
+            return body;
+        }
+        let open = (body.into_data_stream(), Box::pin(Arc::clone(self).end()));
+        let parts = unfold(Some(open), async |open| {
+            let (mut parts, mut end) = open?;
+            tokio::select! {
+                biased;
+                refusal = &mut end => Some((Err(axum::Error::new(refusal)), None)),
+                part = parts.next() => Some((part?, Some((parts, end)))),
+            }
+        });
+        Body::from_stream(parts.fuse())
+    }
+
+    /// Waits until the rule no longer grants the permission.
+    async fn end(self: Arc<Self>) -> Problem {
+        loop {
+            let mut parts = self.access.subscribe();
+            if let Err(refusal) = self.check() {
+                return refusal;
+            }
+            if parts.is_empty() {
+                return std::future::pending().await;
+            }
+            // An error means that a nested rule is gone, which is a change too.
+            let _ = select_all(parts.iter_mut().map(|part| Box::pin(part.changed()))).await;
+        }
+    }
+
+    fn check(&self) -> Result<(), Problem> {
+        let mut request = Request::default();
+        request.headers_mut().clone_from(&self.headers);
+        request.extensions_mut().clone_from(&self.extensions);
+        self.access.grant(self.right, &request)
     }
 }
 
@@ -226,7 +307,10 @@ impl Tokens {
         match granted {
             Some((_, granted)) => granted.check("token", right),
             None => {
-                let text = "send a token: Authorization: Bearer TOKEN";
+                let text = match given {
+                    Some(_) => "the token is not valid: send a token that this node accepts",
+                    None => "send a token: Authorization: Bearer TOKEN",
+                };
                 Err(Problem::new(StatusCode::UNAUTHORIZED, "no_token", &text))
             }
         }
@@ -354,9 +438,12 @@ impl std::fmt::Debug for AccessConfig {
 
 #[cfg(test)]
 mod tests {
-    use axum::body::Body;
     use axum::http::HeaderValue;
+    use axum::routing::any;
+    use futures_util::FutureExt as _;
+    use futures_util::stream::{pending, repeat};
     use raft_transport_stream::tls::NamePattern;
+    use tower_service::Service as _;
 
     use super::*;
 
@@ -422,6 +509,59 @@ mod tests {
         assert_eq!(code(&access, right, with_token("old")), refused);
         assert_eq!(code(&access, right, with_token("new")), None);
         assert_eq!(access.own_token().as_deref(), Some("new"));
+    }
+
+    fn writer(token: &str) -> Access {
+        Access::Tokens(Tokens {
+            read: "look".into(),
+            write: token.into(),
+            ..Tokens::default()
+        })
+    }
+
+    async fn send(routes: &Router, token: &str, body: Body) -> Response {
+        let mut request = Request::new(body);
+        with_token(token)(&mut request);
+        routes.clone().call(request).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_stream_ends_when_its_token_does_whether_it_is_busy_or_idle() {
+        type Part = Result<&'static str, Problem>;
+        let streams: [fn() -> Body; 2] = [
+            || Body::from_stream(repeat(Part::Ok("line"))),
+            || Body::from_stream(pending::<Part>()),
+        ];
+        for stream in streams {
+            let inner = CurrentAccess::new(writer("old"));
+            let outer = CurrentAccess::new(Access::Any(vec![Access::Current(inner.clone())]));
+            let routes = Router::new().route("/", any(move || async move { stream() }));
+            let routes = Access::Current(outer).guard(routes, Right::Read);
+            let open = async |token| {
+                let response = send(&routes, token, Body::empty()).await;
+                response.into_body().into_data_stream()
+            };
+            let mut revoked = open("old").await;
+            let mut kept = open("look").await;
+            let fails = |parts: &mut axum::body::BodyDataStream| {
+                matches!(parts.next().now_or_never(), Some(Some(Err(_))))
+            };
+            assert!(!fails(&mut revoked) && !fails(&mut kept));
+            inner.set(writer("new"));
+            assert!(fails(&mut revoked) && !fails(&mut kept));
+        }
+    }
+
+    #[tokio::test]
+    async fn an_upload_ends_when_its_token_does() {
+        let current = CurrentAccess::new(writer("old"));
+        let routes = Router::new().route("/", any(async |_: String| ()));
+        let routes = Access::Current(current.clone()).guard(routes, Right::Write);
+        let endless = Body::from_stream(pending::<Result<String, Problem>>());
+        let mut upload = Box::pin(send(&routes, "old", endless));
+        assert!((&mut upload).now_or_never().is_none());
+        current.set(writer("new"));
+        assert!(upload.now_or_never().unwrap().status().is_client_error());
     }
 
     #[test]
