@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use axum::Json;
 use axum::body::to_bytes;
-use axum::http::header::{ALLOW, CONTENT_TYPE, WWW_AUTHENTICATE};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use raft_core::consensus::{ChangeRefusal, TransferError};
@@ -18,6 +18,9 @@ use serde::{Deserialize, Serialize};
 
 /// The longest text of an error.
 const TEXT_BYTES_MAX: usize = 4096;
+/// Replaces axum's text, which does not name the limit.
+const BODY_TOO_LARGE: &str =
+    "the request body is larger than the limit of this route, by default 2 MiB: send less at once";
 
 /// The body of every error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -54,17 +57,17 @@ impl Problem {
         if !is_error || kind.is_some_and(|kind| kind == "application/json") {
             return answer;
         }
-        let allowed = answer.headers().get(ALLOW).cloned();
-        let text = to_bytes(answer.into_body(), TEXT_BYTES_MAX).await;
-        let text = text.unwrap_or_default();
+        let (mut head, text) = answer.into_parts();
+        let text = to_bytes(text, TEXT_BYTES_MAX).await.unwrap_or_default();
         let text = match text.as_ref() {
             [] => status.to_string().into(),
+            text if text.ends_with(b"length limit exceeded") => BODY_TOO_LARGE.into(),
             text => String::from_utf8_lossy(text),
         };
         let mut answer = Self::new(status, "refused", &text).into_response();
-        answer
-            .headers_mut()
-            .extend(allowed.map(|methods| (ALLOW, methods)));
+        head.headers.remove(CONTENT_TYPE);
+        head.headers.remove(CONTENT_LENGTH);
+        answer.headers_mut().extend(head.headers);
         answer
     }
 
@@ -127,11 +130,13 @@ impl Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let mut answer = (self.status(), Json(self)).into_response();
-        if answer.status() == StatusCode::UNAUTHORIZED {
-            answer
-                .headers_mut()
-                .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-        }
+        let (name, value) = match answer.status() {
+            StatusCode::UNAUTHORIZED => (WWW_AUTHENTICATE, "Bearer"),
+            StatusCode::TOO_MANY_REQUESTS => (RETRY_AFTER, "1"),
+            _ => return answer,
+        };
+        let value = HeaderValue::from_static(value);
+        answer.headers_mut().insert(name, value);
         answer
     }
 }
@@ -250,7 +255,22 @@ impl From<RestoreError> for Problem {
 
 #[cfg(test)]
 mod tests {
+    use axum::extract::{FromRequest as _, Request};
+    use axum::http::header::ALLOW;
+    use bytes::Bytes;
+
     use super::*;
+
+    #[tokio::test]
+    async fn the_error_for_a_large_body_names_the_limit() {
+        let body =
+            async |bytes| Bytes::from_request(Request::new(vec![0; bytes].into()), &()).await;
+        assert!(body(2 << 20).await.is_ok());
+        let answer = Problem::complete(body((2 << 20) + 1).await.into_response()).await;
+        assert_eq!(answer.status(), StatusCode::PAYLOAD_TOO_LARGE);
+        let text = to_bytes(answer.into_body(), TEXT_BYTES_MAX).await.unwrap();
+        assert!(str::from_utf8(&text).unwrap().contains("2 MiB"), "{text:?}");
+    }
 
     #[tokio::test]
     async fn errors_have_the_headers_that_rfc_9110_requires() {
@@ -258,5 +278,13 @@ mod tests {
         assert_eq!(anonymous.headers()[WWW_AUTHENTICATE], "Bearer");
         let method = (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET")]).into_response();
         assert_eq!(Problem::complete(method).await.headers()[ALLOW], "GET");
+        let own = (
+            StatusCode::UNAUTHORIZED,
+            [(WWW_AUTHENTICATE, "Basic")],
+            "who?",
+        );
+        let own = Problem::complete(own.into_response()).await;
+        assert_eq!(own.headers()[WWW_AUTHENTICATE], "Basic");
+        assert_eq!(own.headers()[CONTENT_TYPE], "application/json");
     }
 }

@@ -1,6 +1,6 @@
 //! The limits of an HTTP server.
 
-use raft_core::units::HumanDuration;
+use raft_core::units::{ByteSize, HumanDuration};
 use serde::{Deserialize, Serialize};
 
 /// The limits of an [`HttpServer`](super::HttpServer), as a section of any configuration file.
@@ -11,6 +11,9 @@ pub struct HttpLimits {
     /// The maximum number of open connections. Default 1000. If another client connects, connections without a request
     /// are closed to make room. It waits if there are none.
     pub connections_max: usize,
+    /// The memory that all request bodies and [held](super::Buffers) responses share, such as the lines of watches.
+    /// Default 128 MiB. A request that needs more gets status 429. The first 64 KiB of each request are not counted.
+    pub buffer_bytes_max: ByteSize,
     /// The timeout of the TLS handshake. Default 10 s.
     pub handshake_timeout: HumanDuration,
     /// The time until a connection without a request is closed. The headers of the next request must be
@@ -27,6 +30,7 @@ impl Default for HttpLimits {
         let seconds = |seconds: u64| HumanDuration::from_millis(seconds * 1000);
         Self {
             connections_max: 1000,
+            buffer_bytes_max: ByteSize(128 << 20),
             handshake_timeout: seconds(10),
             idle_timeout: seconds(60),
             unread_timeout: seconds(30),

@@ -30,6 +30,8 @@
 //! # }
 //! ```
 
+mod body;
+mod buffers;
 mod client;
 mod limits;
 mod server;
@@ -37,6 +39,7 @@ mod socket;
 mod streams;
 pub(crate) mod watchdog;
 
+pub use buffers::Buffers;
 pub(crate) use client::{ConnectTo, host_and_port};
 pub use client::{HttpClient, RequestError};
 pub use limits::HttpLimits;

@@ -130,7 +130,7 @@ impl HttpServer {
         };
         let stopping = watch::Sender::new(false);
         let shared = Arc::new(Shared {
-            router,
+            router: super::body::metered(router, self.limits.clone()),
             tls: self.tls.clone(),
             crowded: Notify::new(),
             streams: Streams::new(stopping.subscribe(), self.limits.clone()),

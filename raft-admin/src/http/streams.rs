@@ -30,7 +30,9 @@ pub struct OpenStream(Option<Server>);
 
 /// The server has reached its limit of open streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this node has reached its limit of open streams: use a different node")]
+#[error(
+    "this node has reached its limit of open streams: use a different node, or raise connections_max"
+)]
 pub struct TooManyStreams;
 
 impl Streams {
