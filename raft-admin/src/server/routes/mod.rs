@@ -16,6 +16,7 @@ use super::metrics::prometheus;
 use super::state::{Api, learn_server};
 use super::tasks::announce;
 use crate::api::Problem;
+use crate::http::without_entity_tags;
 
 pub(super) fn all(api: Api, access: &Access) -> Router {
     let read = Router::new()
@@ -46,8 +47,9 @@ pub(super) fn all(api: Api, access: &Access) -> Router {
     let open = Router::new()
         .route("/healthz", get(probes::is_running))
         .route("/readyz", get(probes::is_ready));
-    let read = access.guard(read.merge(read_any), Right::Read);
-    let operate = access.guard(operate.merge(of_any).merge(of_leader), Right::Operate);
+    let guard = |routes, right| access.guard(without_entity_tags(routes), right);
+    let read = guard(read.merge(read_any), Right::Read);
+    let operate = guard(operate.merge(of_any).merge(of_leader), Right::Operate);
     let guarded = read.merge(operate).layer(map_response(Problem::complete));
     let all = guarded.merge(open).merge(page::routes());
     all.layer(from_fn_with_state(api.clone(), learn_server))
