@@ -6,10 +6,11 @@
 //! | `PUT /kv/KEY` | sets the value to the body; the answer is a [`Changed`] |
 //! | `DELETE /kv/KEY` | removes the key; the answer is a [`Changed`] |
 //! | `GET /kv` | a [`Page`] of keys and values. `?prefix=`, `?after=` and `?limit=` choose them |
-//! | `GET /kv?watch=17` | the changes after entry 17, also those to come: one [`Made`] on each line. `?prefix=` chooses them |
-//! | `POST /kv` | makes all changes of a list of [`ChangeRequest`], or none of them; the answer is a [`Changed`] |
+//! | `GET /kv?watch=17` | the changes after entry 17, also those to come: one [`Made`] on each line, without changes if it only reports progress. `?prefix=` chooses them |
+//! | `POST /kv` | makes all changes of a list of [`ChangeRequest`], or none of them; the answer is a [`Changed`]. An entry without `value` only checks its condition |
 //! | `GET /digest` | the [`DigestReport`] of this node, to compare the nodes |
 //! | `POST /commands` | proposes [commands](crate::kv::Command) in sessions of [`raft_core::sessions`]; see [`join_commands`] |
+//! | `GET /openapi.json` | the OpenAPI document of all these routes |
 //! | `/raft/..` | the [admin API](raft_admin::server) |
 //!
 //! Any node answers: a node that does not lead passes changes on to the leader. If a request was not carried
@@ -17,7 +18,7 @@
 //!
 //! **Conditional writes.** An answer has the entry that was the last to change the key in the header `ETag`. A
 //! change with `If-Match: "17"` is made only if entry 17 is still that entry, and with `If-None-Match: *` only
-//! if the key does not exist. Otherwise the status is 412.
+//! if the key does not exist. Otherwise the status is 412. Both headers follow RFC 9110, also for reads.
 //!
 //! **Idempotent writes.** The server repeats a change, also across changes of the leader, and makes it once. A
 //! client that gets no answer cannot know whether the change was made. It may send the change again, to any
@@ -82,8 +83,18 @@ pub struct Page {
 pub struct Made {
     /// The entry. To continue after a lost connection, `watch` from the last one.
     pub index: u64,
-    /// The changes.
+    /// The changes. Empty in a progress line, which says that the client has all changes through `index`.
     pub changes: Vec<MadeChange>,
+}
+
+/// A line of a watch.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WatchLine {
+    #[serde(flatten)]
+    pub(crate) made: Made,
+    /// The reason why this is the last line.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<Problem>,
 }
 
 /// A change of one key.
@@ -114,7 +125,7 @@ pub struct PageEntry {
 pub struct ChangeRequest {
     /// The key.
     pub key: String,
-    /// The new value. `None` removes the key.
+    /// The new value. `None`, which is `null` in JSON, removes the key.
     pub value: Option<String>,
     /// The condition for this change, and for all others of the request.
     #[serde(default, rename = "if")]
@@ -150,9 +161,14 @@ pub fn join_commands<'a>(commands: impl Iterator<Item = &'a Bytes>) -> Bytes {
 }
 
 /// The commands in the body of `POST /commands`. `None` if it is anything else.
-pub fn split_commands(mut body: Bytes) -> Option<Vec<Bytes>> {
+pub fn split_commands(body: Bytes) -> Option<Vec<Bytes>> {
+    split_first_commands(body, usize::MAX)
+}
+
+/// As [`split_commands`], but ignores what follows the first `count` commands.
+pub(crate) fn split_first_commands(mut body: Bytes, count: usize) -> Option<Vec<Bytes>> {
     let mut commands = Vec::new();
-    while !body.is_empty() {
+    while !body.is_empty() && commands.len() < count {
         let length = body.try_get_u32_le().ok()? as usize;
         let is_whole = length <= body.len();
         commands.push(is_whole.then(|| body.split_to(length))?);

@@ -137,7 +137,8 @@ async fn changes_are_watched_from_an_entry_on() {
     )
     .unwrap();
     let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
-    let mut next = || json_of(&lines.find(|line| line.starts_with('{')).unwrap());
+    // Progress lines have no key.
+    let mut next = || json_of(&lines.find(|line| line.contains("\"key\"")).unwrap());
     let expected = json!({"key": "a/2", "value": "two", "exists": true});
     assert_eq!(next(), json!({"index": first.index, "changes": [expected]}));
     let second = client.delete("a/1", PATIENCE).await.unwrap();

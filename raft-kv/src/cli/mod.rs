@@ -15,7 +15,7 @@ use raft_admin::terminal::say;
 use raft_service::logging::Log;
 
 use crate::demo;
-use crate::kv::{Change, Command};
+use crate::kv::describe;
 use crate::server::{ServeOptions, runtime, serve};
 use options::AnyCommand;
 
@@ -88,14 +88,4 @@ fn online(
     command: impl FnOnce(AdminClient) -> OnlineCommand,
 ) -> Result<(), Failure> {
     command(servers.admin()?).run()
-}
-
-/// Describes a command of the key-value store in words.
-fn describe(command: &[u8]) -> Option<String> {
-    let Command(changes) = Command::decode(command).ok()?;
-    let each = changes.iter().map(|Change { key, value, .. }| match value {
-        Some(value) => format!("put {key:?}, {} bytes", value.len()),
-        None => format!("delete {key:?}"),
-    });
-    Some(each.collect::<Vec<_>>().join("; "))
 }

@@ -58,7 +58,7 @@ pub enum Effect {
     },
     /// A condition was not met. Nothing changed.
     ConditionFailed {
-        /// The position of the change with the condition.
+        /// The position of the change with the condition. The guards of a batch are counted after all its changes.
         change: u32,
         /// The entry that was the last to change its key. `None` if the key does not exist.
         changed_by: Option<u64>,
@@ -149,7 +149,7 @@ impl Command {
         Ok(bytes.freeze())
     }
 
-    /// Whether the command has the current format, which is the only one that may be proposed.
+    /// Whether the bytes have the format of [`Command::encode`]. Earlier formats may not be proposed.
     pub fn is_known(bytes: &[u8]) -> bool {
         bytes.first() == Some(&FORMAT)
     }

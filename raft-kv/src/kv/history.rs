@@ -24,8 +24,8 @@ pub struct HistoryGone {
 
 const COMMANDS_MAX: usize = 10_000;
 const BYTES_MAX: usize = 16 << 20;
-/// How much a watcher gets at once, in bytes. The last command may exceed it.
-const PART_BYTES: usize = 256 << 10;
+/// How much a watcher gets at once, in bytes. A larger command comes alone.
+pub(crate) const PART_BYTES: usize = 16 << 10;
 
 impl History {
     /// Adds a command. Its bytes are copied, because a slice would keep a whole received message in memory.
@@ -57,9 +57,9 @@ impl History {
         let first = self.commands.partition_point(|(index, _)| *index <= asked);
         let mut bytes = 0;
         let commands = self.commands.range(first..).take_while(|(_, command)| {
-            let has_room = bytes < PART_BYTES;
+            let is_first = bytes == 0;
             bytes += command.len();
-            has_room
+            is_first || bytes <= PART_BYTES
         });
         Ok(commands.cloned().collect())
     }

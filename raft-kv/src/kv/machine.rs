@@ -8,8 +8,9 @@ use raft_core::state_machine::{
     CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
 };
 
-use super::command::{Command, Done, Effect};
+use super::command::{Done, Effect};
 use super::state::{KvState, SNAPSHOT_MAGIC, SharedState};
+use super::transaction::{VERSION, version_of};
 
 /// Applies commands to a [`SharedState`]. Wrap it in [`Sessions`](raft_core::sessions::Sessions), as the
 /// server does, so that clients may repeat unanswered commands.
@@ -51,7 +52,7 @@ impl StateMachine for KvMachine {
 
     /// The leader rejects commands of a later program. Give each new command a new version.
     fn command_versions(&self) -> CommandVersions {
-        CommandVersions::new(0, |command| Command::is_known(command).then_some(0))
+        CommandVersions::new(VERSION, |command| version_of(command))
     }
 
     /// Older backups have no kind. Only the magic and the format are checked, as the beginning of a state

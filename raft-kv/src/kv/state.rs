@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::command::{Command, Effect};
 use super::history::{History, HistoryGone};
+use super::transaction::{Transaction, without_guards};
 
 /// The state of a replica after some entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,19 +46,25 @@ impl KvState {
     /// Carries out a command. Bytes that are not a command change only the position.
     pub fn apply(&mut self, id: LogId, command: &[u8]) -> Effect {
         self.applied = id;
-        let Ok(Command(changes)) = Command::decode(command) else {
+        let Ok(transaction) = Transaction::decode(command) else {
             return Effect::NotUnderstood;
         };
-        for (position, change) in (0..).zip(&changes) {
-            let changed_by = self.get(&change.key).map(|stored| stored.changed_by);
-            if !change.condition.is_met(changed_by) {
-                return Effect::ConditionFailed {
-                    change: position,
-                    changed_by,
-                };
+        let (Command(changes), guards) = (transaction.command, transaction.guards);
+        let version = |key: &str| self.get(key).map(|stored| stored.changed_by);
+        let conditions = changes.iter().map(|change| {
+            let changed_by = version(&change.key);
+            (change.condition.is_met(changed_by), changed_by)
+        });
+        let guards = guards.iter().map(|guard| {
+            let changed_by = version(&guard.key);
+            (guard.test.is_met(changed_by), changed_by)
+        });
+        for (change, (is_met, changed_by)) in (0..).zip(conditions.chain(guards)) {
+            if !is_met {
+                return Effect::ConditionFailed { change, changed_by };
             }
         }
-        let changed_by = match Command::is_known(command) {
+        let changed_by = match Command::is_known(without_guards(command)) {
             true => id.index.get(),
             false => CHANGED_BY_FIRST_RELEASE,
         };
@@ -188,7 +195,7 @@ impl SharedState {
         state.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The first commands after an entry that have changed something, with their indices.
+    /// The first commands after an entry that have changed something, with their indices and without their guards.
     ///
     /// # Errors
     /// [`HistoryGone`] if not all of them are known any more.
@@ -211,7 +218,7 @@ impl SharedState {
         let apply = |(id, command): (LogId, &Bytes)| {
             let effect = state.apply(id, command);
             if matches!(effect, Effect::Changed { .. }) {
-                history.add(id.index.get(), command);
+                history.add(id.index.get(), without_guards(command));
                 news = Some(id.index.get());
             }
             effect

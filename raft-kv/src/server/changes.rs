@@ -4,74 +4,123 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{Path, State};
-use axum::http::header::{ETAG, HeaderName, IF_MATCH, IF_NONE_MATCH};
+use axum::extract::{FromRequest as _, Path, Request, State};
+use axum::http::header::{CONTENT_RANGE, ETAG, HeaderName};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use raft_admin::server::Problem;
-use raft_core::node::{Outcome, ReadMode};
+use raft_core::node::{Outcome, ProposeError, ReadMode};
 use raft_core::sessions::{NamedLimits, SessionError, execute_named_with};
+use serde::{Deserialize, Deserializer};
+use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::service::{Service, WRITE_TIMEOUT, failed};
-use crate::api::{ChangeRequest, Changed};
-use crate::kv::{Change, Command, Condition, Done, Effect, KEY_BYTES_MAX};
+use super::preconditions::{Preconditions, condition_failed, etag};
+use super::service::{Service, bad_request, failed, too_large};
+use crate::api::Changed;
+use crate::kv::{
+    Change, Command, Condition, Done, Effect, Guard, KEY_BYTES_MAX, Test, Transaction,
+};
 
 pub(super) async fn put(
     State(service): State<Arc<Service>>,
     Path(key): Path<String>,
+    preconditions: Preconditions,
     headers: HeaderMap,
     value: Bytes,
 ) -> Result<Response, Problem> {
-    let change = Change {
-        key,
-        value: Some(value),
-        condition: condition(&headers)?,
-    };
-    service.change(vec![change], &headers).await
+    // RFC 9110 §14.5: the part would be stored as the whole value.
+    if headers.contains_key(CONTENT_RANGE) {
+        return Err(bad_request(
+            "Content-Range is not supported: send the whole value",
+        ));
+    }
+    let transaction = Transaction::of_key(Change::put(key, value), preconditions.tests());
+    service.change(&transaction, &headers).await
 }
 
 pub(super) async fn delete(
     State(service): State<Arc<Service>>,
     Path(key): Path<String>,
+    preconditions: Preconditions,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let change = Change {
-        key,
-        value: None,
-        condition: condition(&headers)?,
-    };
-    service.change(vec![change], &headers).await
+    let transaction = Transaction::of_key(Change::delete(key), preconditions.tests());
+    service.change(&transaction, &headers).await
 }
 
 pub(super) async fn change_all(
     State(service): State<Arc<Service>>,
     headers: HeaderMap,
-    Json(requests): Json<Vec<ChangeRequest>>,
+    body: Bytes,
 ) -> Result<Response, Problem> {
-    let change = |request: ChangeRequest| Change {
-        key: request.key,
-        value: request.value.map(Bytes::from),
-        condition: request.condition,
-    };
-    let changes = requests.into_iter().map(change).collect();
-    service.change(changes, &headers).await
+    let transaction = batch(&headers, body).await?;
+    service.change(&transaction, &headers).await
+}
+
+/// A [`ChangeRequest`](crate::api::ChangeRequest) whose value may be missing.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct BatchEntry {
+    key: String,
+    /// `None` for a guard, and `Some(None)` for a delete.
+    #[serde(default, deserialize_with = "present")]
+    value: Option<Option<String>>,
+    #[serde(default, rename = "if")]
+    condition: Condition,
+}
+
+fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<String>>, D::Error> {
+    Option::deserialize(from).map(Some)
+}
+
+/// Parses the body of `POST /kv`.
+async fn batch(headers: &HeaderMap, body: Bytes) -> Result<Transaction, Problem> {
+    // Some editors begin a file with a byte-order mark, which RFC 8259 §8.1 lets a parser ignore.
+    let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
+    let mut request = Request::new(body.slice_ref(json).into());
+    request.headers_mut().clone_from(headers);
+    let Json(entries) = Json::<Vec<BatchEntry>>::from_request(request, &())
+        .await
+        .map_err(|error| Problem::new(error.status(), "refused", &error.body_text()))?;
+    let (mut changes, mut guards) = (Vec::new(), Vec::new());
+    for entry in entries {
+        let (key, condition) = (entry.key, entry.condition);
+        match entry.value {
+            Some(value) => changes.push(Change {
+                key,
+                value: value.map(Bytes::from),
+                condition,
+            }),
+            None if condition == Condition::Always => {
+                let text = format!(
+                    "the entry for {key:?} has neither a value nor a condition: to delete the key, write \"value\": null"
+                );
+                let status = StatusCode::UNPROCESSABLE_ENTITY;
+                return Err(Problem::new(status, "refused", &text));
+            }
+            None => {
+                let test = Test::AnyOf(vec![condition]);
+                guards.push(Guard { key, test });
+            }
+        }
+    }
+    let command = Command(changes);
+    Ok(Transaction { guards, command })
 }
 
 impl Service {
     /// Makes the changes once. A request with the same `Idempotency-Key` and the same changes is a repetition.
-    async fn change(&self, changes: Vec<Change>, headers: &HeaderMap) -> Result<Response, Problem> {
-        let command = Command(changes);
-        let encoded = command.encode().map_err(|_| {
-            let text = format!(
-                "a key has from 1 to {KEY_BYTES_MAX} bytes, and a request up to 1 MiB of keys"
-            );
-            bad_request(&text)
-        })?;
+    async fn change(
+        &self,
+        transaction: &Transaction,
+        headers: &HeaderMap,
+    ) -> Result<Response, Problem> {
+        let command = self.encode(transaction)?;
         let response = match headers.get(IDEMPOTENCY_KEY) {
-            None => self.session.execute(&encoded, WRITE_TIMEOUT).await?,
-            Some(header) => self.change_named(header, &command, encoded).await?,
+            None => self.replica.execute(command).await?,
+            Some(header) => self.change_named(header, transaction, command).await?,
         };
         let Done { id, effect } = Done::decode(&response).map_err(|error| failed(&error))?;
         match effect {
@@ -84,12 +133,27 @@ impl Service {
                 Ok(([(ETAG, etag(changed.index))], Json(changed)).into_response())
             }
             Effect::ConditionFailed { change, changed_by } => {
-                let change = usize::try_from(change).ok();
-                let change = change.and_then(|position| command.0.get(position));
-                let key = change.map_or("", |change| &change.key);
-                Err(condition_failed(key, changed_by))
+                let key = transaction.keys().nth(change as usize);
+                Err(condition_failed(key.unwrap_or_default(), changed_by))
             }
             Effect::NotUnderstood => Err(failed(&"the store cannot decode the command")),
+        }
+    }
+
+    /// Encodes a command that is within all limits. So a request beyond them never waits for a leader.
+    fn encode(&self, transaction: &Transaction) -> Result<Bytes, Problem> {
+        let mut lengths = transaction.keys().map(str::len);
+        if let Some(length) = lengths.find(|length| !(1..=KEY_BYTES_MAX).contains(length)) {
+            let text = format!("a key has from 1 to {KEY_BYTES_MAX} bytes, not {length}");
+            return Err(bad_request(&text));
+        }
+        let command = transaction.encode().map_err(|_| {
+            too_large("the keys and conditions of the batch exceed the limit of 1 MiB: split it")
+        })?;
+        let (bytes, bytes_max) = (command.len(), self.node().config().entry_bytes_max);
+        match bytes <= bytes_max {
+            true => Ok(command),
+            false => Err(ProposeError::TooLarge { bytes, bytes_max }.into()),
         }
     }
 
@@ -99,23 +163,25 @@ impl Service {
     async fn change_named(
         &self,
         header: &HeaderValue,
-        Command(changes): &Command,
+        transaction: &Transaction,
         command: Bytes,
     ) -> Result<Bytes, Problem> {
+        let deadline = Instant::now() + self.replica.timeout();
         let within = REMEMBERED / 10;
-        let now = self.node().read_point(ReadMode::Timed { within }).await?;
+        let now = self.replica.read_point(ReadMode::Timed { within }).await?;
         let mut limits = NamedLimits::default();
         limits.lifetime = REMEMBERED;
         limits.response_bytes_max = RESPONSE_BYTES_MAX;
         limits.table_bytes_max = TABLE_BYTES_MAX;
         let execute = |name, command| {
-            execute_named_with(self.node(), name, command, limits, now.time, WRITE_TIMEOUT)
+            let left = deadline.saturating_duration_since(Instant::now());
+            execute_named_with(self.node(), name, command, limits, now.time, left)
         };
         let mut name = Xxh3::new();
         name.update(header.as_bytes());
         name.update(&command);
         let name = name.digest128();
-        let reserved = execute(reservation_name(header, changes), reservation(name)?).await;
+        let reserved = execute(reservation_name(header, transaction), reservation(name)?).await;
         reserved.map_err(not_reserved)?;
         Ok(execute(name, command).await?)
     }
@@ -131,9 +197,9 @@ const RESPONSE_BYTES_MAX: u32 = 64;
 const TABLE_BYTES_MAX: u64 = 512 << 20;
 
 /// The name of a header's reservation. The same header may be used for different keys.
-fn reservation_name(header: &HeaderValue, changes: &[Change]) -> u128 {
+fn reservation_name(header: &HeaderValue, transaction: &Transaction) -> u128 {
     let mut hash = Xxh3::with_seed(1);
-    let keys = changes.iter().map(|change| change.key.as_bytes());
+    let keys = transaction.keys().map(str::as_bytes);
     for part in [header.as_bytes()].into_iter().chain(keys) {
         hash.update(&(part.len() as u64).to_le_bytes());
         hash.update(part);
@@ -168,42 +234,4 @@ fn not_reserved(error: SessionError) -> Problem {
             "nothing was changed: cannot reserve the Idempotency-Key: {other}"
         )),
     }
-}
-
-/// The version of a key: the entry that was the last to change it.
-pub(super) fn etag(changed_by: u64) -> String {
-    format!("\"{changed_by}\"")
-}
-
-/// The condition of a request for one key.
-fn condition(headers: &HeaderMap) -> Result<Condition, Problem> {
-    let text = |name: HeaderName| headers.get(name).map(HeaderValue::as_bytes);
-    match (text(IF_MATCH), text(IF_NONE_MATCH)) {
-        (None, None) => Ok(Condition::Always),
-        (Some(b"*"), None) => Ok(Condition::Exists),
-        (None, Some(b"*")) => Ok(Condition::Absent),
-        (Some(tag), None) => {
-            let tag = str::from_utf8(tag).ok();
-            let entry = tag.and_then(|tag| tag.strip_prefix('"')?.strip_suffix('"')?.parse().ok());
-            let wrong = || {
-                bad_request("write If-Match: \"17\", with the ETag of an answer, or If-Match: *")
-            };
-            entry.map(Condition::ChangedBy).ok_or_else(wrong)
-        }
-        _ => Err(bad_request(
-            "a change can have If-Match: \"17\", If-Match: * or If-None-Match: *, and one of them",
-        )),
-    }
-}
-
-fn condition_failed(key: &str, changed_by: Option<u64>) -> Problem {
-    let text = match changed_by {
-        Some(entry) => format!("nothing was changed: entry {entry} was the last to change {key:?}"),
-        None => format!("nothing was changed: there is no key {key:?}"),
-    };
-    Problem::new(StatusCode::PRECONDITION_FAILED, "condition_failed", &text)
-}
-
-fn bad_request(text: &str) -> Problem {
-    Problem::new(StatusCode::BAD_REQUEST, "refused", &text)
 }

@@ -1,10 +1,14 @@
 //! `kv serve`: runs one node of the key-value store, and serves its clients.
 
 mod changes;
+mod preconditions;
+mod reader;
 mod reads;
 mod routes;
 mod run;
 mod service;
+#[cfg(test)]
+mod tests;
 mod watch;
 
 pub(crate) use run::runtime;

@@ -2,51 +2,87 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use axum::http::header::ETAG;
-use axum::response::{IntoResponse, Response};
-use raft_admin::http::Streams;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName};
+use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Json};
+use raft_admin::http::{Buffers, Streams};
 use raft_admin::server::Problem;
 use raft_core::node::ReadMode;
 
-use super::changes::etag;
-use super::service::Service;
-use super::watch::watch;
-use crate::api::{Page, PageEntry, ReadOptions};
-use crate::kv::Freshness;
+use super::preconditions::{Preconditions, etag};
+use super::reader::Reader;
+use super::service::{Service, failed};
+use super::watch::{SharedLines, Watcher};
+use crate::api::{DigestReport, Page, PageEntry, ReadOptions};
+use crate::kv::{Freshness, KvState};
 
 pub(super) async fn get(
     State(service): State<Arc<Service>>,
     Path(key): Path<String>,
     Query(options): Query<ReadOptions>,
-) -> Result<impl IntoResponse, Problem> {
-    service.node().read_barrier(options.read.mode()).await?;
+    preconditions: Preconditions,
+    reader: Reader,
+) -> Result<Response, Problem> {
+    reader.barrier(options.read.mode()).await?;
     let stored = service.state.read().get(&key).cloned();
     if let Some(stored) = stored {
-        return Ok(([(ETAG, etag(stored.changed_by))], stored.value));
+        let headers = ([(ETAG, etag(stored.changed_by))], REVALIDATE);
+        return Ok(match preconditions.is_cached(&key, stored.changed_by)? {
+            true => (StatusCode::NOT_MODIFIED, headers, ()).into_response(),
+            false => (headers, stored.value).into_response(),
+        });
     }
     if options.read == Freshness::Local {
         service.check_complete().await?;
     }
     let text = format!("there is no key {key:?}");
-    Err(Problem::new(StatusCode::NOT_FOUND, "no_key", &text))
+    let missing = Problem::new(StatusCode::NOT_FOUND, "no_key", &text);
+    Ok((REVALIDATE, missing).into_response())
 }
 
 pub(super) async fn list(
     State(service): State<Arc<Service>>,
     Query(options): Query<ReadOptions>,
-    streams: Streams,
+    Extension(shared): Extension<Arc<SharedLines>>,
+    (reader, streams, buffers): (Reader, Streams, Buffers),
 ) -> Result<Response, Problem> {
     if let Some(after) = options.watch {
-        service.check_exists(after).await?;
-        return watch(&service.state, after, options.prefix, &streams);
+        check_exists(&reader, after).await?;
+        let output = (shared, buffers);
+        let watcher = Watcher::new(&service.state, (after, options.prefix), &streams, output)?;
+        return Ok((REVALIDATE, watcher.respond(reader)).into_response());
     }
-    service.node().read_barrier(options.read.mode()).await?;
+    let applied = reader.barrier(options.read.mode()).await?;
+    let page = page(&service.state.read(), applied, &options);
+    let json = serde_json::to_vec(&page).map_err(|error| failed(&error))?;
+    let kind = [(CONTENT_TYPE, "application/json")];
+    Ok((kind, REVALIDATE, buffers.hold(json)?).into_response())
+}
+
+pub(super) async fn digest(
+    State(service): State<Arc<Service>>,
+    reader: Reader,
+) -> Result<Json<DigestReport>, Problem> {
+    reader.barrier(ReadMode::Linearizable).await?;
+    let (id, state) = (service.node().id().get(), service.state.clone());
+    let digest = tokio::task::spawn_blocking(move || {
+        let state = state.read();
+        DigestReport {
+            id,
+            applied: state.applied().index.get(),
+            keys: state.len() as u64,
+            digest: format!("{:032x}", state.digest()),
+        }
+    });
+    digest.await.map(Json).map_err(|error| failed(&error))
+}
+
+/// The keys of a state that includes at least the entry `applied`.
+fn page(state: &KvState, applied: u64, options: &ReadOptions) -> Page {
     let limit = options.limit.unwrap_or(PAGE_KEYS_MAX).min(PAGE_KEYS_MAX);
     let (mut entries, mut bytes) = (Vec::new(), 0);
-    let state = service.state.read();
     let mut listed = state.list(&options.prefix, &options.after).peekable();
     while let Some((key, stored)) = listed.next_if(|_| entries.len() < limit && bytes < PAGE_BYTES)
     {
@@ -58,34 +94,30 @@ pub(super) async fn list(
         });
     }
     let last = entries.last().map(|entry| entry.key.clone());
-    let next = listed.peek().and(last);
-    let index = state.applied().index.get();
-    let page = Page {
+    Page {
+        next: listed.peek().and(last),
         entries,
-        next,
-        index,
-    };
-    Ok(Json(page).into_response())
+        // The state knows only its last command. A different node's history may begin at a later entry of Raft's own.
+        index: state.applied().index.get().max(applied),
+    }
+}
+
+/// Refuses to send the changes after an entry that no node has. The client knows it from another cluster, or from
+/// before a backup was restored, and would miss changes.
+async fn check_exists(reader: &Reader, entry: u64) -> Result<(), Problem> {
+    let mut last = reader.barrier(ReadMode::Local).await?;
+    if entry > last {
+        // This node may only be late.
+        last = reader.barrier(ReadMode::Linearizable).await?;
+    }
+    if entry <= last {
+        return Ok(());
+    }
+    let text = format!("there is no entry {entry}, the last one is {last}: read the keys again");
+    Err(Problem::new(StatusCode::GONE, "refused", &text))
 }
 
 impl Service {
-    /// Refuses to send the changes after an entry that no node has. The client knows it from another cluster, or from
-    /// before a backup was restored, and would miss changes.
-    async fn check_exists(&self, entry: u64) -> Result<(), Problem> {
-        let applied = || self.state.read().applied().index.get();
-        if entry > applied() {
-            // This node may only be late.
-            self.node().read_barrier(ReadMode::Linearizable).await?;
-        }
-        let last = applied();
-        if entry <= last {
-            return Ok(());
-        }
-        let text =
-            format!("there is no entry {entry}, the last one is {last}: read the keys again");
-        Err(Problem::new(StatusCode::GONE, "refused", &text))
-    }
-
     /// Refuses a local read on a node that has started and has heard no leader yet. It does not know how much
     /// of its log is committed, so a missing key may exist.
     async fn check_complete(&self) -> Result<(), Problem> {
@@ -102,6 +134,8 @@ impl Service {
     }
 }
 
+/// A cache that answered by itself would break the read's consistency.
+const REVALIDATE: [(HeaderName, &str); 1] = [(CACHE_CONTROL, "no-cache")];
 const PAGE_KEYS_MAX: usize = 1000;
 /// A page ends after the value that exceeds this size.
 const PAGE_BYTES: usize = 1 << 20;

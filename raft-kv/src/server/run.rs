@@ -39,7 +39,7 @@ pub async fn serve(path: &Path, options: ServeOptions) -> Result<(), Failure> {
 pub(crate) fn runtime() -> raft_service::Service {
     let service = raft_service::Service::open("kv", |_, _| {
         let (machine, state) = KvMachine::new();
-        let routes = |replica| Service::on(replica, state).router(None);
+        let routes = |replica| Service::on(replica, state).routes();
         Ok(App::new(Sessions::new(machine), routes))
     });
     service.sessions(LIMITS)

@@ -1,7 +1,6 @@
 //! The state that all handlers of the HTTP API share.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::http::StatusCode;
 use raft_admin::server::Problem;
@@ -9,13 +8,11 @@ use raft_core::node::Node;
 use raft_service::Replica;
 
 use crate::kv::SharedState;
-use crate::session::LazySession;
 
 /// A node, its state, and the session for the changes of its clients. All requests share it.
 #[derive(Debug)]
 pub struct Service {
     pub(super) replica: Replica,
-    pub(super) session: LazySession<Node>,
     pub(super) state: SharedState,
 }
 
@@ -26,11 +23,7 @@ impl Service {
     }
 
     pub(super) fn on(replica: Replica, state: SharedState) -> Arc<Self> {
-        Arc::new(Self {
-            session: LazySession::new(replica.node().clone()),
-            replica,
-            state,
-        })
+        Arc::new(Self { replica, state })
     }
 
     pub(super) fn node(&self) -> &Node {
@@ -43,5 +36,10 @@ pub(super) fn failed(error: &dyn std::fmt::Display) -> Problem {
     Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "unknown", error)
 }
 
-/// How long the server tries to make a change.
-pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) fn bad_request(text: &str) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, "refused", &text)
+}
+
+pub(super) fn too_large(text: &str) -> Problem {
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "refused", &text)
+}

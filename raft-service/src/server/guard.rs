@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::HeaderValue;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn_with_state, map_response_with_state};
 use axum::response::{IntoResponse as _, Response};
 use raft_admin::server::{Access, Problem};
@@ -40,19 +41,38 @@ async fn check(
     request: Request,
     next: Next,
 ) -> Response {
-    let needed = access.zip(permission(&request));
-    match needed.map_or(Ok(()), |(access, right)| access.check(right, &request)) {
-        Ok(()) => next.run(request).await,
-        Err(problem) => problem.into_response(),
+    match access.zip(permission(&request)) {
+        Some((access, right)) => access.admit(right, request, next).await,
+        None => next.run(request).await,
     }
 }
 
-/// Limits the body of a request.
+/// Limits the body of a request. One that declares a larger length is rejected before it is read.
 async fn limit(State(replica): State<Replica>, mut request: Request, next: Next) -> Response {
-    // The node refuses a larger entry, and says which setting to change.
+    // An encoding such as JSON makes a body larger than its command.
     let bytes_max = replica.node().config().entry_bytes_max.max(BODY_BYTES_MIN) * 2;
+    let too_large = || {
+        let text = format!(
+            "the request body exceeds the limit of {bytes_max} bytes: split it, or raise entry_bytes_max on every node"
+        );
+        Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "refused", &text).into_response()
+    };
+    let length = request.headers().get(CONTENT_LENGTH);
+    let length: Option<u64> = length.and_then(|length| length.to_str().ok()?.parse().ok());
+    if length > Some(bytes_max as u64) {
+        return too_large();
+    }
     DefaultBodyLimit::max(bytes_max).apply(&mut request);
-    next.run(request).await
+    let answer = next.run(request).await;
+    // The rejection of an extractor is plain text that does not name the limit.
+    let is_problem = answer
+        .headers()
+        .get(CONTENT_TYPE)
+        .is_some_and(|it| it == "application/json");
+    match answer.status() {
+        StatusCode::PAYLOAD_TOO_LARGE if length.is_none() && !is_problem => too_large(),
+        _ => answer,
+    }
 }
 
 /// Adds the headers that every answer has.
