@@ -2,6 +2,7 @@
 
 mod configuration;
 mod messages;
+mod openapi;
 mod routes;
 mod text;
 

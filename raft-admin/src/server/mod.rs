@@ -10,6 +10,7 @@
 //! | `GET /events` | the events from now on, one [`EventReport`] on each line | read |
 //! | `GET /history` | throughput and commit latency of the last 30 minutes on this node, or on `?node=3` | read |
 //! | `GET /metrics` | the node's metrics, in the text format of Prometheus | read |
+//! | `GET /openapi.json` | [`OPENAPI`] | none |
 //! | `GET /healthz` | 200 while the node runs | none |
 //! | `GET /readyz` | 200 if the node serves a linearizable read now and, on a voter, its vote counts; otherwise 503 with the reason | none |
 //! | `POST /members` | changes the membership by a [`ChangeRequest`], and answers when the change is complete | operate |
@@ -46,6 +47,7 @@ pub use crate::api::{
 pub use crate::health::cluster::ClusterReport;
 pub use access::{Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens};
 pub use options::AdminOptions;
+pub use routes::openapi::OPENAPI;
 
 use axum::Router;
 use raft_core::node::Node;

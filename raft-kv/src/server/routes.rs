@@ -14,7 +14,7 @@ use raft_core::sessions::machine_command;
 
 use super::service::{Service, bad_request, failed, too_large};
 use super::watch::SharedLines;
-use super::{changes, reads};
+use super::{changes, openapi, reads};
 use crate::api::{CommandAnswer, split_first_commands};
 
 /// The answers to so many commands can be encoded even if each is an error.
@@ -31,7 +31,8 @@ impl Service {
         let untagged = Router::new()
             .route("/kv", list.post(changes::change_all))
             .route("/digest", get(reads::digest))
-            .route("/commands", post(propose));
+            .route("/commands", post(propose))
+            .route("/openapi.json", get(openapi::document));
         let key = get(reads::get).put(changes::put).delete(changes::delete);
         without_entity_tags(untagged)
             .route("/kv/{*key}", key)

@@ -15,7 +15,7 @@ const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "PATCH"];
 const PERMISSIONS: [&str; 4] = ["none", "read", "write", "operate"];
 
 /// The method, the path and the second cell of each request in a table.
-fn documented(page: &str) -> BTreeSet<(&str, &str, &str)> {
+pub(super) fn documented(page: &str) -> BTreeSet<(&str, &str, &str)> {
     let requests = rows(page).flat_map(|row| {
         let requests = quoted(row[0]).filter_map(|request| request.split_once(' '));
         requests.map(move |(method, path)| (method, path, row[1]))

@@ -3,6 +3,7 @@
 mod backup;
 mod changes;
 mod forward;
+pub(super) mod openapi;
 mod page;
 mod probes;
 mod reports;
@@ -45,6 +46,7 @@ pub(super) fn all(api: Api, access: &Access) -> Router {
         .route("/backup", get(backup::backup))
         .route("/nodes", post(announce::answer));
     let open = Router::new()
+        .route("/openapi.json", get(openapi::document))
         .route("/healthz", get(probes::is_running))
         .route("/readyz", get(probes::is_ready));
     let guard = |routes, right| access.guard(without_entity_tags(routes), right);
