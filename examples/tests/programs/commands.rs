@@ -1,6 +1,11 @@
 //! The commands of `kv` through the real binary: what they print, and how they end.
 
-use crate::common::{KV, PATIENCE, await_status, kv, running, texts, unhurried};
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
+
+use serde_json::json;
+
+use crate::common::{KV, PATIENCE, await_status, http, kv, running, texts, unhurried};
 use raft_examples::config::StoreKind;
 use raft_examples::local::free_ports;
 
@@ -28,6 +33,76 @@ async fn what_is_put_is_read_at_every_node_until_it_is_removed() {
     let get = kv(&["get", "city", "--config", config]);
     assert_eq!(get.status.code(), Some(1));
     assert!(texts(&get).1.contains("there is no key \"city\""));
+    cluster.stop_all().await.unwrap();
+}
+
+#[tokio::test]
+async fn keys_are_compared_and_set_listed_and_watched_across_servers() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = running(directory.path(), 3, unhurried).await;
+    let servers = [1, 2, 3].map(|id| cluster.url(id)).join(",");
+    let command = |words: &str| {
+        let mut command = Command::new(KV);
+        command.args(words.split(' '));
+        command.args(["--within", "60s", "--servers", &servers]);
+        command
+    };
+    let run = |words: &str| command(words).output().unwrap();
+    let entry = |words: &str| {
+        let (stored, errors) = texts(&run(words));
+        let entry = stored.trim().rsplit_once(" as entry ").expect(&errors).1;
+        entry.to_owned()
+    };
+    let mut watch = command("watch a --after 0")
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
+    let mut next = || lines.next().unwrap().unwrap();
+
+    let first = entry("cas a 1 --if-absent");
+    assert_eq!(next(), format!("{first}\tput\ta\t1"));
+    cluster.stop(1).await.unwrap();
+    let second = entry(&format!("cas a 2\x1b --if-version {first}"));
+    for unmet in [
+        "--if-absent",
+        "--if-value 1",
+        &format!("--if-version {first}"),
+    ] {
+        let failed = run(&format!("cas a 3 {unmet}"));
+        assert_eq!(failed.status.code(), Some(1), "{unmet}");
+        assert!(
+            texts(&failed).1.contains("condition was not met"),
+            "{failed:?}"
+        );
+    }
+    let pages: Vec<_> = (0..1001)
+        .map(|at| json!({"key": format!("b{at}"), "value": ""}))
+        .collect();
+    let post = ("POST", &*format!("{}/kv", cluster.url(2)));
+    while http(post, &[], &json!(pages).to_string()).0 != 200 {}
+    assert_eq!(
+        texts(&run("list a")).0,
+        format!("a\t{second}\t2\\u{{1b}}\n")
+    );
+    assert_eq!(texts(&run("list --json")).0.lines().count(), 1002);
+    let third = entry("cas a --delete --if-value 2\x1b");
+    assert_eq!(next(), format!("{second}\tput\ta\t2\\u{{1b}}"));
+    assert_eq!(next(), format!("{third}\tdel\ta"));
+    watch.kill().unwrap();
+    watch.wait().unwrap();
+    let mut beyond = Command::new(KV);
+    beyond.args([
+        "watch",
+        "--after",
+        "99999",
+        "--within",
+        "60s",
+        "--servers",
+        &cluster.url(2),
+    ]);
+    let gone = texts(&beyond.output().unwrap()).1;
+    assert!(gone.contains("read the keys again"), "{gone}");
     cluster.stop_all().await.unwrap();
 }
 

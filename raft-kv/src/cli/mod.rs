@@ -1,10 +1,13 @@
 //! The command line of `kv`.
 
 mod change;
+mod list;
 mod options;
+mod servers;
 
-pub use options::{KvCommand, KvOptions, ServersOptions};
+pub use options::{KvCommand, KvOptions};
 pub use raft_service::logging::LogFormat;
+pub use servers::ServersOptions;
 
 use std::process::ExitCode;
 
@@ -47,6 +50,9 @@ fn run_any(command: AnyCommand) -> ExitCode {
 async fn carry_out_any(command: AnyCommand) -> Result<ExitCode, Failure> {
     match command {
         AnyCommand::Public(command) => return carry_out(command).await,
+        AnyCommand::Cas(cas) => return cas.run().await,
+        AnyCommand::List(list) => return list.run().await,
+        AnyCommand::Watch(watch) => return watch.run().await,
         AnyCommand::Check { config } => {
             runtime().check(&config)?;
             say(format_args!("{} is valid", config.display()));

@@ -67,6 +67,10 @@ impl Changes {
                 term: id.term.get(),
                 existed,
             }),
+            Ok(Done {
+                effect: Effect::ConditionFailed { changed_by, .. },
+                ..
+            }) => Err(ClientError::ConditionFailed { changed_by }),
             other => Err(ClientError::Refused(format!(
                 "the store cannot decode the command: {other:?}"
             ))),

@@ -16,7 +16,8 @@ use super::changes::Changes;
 use super::error::{CallError, ClientError};
 use super::server::{Channel, Server};
 use super::servers::Servers;
-use crate::api::{Changed, DigestReport, Page};
+use super::watch::Watch;
+use crate::api::{Changed, DigestReport, Page, ReadOptions};
 use crate::kv::{Change, Freshness};
 
 /// Sends each request to a server that can carry it out. Share it in an `Arc` among any number of tasks.
@@ -74,6 +75,14 @@ impl Client {
         self.changes.make(Change::delete(key), within).await
     }
 
+    /// Makes a change if its condition is met (compare-and-set); otherwise as [`Client::put`].
+    ///
+    /// # Errors
+    /// As [`Client::put`], and [`ClientError::ConditionFailed`].
+    pub async fn change(&self, change: Change, within: Duration) -> Result<Changed, ClientError> {
+        self.changes.make(change, within).await
+    }
+
     /// The newest term in which a leader has acknowledged one of this client's changes; zero before that.
     pub fn acknowledged_term(&self) -> u64 {
         self.changes.term()
@@ -121,6 +130,24 @@ impl Client {
         read(&[server], key, Freshness::Linearizable, within).await
     }
 
+    /// A page of the keys that `options` select, from any server.
+    pub(crate) async fn list(
+        &self,
+        options: &ReadOptions,
+        within: Duration,
+    ) -> Result<Page, ClientError> {
+        let [prefix, after] = [&options.prefix, &options.after]
+            .map(|text| utf8_percent_encode(text, NON_ALPHANUMERIC));
+        let mut path = format!("/kv?prefix={prefix}&after={after}&read={}", options.read);
+        path.extend(options.limit.map(|limit| format!("&limit={limit}")));
+        json(self.servers.all(), &path, within).await
+    }
+
+    /// Follows the changes after the entry `after` of the keys with this prefix.
+    pub(crate) fn watch(&self, prefix: &str, after: u64) -> Watch {
+        Watch::new(Arc::clone(&self.servers), prefix, after)
+    }
+
     /// The first keys after `after`, as this server has them. At least as new as every change acknowledged
     /// before.
     ///
@@ -133,7 +160,7 @@ impl Client {
         within: Duration,
     ) -> Result<Page, ClientError> {
         let path = format!("/kv?after={}", utf8_percent_encode(after, NON_ALPHANUMERIC));
-        self.json_from(address, &path, within).await
+        json(&[self.servers.at(address)], &path, within).await
     }
 
     /// The digest of one server's state, which contains every change acknowledged before.
@@ -145,18 +172,7 @@ impl Client {
         address: &str,
         within: Duration,
     ) -> Result<DigestReport, ClientError> {
-        self.json_from(address, "/digest", within).await
-    }
-
-    async fn json_from<T: DeserializeOwned>(
-        &self,
-        address: &str,
-        path: &str,
-        within: Duration,
-    ) -> Result<T, ClientError> {
-        let body = ask(&[self.servers.at(address)], path, within).await?;
-        let answer = serde_json::from_slice(&body.unwrap_or_default());
-        answer.map_err(|error| ClientError::Refused(error.to_string()))
+        json(&[self.servers.at(address)], "/digest", within).await
     }
 
     /// The state of one server. Asks once.
@@ -193,6 +209,16 @@ async fn read(
     let key = utf8_percent_encode(key, NON_ALPHANUMERIC);
     let path = format!("/kv/{key}?read={freshness}");
     ask(servers, &path, within).await
+}
+
+async fn json<T: DeserializeOwned>(
+    servers: &[Arc<Server>],
+    path: &str,
+    within: Duration,
+) -> Result<T, ClientError> {
+    let body = ask(servers, path, within).await?;
+    let answer = serde_json::from_slice(&body.unwrap_or_default());
+    answer.map_err(|error| ClientError::Refused(error.to_string()))
 }
 
 /// Asks one server after the other until one answers. `None` if there is no such key.

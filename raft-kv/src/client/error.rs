@@ -42,6 +42,15 @@ pub enum ClientError {
     /// Nothing was done, and another attempt will not help.
     #[error("{0}")]
     Refused(String),
+    /// The change's condition was not met. Nothing was changed.
+    #[error("the condition was not met: {}", match .changed_by {
+        Some(version) => format!("the key has version {version}"),
+        None => "the key does not exist".into(),
+    })]
+    ConditionFailed {
+        /// The key's version. `None` if it does not exist.
+        changed_by: Option<u64>,
+    },
     /// Nothing was done while the client tried. Another attempt is safe.
     #[error(
         "nothing was done within {within:?}: {last}; is a majority of the nodes running? See \

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::http::header::AUTHORIZATION;
-use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use bytes::Bytes;
 use raft_admin::failure::Failure;
 use raft_admin::http::HttpClient;
@@ -78,8 +78,32 @@ impl Server {
     /// of an earlier recovery epoch is an error.
     pub(super) async fn ask(&self, call: Call<'_>, deadline: Instant) -> Result<Answer, CallError> {
         let (status, headers, body) = self.send(call, deadline).await?;
-        let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
-        let epoch = header(EPOCH).and_then(|epoch| epoch.parse().ok());
+        self.current_epoch(&headers)?;
+        let is_leader = headers
+            .get(ROLE)
+            .is_some_and(|role| role == RoleName::Leader.as_str());
+        self.checked(status, body)
+            .map(|body| Answer { body, is_leader })
+    }
+
+    /// Begins an endless response, and returns it with the server's recovery epoch.
+    pub(super) async fn stream(&self, path: &str) -> Result<(Body, u64), CallError> {
+        let opened = async {
+            let answer = self.open((Method::GET, path, Bytes::new())).await?;
+            let epoch = self.current_epoch(answer.headers())?;
+            match answer.status() {
+                StatusCode::OK => Ok((answer.into_body(), epoch)),
+                status => Err(self.problem(status, &self.collect(answer.into_body()).await?)),
+            }
+        };
+        self.attempt(Instant::now() + ATTEMPT_WITHIN, opened).await
+    }
+
+    /// The recovery epoch of an answer, unless a later one is known.
+    fn current_epoch(&self, headers: &HeaderMap) -> Result<u64, CallError> {
+        let epoch = headers
+            .get(EPOCH)
+            .and_then(|epoch| epoch.to_str().ok()?.parse().ok());
         let epoch = epoch.unwrap_or_default();
         let latest = self.channel.latest(epoch);
         if epoch < latest {
@@ -89,9 +113,7 @@ impl Server {
                 latest,
             });
         }
-        let is_leader = header(ROLE) == Some(RoleName::Leader.as_str());
-        self.checked(status, body)
-            .map(|body| Answer { body, is_leader })
+        Ok(epoch)
     }
 
     /// The state of the server, whatever its recovery epoch.
@@ -103,20 +125,33 @@ impl Server {
     }
 
     fn checked(&self, status: StatusCode, body: Bytes) -> Result<Bytes, CallError> {
-        if status == StatusCode::OK {
-            return Ok(body);
+        match status {
+            StatusCode::OK => Ok(body),
+            _ => Err(self.problem(status, &body)),
         }
-        Err(match serde_json::from_slice::<Problem>(&body) {
+    }
+
+    fn problem(&self, status: StatusCode, body: &[u8]) -> CallError {
+        match serde_json::from_slice::<Problem>(body) {
             Ok(problem) => problem.into(),
             Err(_) => self.no_answer(&Failure::new(format!("unexpected status {status}"))),
-        })
+        }
     }
 
     async fn send(
         &self,
-        (method, path, body): Call<'_>,
+        call: Call<'_>,
         deadline: Instant,
     ) -> Result<(StatusCode, HeaderMap, Bytes), CallError> {
+        let answer = async {
+            let (head, body) = self.open(call).await?.into_parts();
+            Ok((head.status, head.headers, self.collect(body).await?))
+        };
+        self.attempt(deadline, answer).await
+    }
+
+    /// Sends a request, and waits for the head of the answer.
+    async fn open(&self, (method, path, body): Call<'_>) -> Result<Response<Body>, CallError> {
         let uri = format!("{}{path}", self.url).parse::<Uri>();
         let uri = uri.map_err(|error| CallError::NotSent(format!("{}: {error}", self.url)))?;
         let mut request = Request::new(Body::from(body));
@@ -126,13 +161,22 @@ impl Server {
             let headers = request.headers_mut();
             headers.insert(AUTHORIZATION, authorization.clone());
         }
-        let answer = async {
-            let answer = self.channel.http.send(request).await?;
-            let (head, body) = answer.into_parts();
-            let body = to_bytes(body, ENTRY_BYTES_LIMIT).await;
-            let body = body.map_err(|error| self.no_answer(&error))?;
-            Ok((head.status, head.headers, body))
-        };
+        // This client would rather ask a different server than wait at one that is cut off.
+        let no_wait = HeaderValue::from_static("wait=0");
+        request.headers_mut().insert("prefer", no_wait);
+        Ok(self.channel.http.send(request).await?)
+    }
+
+    async fn collect(&self, body: Body) -> Result<Bytes, CallError> {
+        let body = to_bytes(body, ENTRY_BYTES_LIMIT).await;
+        body.map_err(|error| self.no_answer(&error))
+    }
+
+    async fn attempt<T>(
+        &self,
+        deadline: Instant,
+        answer: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
         // If the time is over, the connection is closed. After a failure of the network, the system would delay
         // the next requests on it.
         let within = deadline.min(Instant::now() + ATTEMPT_WITHIN);
@@ -141,7 +185,7 @@ impl Server {
             .unwrap_or_else(|_| Err(self.no_answer(&Failure::new("the request timed out"))))
     }
 
-    fn no_answer(&self, error: &dyn std::error::Error) -> CallError {
+    pub(super) fn no_answer(&self, error: &dyn std::error::Error) -> CallError {
         CallError::NoAnswer(format!("{}: {}", self.url, Failure::of(error)))
     }
 }

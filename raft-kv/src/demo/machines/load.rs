@@ -212,7 +212,7 @@ impl Worker {
             },
             Err(ClientError::NotDone { .. }) => Told::NotWritten { value },
             Err(ClientError::Unknown { .. }) => Told::Unknown { value },
-            Err(error @ ClientError::Refused(_)) => {
+            Err(error @ (ClientError::Refused(_) | ClientError::ConditionFailed { .. })) => {
                 return Err(error).or_fail(|| format!("{key:?} could not be written"));
             }
         };
@@ -235,7 +235,7 @@ impl Worker {
         let began = self.load.history.now();
         match self.client.get_from(server, key, READ_WITHIN).await {
             Ok(read) => self.load.history.add_read(key, began, read)?,
-            Err(ClientError::Refused(_)) => {
+            Err(ClientError::Refused(_) | ClientError::ConditionFailed { .. }) => {
                 self.load.count(self.number, |counts| counts.outdated += 1);
             }
             Err(ClientError::NotDone { .. } | ClientError::Unknown { .. }) => {}
