@@ -9,7 +9,7 @@ x-node: &node
   environment:
     CLUSTER: orders
     NODES: kv-1 kv-2 kv-3
-    OPERATORS: '"ann"'
+    OPERATORS: ann
     TOKEN: "${TOKEN:-}" # TOKEN=... docker compose up: for the dashboard at https://127.0.0.1:8001/raft
 services:
   kv-1:

@@ -45,10 +45,12 @@ spec:
       containers:
         - name: kv
           image: kv
+          # An image without a tag would always be pulled, so one that was loaded into the cluster would not start.
+          imagePullPolicy: IfNotPresent
           env:
             - { name: CLUSTER, value: orders }
             - { name: NODES, value: kv-0.kv kv-1.kv kv-2.kv }
-            - { name: OPERATORS, value: '"ann"' }
+            - { name: OPERATORS, value: ann }
             # For the dashboard of each node: kubectl create secret generic kv-token --from-literal=token=...
             - { name: TOKEN, valueFrom: { secretKeyRef: { name: kv-token, key: token, optional: true } } }
           ports:

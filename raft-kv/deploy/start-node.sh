@@ -8,57 +8,67 @@
 #   CERTS     the directory with authority.pem, node-1.pem, node-1.key, node-2.pem ... (default: /certs)
 #   DATA      the directory of this node's data, which must outlive the container (default: /data)
 #   LISTEN    the address to listen on (default: 0.0.0.0)
-#   OPERATORS the clients that may make changes, by the names in their certificates: '"ann", "ben"'
+#   OPERATORS the clients that may make changes, by the names in their certificates: "ann, ben"
 #   TOKEN     a secret with the same permission, for browsers and other clients without a certificate
 #   READ_TOKEN  a secret with read permission, for instance for Prometheus
-set -eu
+#
+# Variables such as KV__RAFT__TUNING__ELECTION_TIMEOUT set any other key.
+set -euf
 : "${CLUSTER:?}" "${NODES:?}"
+
+# Prints a text as a TOML string. kv rejects a line break within it.
+quote() { printf '"%s"' "$(printf '%s\n' "$1" | sed 's/[\\"]/\\&/g')"; }
+
 name="${NAME:-$(hostname)}" certs="${CERTS:-/certs}" data="${DATA:-/data}" listen="${LISTEN:-0.0.0.0}"
-id=0 number=0 peers= members=
+id=0 number=0 peers='' members='' operators=''
 for node in $NODES; do
   number=$((number + 1))
-  members="$members\"$node:8001\", "
+  members="$members$(quote "$node:8001"), "
   case "$node" in "$name" | "$name".*) id=$number ;; esac
   peers="$peers
 [peers.$number]
-raft = \"$node:7001\"
-http = \"$node:8001\"
+raft = $(quote "$node:7001")
+http = $(quote "$node:8001")
 "
 done
 join=
 if [ "$id" = 0 ]; then
   id="${name##*[!0-9]}" host="${NAME:-$(hostname -f)}"
-  [ -n "$id" ] || { echo "$name is none of the nodes ($NODES), and its name has no number" >&2; exit 2; }
+  [ -n "$id" ] || { printf '%s is none of the nodes (%s), and its name has no number\n' "$name" "$NODES" >&2; exit 2; }
   case "${NODES%% *}" in *-0 | *-0.*) id=$((id + 1)) ;; esac
   join="join = [$members]"
   peers="
 [peers.$id]
-raft = \"$host:7001\"
-http = \"$host:8001\"
+raft = $(quote "$host:7001")
+http = $(quote "$host:8001")
 "
 fi
-umask 077 # The file below contains the tokens.
-mkdir -p "$data"
+for operator in $(printf '%s' "${OPERATORS:-}" | tr ",\"'" '   '); do
+  operators="$operators$(quote "$operator"), "
+done
+# The tokens stay out of the file, and so out of the volume.
+[ -z "${TOKEN:-}" ] || export KV__ACCESS__OPERATE_TOKEN="$TOKEN"
+[ -z "${READ_TOKEN:-}" ] || export KV__ACCESS__READ_TOKEN="$READ_TOKEN"
+umask 077
+mkdir -p -- "$data"
 cat >"$data/node.toml" <<END
-cluster = "$CLUSTER"
+cluster = $(quote "$CLUSTER")
 id = $id
-http = "$listen:8001"
+http = $(quote "$listen:8001")
 https = true
 $join
 
 [access]
-operators = [${OPERATORS:-}]
-operate_token = "${TOKEN:-}"
-read_token = "${READ_TOKEN:-}"
+operators = [$operators]
 
 [raft]
-listen = "$listen:7001"
-directory = "$data/node"
+listen = $(quote "$listen:7001")
+directory = $(quote "$data/node")
 
 [raft.tls]
-certificate = "$certs/node-$id.pem"
-key = "$certs/node-$id.key"
-authorities = "$certs/authority.pem"
+certificate = $(quote "$certs/node-$id.pem")
+key = $(quote "$certs/node-$id.key")
+authorities = $(quote "$certs/authority.pem")
 $peers
 END
 exec kv serve --config "$data/node.toml"

@@ -127,6 +127,38 @@ fn pods_are_numbered_from_zero_and_later_ones_join() {
     }
 }
 
+#[test]
+fn settings_reach_the_node_as_text() {
+    let place = tempfile::tempdir().unwrap();
+    let script = std::fs::read_to_string(SCRIPT).unwrap();
+    let (script, _) = script.split_once("exec kv serve").unwrap();
+    let script = format!("{script}printenv KV__ACCESS__OPERATE_TOKEN");
+    let text = r#"a" \n $HOME `b` #"#;
+    let data = place.path().join(text);
+    for operators in [r#""ann", "*""#, "ann, *", "ann *"] {
+        let written = Command::new("sh")
+            .args(["-c", &script])
+            .envs([
+                ("NODES", "kv-0"),
+                ("NAME", "kv-0"),
+                ("OPERATORS", operators),
+            ])
+            .envs([("CLUSTER", text), ("TOKEN", &format!("secret{text}"))])
+            .env("DATA", &data)
+            .output();
+        assert_eq!(
+            written.unwrap().stdout,
+            format!("secret{text}\n").as_bytes()
+        );
+        let file = std::fs::read_to_string(data.join("node.toml")).unwrap();
+        let config = ServerConfig::parse(&file).unwrap();
+        assert_eq!(config.cluster, text);
+        assert_eq!(config.raft.directory, data.join("node"));
+        assert_eq!(config.access.operators, ["ann", "*"]);
+        assert!(!file.contains("secret"), "{file}");
+    }
+}
+
 /// The host names after this word.
 fn names_after<'a>(file: &'a str, word: &str) -> Vec<&'a str> {
     let (_, after) = file.split_once(word).unwrap();
@@ -138,6 +170,7 @@ fn names_after<'a>(file: &'a str, word: &str) -> Vec<&'a str> {
 fn the_files_name_the_nodes_as_their_containers_are_named() {
     let kubernetes = include_str!("../../../raft-kv/deploy/kubernetes.yaml");
     assert!(kubernetes.contains("replicas: 3") && kubernetes.contains("serviceName: kv"));
+    assert!(kubernetes.contains("imagePullPolicy: IfNotPresent"));
     let pods = (0..3).map(|at| format!("kv-{at}.kv"));
     let listed = names_after(kubernetes, "name: NODES, value: ");
     assert_eq!(listed, pods.collect::<Vec<_>>());
