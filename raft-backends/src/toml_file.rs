@@ -191,7 +191,8 @@ impl<'a> TomlDocument<'a> {
         if let Some(name) = meant(&message) {
             message = format!("{message}; did you mean `{name}`?");
         }
-        let Some(span) = error.span() else {
+        // The document as a whole has an empty span at its start.
+        let Some(span) = error.span().filter(|span| span.end > 0) else {
             return Problem::Text {
                 line: None,
                 message,
@@ -206,6 +207,11 @@ impl<'a> TomlDocument<'a> {
         let is_secret = SECRETS.iter().any(|word| lowercase.contains(word));
         if is_secret {
             message = without_found(&message);
+        }
+        if message.starts_with("invalid type: string")
+            && UNQUOTED.iter().any(|it| message.ends_with(it))
+        {
+            message += "; leave out the quotes";
         }
         // The value of a misspelt key may be a secret.
         let shown = match is_secret || is_unknown {
@@ -291,6 +297,8 @@ fn syntax_hint(line: &str) -> &'static str {
         "; replace the typographic quotes by \""
     } else if line.contains(['\u{a0}', '\u{200b}', '\u{feff}']) {
         "; remove the invisible character, such as a no-break space or a byte-order mark"
+    } else if line.starts_with("```") {
+        "; remove the Markdown fence"
     } else if line.contains('\\') {
         "; write a Windows path in single quotes"
     } else {
@@ -298,6 +306,8 @@ fn syntax_hint(line: &str) -> &'static str {
     }
 }
 
+/// The ends of serde's messages that ask for a number or a boolean.
+const UNQUOTED: [&str; 4] = ["u32", "u64", "usize", "boolean"];
 /// Errors do not quote the values in a line with one of these words.
 const SECRETS: [&str; 4] = ["token", "secret", "password", "access"];
 
