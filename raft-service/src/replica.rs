@@ -1,5 +1,6 @@
 //! Commands and reads that ride out an election.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use raft_admin::server::Problem;
 use raft_core::TypedStateMachine;
 use raft_core::codec::{self, CodecError};
-use raft_core::node::{Node, Outcome, ReadError, ReadMode, ReadPoint};
+use raft_core::node::{Applied, Node, Outcome, ProposeError, ReadError, ReadMode, ReadPoint};
 use raft_core::sessions::{Proposer, SessionError, SessionLimits, plain};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -20,7 +21,7 @@ use crate::session::{LIMITS, LazySession};
 /// converts into a [`Problem`], so a handler can return it with `?`.
 #[derive(Clone, Debug)]
 pub struct Replica {
-    session: Arc<LazySession<Node>>,
+    session: Arc<LazySession<Local>>,
     timeout: Duration,
 }
 
@@ -33,14 +34,14 @@ impl Replica {
 
     pub(crate) fn with_limits(node: Node, limits: SessionLimits) -> Self {
         Self {
-            session: Arc::new(LazySession::with_limits(node, limits)),
+            session: Arc::new(LazySession::with_limits(Local(node), limits)),
             timeout: TIMEOUT,
         }
     }
 
     /// The node, for calls without retries.
     pub fn node(&self) -> &Node {
-        self.session.proposer()
+        &self.session.proposer().0
     }
 
     /// The time limit of each call, including its retries. Default 10 s.
@@ -82,12 +83,12 @@ impl Replica {
 
     /// Applies a command at least once, without a session.
     pub(crate) async fn execute_idempotent(&self, command: Bytes) -> Result<Bytes, SessionError> {
-        let (node, command) = (self.node(), plain(command));
+        let (node, command) = (self.session.proposer(), plain(command));
         let deadline = Instant::now() + self.timeout;
         let mut outcome = Outcome::NeverApplied;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let cause = match Proposer::propose(node, command.clone(), left).await {
+            let cause = match node.propose(command.clone(), left).await {
                 Ok(applied) => return Ok(applied.response),
                 Err(cause) => cause,
             };
@@ -121,6 +122,36 @@ impl Replica {
             }
         }
         Err(last)
+    }
+}
+
+/// Proposes through the local node.
+#[derive(Clone, Debug)]
+struct Local(Node);
+
+tokio::task_local! {
+    /// Whether a member may not know the command of the current call. All calls share one session and its proposer, so
+    /// this cannot be an argument.
+    static IS_TOO_NEW: Cell<bool>;
+}
+
+/// Runs a call whose command is not retried after [`ProposeError::TooNew`].
+pub(crate) async fn unless_too_new<T>(call: impl Future<Output = T>) -> T {
+    IS_TOO_NEW.scope(Cell::new(false), call).await
+}
+
+impl Proposer for Local {
+    async fn propose(&self, command: Bytes, within: Duration) -> Result<Applied, ProposeError> {
+        let proposed = Proposer::propose(&self.0, command, within).await;
+        if let Err(ProposeError::TooNew { .. }) = proposed {
+            // Fails outside of `unless_too_new`.
+            let _ = IS_TOO_NEW.try_with(|is| is.set(true));
+        }
+        proposed
+    }
+
+    fn is_gone(&self) -> bool {
+        self.0.is_gone() || IS_TOO_NEW.try_with(Cell::get).unwrap_or(false)
     }
 }
 

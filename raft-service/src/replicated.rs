@@ -12,7 +12,7 @@ use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::replica::{Replica, decode, encode};
+use crate::replica::{Replica, decode, encode, unless_too_new};
 
 /// A state that every node keeps in memory, and changes by the same commands in the same order.
 ///
@@ -45,7 +45,7 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     }
 
     /// A command of an earlier version that takes the place of `command` while a member does not know it, as in a
-    /// rolling upgrade. By default there is none, and the command is rejected.
+    /// rolling upgrade. By default there is none, and the command is retried until the timeout.
     fn fallback(command: Self::Command) -> Option<Self::Command> {
         let _ = command;
         None
@@ -141,11 +141,20 @@ impl<S: Replicated> TypedReplica<S> {
     /// # Errors
     /// A [`Problem`] with the code `unknown` if the command may have been applied. With any other code it was not.
     pub async fn execute(&self, mut command: S::Command) -> Result<S::Response, Problem> {
+        let mut unknown = None;
         loop {
-            let encoded = encode(&command)?;
-            let executed = match S::IDEMPOTENT {
-                true => self.replica.execute_idempotent(encoded).await,
-                false => self.replica.execute(encoded).await,
+            let (encoded, version) = (encode(&command)?, S::version_of(&command));
+            // The version falls in each round, so the loop ends.
+            let older = S::fallback(command).filter(|older| S::version_of(older) < version);
+            let call = async {
+                match S::IDEMPOTENT {
+                    true => self.replica.execute_idempotent(encoded).await,
+                    false => self.replica.execute(encoded).await,
+                }
+            };
+            let executed = match older.is_some() {
+                true => unless_too_new(call).await,
+                false => call.await,
             };
             let error = match executed {
                 Ok(response) => return decode(&response),
@@ -154,15 +163,16 @@ impl<S: Replicated> TypedReplica<S> {
             let is_too_new = matches!(
                 error,
                 SessionError::Unanswered {
-                    outcome: Outcome::NeverApplied,
-                    cause: ProposeError::TooNew { .. }
+                    cause: ProposeError::TooNew { .. },
+                    ..
                 }
             );
-            let version = S::version_of(&command);
-            let older = is_too_new.then(|| S::fallback(command)).flatten();
-            // The version falls in each round, so the loop ends.
-            let older = older.filter(|older| S::version_of(older) < version);
-            command = older.ok_or(error)?;
+            // An earlier attempt may have been applied. Then no later error may deny that.
+            unknown =
+                unknown.or_else(|| (error.outcome() == Outcome::Unknown).then(|| error.clone()));
+            let may_repeat = S::IDEMPOTENT || unknown.is_none();
+            let older = older.filter(|_| is_too_new && may_repeat);
+            command = older.ok_or_else(|| unknown.take().unwrap_or(error))?;
         }
     }
 
