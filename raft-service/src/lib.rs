@@ -40,7 +40,7 @@
 //! | authentication | certificates and tokens of `[access]`, for all routes | [`Service::access`] |
 //! | permissions | read for `GET` and `HEAD`, write for requests that change something | [`Service::permission`] |
 //! | commands and reads | retried through elections, and applied exactly once | [`Service::sessions`], [`Replica::node`] |
-//! | admin API | below `/raft`, with dashboard, metrics, bootstrap and join | [`Service::admin`] |
+//! | admin API | below `/raft`, with dashboard, metrics, bootstrap, join and scheduled backups | [`Service::admin`] |
 //! | log | text or JSON on the standard error; [never blocks](logging) | install a `tracing` subscriber first |
 //!
 //! SIGTERM and SIGINT drain the requests and transfer the leadership. A systemd unit may use `Type=notify`.

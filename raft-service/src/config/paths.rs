@@ -2,15 +2,25 @@
 
 use std::path::{Path, PathBuf};
 
+use raft_admin::backup::BackupConfig;
 use raft_admin::failure::Failure;
 use raft_backends::{BackendConfig, StoreConfig};
 
 /// Makes relative paths begin at `base`, the directory of the file.
-pub(super) fn resolve(raft: &mut BackendConfig, base: &Path) -> Result<(), Failure> {
-    all(raft).try_for_each(|path| resolve_one(path, base))
+pub(super) fn resolve(
+    raft: &mut BackendConfig,
+    backup: &mut BackupConfig,
+    base: &Path,
+) -> Result<(), Failure> {
+    // An empty directory stays empty, so that it is rejected.
+    let backups = backup.directory.iter_mut();
+    let backups = backups.filter(|path| !path.as_os_str().is_empty());
+    all(raft)
+        .chain(backups)
+        .try_for_each(|path| resolve_one(path, base))
 }
 
-pub(super) fn resolve_one(path: &mut PathBuf, base: &Path) -> Result<(), Failure> {
+fn resolve_one(path: &mut PathBuf, base: &Path) -> Result<(), Failure> {
     let text = path.to_string_lossy();
     let is_variable = |part: &str| part.starts_with(['$', '%']) || part.contains("${");
     let needs_shell = text.starts_with('~') || text.split(['/', '\\']).any(is_variable);

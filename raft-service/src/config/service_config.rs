@@ -5,6 +5,7 @@ use std::fmt;
 use std::ops::Deref;
 use std::path::Path;
 
+use raft_admin::backup::BackupConfig;
 use raft_admin::failure::{Failure, OrFail};
 use raft_backends::{Address, BackendConfig, TomlDocument, TomlError};
 use raft_core::membership::Membership;
@@ -26,6 +27,7 @@ pub struct ServiceConfig {
     /// The Raft addresses of nodes 1, 2 and so on, in a file with `founders` or `others` instead of `[peers]`. Its
     /// `others` are in `server.join`.
     pub(crate) founders: Option<Vec<Address>>,
+    pub(crate) backup: BackupConfig,
     /// The section `[app]`, to tell whether it has changed.
     app: Table,
 }
@@ -83,7 +85,7 @@ impl ServiceConfig {
         if config.founders.is_some() {
             paths::keep_in_working_directory(raft, base);
         }
-        paths::resolve(raft, base).map_err(in_file)?;
+        paths::resolve(raft, &mut config.backup, base).map_err(in_file)?;
         Ok((config, app))
     }
 
@@ -122,6 +124,7 @@ impl ServiceConfig {
             file.set(name, path, value);
         }
         let (raw, app) = (file.clone().take_section("app")?, file.take_section("app")?);
+        let backup = file.take_section("backup")?;
         let founders: Option<Vec<Address>> = file.take("founders")?;
         let others: Option<Vec<Address>> = file.take("others")?;
         let server = match is_first_release {
@@ -131,6 +134,7 @@ impl ServiceConfig {
         let config = Self {
             server,
             founders: founders.or_else(|| others.as_ref().map(|_| Vec::new())),
+            backup,
             app: raw,
         };
         Ok((config, others.unwrap_or_default(), app))
@@ -175,6 +179,7 @@ impl ServiceConfig {
     /// All keys, to compare them.
     pub(crate) fn to_value(&self) -> Result<Value, toml::ser::Error> {
         let mut keys = Table::try_from(&self.server)?;
+        keys.insert("backup".into(), Value::try_from(&self.backup)?);
         keys.insert("app".into(), self.app.clone().into());
         if let Some(founders) = &self.founders {
             keys.insert("founders".into(), Value::try_from(founders)?);
@@ -199,6 +204,7 @@ impl fmt::Debug for ServiceConfig {
         f.debug_struct("ServiceConfig")
             .field("server", &self.server)
             .field("founders", &self.founders)
+            .field("backup", &self.backup)
             .finish_non_exhaustive()
     }
 }

@@ -72,6 +72,7 @@ pub(super) fn api(
         .others(config.other_urls().map(admin))
         .url(admin(config.own_url()))
         .credentials(credentials.clone())
+        .backups(config.backup.clone())
         .autopilot(config.autopilot.clone())
         // Only a node that was given no founders asks.
         .join(config.joins_at());

@@ -36,6 +36,7 @@ impl<A: DeserializeOwned> Service<A> {
         let (config, _) = self.read(path)?;
         warn_of(&self.parts, &config);
         config.membership()?;
+        config.backup.check().map_err(|error| Failure::of(&error))?;
         check_certificate(&config)
     }
 
@@ -165,6 +166,7 @@ impl<A: DeserializeOwned> Service<A> {
     ) -> Result<Result<(Replica, Router), String>, Failure> {
         let parts = &self.parts;
         let founders = config.membership()?;
+        config.backup.check().map_err(|error| Failure::of(&error))?;
         let transport = match &parts.transport {
             Some(bind) => bind(config)?,
             None => config
