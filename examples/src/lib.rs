@@ -3,7 +3,7 @@
 //! | example | shows |
 //! |---|---|
 //! | `src/bin/hello.rs` | three nodes in one process |
-//! | `src/bin/locks.rs` | a lock service with a configuration file, mTLS and the admin API |
+//! | `src/bin/locks.rs` | a lock service on [`raft_service`], with a configuration file, mTLS and the admin API |
 //! | [`own`] | a store and a transport of your own |
 //!
 //! This package also builds the programs `kv` and `bench`, whose code is in [`raft_kv`] and [`raft_bench`].

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use raft_backends::{StoreKind, TransportKind};
+use raft_examples::local::free_ports;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -24,10 +25,14 @@ struct Server {
 impl Server {
     /// Starts a node, and returns when its HTTP API can be reached.
     fn start(place: &Path, id: u64) -> Self {
-        let config = std::fs::read_to_string(place.join(format!("{id}.toml"))).unwrap();
+        Self::start_in(place, &place.join(format!("{id}.toml")), id)
+    }
+
+    fn start_in(place: &Path, file: &Path, id: u64) -> Self {
+        let config = std::fs::read_to_string(file).unwrap();
         let config: toml::Table = toml::from_str(&config).unwrap();
         let mut process = Command::new(env!("CARGO_BIN_EXE_locks"))
-            .arg(format!("{id}.toml"))
+            .arg(file)
             .current_dir(place)
             .stdout(Stdio::piped())
             .spawn()
@@ -176,7 +181,7 @@ fn the_guide_runs_three_nodes_with_a_dashboard_and_kills_one() {
     let place = tempfile::tempdir().unwrap();
     let commands = [
         block("raftctl certs"),
-        block("locks 1.toml"),
+        block("locks serve"),
         "curl -fsS http://127.0.0.1:8001/raft/page | grep '<title>'",
         block("kill -9"),
         block("rm -r data"),
@@ -190,6 +195,12 @@ fn the_guide_runs_three_nodes_with_a_dashboard_and_kills_one() {
     ] {
         assert!(said.contains(expected), "{expected}: {said}");
     }
+}
+
+#[test]
+fn the_examples_stay_short() {
+    assert!(block("fn main").lines().count() < 80);
+    assert!(include_str!("../../src/bin/locks.rs").lines().count() <= 140);
 }
 
 #[test]
@@ -281,7 +292,7 @@ fn a_dead_machine_of_the_lock_service_is_replaced_by_another() {
     let (store, transport) = (StoreKind::default(), TransportKind::Tls);
     let mut servers = survives_its_leader(place.path(), store, transport);
     let text = std::fs::read_to_string(place.path().join("1.toml")).unwrap();
-    let joins = text.lines().filter(|line| !line.starts_with("founders"));
+    let joins = text.lines().filter(|line| !line.starts_with("peers"));
     let mut text = joins.collect::<Vec<_>>().join("\n");
     for (of_node_1, of_node_4) in [
         ("id = 1", "id = 4"),
@@ -290,6 +301,7 @@ fn a_dead_machine_of_the_lock_service_is_replaced_by_another() {
     ] {
         text = text.replace(of_node_1, of_node_4);
     }
+    let text = format!("join = [{:?}]\n{text}", servers[0].http);
     std::fs::write(place.path().join("4.toml"), &text).unwrap();
     run(
         place.path(),
@@ -330,6 +342,16 @@ fn a_token_of_the_lock_service_is_revoked_without_a_restart() {
         let look = format!("raftctl settings {node} --ca certs/authority.pem --token {token}");
         bash(place.path(), &look).output().unwrap().status.success()
     };
+    // The service's own routes have the same rule.
+    for (token, expected) in [("", "401"), ("old", "403")] {
+        let take = format!(
+            "curl -sS -o /dev/null -w '%{{http_code}}' --cacert certs/authority.pem -X PUT \
+             -H 'authorization: Bearer {token}' https://{}/locks/printer",
+            server.http
+        );
+        let (status, error) = texts(&bash(place.path(), &take).output().unwrap());
+        assert_eq!(status, expected, "{error}");
+    }
     assert!(admits("old") && !admits("new"));
     grant("new");
     kill_process(Pid::from_child(&server.process), Signal::HUP).unwrap();
@@ -338,4 +360,65 @@ fn a_token_of_the_lock_service_is_revoked_without_a_restart() {
         assert!(Instant::now() < deadline, "the new token is not valid");
     }
     assert!(!admits("old"));
+}
+
+/// Writes `1.toml` for a cluster of one node, with `founders` instead of `[peers]`.
+fn configure_one(place: &Path) {
+    let ports = free_ports(2).unwrap();
+    let [http, raft] = [0, 1].map(|at| format!("127.0.0.1:{}", ports[at]));
+    let file = format!(
+        "cluster = 'locks'\nid = 1\nhttp = '{http}'\nfounders = ['{raft}']\n\
+         raft = {{ directory = 'data', transport = 'tcp', listen = '{raft}' }}"
+    );
+    std::fs::write(place.join("1.toml"), file).unwrap();
+}
+
+#[test]
+fn a_file_with_founders_finds_its_data_from_any_directory() {
+    let place = tempfile::tempdir().unwrap();
+    let [old, etc, elsewhere] = ["old", "etc", "elsewhere"].map(|name| place.path().join(name));
+    for folder in [&old, &etc, &elsewhere] {
+        std::fs::create_dir(folder).unwrap();
+        configure_one(folder);
+    }
+    let server = Server::start(&old, 1);
+    assert_eq!(server.ask("POST", "/raft/found", &Value::Null).0, 200);
+    token_of(&server.acquire("ann"));
+    drop(server);
+    // The data is beside the file in the first case, and in the working directory in the second.
+    for (directory, file) in [(&elsewhere, &old), (&old, &etc)] {
+        let server = Server::start_in(directory, &file.join("1.toml"), 1);
+        assert!(!elsewhere.join("data").exists() && !etc.join("data").exists());
+        assert_eq!(server.owner(), "ann");
+    }
+}
+
+#[test]
+fn ended_leases_are_swept_but_not_by_every_command() {
+    let place = tempfile::tempdir().unwrap();
+    configure_one(place.path());
+    let server = Server::start(place.path(), 1);
+    assert_eq!(server.ask("POST", "/raft/found", &Value::Null).0, 200);
+    let take = |lock: String, lease: &str| {
+        let claim = json!({"owner": "ann", "lease": lease});
+        token_of(&server.ask("PUT", &format!("/locks/{lock}"), &claim));
+    };
+    let hold = || (0..20).for_each(|number| take(format!("held{number}"), "1h"));
+    let ended_in_backup = || {
+        let backup = format!("curl -fsS http://{}/raft/backup", server.http);
+        let backup = bash(place.path(), &backup).output().unwrap();
+        assert!(backup.status.success(), "{backup:?}");
+        String::from_utf8_lossy(&backup.stdout)
+            .matches("\"ended")
+            .count()
+    };
+    hold();
+    // At most one of the two rounds has a sweep.
+    let kept = ["a", "b"].map(|round| {
+        (0..2).for_each(|number| take(format!("ended-{round}{number}"), "0s"));
+        ended_in_backup()
+    });
+    assert!(kept.iter().any(|count| *count >= 2), "{kept:?}");
+    hold();
+    assert_eq!(ended_in_backup(), 0);
 }

@@ -1,13 +1,15 @@
 //! The log of a server, as programs read it.
 
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use raft_examples::local::LocalCluster;
 use serde_json::Value;
 
-use crate::common::KV;
+use crate::common::{KV, PATIENCE};
 
 fn start(config: &Path) -> Child {
     let mut command = Command::new(KV);
@@ -50,4 +52,37 @@ fn every_line_of_the_log_can_be_a_json_object() {
     let mut output = server.stdout.take().unwrap();
     output.read_to_string(&mut printed).unwrap();
     assert_eq!(printed, "");
+}
+
+#[tokio::test]
+async fn a_server_runs_while_nobody_reads_its_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = LocalCluster::create(Path::new(KV), directory.path(), "test", 1, |it| {
+        it.https = true
+    })
+    .unwrap();
+    let (unread, mut log) = UnixStream::pair().unwrap();
+    log.set_nonblocking(true).unwrap();
+    while log.write(b".").is_ok() {}
+    log.set_nonblocking(false).unwrap();
+    let mut server = Command::new(KV)
+        .args(["serve", "--stop-with-parent", "--config"])
+        .arg(cluster.config_path(1))
+        .env("RUST_LOG", "trace")
+        .env("KV__ACCESS__READ_TOKEN", "s3cr3t")
+        .stdin(Stdio::piped())
+        .stderr(OwnedFd::from(log))
+        .spawn()
+        .unwrap();
+    let client = cluster.client();
+    let answered = cluster.wait_for(1, &client, PATIENCE, |_| true).await;
+    drop(server.stdin.take());
+    let said = std::io::read_to_string(unread).unwrap();
+    assert!(server.wait().unwrap().success());
+    answered.unwrap();
+    assert!(
+        said.contains("is up") && said.contains("node 1 stops"),
+        "{said}"
+    );
+    assert!(!said.contains("s3cr3t") && !said.contains('\x1b'), "{said}");
 }

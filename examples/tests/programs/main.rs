@@ -47,6 +47,8 @@ mod released_data;
 mod reload;
 #[path = "../../../raft-conformance/tests/it/sampled.rs"]
 mod sampled;
+#[cfg(all(feature = "wal", feature = "tcp"))]
+mod service;
 #[path = "../../../raft-conformance/tests/it/short_log.rs"]
 mod short_log;
 #[cfg(feature = "tcp")]

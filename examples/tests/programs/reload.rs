@@ -1,7 +1,7 @@
 //! SIGHUP: a running server takes new settings from its file.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -69,5 +69,37 @@ fn a_server_takes_what_may_change_and_names_the_rest() {
     let (_, refused) = texts(&kv(&[&status[..], &["another"]].concat()));
     assert!(refused.contains("send a token"), "{refused}");
     drop(server.stdin.take());
+    assert!(server.wait().unwrap().success());
+}
+
+#[test]
+fn a_signal_during_the_start_does_not_end_the_server() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = LocalCluster::create(Path::new(KV), directory.path(), "test", 1, |_| {}).unwrap();
+    let (file, path) = (cluster.config_path(1), directory.path().join("slow.toml"));
+    assert!(
+        Command::new("mkfifo")
+            .arg(&path)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let mut server = Command::new(env!("CARGO_BIN_EXE_locks"))
+        .arg(&path)
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    // This returns when the server begins to read its file.
+    let mut slow = fs::File::create(&path).unwrap();
+    let process = Pid::from_child(&server);
+    kill_process(process, Signal::HUP).unwrap();
+    let text = fs::read(&file).unwrap();
+    fs::rename(file, path).unwrap();
+    slow.write_all(&text).unwrap();
+    drop(slow);
+    let mut said = BufReader::new(server.stderr.take().unwrap()).lines();
+    assert!(said.any(|line| line.unwrap().contains("no setting has changed")));
+    kill_process(process, Signal::TERM).unwrap();
     assert!(server.wait().unwrap().success());
 }

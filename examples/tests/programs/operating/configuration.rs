@@ -8,11 +8,13 @@ use std::process::{Command, Stdio};
 
 use raft_examples::config::ServerConfig;
 use raft_examples::local::LocalCluster;
+use raft_service::config::NoSettings;
+use raft_service::{Failure, ServiceConfig};
 use rustix::process::{Pid, Signal, kill_process};
 use toml::{Table, Value};
 
 use super::text::{page, quoted, rows, section, sections};
-use crate::common::{KV, texts};
+use crate::common::KV;
 
 /// Exactly the required keys.
 const MINIMAL: &str = r#"
@@ -30,7 +32,7 @@ const OTHER_VALUES: &str = r#"[
     true, false, 7, "7ms", "700ms", "7m", "0s", "7MiB", "127.0.0.1:7", ["127.0.0.1:7"], [7], "on", "memory", "tcp", "n{node}.test",
 ]"#;
 
-const LOCKS: &str = "The file of `locks`";
+const FOUNDERS: &str = "Files with `founders` and `others`";
 
 struct Key {
     /// With its sections: `raft.tls.poll`.
@@ -39,11 +41,15 @@ struct Key {
     reloads: bool,
 }
 
+fn read(file: &str) -> Result<ServiceConfig, Failure> {
+    Ok(ServiceConfig::parse::<NoSettings>(file)?.0)
+}
+
 /// The keys of `kv` on the page, without those of stores that this build lacks.
 fn documented() -> Vec<Key> {
     let page = page("configuration.md");
     let mut keys = Vec::new();
-    for (title, text) in sections(&page).filter(|(title, _)| *title != LOCKS) {
+    for (title, text) in sections(&page).filter(|(title, _)| *title != FOUNDERS) {
         let table = quoted(title).map(|table| format!("{}.", table.trim_matches(['[', ']'])));
         let table = table.collect::<String>().replace(".N.", ".1.");
         keys.extend(rows(text).map(|row| Key {
@@ -88,12 +94,12 @@ fn expected_keys(error: &str) -> BTreeSet<String> {
 /// The paths of all keys that `kv` accepts below this prefix.
 fn accepted(prefix: &str) -> BTreeSet<String> {
     let file = with(MINIMAL, &format!("{prefix}unknown"), Some(1.into()));
-    let error = ServerConfig::parse(&file).unwrap_err().to_string();
+    let error = read(&file).unwrap_err().to_string();
     let mut paths = BTreeSet::new();
     for key in expected_keys(&error) {
         let path = format!("{prefix}{}", key.replace("peers", "peers.1"));
         let as_table = with(MINIMAL, &path, Some(toml::toml!(unknown = 1).into()));
-        let error = ServerConfig::parse(&as_table).unwrap_err().to_string();
+        let error = read(&as_table).unwrap_err().to_string();
         if !expected_keys(&error).is_empty() {
             paths.extend(accepted(&format!("{path}.")));
         } else if is_compiled(&path) {
@@ -115,23 +121,23 @@ fn keys_and_defaults_match_including_those_of_rocksdb_if_it_is_built() {
         "only on the page, or only in the code"
     );
 
-    let defaults = ServerConfig::parse(MINIMAL).unwrap();
+    let defaults = read(MINIMAL).unwrap();
     for Key { path, default, .. } in keys {
-        let without = ServerConfig::parse(&with(MINIMAL, &path, None));
+        let without = read(&with(MINIMAL, &path, None));
         assert_eq!(without.is_err(), default == "required", "{path}");
         if default == "unset" {
             let field = format!(" {}: None", path.rsplit('.').next().unwrap());
             assert!(format!("{defaults:?}").contains(&field), "{path}");
         } else if default != "required" {
             let file = with(MINIMAL, &path, Some(default.parse().unwrap()));
-            assert_eq!(ServerConfig::parse(&file).unwrap(), defaults, "{path}");
+            assert_eq!(read(&file).unwrap(), defaults, "{path}");
         }
     }
 }
 
 /// A valid file that differs from `file` in this key.
 fn changed(file: &str, path: &str) -> String {
-    let current = ServerConfig::parse(file).unwrap();
+    let current = read(file).unwrap();
     let file = match path {
         "id" => &format!("{file}\n[peers.7]\nraft = \"127.0.0.1:7\"\nhttp = \"127.0.0.1:8\""),
         _ => file,
@@ -139,7 +145,7 @@ fn changed(file: &str, path: &str) -> String {
     let values: Value = OTHER_VALUES.parse().unwrap();
     let values = values.as_array().unwrap().iter();
     let mut files = values.map(|value| with(file, path, Some(value.clone())));
-    let found = files.find(|file| ServerConfig::parse(file).is_ok_and(|it| it != current));
+    let found = files.find(|file| read(file).is_ok_and(|it| it != current));
     found.unwrap_or_else(|| unreachable!("add a value for {path} to OTHER_VALUES"))
 }
 
@@ -173,14 +179,13 @@ fn a_server_reloads_exactly_the_keys_that_the_page_says() {
 }
 
 #[test]
-fn the_keys_of_locks_match() {
-    let place = tempfile::tempdir().unwrap();
-    let path = place.path().join("locks.toml");
-    fs::write(&path, "unknown = 1").unwrap();
-    let output = Command::new(env!("CARGO_BIN_EXE_locks")).arg(path).output();
-    let (_, error) = texts(&output.unwrap());
-    let page = page("configuration.md");
-    let keys = rows(section(&page, LOCKS)).flat_map(|row| quoted(row[0]));
-    let keys: BTreeSet<String> = keys.map(str::to_owned).collect();
-    assert_eq!(keys, expected_keys(&error), "{error}");
+fn the_keys_that_replace_peers_and_join_are_read() {
+    let (page, file) = (page("configuration.md"), with(MINIMAL, "peers", None));
+    let keys: Vec<_> = rows(section(&page, FOUNDERS))
+        .flat_map(|row| quoted(row[0]))
+        .collect();
+    assert_eq!(keys, ["founders", "others"]);
+    for key in keys {
+        read(&with(&file, key, Some(vec!["a:1"].into()))).unwrap();
+    }
 }
