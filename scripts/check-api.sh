@@ -59,16 +59,21 @@ describe_release() {
   mv "$released.$$" "$released"
 }
 
-# Release ffeac9a has the key-value store and the benchmark in raft-examples, which re-exports them from their own crates.
-# The tool does not follow re-exports, so each part is compared with the crate that defines it.
-# examples/tests/programs/released/paths.rs tests the re-exports.
+# Release ffeac9a has the key-value store, its runtime and the benchmark in raft-examples, which re-exports them from their
+# own crates. The tool does not follow re-exports, so each part is compared with the crate that defines it.
+# examples/tests/programs/released/paths.rs tests the re-exports, and `cli::LogFormat`, which has moved alone.
 split_examples() {
-  local whole="$released/raft_examples.json"
+  local whole="$released/raft_examples.json" crate
   # shellcheck disable=SC2016 # The variables are those of jq.
-  local select='.index as $all | .index[.root | tostring] |= (.name = $crate
-    | .inner.module.items |= map(select($all[tostring].name | (. == "own") == $own and . != "bench")))'
-  jq -c --arg crate raft_examples --argjson own true "$select" "$whole" >"$1/raft_examples.json"
-  jq -c --arg crate raft_kv --argjson own false "$select" "$whole" >"$1/raft_kv.json"
+  local select='{own: "raft_examples", bench: "raft_bench", config: "raft_service", session: "raft_service"} as $homes
+    | .index as $all
+    | .index[.root | tostring] |= (.name = $crate
+      | .inner.module.items |= map(select(($homes[$all[tostring].name // ""] // "raft_kv") == $crate)))
+    | (.index[] | select(.name == "cli").inner.module.items // empty)
+      |= map(select($all[tostring].inner.use.name != "LogFormat"))'
+  for crate in raft_examples raft_kv raft_service; do
+    jq -c --arg crate "$crate" "$select" "$whole" >"$1/$crate.json"
+  done
   jq -c '.index as $all | .root = ($all[.root | tostring].inner.module.items[] | select($all[tostring].name == "bench"))
     | .index[.root | tostring] |= (.name = "raft_bench" | .inner.module.is_crate = true)' "$whole" >"$1/raft_bench.json"
 }

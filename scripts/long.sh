@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers packages platforms versions complete seeds mutations simulation fuzz)
+steps=(advisories peers packages platforms versions s3 complete seeds mutations simulation fuzz)
 
 usage() {
   cat <<'END'
@@ -16,6 +16,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   packages     the crates can be packaged, and used outside the checkout
   platforms    the minimum Rust version, macOS and Windows
   versions     a group of the last release is upgraded node by node
+  s3           scheduled backups to a real S3 server (SeaweedFS) on loopback
   complete     every test with all features and without sampling: every disk fault, every flipped byte
   seeds        random scenarios, property tests and kills, with the seeds of today
   mutations    the tests find every mutation
@@ -55,6 +56,13 @@ run_tests() {
 
 step_versions() {
   run_tests --run-ignored all --no-capture -E 'test(/^two_builds::/)'
+}
+
+step_s3() {
+  need_rocksdb
+  need_nextest
+  scripts/with-s3.sh cargo nextest run --profile long "${everything[@]}" --run-ignored all \
+    -E 'test(/^scheduled_backups::s3_server::/)'
 }
 
 step_complete() {

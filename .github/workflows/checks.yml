@@ -40,6 +40,9 @@ jobs:
         with:
           go-version: stable
           cache: false
+      - uses: actions/setup-node@v4 # Lints the web UI.
+        with:
+          node-version: 22
       - uses: actions/cache@v4
         with:
           path: |
