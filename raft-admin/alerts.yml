@@ -83,7 +83,7 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: The certificate of node {{ $labels.node }} expires soon. Renew it with raftctl certs --renew.
+          summary: The certificate of node {{ $labels.node }} or a CA above it expires soon. Renew it with raftctl certs --renew, or rotate the CA.
       - alert: RaftBackupIsOld
         # Also fires if a schedule is configured and no node knows a backup.
         expr: >-

@@ -189,7 +189,7 @@ impl Measured<'_> {
             ),
             gauge(
                 "raft_certificate_expiry_timestamp_seconds",
-                "The time until which the certificate of the node's API is valid.",
+                "The time until which the certificate of the node's API and all CAs above it are valid.",
                 certificate.map(|(_, end)| number(end)),
             ),
             gauge(
@@ -322,7 +322,7 @@ fn info(api: &Shared) -> Metric {
     let id = || api.node.identity().cluster.to_string();
     let labels = vec![
         ("cluster_name", api.cluster_name.clone().unwrap_or_else(id)),
-        ("version", env!("CARGO_PKG_VERSION").to_owned()),
+        ("version", api.version.clone()),
     ];
     let value = Value::Gauge(1.0);
     Metric {
