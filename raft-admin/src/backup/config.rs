@@ -69,9 +69,23 @@ pub struct S3Config {
 #[error("{0}")]
 pub struct BackupConfigError(String);
 
+/// The settings of a bucket, completed from the environment and validated.
+#[cfg(feature = "s3")]
+pub(super) struct BucketAccess {
+    pub(super) bucket: String,
+    pub(super) prefix: String,
+    pub(super) endpoint: Option<String>,
+    pub(super) region: String,
+    pub(super) key_id: String,
+    pub(super) secret: String,
+    pub(super) token: Option<String>,
+}
+
 /// A validated destination.
 pub(super) enum Place {
     Directory(PathBuf),
+    #[cfg(feature = "s3")]
+    Bucket(BucketAccess),
 }
 
 impl BackupConfig {
@@ -109,12 +123,90 @@ impl BackupConfig {
                 invalid("backup.directory is empty: name a directory")
             }
             (Some(directory), false) => Ok(Place::Directory(directory.clone())),
+            #[cfg(feature = "s3")]
+            (None, true) => (self.s3.access(|name| std::env::var(name).ok())).map(Place::Bucket),
+            #[cfg(not(feature = "s3"))]
             (None, true) => invalid(
                 "[backup.s3] needs the Cargo feature `s3`, which this build lacks: build with `--features s3`, or \
                  set backup.directory instead",
             ),
         }
     }
+}
+
+#[cfg(feature = "s3")]
+impl S3Config {
+    /// The S3 client panics on text that a URL or a header cannot carry, so every value is checked here.
+    fn access(
+        &self,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<BucketAccess, BackupConfigError> {
+        let trimmed =
+            |text: Option<String>| Some(text?.trim().to_owned()).filter(|it| !it.is_empty());
+        let variable = |name| trimmed(variable(name));
+        let Some(bucket) = self.bucket.clone().filter(|name| is_plain(name)) else {
+            return invalid(
+                "backup.s3.bucket must be the name of a bucket, without s3:// or a folder",
+            );
+        };
+        if object_store::path::Path::parse(&self.prefix).is_err() {
+            return invalid("backup.s3.prefix must be a folder such as \"prod/orders\"");
+        }
+        let region = self.region.clone().or_else(|| variable("AWS_REGION"));
+        let region = region.unwrap_or_else(|| "us-east-1".into());
+        if !is_plain(&region) {
+            return invalid("backup.s3.region or AWS_REGION must be a name such as \"eu-west-1\"");
+        }
+        let amazon = format!("https://s3.{region}.amazonaws.com");
+        if !is_endpoint(self.endpoint.as_ref().unwrap_or(&amazon)) {
+            return invalid(
+                "backup.s3.endpoint must be a URL such as \"https://s3.example.com\", without credentials or a query",
+            );
+        }
+        let credentials = match (self.access_key_id.clone(), self.secret_access_key.clone()) {
+            (None, None) => (
+                variable("AWS_ACCESS_KEY_ID"),
+                variable("AWS_SECRET_ACCESS_KEY"),
+                variable("AWS_SESSION_TOKEN"),
+            ),
+            (key_id, secret) => (trimmed(key_id), trimmed(secret), None),
+        };
+        let (Some(key_id), Some(secret), token) = credentials else {
+            return invalid(
+                "the bucket has no credentials: set both backup.s3.access_key_id and backup.s3.secret_access_key, \
+                 or both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+            );
+        };
+        let fits_header = |text: &String| text.bytes().all(|byte| byte.is_ascii_graphic());
+        if !token.iter().chain([&key_id]).all(fits_header) {
+            return invalid(
+                "the bucket's access key or session token contains an invalid character",
+            );
+        }
+        Ok(BucketAccess {
+            bucket,
+            prefix: self.prefix.clone(),
+            endpoint: self.endpoint.clone(),
+            region,
+            key_id,
+            secret,
+            token,
+        })
+    }
+}
+
+#[cfg(feature = "s3")]
+fn is_plain(name: &str) -> bool {
+    name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && (name.bytes()).all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+}
+
+#[cfg(feature = "s3")]
+fn is_endpoint(text: &str) -> bool {
+    (text.starts_with("http://") || text.starts_with("https://"))
+        && !text.contains(['@', '?', '#'])
+        && text.parse::<axum::http::Uri>().is_ok()
+        && url::Url::parse(text).is_ok()
 }
 
 fn invalid<T>(text: &str) -> Result<T, BackupConfigError> {
@@ -168,6 +260,7 @@ mod tests {
             (json!({ "directory": "" }), "is empty"),
             (json!({ "every": "1h" }), "set backup.directory or"),
             (json!({ "directory": "b", "s3": { "bucket": "b" } }), "both"),
+            #[cfg(not(feature = "s3"))]
             (json!({ "s3": { "bucket": "b" } }), "--features s3"),
         ] {
             let error = checked(config).unwrap_err();
@@ -179,5 +272,52 @@ mod tests {
     fn debug_hides_the_secret() {
         let config: S3Config = from_value(json!({ "secret_access_key": "hunter2" })).unwrap();
         assert!(!format!("{config:?}").contains("hunter2"));
+    }
+
+    #[cfg(feature = "s3")]
+    #[test]
+    fn s3_credentials_come_whole_from_the_settings_or_else_from_the_environment() {
+        let found = |config, has_variables: bool| {
+            let config: S3Config = from_value(config).unwrap();
+            let access = config.access(|name| has_variables.then(|| format!("{name}\n")));
+            access.ok().map(|it| (it.key_id, it.secret, it.token))
+        };
+        let own = json!({ "bucket": "b", "access_key_id": "id", "secret_access_key": "secret" });
+        assert_eq!(found(own, true), Some(("id".into(), "secret".into(), None)));
+        let (id, secret, token) = found(json!({ "bucket": "b" }), true).unwrap();
+        assert_eq!(
+            [id, secret, token.unwrap()],
+            [
+                "AWS_ACCESS_KEY_ID",
+                "AWS_SECRET_ACCESS_KEY",
+                "AWS_SESSION_TOKEN"
+            ]
+        );
+        assert_eq!(found(json!({ "bucket": "b" }), false), None);
+        let half = json!({ "bucket": "b", "access_key_id": "id" });
+        assert_eq!(found(half, true), None);
+    }
+
+    #[cfg(feature = "s3")]
+    #[test]
+    fn s3_values_that_a_request_cannot_carry_are_rejected_without_being_quoted() {
+        for (key, value, words) in [
+            ("bucket", "s3://hunter2", "s3.bucket"),
+            ("bucket", "..", "s3.bucket"),
+            ("prefix", "a/../b", "s3.prefix"),
+            ("region", "eu west", "s3.region"),
+            ("endpoint", "127.0.0.1:9000", "s3.endpoint"),
+            ("endpoint", "http://127.0.0.1:99999", "s3.endpoint"),
+            ("endpoint", "http://ann:hunter2@127.0.0.1", "s3.endpoint"),
+            ("access_key_id", "hunter2\nx", "invalid character"),
+        ] {
+            let mut s3 = json!({ "bucket": "b", "region": "r", "access_key_id": "i", "secret_access_key": "s" });
+            s3[key] = value.into();
+            let error = checked(json!({ "s3": s3 })).unwrap_err();
+            assert!(
+                error.contains(words) && !error.contains("hunter2"),
+                "{error}"
+            );
+        }
     }
 }

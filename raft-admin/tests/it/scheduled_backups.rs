@@ -17,6 +17,7 @@ use raft_admin::server::{Access, AdminOptions, router};
 use raft_core::change::MembershipChange;
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
+use raft_core::node::ChangeMembershipError::Refused;
 use raft_core::node::Node;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
@@ -135,7 +136,11 @@ async fn the_leader_takes_one_backup_that_a_restart_finds_and_a_successor_contin
     assert!(!place.path().join("2").exists(), "a learner takes none");
 
     let replace = MembershipChange::new().promote(2).remove(1);
-    first.change_membership(replace).await.unwrap();
+    // The leader rejects the change while node 2 seems silent. Once it has begun, any leader completes it.
+    let begun = timeout(Duration::from_secs(60), async {
+        while let Err(Refused(_)) = first.change_membership(replace.clone()).await {}
+    });
+    begun.await.unwrap();
     events(&successor, "backup_written", 1).await;
 }
 
@@ -169,4 +174,95 @@ async fn a_node_that_a_recovery_has_given_up_stops_its_backups() {
     let request = request.body(news.to_string().into()).unwrap();
     assert_eq!(HttpClient::new().send(request).await.unwrap().status(), 200);
     events(&api, "has given this node up", 1).await;
+}
+
+/// These tests need the server of `scripts/with-s3.sh`.
+#[cfg(feature = "s3")]
+mod s3_server {
+    use super::*;
+
+    fn variable(name: &str) -> String {
+        std::env::var(name).expect("run this test through scripts/with-s3.sh")
+    }
+
+    /// The credentials come from the environment.
+    fn section(prefix: &str, every: &str) -> Value {
+        let endpoint = variable("S3_TEST_ENDPOINT");
+        assert!(endpoint.starts_with("http://127.0.0.1:"), "{endpoint}");
+        let s3 = json!({ "endpoint": endpoint, "bucket": "backups", "prefix": prefix });
+        json!({ "s3": s3, "every": every, "keep": 2 })
+    }
+
+    /// A request to the bucket by a different client.
+    fn curl(path: &str, options: &[&str]) -> String {
+        let user = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(variable);
+        let mut command = Command::new("curl");
+        command.args(["-sS", "--fail-with-body", "--noproxy", "*"]);
+        command.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "-u", &user.join(":")]);
+        command.args(["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]);
+        command.arg(format!("{}/backups{path}", variable("S3_TEST_ENDPOINT")));
+        let output = command.args(options).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn keys(prefix: &str) -> Vec<String> {
+        let listing = curl(&format!("?list-type=2&prefix={prefix}"), &[]);
+        let keys = listing.split("<Key>").skip(1);
+        let keys = keys.filter_map(|rest| Some(rest.split_once("</Key>")?.0.to_owned()));
+        keys.collect()
+    }
+
+    #[tokio::test]
+    #[ignore = "needs an S3 server: scripts/long.sh s3"]
+    async fn a_backup_of_several_parts_arrives_intact_and_a_restart_finds_it() {
+        let (place, network) = (tempfile::tempdir().unwrap(), Network::new());
+        let node = start(&network, 1, 20 << 20).await;
+        let time = newest(&serve(&node, section("large/a", ONCE)).await).await;
+        let restarted = serve(&node, section("large/a", ONCE)).await;
+        assert_eq!(newest(&restarted).await, time);
+        let keys = keys("large");
+        let [key] = keys.as_slice() else {
+            unreachable!("{keys:?}");
+        };
+        let file = place.path().join("backup");
+        curl(&format!("/{key}"), &["-o", file.to_str().unwrap()]);
+        assert_eq!(inspect(&file)["snapshot"]["size"], 20 << 20);
+    }
+
+    #[tokio::test]
+    #[ignore = "needs an S3 server: scripts/long.sh s3"]
+    async fn retention_deletes_old_backups_and_no_other_object() {
+        let foreign = "small/orders_g0_2020-01-01T00-00-00Z_n1_e0_i1.backup";
+        curl(
+            &format!("/{foreign}"),
+            &["-X", "PUT", "-H", "content-type: text/plain", "-d", "notes"],
+        );
+        let network = Network::new();
+        let node = start(&network, 1, 9).await;
+        let api = serve(&node, section("small", "1s")).await;
+        let events = events(&api, "backup_written", 6).await;
+        assert!(!events.contains("backup_failed"), "{events}");
+        node.shutdown().await.unwrap();
+        let keys = keys("small");
+        assert_eq!(keys.first().unwrap(), foreign);
+        // The node may have stopped between a backup and the deletion.
+        assert!(matches!(keys.len() - 1, 2 | 3), "{keys:?}");
+    }
+
+    #[tokio::test]
+    #[ignore = "needs an S3 server: scripts/long.sh s3"]
+    async fn a_wrong_secret_is_reported_without_being_shown() {
+        let mut section = section("denied", ONCE);
+        section["s3"]["access_key_id"] = variable("AWS_ACCESS_KEY_ID").into();
+        section["s3"]["secret_access_key"] = "hunter2".into();
+        let network = Network::new();
+        let node = start(&network, 1, 9).await;
+        let events = events(&serve(&node, section).await, "backup_failed", 1).await;
+        assert!(events.contains("s3://backups/denied"), "{events}");
+        assert!(
+            events.contains("403") && !events.contains("hunter2"),
+            "{events}"
+        );
+    }
 }

@@ -1,5 +1,7 @@
 //! The places that store scheduled backups.
 
+#[cfg(feature = "s3")]
+mod bucket;
 mod directory;
 
 use std::{fmt, io};
@@ -35,5 +37,7 @@ pub(crate) trait Destination: fmt::Display + Send + Sync {
 pub(crate) fn open(config: &BackupConfig) -> io::Result<Box<dyn Destination>> {
     Ok(match config.place().map_err(io::Error::other)? {
         Place::Directory(path) => Box::new(Directory(path)),
+        #[cfg(feature = "s3")]
+        Place::Bucket(access) => Box::new(bucket::Bucket::open(access)?),
     })
 }
