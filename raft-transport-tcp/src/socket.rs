@@ -18,6 +18,9 @@ pub(crate) struct SocketOptions {
     write_timeout: Duration,
 }
 
+/// Linux rejects a longer keepalive interval, and then no connection could be made.
+const SYSTEM_MAX: Duration = Duration::from_secs(32_767);
+
 impl SocketOptions {
     pub(crate) fn new(config: &TransportConfig) -> Self {
         Self {
@@ -33,11 +36,11 @@ impl SocketOptions {
         stream.set_nodelay(true)?;
         let socket = SockRef::from(stream);
         // The system counts in seconds.
-        let every = self.keepalive.max(Duration::from_secs(1));
+        let every = self.keepalive.clamp(Duration::from_secs(1), SYSTEM_MAX);
         let keepalive = TcpKeepalive::new().with_time(every).with_interval(every);
         socket.set_tcp_keepalive(&keepalive)?;
         #[cfg(target_os = "linux")]
-        socket.set_tcp_user_timeout(Some(self.write_timeout))?;
+        socket.set_tcp_user_timeout(Some(self.write_timeout.min(SYSTEM_MAX)))?;
         Ok(())
     }
 }
