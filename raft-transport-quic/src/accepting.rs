@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::close_frame;
-use crate::connections::established;
+use crate::connections::{established, presented};
 use crate::endpoint::Settings;
 use crate::errors::{RENEWED, STOPPED, explain};
 use crate::stream::QuicStream;
@@ -87,6 +87,7 @@ impl Accepting {
             Err(error) => return self.hand_out(from, Err(error)).await,
         };
         drop(half_open);
+        let renewals = renewals.until_expiry_of(presented(&connection.0).as_deref());
         let over = renewals.clone().over();
         tokio::select! {
             () = self.hand_out_streams(&connection.0, &renewals) => {}

@@ -5,11 +5,11 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use quinn::{Connection, Endpoint};
+use quinn::{ClientConfig, Connection, Endpoint};
 use raft_core::id::NodeId;
 use raft_core::wire::Lane;
 use raft_transport_stream::tls::Credentials;
-use raft_transport_stream::{CredentialExpiry, Established, hedged};
+use raft_transport_stream::{CredentialExpiry, Established, connect_to_any, hedged};
 use rustls::pki_types::CertificateDer;
 use tokio::net::lookup_host;
 
@@ -105,25 +105,33 @@ impl Connections {
         let renewals = self.credentials.renewals();
         let client = self.settings.client(&self.credentials.current())?;
         let name = self.credentials.server_name(peer)?;
-        let mut failure = io::Error::other("the host name resolves to no address");
-        for remote in lookup_host(address).await? {
-            let connected = hedged(|| async {
-                let connecting = endpoint.connect_with(client.clone(), remote, &name.to_str());
-                let connecting = connecting.map_err(io::Error::other)?;
-                connecting.await.map_err(|error| explain(&error))
-            });
-            match connected.await {
-                Ok(connection) => {
-                    return Ok(Lease {
-                        connection,
-                        renewals,
-                    });
-                }
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure)
+        let remotes = hedged(|| lookup_host(address)).await?;
+        let connection = connect(endpoint, &client, remotes, &name.to_str()).await?;
+        Ok(Lease {
+            renewals: renewals.until_expiry_of(presented(&connection).as_deref()),
+            connection,
+        })
     }
+}
+
+/// Connects to the first of `remotes` that answers as `name`. UDP tells nothing of an address where nobody listens.
+async fn connect(
+    endpoint: &Endpoint,
+    client: &ClientConfig,
+    remotes: impl IntoIterator<Item = SocketAddr>,
+    name: &str,
+) -> io::Result<Connection> {
+    let attempt = |remote| async move {
+        let connecting = endpoint.connect_with(client.clone(), remote, name);
+        let connecting = connecting.map_err(io::Error::other)?;
+        connecting.await.map_err(|error| explain(&error))
+    };
+    connect_to_any(remotes, |remote| hedged(move || attempt(remote))).await
+}
+
+/// The certificates that the other end has presented.
+pub(crate) fn presented(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
+    Some(*connection.peer_identity()?.downcast().ok()?)
 }
 
 /// The priority of a lane's stream. Urgent data is sent first.
@@ -152,10 +160,7 @@ pub(crate) fn established(
     credentials: &Credentials,
     renewals: CredentialExpiry,
 ) -> Established {
-    let certificates = connection.peer_identity();
-    let certificates =
-        certificates.and_then(|any| any.downcast::<Vec<CertificateDer<'static>>>().ok());
-    let proof = credentials.proof(certificates.as_deref().map(Vec::as_slice));
+    let proof = credentials.proof(presented(connection).as_deref());
     Established {
         stream: Box::new(stream),
         local: None,
@@ -172,6 +177,35 @@ mod tests {
     fn heartbeats_go_before_entries_and_entries_before_snapshots() {
         let lanes = [Lane::Snapshot, Lane::Bulk, Lane::Control];
         assert!(lanes.map(priority).is_sorted_by(|a, b| a < b));
+    }
+
+    #[tokio::test]
+    async fn a_node_is_reached_at_the_second_address_of_its_host() {
+        let own = rcgen::generate_simple_self_signed(["node.test".to_owned()]).unwrap();
+        let (certificate, local) = (own.cert.der().clone(), "127.0.0.1:0".parse().unwrap());
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(certificate.clone()).unwrap();
+        let mut client = ClientConfig::with_root_certificates(Arc::new(roots)).unwrap();
+        let server =
+            quinn::ServerConfig::with_single_cert(vec![certificate], own.signing_key.into());
+        let listener = Endpoint::server(server.unwrap(), local).unwrap();
+        let silent = UdpSocket::bind(local).unwrap();
+        let remotes = [silent.local_addr(), listener.local_addr()].map(Result::unwrap);
+        tokio::spawn(async move {
+            let mut open = Vec::new();
+            while let Some(incoming) = listener.accept().await {
+                open.push(incoming.accept());
+            }
+        });
+        let mut patient = quinn::TransportConfig::default();
+        // So that the attempt at the first address never ends.
+        patient.max_idle_timeout(None);
+        client.transport_config(Arc::new(patient));
+        let endpoint = Endpoint::client(local).unwrap();
+        let connected = connect(&endpoint, &client, remotes, "node.test");
+        let connected = tokio::time::timeout(std::time::Duration::from_secs(60), connected);
+        let connection = connected.await.unwrap().unwrap();
+        assert_eq!(connection.remote_address(), remotes[1]);
     }
 
     #[test]

@@ -31,11 +31,12 @@ impl QuicTransport {
     /// node.
     ///
     /// # Errors
-    /// `InvalidInput` for settings that contradict each other, and for certificates that cannot be used;
-    /// the text names the file. The system's error if the address cannot be bound; the text names the
+    /// `InvalidInput` for settings that contradict each other, and for certificates that cannot be used or
+    /// that a peer would reject; the text names the file. The system's error if the address cannot be bound; the text names the
     /// address.
     pub fn bind(listen: &str, config: TransportConfig, tls: TlsConfig) -> io::Result<Self> {
         let credentials = Credentials::load(tls)?;
+        credentials.verify()?;
         let streams = QuicStreams::bind(listen, &config, Arc::clone(&credentials))?;
         Ok(Self {
             local_address: streams.listen_address(),
@@ -45,8 +46,8 @@ impl QuicTransport {
     }
 
     /// Reloads the certificate, key, CAs and revocation lists. New connections use them; open
-    /// ones are replaced within [`renew_within`](TlsConfig::renew_within). If one of the files cannot be
-    /// used, nothing changes. This reads files, so call it where blocking is allowed.
+    /// ones are replaced within [`renew_within`](TlsConfig::renew_within). If the new files
+    /// [fail](Credentials::reload), the current ones stay in use. This reads files, so call it where blocking is allowed.
     ///
     /// # Errors
     /// [`TlsError`], which is also logged and counted ([`TransportStats::reloads_failed`]).

@@ -20,7 +20,7 @@
 //! knows no addresses, and one that was away may know old ones. So if the membership's address is missing
 //! or does not work, the peer is dialed at the address in its own last hello, or before any hello at its address
 //! in this node's configuration. If a node's [settings](TransportConfig::advertise) state its address, the
-//! leader records it in the membership.
+//! leader records it in the membership. If a host name has several IP addresses, the first to answer is used.
 //!
 //! **Duplicates.** Before a peer that states a new address is heard, its known address is probed, for up to
 //! [`connect_timeout`](TransportConfig::connect_timeout). If a different process answers there as the same
@@ -67,7 +67,7 @@ pub use deprecated::*;
 pub use stats::TransportStats;
 pub use streams::connection_limit::{ConnectionLimit, ConnectionPermit, LimitReached};
 pub use streams::renewal::CredentialExpiry;
-pub use streams::retry::hedged;
+pub use streams::retry::{connect_to_any, hedged};
 pub use streams::tasks::Tasks;
 pub use streams::{ByteStream, Established, IncomingStream, PeerIdentity, Pending, Streams};
 pub use transport::StreamTransport;

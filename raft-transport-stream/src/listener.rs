@@ -291,6 +291,6 @@ impl IncomingStreams {
 
 /// The refusal for connections that were made with old certificates.
 fn renewed() -> Refusal {
-    let text = "certificates were read anew here: call again";
+    let text = "certificates were reloaded or have expired: connect again";
     Refusal::new(RefusalReason::Renewed, text)
 }

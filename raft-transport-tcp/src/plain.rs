@@ -9,10 +9,10 @@ use raft_core::id::NodeId;
 use raft_core::wire::Lane;
 use raft_transport_stream::{
     CredentialExpiry, Established, IncomingStream, PeerIdentity, Pending, Streams, Tasks,
-    TransportConfig, hedged,
+    TransportConfig, connect_to_any, hedged,
 };
 use socket2::SockRef;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, lookup_host};
 
 use crate::socket::SocketOptions;
 
@@ -49,7 +49,9 @@ impl PlainStreams {
 
     /// Connects to `address`.
     pub(crate) async fn connect(&self, address: &str) -> io::Result<TcpStream> {
-        let stream = hedged(|| TcpStream::connect(address)).await?;
+        let remotes = hedged(|| lookup_host(address)).await?;
+        let connect = |remote| hedged(move || TcpStream::connect(remote));
+        let stream = connect_to_any(remotes, connect).await?;
         self.options.apply(&stream)?;
         Ok(stream)
     }

@@ -163,6 +163,7 @@ fn established(
             .of_ours("the peer does not offer the ALPN protocol raft/1"));
     }
     let proof = credentials.proof(session.peer_certificates());
+    let renewals = renewals.until_expiry_of(session.peer_certificates());
     Ok(Established {
         local: tcp.local_addr().ok(),
         stream: Box::new(SecureStream(stream)),

@@ -36,12 +36,13 @@ impl TcpTransport {
     /// node has started. The start fails if the certificate belongs to a different node.
     ///
     /// # Errors
-    /// `InvalidInput` for settings that contradict each other, and for certificates that cannot be used;
-    /// the text names the file. The system's error if the address cannot be bound; the text names the
+    /// `InvalidInput` for settings that contradict each other, and for certificates that cannot be used or
+    /// that a peer would reject; the text names the file. The system's error if the address cannot be bound; the text names the
     /// address.
     #[cfg(feature = "tls")]
     pub fn bind(listen: &str, config: TransportConfig, tls: TlsConfig) -> io::Result<Self> {
         let credentials = Credentials::load(tls)?;
+        credentials.verify()?;
         let tcp = PlainStreams::bind(listen, &config)?;
         let local_address = tcp.listen_address();
         let streams = SecureStreams::new(tcp, Arc::clone(&credentials));
@@ -53,8 +54,8 @@ impl TcpTransport {
     }
 
     /// Reloads the certificate, key, CAs and revocation lists. New connections use them; open
-    /// ones are replaced within [`renew_within`](TlsConfig::renew_within). If one of the files cannot be
-    /// used, nothing changes. This reads files, so call it where blocking is allowed.
+    /// ones are replaced within [`renew_within`](TlsConfig::renew_within). If the new files
+    /// [fail](Credentials::reload), the current ones stay in use. This reads files, so call it where blocking is allowed.
     ///
     /// # Errors
     /// [`TlsError`], which is also logged and counted ([`TransportStats::reloads_failed`]).

@@ -14,20 +14,23 @@ use axum::http::header::HOST;
 use axum::http::uri::{PathAndQuery, Uri};
 use axum::http::{HeaderValue, uri::Scheme};
 use axum::response::Response;
+use futures_util::FutureExt as _;
 use hyper::body::Body as _;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use raft_core::id::ClusterId;
 use raft_transport_stream::tls::{Credentials, TlsError, https_client};
+use raft_transport_stream::{CredentialExpiry, connect_to_any};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::server::KEEP_ALIVE;
 use super::socket;
+use super::trusted::WhileTrusted;
 
 /// Sends HTTP requests. Connections stay open for later requests, also of its clones. It needs a Tokio runtime.
 #[derive(Clone, Debug, Default)]
@@ -116,7 +119,7 @@ impl HttpClient {
     }
 
     /// A client that also uses HTTPS, for people and programs outside of the cluster. `own` are the files with
-    /// its certificate and its key, if it has any.
+    /// its certificate and its key, if it has any. Revocation lists in the file `authorities` apply.
     ///
     /// # Errors
     /// [`TlsError`], which names the file that cannot be used.
@@ -225,7 +228,7 @@ impl HttpClient {
         };
         let stream = match chosen {
             Some(address) => TcpStream::connect(address).await?,
-            None => TcpStream::connect((host, port)).await?,
+            None => connect_to_any(lookup_host((host, port)).await?, TcpStream::connect).await?,
         };
         socket::prepare(&stream)?;
         let Some(config) = config else {
@@ -233,7 +236,18 @@ impl HttpClient {
         };
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let stream = TlsConnector::from(config).connect(name, stream).await?;
-        Ok(Box::new(stream))
+        let chain = stream.get_ref().1.peer_certificates();
+        let distrusted = match &self.trust {
+            Trust::Node(credentials, _) => {
+                let chain = chain.unwrap_or_default().to_vec();
+                Arc::clone(credentials).server_distrusted(chain).boxed()
+            }
+            Trust::Fixed(_) | Trust::Nothing => CredentialExpiry::never()
+                .until_expiry_of(chain)
+                .due()
+                .boxed(),
+        };
+        Ok(Box::new(WhileTrusted::new(stream, distrusted)))
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! [`HttpServer`] serves any axum [`Router`] and keeps its resources within [`HttpLimits`], whatever the clients
 //! do. With TLS it uses the same files as the nodes' transport, and reads them again when they change. A client
-//! may authenticate with a certificate of the same CA (mTLS).
+//! may authenticate with a certificate of the same CA (mTLS). Its connection, with any request or stream on it, ends
+//! when that certificate expires or is revoked.
 //!
 //! Handlers find these extensions in each request:
 //! - [`ConnectInfo<SocketAddr>`](axum::extract::ConnectInfo), the client's address;
@@ -38,6 +39,7 @@ mod preconditions;
 mod server;
 mod socket;
 mod streams;
+mod trusted;
 pub(crate) mod watchdog;
 
 pub use buffers::Buffers;

@@ -30,6 +30,7 @@ use tower_service::Service as _;
 use super::limits::HttpLimits;
 use super::socket::{self, WriteLimit};
 use super::streams::Streams;
+use super::trusted::WhileTrusted;
 
 /// Serves an axum [`Router`]. See the [module](super) for an example.
 #[derive(Debug)]
@@ -196,16 +197,11 @@ impl Shared {
     async fn connected(self: &Arc<Self>, stream: TcpStream, address: SocketAddr) -> io::Result<()> {
         socket::prepare(&stream)?;
         let Some(credentials) = &self.tls else {
-            let certificate = None;
-            return self
-                .converse(
-                    stream,
-                    Client {
-                        address,
-                        certificate,
-                    },
-                )
-                .await;
+            let client = Client {
+                address,
+                certificate: None,
+            };
+            return self.converse(stream, client).await;
         };
         let within = self.limits.borrow().handshake_timeout.0;
         let must_make_room = async {
@@ -219,15 +215,20 @@ impl Shared {
         let Some(stream) = secured.map_err(|_| io::ErrorKind::TimedOut)?? else {
             return Ok(());
         };
-        let certificate = credentials.client_certificate(stream.get_ref().1.peer_certificates());
-        self.converse(
-            stream,
-            Client {
-                address,
-                certificate,
-            },
-        )
-        .await
+        let chain = stream.get_ref().1.peer_certificates();
+        let certificate = credentials.client_certificate(chain);
+        let distrusted = match chain {
+            Some(chain) => Arc::clone(credentials)
+                .client_distrusted(chain.to_vec())
+                .boxed(),
+            None => std::future::pending().boxed(),
+        };
+        let client = Client {
+            address,
+            certificate,
+        };
+        self.converse(WhileTrusted::new(stream, distrusted), client)
+            .await
     }
 
     /// Serves the requests of a connection, one after the other.
@@ -261,6 +262,8 @@ impl Shared {
         });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
+            // Hyper's own buffers are outside `buffer_bytes_max`, and grow to 400 KiB each by default.
+            .max_buf_size(128 << 10)
             .header_read_timeout(limits.idle_timeout.0)
             .serve_connection(TokioIo::new(stream), service)
             .with_upgrades();

@@ -27,7 +27,7 @@ pub(crate) enum LinkError {
     /// The connection is silent, and another one cannot be made.
     #[error("{0}")]
     Silent(Box<LinkError>),
-    #[error("certificates were reloaded")]
+    #[error("certificates were reloaded or have expired")]
     Renewed,
     #[error("this node has stopped")]
     Stopped,

@@ -1,15 +1,15 @@
-//! Tells when a stream has to be replaced because certificates have changed.
+//! Tells when a stream has to be replaced because certificates have changed or expired.
 
 use std::future::pending;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::streams::retry::jittered;
 
 /// Tells the holder of a stream that certificates, CAs or revocations were read again since the
-/// stream was made. The stream is then replaced, so that withdrawn trust ends.
+/// stream was made, or that a certificate of the other end has expired. The stream is then replaced, so that withdrawn trust ends.
 ///
 /// A clone is in the same state as the original: if the original is due, so is the clone.
 #[derive(Clone, Debug)]
@@ -17,7 +17,19 @@ pub struct CredentialExpiry {
     /// Changes with every reload. `None` if the trust never changes.
     generation: Option<watch::Receiver<u64>>,
     within: Duration,
+    expiry: Option<Expiry>,
 }
+
+/// A moment by two clocks, of which the first to reach it counts. The wall clock may be set back, and the monotonic
+/// one stands still while the machine is suspended.
+#[derive(Clone, Copy, Debug)]
+struct Expiry {
+    unix_time: Duration,
+    monotonic: Instant,
+}
+
+/// The interval at which the wall clock is compared with an expiry.
+const CLOCK_CHECK: Duration = Duration::from_secs(60);
 
 /// The time that the other end may take to notice.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
@@ -28,6 +40,7 @@ impl CredentialExpiry {
         Self {
             generation: None,
             within: Duration::ZERO,
+            expiry: None,
         }
     }
 
@@ -37,27 +50,63 @@ impl CredentialExpiry {
         Self {
             generation: Some(generation),
             within,
+            expiry: None,
         }
+    }
+
+    /// Makes the stream due at this time since the Unix epoch, at the latest.
+    #[cfg_attr(
+        not(any(test, feature = "tls")),
+        expect(dead_code, reason = "only certificates expire")
+    )]
+    pub(crate) fn until(self, unix_time: Duration) -> Self {
+        let monotonic = Instant::now().checked_add(time_until(unix_time));
+        let expiry = monotonic.map(|monotonic| Expiry {
+            unix_time,
+            monotonic,
+        });
+        Self { expiry, ..self }
     }
 
     /// Waits until the stream has to be replaced. Streams are due at different times. Call this once for
     /// each stream: if the future is dropped, another call may wait indefinitely.
-    pub async fn due(mut self) {
-        self.changed().await;
-        sleep(jittered(self.within)).await;
+    pub async fn due(self) {
+        self.wait(jittered).await;
     }
 
     /// Waits until every stream of this age should have been replaced, even if the other end does nothing.
-    pub async fn over(mut self) {
-        self.changed().await;
-        sleep(self.within + PATIENCE).await;
+    pub async fn over(self) {
+        self.wait(|within| within).await;
+        sleep(PATIENCE).await;
     }
 
-    /// Whether the certificates have changed already, so that no new stream should be made with the old
+    /// Whether the certificates have changed or expired already, so that no new stream should be made with the old
     /// ones.
     pub fn is_old(&self) -> bool {
         let changed = |generation: &watch::Receiver<u64>| generation.has_changed().unwrap_or(false);
         self.generation.as_ref().is_some_and(changed)
+            || self.expiry.is_some_and(|expiry| expiry.left().is_zero())
+    }
+
+    /// Waits for the expiry, or for a change and then for a `delay` that depends on `within`.
+    async fn wait(mut self, delay: fn(Duration) -> Duration) {
+        let expiry = self.expiry;
+        let changed = async {
+            self.changed().await;
+            sleep(delay(self.within)).await;
+        };
+        let Some(expiry) = expiry else {
+            return changed.await;
+        };
+        let expired = async {
+            while !expiry.left().is_zero() {
+                sleep(expiry.left().min(CLOCK_CHECK)).await;
+            }
+        };
+        tokio::select! {
+            () = changed => {}
+            () = expired => {}
+        }
     }
 
     async fn changed(&mut self) {
@@ -69,6 +118,16 @@ impl CredentialExpiry {
             pending::<()>().await;
         }
     }
+}
+
+impl Expiry {
+    fn left(self) -> Duration {
+        time_until(self.unix_time).min(self.monotonic.duration_since(Instant::now()))
+    }
+}
+
+fn time_until(unix_time: Duration) -> Duration {
+    unix_time.saturating_sub(UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -101,6 +160,19 @@ mod tests {
         assert!(timeout(10 * WITHIN, renewals.clone().due()).await.is_err());
         drop(change);
         assert!(timeout(10 * WITHIN, renewals.over()).await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_is_due_at_its_expiry_and_never_before() {
+        let hour = Duration::from_secs(3_600);
+        let renewals = CredentialExpiry::never().until(UNIX_EPOCH.elapsed().unwrap() + hour);
+        let early = timeout(hour / 2, renewals.clone().due()).await;
+        assert!(early.is_err() && !renewals.is_old());
+        timeout(hour / 2 + WITHIN, renewals.clone().due())
+            .await
+            .unwrap();
+        assert!(renewals.is_old());
+        timeout(WITHIN, renewals.over()).await.unwrap();
     }
 
     #[tokio::test(start_paused = true)]

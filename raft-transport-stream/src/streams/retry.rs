@@ -3,6 +3,7 @@
 use std::future::{Future, poll_fn};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
+use std::net::SocketAddr;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -10,6 +11,8 @@ use tokio::time::sleep;
 
 /// The time after which another attempt begins.
 pub(crate) const HEDGE_AFTER: Duration = Duration::from_millis(250);
+/// Half of the default `connect_timeout`.
+const ALL_ADDRESSES_WITHIN: Duration = Duration::from_secs(1);
 
 /// Hedges a connection attempt: starts another one every 250 ms until one has ended, and returns the first outcome.
 ///
@@ -35,6 +38,50 @@ where
             () = sleep(HEDGE_AFTER) => {}
         }
         attempts.push(Box::pin(attempt()));
+    }
+}
+
+/// Connects to the first address of a host that answers. The next attempt begins when one fails, and also when the
+/// last one has had no answer for 250 ms, or for less if there are many addresses. The caller adds a timeout.
+///
+/// # Errors
+/// The last error if all attempts have failed.
+#[doc(alias = "happy eyeballs")]
+pub async fn connect_to_any<T, A>(
+    addresses: impl IntoIterator<Item = SocketAddr>,
+    mut attempt: impl FnMut(SocketAddr) -> A,
+) -> io::Result<T>
+where
+    A: Future<Output = io::Result<T>>,
+{
+    let mut untried = Vec::from_iter(addresses).into_iter();
+    let count = u32::try_from(untried.len()).unwrap_or(u32::MAX);
+    let stagger = HEDGE_AFTER.min(ALL_ADDRESSES_WITHIN / count.max(1));
+    let mut attempts = Vec::new();
+    let mut failure = io::Error::other("the host name resolves to no address");
+    loop {
+        attempts.extend(untried.next().map(|address| Box::pin(attempt(address))));
+        if attempts.is_empty() {
+            return Err(failure);
+        }
+        let first = poll_fn(|context| {
+            for (index, one) in attempts.iter_mut().enumerate() {
+                if let Poll::Ready(outcome) = one.as_mut().poll(context) {
+                    return Poll::Ready((index, outcome));
+                }
+            }
+            Poll::Pending
+        });
+        let (index, outcome) = tokio::select! {
+            biased;
+            ended = first => ended,
+            () = sleep(stagger), if untried.len() > 0 => continue,
+        };
+        attempts.remove(index);
+        match outcome {
+            Ok(connected) => return Ok(connected),
+            Err(error) => failure = error,
+        }
     }
 }
 
@@ -67,6 +114,37 @@ mod tests {
         });
         assert_eq!(third.await.unwrap(), 3);
         assert_eq!(began.elapsed(), 2 * HEDGE_AFTER);
+    }
+
+    /// Each letter is an address that is silent, refuses or answers. Returns the index of the one that was reached.
+    async fn reached(hosts: &str) -> (io::Result<u16>, Duration) {
+        let began = Instant::now();
+        let ports = (0..).take(hosts.len());
+        let addresses = ports.map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let reached = connect_to_any(addresses, |address| async move {
+            match hosts.as_bytes()[usize::from(address.port())] {
+                b's' => std::future::pending().await,
+                b'r' => Err(io::ErrorKind::ConnectionRefused.into()),
+                _ => Ok(address.port()),
+            }
+        });
+        (reached.await, began.elapsed())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_address_that_is_silent_or_refuses_does_not_hide_the_next() {
+        for (hosts, index, millis) in [
+            ("aa", 0, 0),
+            ("rra", 2, 0),
+            ("sra", 2, 250),
+            ("sssssssssa", 9, 900),
+        ] {
+            let (outcome, took) = reached(hosts).await;
+            assert_eq!((outcome.unwrap(), took.as_millis()), (index, millis));
+        }
+        let refused = reached("rr").await.0.unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+        assert!(reached("").await.0.is_err());
     }
 
     #[tokio::test(start_paused = true)]

@@ -18,11 +18,12 @@ pub struct TlsConfig {
     /// The private key of the certificate (PKCS#8, PKCS#1 or SEC1).
     pub key: PathBuf,
     /// The certificates of the trusted CAs. To rotate the CA, list the old and the new one
-    /// until every node has a certificate of the new.
+    /// until every node has a certificate of the new. The file may also contain revocation lists.
     #[doc(alias = "ca", alias = "ca_file")]
     pub authorities: PathBuf,
     /// Certificate revocation lists (CRLs), signed by their CAs. Default none. A CA without
-    /// a list in the file has revoked nothing. A list stays valid after its date.
+    /// a list has revoked nothing. Every list counts, also after its date, and revoking an intermediate CA revokes
+    /// everything below it.
     #[serde(default)]
     #[doc(alias = "crl")]
     pub revocations: Option<PathBuf>,

@@ -1,29 +1,25 @@
 //! A node's certificate and the authorities that it trusts, which can be replaced while it runs.
 
 use std::io;
-use std::net::Ipv4Addr;
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use raft_core::Identity;
-use raft_core::id::NodeId;
-use rustls::client::danger::ServerCertVerifier as _;
+use raft_core::id::{ClusterId, NodeId};
 use rustls::crypto::tls13::OkmBlock;
 use rustls::crypto::{CryptoProvider, SecureRandom};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, Error};
+use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 use webpki::EndEntityCert;
 
 use super::config::TlsConfig;
 use super::error::TlsError;
-use super::files::Stamps;
+use super::files::{Files, Stamps, authorities};
 use super::material::{Material, provider};
-use super::names::NamePattern;
+use super::names::{NamePattern, names_in};
 use crate::stats::TransportStats;
 use crate::streams::PeerIdentity;
 use crate::streams::renewal::CredentialExpiry;
@@ -41,20 +37,24 @@ pub struct Credentials {
     /// The state of the files when they were last read with success. Locked while they are read.
     stamps: Mutex<Stamps>,
     local: OnceLock<Identity>,
+    /// Whether files have ever passed [`Self::verify`]. From then on, new files must pass too.
+    is_verified: AtomicBool,
     reloads: AtomicU64,
     reloads_failed: AtomicU64,
 }
 
 impl Credentials {
-    /// Reads the files.
+    /// Reads the files. They need not pass [`Self::verify`], because an HTTPS server may have its certificate from a
+    /// different CA than its clients. If they do pass, every reload must pass too.
     ///
     /// # Errors
     /// [`TlsError`], which names the file that cannot be used.
     pub fn load(config: TlsConfig) -> Result<Arc<Self>, TlsError> {
         let provider = provider();
         let stamps = Stamps::of(&config);
-        let material = Material::load(&config, &provider)?;
+        let material = Material::new(&config, Files::read(&config)?, &provider)?;
         Ok(Arc::new(Self {
+            is_verified: material.verify(&config).is_ok().into(),
             config,
             provider,
             current: ArcSwap::from_pointee(material),
@@ -66,12 +66,31 @@ impl Credentials {
         }))
     }
 
+    /// Verifies this node's own chain as a peer with the same CAs and revocation lists does, for use as a server and
+    /// as a client.
+    ///
+    /// # Errors
+    /// [`TlsError::Expired`] or [`TlsError::Untrusted`].
+    pub fn verify(&self) -> Result<(), TlsError> {
+        self.current().verify(&self.config)?;
+        self.is_verified.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Checks that the certificate names this node of this cluster.
+    ///
+    /// # Errors
+    /// [`TlsError::AnotherNode`].
+    pub fn check_node(&self, node: NodeId, cluster: ClusterId) -> Result<(), TlsError> {
+        self.check_own(&self.current(), &self.config.names.name(node, cluster))
+    }
+
     /// Sets the identity of this node, and begins to watch the files.
     ///
     /// # Errors
     /// [`TlsError::AnotherNode`] if the certificate does not name the node.
     pub fn begin(self: &Arc<Self>, local: Identity, tasks: &Tasks) -> Result<(), TlsError> {
-        self.check_own(&self.current(), local)?;
+        self.check_node(local.node, local.cluster)?;
         // Ignored, because a transport is started only once.
         let _ = self.local.set(local);
         tasks.spawn(Arc::clone(self).follow_files());
@@ -96,7 +115,10 @@ impl Credentials {
         }
     }
 
-    /// Reloads all files. If one of them cannot be used, nothing changes. May block.
+    /// Reloads all files. May block.
+    ///
+    /// The current files stay in use if a new one cannot be read, if the certificate names a different node, or if the
+    /// chain no longer passes [`Self::verify`]. New revocation lists apply even then, unless they revoke this node.
     ///
     /// # Errors
     /// [`TlsError`], which is also logged and counted.
@@ -116,15 +138,8 @@ impl Credentials {
 
     fn reload_as(&self, stamps: &mut Stamps, now: Stamps) -> Result<(), TlsError> {
         let node = self.local.get().map(|local| local.node.get());
-        let loaded = Material::load(&self.config, &self.provider).and_then(|material| {
-            let local = self.local.get();
-            local.map_or(Ok(()), |local| self.check_own(&material, *local))?;
-            Ok(material)
-        });
-        match loaded {
-            Ok(material) => {
-                self.current.store(Arc::new(material));
-                self.generation.send_modify(|generation| *generation += 1);
+        match Files::read(&self.config).and_then(|files| self.replace(files)) {
+            Ok(()) => {
                 *stamps = now;
                 self.reloads.fetch_add(1, Ordering::Relaxed);
                 tracing::info!(node, certificate = ?self.config.certificate, "reloaded certificates");
@@ -133,9 +148,46 @@ impl Credentials {
             Err(error) => {
                 self.reloads_failed.fetch_add(1, Ordering::Relaxed);
                 tracing::error!(node, %error, "failed to reload certificates; keeping the current ones");
+                if self.reload_revocations() {
+                    tracing::info!(node, "reloaded only the revocation lists");
+                }
                 Err(error)
             }
         }
+    }
+
+    /// A failed renewal must not delay a revocation. Returns whether the lists were replaced.
+    fn reload_revocations(&self) -> bool {
+        let (config, current) = (&self.config, &self.current().files);
+        let read = authorities(&config.authorities, config.revocations.as_deref());
+        read.is_ok_and(|(_, lists)| {
+            let all = current.revocations.and(&lists);
+            all.is_some_and(|all| self.replace(current.with(Arc::new(all))).is_ok())
+        })
+    }
+
+    /// Uses these files from now on, if the peers would accept them.
+    fn replace(&self, files: Files) -> Result<(), TlsError> {
+        let material = Material::new(&self.config, files, &self.provider)?;
+        if let Some(name) = self.own_name() {
+            self.check_own(&material, &name)?;
+        }
+        if self.is_verified.load(Ordering::Relaxed) {
+            material.verify(&self.config)?;
+        }
+        self.current.store(Arc::new(material));
+        self.generation.send_modify(|generation| *generation += 1);
+        Ok(())
+    }
+
+    /// The name of this node. Without a transport, only the current certificate tells it.
+    fn own_name(&self) -> Option<String> {
+        let names = &self.config.names;
+        let of_transport = self.local.get().map(|local| names.name_of(*local));
+        of_transport.or_else(|| {
+            let mut own = names_in(self.current().own()).into_iter();
+            own.find(|name| names.parse(name).is_some())
+        })
     }
 
     /// The certificates for new handshakes. Call [`Self::renewals`] first.
@@ -145,7 +197,12 @@ impl Credentials {
 
     /// Tells when a stream has to be replaced whose handshake is about to begin.
     pub fn renewals(&self) -> CredentialExpiry {
-        CredentialExpiry::after(self.generation.subscribe(), self.config.renew_within.0)
+        CredentialExpiry::after(self.reloads(), self.config.renew_within.0)
+    }
+
+    /// Changes with every reload.
+    pub(super) fn reloads(&self) -> watch::Receiver<u64> {
+        self.generation.subscribe()
     }
 
     /// The name that the certificate of `peer` must have, for dialing it.
@@ -165,14 +222,14 @@ impl Credentials {
         let leaf = leaf.map(|leaf| leaf.clone().into_owned());
         let names = self.config.names.clone();
         PeerIdentity::Checked(Arc::new(move |claimed| match &leaf {
-            Some(leaf) => check_name(leaf, &names, claimed),
+            Some(leaf) => check_name(leaf, &names.name_of(claimed)),
             None => Err("no certificate was shown".into()),
         }))
     }
 
     /// A key for one purpose that only this node has. It stays the same after a restart.
     pub fn secret(&self, purpose: &str) -> Vec<u8> {
-        self.mac(purpose.as_bytes(), &self.current().secret)
+        self.mac(purpose.as_bytes(), self.current().files.key.secret_der())
     }
 
     /// A message authentication code (HMAC).
@@ -186,28 +243,11 @@ impl Credentials {
     }
 
     /// The time for which this node's certificate is valid, in seconds since the Unix epoch. `None` if it cannot be read.
+    ///
+    /// If an intermediate or the root CA expires first, the period ends then. It keeps its length, so that a warning
+    /// in its last part comes as early for a CA as for the node's own certificate.
     pub fn validity(&self) -> Option<Range<u64>> {
-        use CertificateError::{ExpiredContext, NotValidYetContext};
-        let material = self.current();
-        let name = ServerName::from(Ipv4Addr::LOCALHOST);
-        // The verifier compares the time first, and its errors name the beginning and the end.
-        let error_at = |seconds| {
-            let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-            let own = &material.own;
-            let verified = material
-                .verifier
-                .verify_server_cert(own, &[], &name, &[], time);
-            match verified {
-                Err(Error::InvalidCertificate(error)) => Some(error),
-                _ => None,
-            }
-        };
-        match (error_at(0)?, error_at(FAR)?) {
-            (NotValidYetContext { not_before, .. }, ExpiredContext { not_after, .. }) => {
-                Some(not_before.as_secs()..not_after.as_secs())
-            }
-            _ => None,
-        }
+        self.current().validity.clone()
     }
 
     pub(super) fn names(&self) -> &NamePattern {
@@ -225,27 +265,17 @@ impl Credentials {
         stats.reloads_failed = self.reloads_failed.load(Ordering::Relaxed);
     }
 
-    fn check_own(&self, material: &Material, local: Identity) -> Result<(), TlsError> {
-        check_name(&material.own, &self.config.names, local).map_err(|reason| {
-            TlsError::AnotherNode {
-                path: self.config.certificate.clone(),
-                reason,
-            }
+    fn check_own(&self, material: &Material, name: &str) -> Result<(), TlsError> {
+        check_name(material.own(), name).map_err(|reason| TlsError::AnotherNode {
+            path: self.config.certificate.clone(),
+            reason,
         })
     }
 }
 
-/// The year 5138, in which every certificate has expired.
-const FAR: u64 = 100_000_000_000;
-
 /// Checks whether a certificate names this node. The certificate's authority was verified before.
-fn check_name(
-    certificate: &CertificateDer<'_>,
-    names: &NamePattern,
-    claimed: Identity,
-) -> Result<(), String> {
-    let wanted = names.name_of(claimed);
-    let name = ServerName::try_from(wanted.as_str()).map_err(|error| error.to_string())?;
+fn check_name(certificate: &CertificateDer<'_>, wanted: &str) -> Result<(), String> {
+    let name = ServerName::try_from(wanted).map_err(|error| error.to_string())?;
     let parsed = EndEntityCert::try_from(certificate).map_err(|error| error.to_string())?;
     match parsed.verify_is_valid_for_subject_name(&name) {
         Ok(()) => Ok(()),

@@ -1,7 +1,7 @@
 //! The errors of certificates and their files.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rustls::pki_types::pem;
 
@@ -43,9 +43,33 @@ pub enum TlsError {
         /// The name that the certificate must have.
         reason: String,
     },
+    /// The certificate has expired, so every other node would reject this one.
+    #[error(
+        "the certificate {path:?} expired {days} days ago, and no other node accepts it: issue a new one \
+         (`raftctl certs --renew`)"
+    )]
+    Expired {
+        /// The file.
+        path: PathBuf,
+        /// The whole days since then.
+        days: u64,
+    },
+    /// A node with the same CAs and revocation lists would reject the certificate chain.
+    #[error("nodes would reject the certificate {path:?}: {reason}")]
+    Untrusted {
+        /// The file.
+        path: PathBuf,
+        /// The fault, and the remedy.
+        reason: String,
+    },
     /// The transport uses plain text and has no files to read.
     #[error("this transport sends plain text and has no certificates")]
     PlainText,
+}
+
+pub(super) fn unusable(path: &Path) -> impl FnOnce(rustls::Error) -> TlsError {
+    let path = path.to_owned();
+    move |source| TlsError::Unusable { path, source }
 }
 
 impl From<TlsError> for io::Error {

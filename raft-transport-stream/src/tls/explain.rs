@@ -1,8 +1,9 @@
 //! Turns errors of TLS into texts for people, and into reasons that both ends share.
 
 use std::io;
+use std::path::Path;
 
-use rustls::{AlertDescription, Error, InvalidMessage};
+use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
 use crate::auth_failure::AuthFailure;
 
@@ -33,6 +34,33 @@ pub fn of_alert(alert: AlertDescription) -> AuthFailure {
         | AlertDescription::NoApplicationProtocol
         | AlertDescription::HandshakeFailure => AuthFailure::NoCommonProtocol,
         _ => AuthFailure::Other,
+    }
+}
+
+/// Why a chain fails verification against the CAs in the file `authorities`, and what to do.
+pub(super) fn remedy(error: &Error, authorities: &Path) -> String {
+    use CertificateError::{BadSignature, InvalidPurpose, InvalidPurposeContext};
+    match (error, of_ours(error)) {
+        (Error::InvalidCertificate(BadSignature), _) | (_, AuthFailure::UnknownAuthority) => {
+            format!(
+                "no CA in {authorities:?} has issued it. Use a certificate from one of these CAs, followed by \
+                 its intermediates, or add its CA to that file on all nodes first"
+            )
+        }
+        (Error::InvalidCertificate(InvalidPurpose | InvalidPurposeContext { .. }), _) => {
+            "it lacks an extended key usage. A node needs both serverAuth and clientAuth".into()
+        }
+        (Error::InvalidCertRevocationList(_), _) => format!(
+            "the revocation list of its CA cannot be verified ({error}). Use a list that this CA has signed, and \
+             give different CAs different names"
+        ),
+        (_, AuthFailure::Revoked) => {
+            "it is revoked, or one of its intermediates is. Issue a new one".into()
+        }
+        (_, AuthFailure::OutOfDate) => format!(
+            "it or one of its intermediates is not valid now ({error}). Check this machine's clock, or renew them"
+        ),
+        _ => error.to_string(),
     }
 }
 

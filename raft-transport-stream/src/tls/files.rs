@@ -1,20 +1,28 @@
 //! Reads the files and notices their changes.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, pem};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem};
 
 use super::config::TlsConfig;
-use super::error::TlsError;
+use super::error::{TlsError, unusable};
+use super::revocations::Revocations;
 
 /// The contents of the files.
 pub(super) struct Files {
-    pub(super) certificates: Vec<CertificateDer<'static>>,
+    pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) key: PrivateKeyDer<'static>,
     pub(super) authorities: Vec<CertificateDer<'static>>,
-    pub(super) revocations: Vec<CertificateRevocationListDer<'static>>,
+    pub(super) revocations: Arc<Revocations>,
+}
+
+/// The text of a PEM file, and its path for errors.
+pub(super) struct Pem<'a> {
+    path: &'a Path,
+    text: String,
 }
 
 /// The time of the last change and the size of each file, by which a change is noticed. `None` for a file
@@ -22,17 +30,74 @@ pub(super) struct Files {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Stamps(Vec<Option<(SystemTime, u64)>>);
 
+const CERTIFICATE: &str = "certificate";
+const AUTHORITY: &str = "CA certificate";
+const LIST: &str = "certificate revocation list";
+
 impl Files {
     pub(super) fn read(config: &TlsConfig) -> Result<Self, TlsError> {
+        let (chain, key) = (chain(&config.certificate)?, private_key(&config.key)?);
+        let (authorities, revocations) =
+            authorities(&config.authorities, config.revocations.as_deref())?;
         Ok(Self {
-            certificates: all("certificate", &config.certificate)?,
-            key: private_key(&config.key)?,
-            authorities: all("CA certificate", &config.authorities)?,
-            revocations: match &config.revocations {
-                Some(path) => all("certificate revocation list", path)?,
-                None => Vec::new(),
-            },
+            chain,
+            key,
+            authorities,
+            revocations,
         })
+    }
+
+    /// The same certificates, key and CAs, with different revocations.
+    pub(super) fn with(&self, revocations: Arc<Revocations>) -> Self {
+        Self {
+            chain: self.chain.clone(),
+            key: self.key.clone_key(),
+            authorities: self.authorities.clone(),
+            revocations,
+        }
+    }
+}
+
+impl<'a> Pem<'a> {
+    pub(super) fn new(path: &'a Path, text: &str) -> Self {
+        // A byte-order mark hides the section that follows it, also in files that were concatenated.
+        let text = text.replace('\u{feff}', "");
+        Self { path, text }
+    }
+
+    fn read(what: &'static str, path: &'a Path) -> Result<Self, TlsError> {
+        let bytes = std::fs::read(path).map_err(pem::Error::Io);
+        let bytes = bytes.map_err(unreadable(what, path))?;
+        Ok(Self::new(path, &String::from_utf8_lossy(&bytes)))
+    }
+
+    pub(super) fn chain(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        self.at_least_one(CERTIFICATE)
+    }
+
+    /// The CAs, and the revocation lists beside them.
+    pub(super) fn authorities(
+        &self,
+    ) -> Result<(Vec<CertificateDer<'static>>, Revocations), TlsError> {
+        let authorities = self.at_least_one(AUTHORITY)?;
+        let mut revocations = Revocations::default();
+        let added = revocations.add(self.all(LIST)?);
+        added.map_err(unusable(self.path))?;
+        Ok((authorities, revocations))
+    }
+
+    fn all<T: PemObject>(&self, what: &'static str) -> Result<Vec<T>, TlsError> {
+        let sections: Result<_, _> = T::pem_slice_iter(self.text.as_bytes()).collect();
+        sections.map_err(unreadable(what, self.path))
+    }
+
+    fn at_least_one<T: PemObject>(&self, what: &'static str) -> Result<Vec<T>, TlsError> {
+        let sections = self.all(what)?;
+        if sections.is_empty() {
+            let path = self.path.to_owned();
+            return Err(TlsError::Missing { what, path });
+        }
+        Ok(sections)
     }
 }
 
@@ -54,21 +119,27 @@ fn stamp(path: &PathBuf) -> Option<(SystemTime, u64)> {
     Some((metadata.modified().ok()?, metadata.len()))
 }
 
-pub(super) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PrivateKeyDer::from_pem_file(path).map_err(unreadable("a private key", path))
+pub(super) fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    Pem::read(CERTIFICATE, path)?.chain()
 }
 
-/// Every section of one kind. There must be at least one.
-pub(super) fn all<T: PemObject>(what: &'static str, path: &Path) -> Result<Vec<T>, TlsError> {
-    let sections = T::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<T>, pem::Error>>);
-    let sections = sections.map_err(unreadable(what, path))?;
-    if sections.is_empty() {
-        return Err(TlsError::Missing {
-            what,
-            path: path.to_owned(),
-        });
+pub(super) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+    let what = "a private key";
+    let file = Pem::read(what, path)?;
+    PrivateKeyDer::from_pem_slice(file.text.as_bytes()).map_err(unreadable(what, path))
+}
+
+/// The CAs in the file `path`, and the revocation lists in that file and in the file `lists`.
+pub(super) fn authorities(
+    path: &Path,
+    lists: Option<&Path>,
+) -> Result<(Vec<CertificateDer<'static>>, Arc<Revocations>), TlsError> {
+    let (authorities, mut revocations) = Pem::read(AUTHORITY, path)?.authorities()?;
+    if let Some(path) = lists {
+        let added = revocations.add(Pem::read(LIST, path)?.at_least_one(LIST)?);
+        added.map_err(unusable(path))?;
     }
-    Ok(sections)
+    Ok((authorities, Arc::new(revocations)))
 }
 
 fn unreadable(what: &'static str, path: &Path) -> impl FnOnce(pem::Error) -> TlsError {

@@ -5,19 +5,18 @@ use std::sync::Arc;
 
 use raft_core::id::ClusterId;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, WebPkiServerVerifier};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::version::TLS13;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::sign::CertifiedKey;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, ServerConfig, SignatureScheme,
 };
-use webpki::EndEntityCert;
 
 use super::credentials::Credentials;
-use super::error::TlsError;
-use super::files::{all, private_key};
-use super::material::{HTTP, provider, roots, unusable};
-use super::names::{NamePattern, NodeName};
+use super::error::{TlsError, unusable};
+use super::files;
+use super::material::{HTTP, client, provider};
+use super::names::{NamePattern, NodeName, names_in};
+use super::trust::{Trust, is_only_misnamed};
 
 /// The proven names of a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,7 +41,7 @@ impl Credentials {
         let material = self.current();
         let mut client = ClientConfig::clone(&material.client);
         let verifier = HostOrNode {
-            inner: Arc::clone(&material.verifier),
+            inner: Arc::clone(&material.trust),
             names: self.names().clone(),
             cluster: Some(cluster),
         };
@@ -67,7 +66,7 @@ impl Credentials {
 
 /// The settings of an HTTPS client that is not a node, for example a command line. `own` are the files with its
 /// certificate and its key, if it has any. The server's certificate must come from `authorities`, and name the
-/// host of the URL or any node.
+/// host of the URL or any node. Revocation lists in the file `authorities` apply.
 ///
 /// # Errors
 /// [`TlsError`], which names the file that cannot be used.
@@ -76,50 +75,26 @@ pub fn https_client(
     own: Option<(&Path, &Path)>,
 ) -> Result<ClientConfig, TlsError> {
     let provider = provider();
-    let trusted = all("CA certificate", authorities)?;
-    let roots = Arc::new(roots(&trusted, authorities)?);
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
-    let verifier = verifier.build().map_err(|error| TlsError::Unusable {
-        path: authorities.to_owned(),
-        source: Error::General(error.to_string()),
-    })?;
+    let (trusted, revocations) = files::authorities(authorities, None)?;
+    let trust = Trust::new(&trusted, &revocations, &provider).map_err(unusable(authorities))?;
     let verifier = HostOrNode {
-        inner: verifier,
+        inner: Arc::new(trust),
         names: NamePattern::default(),
         cluster: None,
     };
-    let client = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13])
-        .map_err(unusable(authorities))?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier));
-    let mut client = match own {
-        Some((certificate, key)) => {
-            let chain: Vec<CertificateDer<'static>> = all("certificate", certificate)?;
-            let secret: PrivateKeyDer<'static> = private_key(key)?;
-            let client = client.with_client_auth_cert(chain, secret);
-            client.map_err(unusable(certificate))?
-        }
-        None => client.with_no_client_auth(),
-    };
-    client.alpn_protocols = vec![HTTP.to_vec()];
-    client.resumption = Resumption::disabled();
-    Ok(client)
-}
-
-fn names_in(certificate: &CertificateDer<'_>) -> Vec<String> {
-    let parsed = EndEntityCert::try_from(certificate);
-    parsed.map_or_else(
-        |_| Vec::new(),
-        |parsed| parsed.valid_dns_names().map(str::to_owned).collect(),
-    )
+    let own = own.map(|(certificate, key)| {
+        let (chain, key) = (files::chain(certificate)?, files::private_key(key)?);
+        CertifiedKey::from_der(chain, key, &provider).map_err(unusable(certificate))
+    });
+    let own = own.transpose()?.map(Arc::new);
+    Ok(client(&provider, Arc::new(verifier), own.as_ref(), HTTP))
 }
 
 /// Verifies a server's certificate. Nodes are often reached at addresses that their certificates do not name,
 /// so the name of a node is as good as that of the host. A node of another cluster is refused.
 #[derive(Debug)]
 struct HostOrNode {
-    inner: Arc<WebPkiServerVerifier>,
+    inner: Arc<Trust>,
     names: NamePattern,
     /// The cluster to which the node must belong. `None` if any will do.
     cluster: Option<ClusterId>,
@@ -149,14 +124,9 @@ impl ServerCertVerifier for HostOrNode {
             .inner
             .verify_server_cert(certificate, intermediates, host, ocsp, now);
         match (verified, self.is_expected_node(certificate)) {
-            // The name is compared last, so the certificate is valid in all other respects.
-            (
-                Err(Error::InvalidCertificate(
-                    CertificateError::NotValidForName
-                    | CertificateError::NotValidForNameContext { .. },
-                )),
-                Some(true),
-            ) => Ok(ServerCertVerified::assertion()),
+            (Err(error), Some(true)) if is_only_misnamed(&error) => {
+                Ok(ServerCertVerified::assertion())
+            }
             // Nodes of several clusters may share a host.
             (Ok(_), Some(false)) => Err(CertificateError::NotValidForName.into()),
             (verified, _) => verified,

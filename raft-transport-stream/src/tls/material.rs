@@ -1,22 +1,24 @@
 //! The TLS settings that result from the files, for dialing and for listening.
 
 use std::fmt;
-use std::path::Path;
+use std::ops::Range;
 use std::sync::Arc;
 
-use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::CertificateDer;
-use rustls::server::{
-    ClientCertVerifierBuilder, NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier,
-};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ServerConfig};
 
 use super::ALPN;
 use super::config::TlsConfig;
-use super::error::TlsError;
+use super::error::{TlsError, unusable};
+use super::explain::remedy;
 use super::files::Files;
+use super::trust::{Role, Trust, issuers_expiry, validity};
 
 /// The protocol that follows the handshake of HTTPS.
 pub(super) const HTTP: &[u8] = b"http/1.1";
@@ -29,13 +31,10 @@ pub struct Material {
     pub server: Arc<ServerConfig>,
     /// For listening as an HTTPS server.
     pub(super) https: Arc<ServerConfig>,
-    /// Verifies the certificates of listeners.
-    pub(super) verifier: Arc<WebPkiServerVerifier>,
-    /// This node's own certificate.
-    pub(super) own: CertificateDer<'static>,
-    /// A secret that is derived from the private key, for keys of other uses. See
-    /// [`super::Credentials::secret`].
-    pub(super) secret: Vec<u8>,
+    pub(super) trust: Arc<Trust>,
+    pub(super) files: Files,
+    /// See [`super::Credentials::validity`].
+    pub(super) validity: Option<Range<u64>>,
 }
 
 /// Does not print the key.
@@ -46,35 +45,58 @@ impl fmt::Debug for Material {
 }
 
 impl Material {
-    pub(super) fn load(
+    pub(super) fn new(
         config: &TlsConfig,
+        files: Files,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Self, TlsError> {
-        let files = Files::read(config)?;
-        let own = files.certificates.first().cloned();
-        let own = own.ok_or_else(|| TlsError::Missing {
-            what: "certificate",
-            path: config.certificate.clone(),
-        })?;
-        let secret = files.key.secret_der().to_vec();
-        let roots = Arc::new(roots(&files.authorities, &config.authorities)?);
-        let verifier = listener_verifier(config, &files, Arc::clone(&roots), provider)?;
-        let dialers = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider))
-            .with_crls(files.revocations.iter().cloned())
-            .only_check_end_entity_revocation()
-            .allow_unknown_revocation_status();
-        let client = client(config, &files, Arc::clone(&verifier), provider)?;
-        let server = server(config, files, dialers.clone(), provider)?;
-        let https = https_server(&server, dialers).map_err(verifier_error(config))?;
+        let trust = Trust::new(&files.authorities, &files.revocations, provider);
+        let trust = Arc::new(trust.map_err(unusable(&config.authorities))?);
+        let own = CertifiedKey::from_der(files.chain.clone(), files.key.clone_key(), provider);
+        let own = Arc::new(own.map_err(unusable(&config.certificate))?);
+        let anonymous_too = Arc::new(trust.with_anonymous_clients());
         Ok(Self {
-            client: Arc::new(client),
-            server: Arc::new(server),
-            https: Arc::new(https),
-            verifier,
-            own,
-            secret,
+            client: Arc::new(client(provider, trust.clone(), Some(&own), ALPN)),
+            server: Arc::new(server(provider, trust.clone(), &own, ALPN)),
+            https: Arc::new(server(provider, anonymous_too, &own, HTTP)),
+            validity: chain_validity(&files),
+            trust,
+            files,
         })
     }
+
+    /// This node's own certificate.
+    pub(super) fn own(&self) -> &CertificateDer<'static> {
+        let own = self.files.chain.first();
+        own.expect("a key is certified only by a chain with a certificate")
+    }
+
+    /// Verifies this node's chain as a peer with the same CAs and revocations does.
+    pub(super) fn verify(&self, config: &TlsConfig) -> Result<(), TlsError> {
+        let (now, path) = (UnixTime::now(), || config.certificate.clone());
+        let end = validity(self.own()).map(|validity| validity.end);
+        if let Some(seconds) = end.and_then(|end| now.as_secs().checked_sub(end)) {
+            let (path, days) = (path(), seconds / DAY_SECONDS);
+            return Err(TlsError::Expired { path, days });
+        }
+        [Role::Server, Role::Client]
+            .into_iter()
+            .try_for_each(|role| self.trust.verify(&self.files.chain, role, now))
+            .map_err(|error| TlsError::Untrusted {
+                path: path(),
+                reason: remedy(&error, &config.authorities),
+            })
+    }
+}
+
+const DAY_SECONDS: u64 = 24 * 60 * 60;
+
+fn chain_validity(files: &Files) -> Option<Range<u64>> {
+    let (leaf, intermediates) = files.chain.split_first()?;
+    let own = validity(leaf)?;
+    let issuers_end = issuers_expiry(leaf, intermediates.iter().chain(&files.authorities));
+    let earlier = issuers_end.map_or(0, |end| own.end.saturating_sub(end));
+    Some(own.start.saturating_sub(earlier)..own.end - earlier)
 }
 
 /// The provider on *ring*. It has no post-quantum key exchange.
@@ -86,105 +108,46 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-pub(super) fn roots(
-    authorities: &[CertificateDer<'_>],
-    path: &Path,
-) -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for authority in authorities {
-        let added = roots.add(authority.clone().into_owned());
-        added.map_err(unusable(path))?;
-    }
-    Ok(roots)
-}
-
-fn listener_verifier(
-    config: &TlsConfig,
-    files: &Files,
-    roots: Arc<RootCertStore>,
+pub(super) fn client(
     provider: &Arc<CryptoProvider>,
-) -> Result<Arc<WebPkiServerVerifier>, TlsError> {
-    WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider))
-        .with_crls(files.revocations.iter().cloned())
-        .only_check_end_entity_revocation()
-        .allow_unknown_revocation_status()
-        .build()
-        .map_err(verifier_error(config))
-}
-
-/// Verifies the listener's certificate, including the name of the node that is dialed.
-fn client(
-    config: &TlsConfig,
-    files: &Files,
-    verifier: Arc<WebPkiServerVerifier>,
-    provider: &Arc<CryptoProvider>,
-) -> Result<ClientConfig, TlsError> {
-    let mut client = ClientConfig::builder_with_provider(Arc::clone(provider))
+    verifier: Arc<dyn ServerCertVerifier>,
+    own: Option<&Arc<CertifiedKey>>,
+    protocol: &[u8],
+) -> ClientConfig {
+    let client = ClientConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&TLS13])
-        .map_err(unusable(&config.certificate))?
-        .with_webpki_verifier(verifier)
-        .with_client_auth_cert(files.certificates.clone(), files.key.clone_key())
-        .map_err(unusable(&config.certificate))?;
-    client.alpn_protocols = vec![ALPN.to_vec()];
-    // A resumed session would not check certificates, and would outlive a reload.
+        .expect("the provider has suites of TLS 1.3")
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
+    let mut client = match own {
+        Some(own) => client.with_client_cert_resolver(always(own)),
+        None => client.with_no_client_auth(),
+    };
+    client.alpn_protocols = vec![protocol.to_vec()];
+    // A resumed session would not check certificates, and would outlive their revocation or expiry.
     client.resumption = Resumption::disabled();
     client.enable_early_data = false;
-    Ok(client)
+    client
 }
 
-/// Requires a certificate from every dialer. The node that it names is checked after the hello.
 fn server(
-    config: &TlsConfig,
-    files: Files,
-    dialers: ClientCertVerifierBuilder,
     provider: &Arc<CryptoProvider>,
-) -> Result<ServerConfig, TlsError> {
-    let verifier = dialers.build().map_err(verifier_error(config))?;
+    trust: Arc<Trust>,
+    own: &Arc<CertifiedKey>,
+    protocol: &[u8],
+) -> ServerConfig {
     let mut server = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&TLS13])
-        .map_err(unusable(&config.certificate))?
-        .with_client_cert_verifier(verifier)
-        .with_single_cert(files.certificates, files.key)
-        .map_err(unusable(&config.certificate))?;
-    server.alpn_protocols = vec![ALPN.to_vec()];
+        .expect("the provider has suites of TLS 1.3")
+        .with_client_cert_verifier(trust)
+        .with_cert_resolver(always(own));
+    server.alpn_protocols = vec![protocol.to_vec()];
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
     server.max_early_data_size = 0;
-    Ok(server)
+    server
 }
 
-/// Derives the settings of an HTTPS server from those for nodes.
-fn https_server(
-    nodes: &ServerConfig,
-    clients: ClientCertVerifierBuilder,
-) -> Result<ServerConfig, VerifierBuilderError> {
-    let verifier = clients.allow_unauthenticated().build()?;
-    let provider = Arc::clone(nodes.crypto_provider());
-    let mut server = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13])
-        .expect("the provider has suites of TLS 1.3")
-        .with_client_cert_verifier(verifier)
-        .with_cert_resolver(Arc::clone(&nodes.cert_resolver));
-    server.alpn_protocols = vec![HTTP.to_vec()];
-    Ok(server)
-}
-
-fn verifier_error(config: &TlsConfig) -> impl FnOnce(VerifierBuilderError) -> TlsError {
-    let authorities = config.authorities.clone();
-    let revocations = config.revocations.clone();
-    move |error| match error {
-        VerifierBuilderError::InvalidCrl(error) => TlsError::Unusable {
-            path: revocations.unwrap_or_default(),
-            source: error.into(),
-        },
-        other => TlsError::Unusable {
-            path: authorities,
-            source: rustls::Error::General(other.to_string()),
-        },
-    }
-}
-
-pub(super) fn unusable(path: &Path) -> impl FnOnce(rustls::Error) -> TlsError {
-    let path = path.to_owned();
-    move |source| TlsError::Unusable { path, source }
+fn always(own: &Arc<CertifiedKey>) -> Arc<SingleCertAndKey> {
+    Arc::new(Arc::clone(own).into())
 }

@@ -27,13 +27,19 @@
 //! openssl x509 -req -in node-1.csr -CA authorities.pem -CAkey ca.key -days 90 -extfile node-1.ext -out node-1.pem
 //! ```
 //!
+//! **A node's own chain** is verified as its peers will verify it, when the transport is bound and before each
+//! reload ([`Credentials::verify`]).
+//!
 //! **Rotation.** The files are reloaded when the program asks for it (`reload` of the transport), and when
-//! they have changed ([`TlsConfig::poll`]). If a file cannot be used, nothing changes; the error names the
+//! they have changed ([`TlsConfig::poll`]). If the new files fail, the current ones stay in use; the error names the
 //! file, and is logged, counted and returned. New connections use the new files at once. Open connections,
 //! in both directions, are replaced within [`TlsConfig::renew_within`]. All data sent over the old one is
-//! read first, so nothing is lost. Withdrawn trust ends even if the other end does nothing. A new CA
-//! is introduced in three steps, each on all nodes: trust both CAs, replace the certificates, trust
-//! only the new CA.
+//! read first, so nothing is lost. A new CA is introduced in three steps, each on all nodes: trust both CAs, replace
+//! the certificates, trust only the new CA.
+//!
+//! **Revocation and expiry** apply to the whole chain, and to open connections, even if the other end does nothing.
+//! A connection ends when a certificate that the other end has presented expires. After a reload that revokes one,
+//! the connection cannot be replaced.
 //!
 //! **Limits of this protection.**
 //! - A trusted node can lie. Raft tolerates crashes, not malicious members: anybody with a member's key can
@@ -55,6 +61,10 @@ mod files;
 mod https;
 mod material;
 mod names;
+mod peer;
+mod revocations;
+mod trust;
+mod verify;
 
 pub use config::TlsConfig;
 pub use credentials::Credentials;
@@ -63,6 +73,7 @@ pub use explain::{explain, of_alert};
 pub use https::{ClientCertificate, https_client};
 pub use material::Material;
 pub use names::{NamePattern, NodeName};
+pub use verify::verify_chain;
 
 /// The protocol on top of TLS, named in its handshake (ALPN). The handshake fails with a different program, or
 /// with an incompatible later protocol.

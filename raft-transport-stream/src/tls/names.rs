@@ -5,8 +5,9 @@ use std::str::FromStr;
 
 use raft_core::Identity;
 use raft_core::id::{ClusterId, NodeId};
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use serde::{Deserialize, Serialize};
+use webpki::EndEntityCert;
 
 /// The pattern of the DNS name in a node's certificate (a subject alternative name). `{node}` stands for
 /// the node's id, and `{cluster}` for the cluster's id as 32 hexadecimal digits.
@@ -124,6 +125,15 @@ impl fmt::Display for NamePattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
+}
+
+/// The DNS names in a certificate.
+pub(super) fn names_in(certificate: &CertificateDer<'_>) -> Vec<String> {
+    let parsed = EndEntityCert::try_from(certificate);
+    parsed.map_or_else(
+        |_| Vec::new(),
+        |parsed| parsed.valid_dns_names().map(str::to_owned).collect(),
+    )
 }
 
 #[cfg(test)]

@@ -98,7 +98,11 @@ pub(crate) struct Listener {
 
 impl Listener {
     pub(crate) async fn bind(local: Identity) -> Self {
-        let credentials = Credentials::load(any_cluster(local.node)).unwrap();
+        Self::bind_with(any_cluster(local.node)).await
+    }
+
+    pub(crate) async fn bind_with(tls: TlsConfig) -> Self {
+        let credentials = Credentials::load(tls).unwrap();
         let crypto = QuicServerConfig::try_from(Arc::clone(&credentials.current().server)).unwrap();
         let server = ServerConfig::with_crypto(Arc::new(crypto));
         let endpoint = Endpoint::server(server, "127.0.0.1:0".parse().unwrap()).unwrap();
@@ -111,6 +115,12 @@ impl Listener {
 
     pub(crate) fn address(&self) -> SocketAddr {
         self.endpoint.local_addr().unwrap()
+    }
+
+    /// The error of the next handshake, which must fail.
+    pub(crate) async fn rejection(&mut self) -> String {
+        let incoming = self.endpoint.accept().await.unwrap();
+        incoming.await.unwrap_err().to_string()
     }
 
     pub(crate) async fn accept(&mut self) -> Box<dyn ByteStream> {

@@ -12,6 +12,8 @@
 
 #[path = "../../../../raft-transport-tcp/tests/it/secure/authority.rs"]
 pub(crate) mod authority;
+#[path = "../../../../raft-transport-tcp/tests/it/secure/chains.rs"]
+mod chains;
 mod connections;
 #[path = "../../../../raft-transport-tcp/tests/it/loopback/duplicates.rs"]
 mod duplicates;

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::{Mutex, OnceLock};
+use std::time::{Duration, UNIX_EPOCH};
 
 use raft_core::id::{ClusterId, NodeId};
 use raft_core::units::HumanDuration;
@@ -17,6 +18,8 @@ use tempfile::TempDir;
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pub(crate) pem: String,
+    /// The certificates that follow one that this authority has issued.
+    intermediates: String,
 }
 
 /// A certificate with its key, as PEM.
@@ -27,14 +30,36 @@ pub(crate) struct Issued {
 
 impl Authority {
     pub(crate) fn new(name: &str) -> Self {
+        let (params, key) = (Self::params(name), KeyPair::generate().unwrap());
+        Self {
+            pem: params.self_signed(&key).unwrap().pem(),
+            issuer: Issuer::new(params, key),
+            intermediates: String::new(),
+        }
+    }
+
+    /// An intermediate authority below this one.
+    pub(crate) fn intermediate(
+        &self,
+        name: &str,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Self {
+        let (mut params, key) = (Self::params(name), KeyPair::generate().unwrap());
+        change(&mut params);
+        let pem = params.signed_by(&key, &self.issuer).unwrap().pem();
+        Self {
+            intermediates: format!("{pem}{}", self.intermediates),
+            issuer: Issuer::new(params, key),
+            pem,
+        }
+    }
+
+    fn params(name: &str) -> CertificateParams {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, name);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().unwrap();
-        let pem = params.self_signed(&key).unwrap().pem();
-        let issuer = Issuer::new(params, key);
-        Self { issuer, pem }
+        params
     }
 
     /// A certificate that names these nodes, usable by both ends.
@@ -57,7 +82,7 @@ impl Authority {
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap().pem();
         Issued {
-            certificate,
+            certificate: certificate + &self.intermediates,
             key: key.serialize_pem(),
         }
     }
@@ -123,6 +148,19 @@ impl Files {
         config.poll = HumanDuration::from_millis(0);
         config.renew_within = HumanDuration::from_millis(1);
         config
+    }
+}
+
+/// Gives a certificate this serial number.
+pub(crate) fn serial(number: u64) -> impl FnOnce(&mut CertificateParams) {
+    move |params| params.serial_number = Some(SerialNumber::from(number))
+}
+
+/// Makes a certificate valid for this time from now on.
+pub(crate) fn valid_for(time: Duration) -> impl FnOnce(&mut CertificateParams) {
+    move |params| {
+        params.not_before = date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed().unwrap();
+        params.not_after = params.not_before + time;
     }
 }
 

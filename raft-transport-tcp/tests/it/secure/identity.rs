@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use raft_core::id::NodeId;
+use raft_core::membership::Peer;
 use raft_core::memory::MemoryStores;
 use raft_core::transport::{Inbox, Transport};
 use raft_core::units::HumanDuration;
@@ -11,11 +13,12 @@ use raft_transport_stream::tls::Credentials;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, SerialNumber, date_time_ymd};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
 
 use super::authority::{Authority, Files, Issued, name, name_in};
-use super::kind::{self, TransportConfig};
+use super::kind::{self, Listener, TransportConfig};
 use super::strangers::{Raw, hello, refused};
-use super::{End, identity};
+use super::{End, PATIENCE, identity};
 
 /// A node of the cluster `test`.
 pub(crate) fn node(id: u64, files: &Files) -> End {
@@ -58,19 +61,40 @@ async fn finds_a_stranger(one: &End, two: &End, reason: AuthFailure) {
     assert_eq!((stats.accepted, stats.bytes_received), (0, 0));
 }
 
-/// The certificate of node 1 has a fault. Node 1 is refused when it dials, and is not trusted when it is
-/// dialed. Another node is still heard.
+/// The certificate of node 1 has a fault, so the node does not start. A program with that certificate is refused when
+/// it dials, and is not trusted when it is dialed. A different node is still heard.
 async fn no_certificate_like_this_passes(
     reason: AuthFailure,
+    remedy: &str,
     change: impl FnOnce(&mut CertificateParams),
 ) {
     let authority = Authority::new("ours");
-    let issued = authority.issue_with(&[&name(1)], change);
-    let one = node(1, &Files::new(&issued, &authority.pem));
+    let files = Files::new(&authority.issue_with(&[&name(1)], change), &authority.pem);
+    let bound = kind::bind_with("127.0.0.1:0", TransportConfig::default(), files.config());
+    let text = bound.unwrap_err().to_string();
+    assert!(text.contains("node.pem") && text.contains(remedy), "{text}");
+
     let mut two = node(2, &proper(&authority, 2));
-    is_distrusted(&one, &two, reason).await;
-    let other = node(3, &proper(&authority, 3));
-    finds_a_stranger(&other, &one, reason).await;
+    let client = ClientConfig::clone(&Credentials::load(files.config()).unwrap().current().client);
+    // The dialer's handshake may end before the listener has checked its certificate.
+    if let Ok(mut stream) = kind::call_with(two.transport.listen_address(), client, name(2)).await {
+        assert!(stream.read(&mut [0]).await.is_err());
+    }
+    let stats = two
+        .counts(|stats| stats.distrusted.contains_key(&reason))
+        .await;
+    assert_eq!((stats.accepted, stats.bytes_received), (0, 0));
+
+    let (other, mut one) = (
+        node(3, &proper(&authority, 3)),
+        Listener::bind_with(files.config()).await,
+    );
+    let (id, address) = (NodeId::new(1), one.address().to_string());
+    other.beat(&Peer { id, address }, 1);
+    timeout(PATIENCE, one.rejection()).await.unwrap();
+    other
+        .counts(|stats| stats.distrusted.contains_key(&reason))
+        .await;
     other.beat(&two.peer(), 7);
     assert_eq!(two.round().await, 7);
 }
@@ -112,7 +136,7 @@ async fn an_authority_of_the_same_name_is_not_the_same_authority() {
 
 #[tokio::test]
 async fn a_certificate_that_is_over_is_refused_on_both_ends() {
-    no_certificate_like_this_passes(AuthFailure::OutOfDate, |params| {
+    no_certificate_like_this_passes(AuthFailure::OutOfDate, "issue a new one", |params| {
         params.not_before = date_time_ymd(2001, 1, 1);
         params.not_after = date_time_ymd(2002, 1, 1);
     })
@@ -121,7 +145,7 @@ async fn a_certificate_that_is_over_is_refused_on_both_ends() {
 
 #[tokio::test]
 async fn a_certificate_of_the_future_is_refused_on_both_ends() {
-    no_certificate_like_this_passes(AuthFailure::OutOfDate, |params| {
+    no_certificate_like_this_passes(AuthFailure::OutOfDate, "clock", |params| {
         params.not_before = date_time_ymd(2201, 1, 1);
         params.not_after = date_time_ymd(2202, 1, 1);
     })
@@ -130,9 +154,13 @@ async fn a_certificate_of_the_future_is_refused_on_both_ends() {
 
 #[tokio::test]
 async fn a_certificate_for_other_purposes_is_refused_on_both_ends() {
-    no_certificate_like_this_passes(AuthFailure::Misnamed, |params| {
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::CodeSigning];
-    })
+    no_certificate_like_this_passes(
+        AuthFailure::Misnamed,
+        "serverAuth and clientAuth",
+        |params| {
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::CodeSigning];
+        },
+    )
     .await;
 }
 

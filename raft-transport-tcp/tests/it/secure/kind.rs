@@ -73,7 +73,11 @@ pub(crate) struct Listener {
 
 impl Listener {
     pub(crate) async fn bind(local: Identity) -> Self {
-        let credentials = Credentials::load(any_cluster(local.node)).unwrap();
+        Self::bind_with(any_cluster(local.node)).await
+    }
+
+    pub(crate) async fn bind_with(tls: TlsConfig) -> Self {
+        let credentials = Credentials::load(tls).unwrap();
         Self {
             tcp: TcpListener::bind("127.0.0.1:0").await.unwrap(),
             server: Arc::clone(&credentials.current().server),
@@ -82,6 +86,13 @@ impl Listener {
 
     pub(crate) fn address(&self) -> SocketAddr {
         self.tcp.local_addr().unwrap()
+    }
+
+    /// The error of the next handshake, which must fail.
+    pub(crate) async fn rejection(&mut self) -> String {
+        let (tcp, _) = self.tcp.accept().await.unwrap();
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.server));
+        acceptor.accept(tcp).await.unwrap_err().to_string()
     }
 
     pub(crate) async fn accept(&mut self) -> Box<dyn ByteStream> {

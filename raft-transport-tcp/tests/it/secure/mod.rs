@@ -9,6 +9,7 @@
 )]
 
 pub(crate) mod authority;
+mod chains;
 #[path = "../loopback/end.rs"]
 mod end;
 #[path = "../loopback/faults.rs"]
