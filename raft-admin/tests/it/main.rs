@@ -2,6 +2,7 @@
 
 mod any_node;
 mod backups;
+mod certificates;
 mod common;
 mod group;
 mod http;

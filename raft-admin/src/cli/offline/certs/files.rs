@@ -1,4 +1,4 @@
-//! Writes the files, and replaces existing ones only on request.
+//! Reads and writes the files, and replaces existing ones only on request.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -31,6 +31,15 @@ impl New {
             text,
             is_secret: true,
         }
+    }
+}
+
+/// The text of a file. `None` if it does not exist.
+pub(super) fn read_if_exists(path: &Path) -> Result<Option<String>, Failure> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error).or_fail(|| format!("cannot read {}", path.display())),
     }
 }
 

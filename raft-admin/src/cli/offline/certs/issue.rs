@@ -1,17 +1,24 @@
-//! Keys and certificates.
+//! Signs certificates and revocation lists.
 
-use std::net::IpAddr;
-use std::time::{Duration, UNIX_EPOCH};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, Error, ExtendedKeyUsagePurpose,
-    IsCa, Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,
+    DnType, Error, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
+    RevokedCertParams, SerialNumber, date_time_ymd,
 };
-use x509_parser::extensions::GeneralName;
-use x509_parser::pem::parse_x509_pem;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::ParsedExtension;
+use x509_parser::x509::X509Version;
 
-/// An authority with its key.
-pub(super) struct Authority(Issuer<'static, KeyPair>);
+use super::pem::Section;
+
+/// A CA with its key.
+pub(super) struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    pub(super) certificate: Section,
+}
 
 /// The owner of a certificate.
 #[derive(Clone, Debug)]
@@ -24,55 +31,81 @@ pub(super) struct Holder {
     pub(super) is_server: bool,
 }
 
-/// The time for which a certificate is valid from now on.
-#[derive(Clone, Copy)]
-pub(super) struct Validity(Duration);
-
-impl Validity {
-    pub(super) fn days(days: u32) -> Self {
-        Self(Duration::from_secs(u64::from(days) * 24 * 60 * 60))
-    }
-
-    fn apply(self, params: &mut CertificateParams) {
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-        let epoch = date_time_ymd(1970, 1, 1);
-        // The clocks of other machines may be behind.
-        params.not_before = epoch + now.saturating_sub(CLOCKS_DIFFER);
-        params.not_after = epoch + now + self.0;
+impl Holder {
+    pub(super) fn add_names(&mut self, names: impl IntoIterator<Item = String>) {
+        for name in names {
+            if !self.names.contains(&name) {
+                self.names.push(name);
+            }
+        }
     }
 }
 
 impl Authority {
-    /// Creates an authority, with its certificate and its key.
-    pub(super) fn found() -> Result<(Self, String, String), Error> {
-        let mut params = named("raft cluster authority");
+    /// Creates a CA. `now` is the time since the Unix epoch, here and below.
+    pub(super) fn create(now: Duration) -> Result<Self, Error> {
+        let key = KeyPair::generate()?;
+        // Certificates and revocation lists refer to their CA by name, so the two CAs of a rotation need different ones.
+        let id = key.public_key_raw().iter().rev().take(6);
+        let id: String = id.map(|byte| format!("{byte:02x}")).collect();
+        let mut params = CertificateParams::default();
+        params.distinguished_name = named(&format!("raft cluster authority {id}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![
             KeyUsagePurpose::DigitalSignature,
             KeyUsagePurpose::KeyCertSign,
             KeyUsagePurpose::CrlSign,
         ];
-        Validity::days(3650).apply(&mut params);
-        let key = KeyPair::generate()?;
-        let (pem, secret) = (params.self_signed(&key)?.pem(), key.serialize_pem());
-        Ok((Self(Issuer::new(params, key)), pem, secret))
+        set_validity(&mut params, now, 3650);
+        Ok(Self {
+            certificate: Section::new(params.self_signed(&key)?.pem()),
+            issuer: Issuer::new(params, key),
+        })
     }
 
-    /// The authority with this certificate and key.
-    pub(super) fn of(pem: &str, key: &str) -> Result<Self, Error> {
+    /// The CA among `sections` that has this key (PEM). `None` if there is none.
+    pub(super) fn find(sections: &[Section], key: &str) -> Result<Option<Self>, Error> {
         let key = KeyPair::from_pem(key)?;
-        Ok(Self(Issuer::from_ca_cert_pem(pem, key)?))
+        let with_key = sections.iter().filter_map(|section| {
+            let parsed = section.certificate()?;
+            let has_key = parsed.public_key().subject_public_key.as_ref() == key.public_key_raw();
+            has_key.then(|| (section, parsed.validity().not_after))
+        });
+        let Some((certificate, _)) = with_key.max_by_key(|(_, end)| *end) else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            issuer: Issuer::from_ca_cert_pem(&certificate.text, key)?,
+            certificate: certificate.clone(),
+        }))
+    }
+
+    /// The private key, as PEM.
+    pub(super) fn key(&self) -> String {
+        self.issuer.key().serialize_pem()
+    }
+
+    /// Why browsers and OpenSSL would reject what this CA signs. Nodes do not examine a CA that they are told to trust.
+    pub(super) fn defect(&self) -> Option<&'static str> {
+        let parsed = self.parsed();
+        let usage = parsed.key_usage().ok().flatten();
+        let is_ca = parsed.is_ca() || parsed.version() == X509Version::V1;
+        if !is_ca || usage.is_some_and(|usage| !usage.value.key_cert_sign()) {
+            return Some("its certificate does not allow it to sign certificates");
+        }
+        let is_valid = parsed.validity().is_valid();
+        (!is_valid).then_some("its certificate has expired, or is not valid yet")
     }
 
     /// Issues a certificate, and returns it with its key.
     pub(super) fn certify(
         &self,
         holder: &Holder,
-        validity: Validity,
+        now: Duration,
+        days: u16,
     ) -> Result<(String, String), Error> {
         let mut params = CertificateParams::new(holder.names.clone())?;
-        let name = holder.names.first().map_or("", String::as_str);
-        params.distinguished_name = named(name).distinguished_name;
+        params.distinguished_name = named(holder.names.first().map_or("", String::as_str));
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         if holder.is_server {
@@ -80,37 +113,96 @@ impl Authority {
             params.extended_key_usages.push(server);
         }
         params.use_authority_key_identifier_extension = true;
-        validity.apply(&mut params);
+        set_validity(&mut params, now, days);
         let key = KeyPair::generate()?;
-        let certificate = params.signed_by(&key, &self.0)?;
+        let certificate = params.signed_by(&key, &self.issuer)?;
         Ok((certificate.pem(), key.serialize_pem()))
+    }
+
+    /// Replaces this CA's revocation lists among `sections` by one list that also has `certificates`.
+    pub(super) fn revoke(
+        &self,
+        certificates: &[&Section],
+        sections: &mut Vec<Section>,
+        now: Duration,
+    ) -> Result<(), Error> {
+        let (parsed, epoch) = (self.parsed(), date_time_ymd(1970, 1, 1));
+        let certificates = certificates.iter().filter_map(|it| it.certificate());
+        let mut revoked: BTreeMap<_, _> = certificates
+            .map(|it| (it.raw_serial().to_vec(), epoch + now))
+            .collect();
+        let mut number = 0;
+        for section in sections.extract_if(.., |section| self.has_listed(section)) {
+            if let Some(list) = section.revocation_list() {
+                let earlier = list.crl_number().and_then(|it| u64::try_from(it).ok());
+                number = number.max(earlier.unwrap_or(0));
+                revoked.extend(list.iter_revoked_certificates().map(|earlier| {
+                    (
+                        earlier.raw_serial().to_vec(),
+                        earlier.revocation_date.to_datetime(),
+                    )
+                }));
+            }
+        }
+        let entry = |(serial, revocation_time)| RevokedCertParams {
+            serial_number: SerialNumber::from(serial),
+            revocation_time,
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let key_id = parsed
+            .iter_extensions()
+            .find_map(|it| match it.parsed_extension() {
+                ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
+                _ => None,
+            });
+        let list = CertificateRevocationListParams {
+            this_update: epoch + now.saturating_sub(CLOCKS_DIFFER),
+            // Nothing issues lists on a schedule.
+            next_update: parsed.validity().not_after.to_datetime().max(epoch + now),
+            crl_number: number.saturating_add(1).into(),
+            issuing_distribution_point: None,
+            revoked_certs: revoked.into_iter().map(entry).collect(),
+            key_identifier_method: key_id.map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified),
+        };
+        sections.push(Section::new(list.signed_by(&self.issuer)?.pem()?));
+        Ok(())
+    }
+
+    /// Whether `section` is a certificate with this CA's key, or a revocation list of this CA.
+    pub(super) fn owns(&self, section: &Section) -> bool {
+        let has_key = |it: X509Certificate<'_>| it.public_key() == self.parsed().public_key();
+        section.certificate().is_some_and(has_key) || self.has_listed(section)
+    }
+
+    /// Whether `section` is a certificate that names this CA as its issuer.
+    pub(super) fn has_issued(&self, section: &Section) -> bool {
+        let certificate = section.certificate();
+        certificate.is_some_and(|it| it.issuer().as_raw() == self.parsed().subject().as_raw())
+    }
+
+    fn has_listed(&self, section: &Section) -> bool {
+        let list = section.revocation_list();
+        list.is_some_and(|list| list.issuer().as_raw() == self.parsed().subject().as_raw())
+    }
+
+    fn parsed(&self) -> X509Certificate<'_> {
+        let parsed = self.certificate.certificate();
+        parsed.expect("the certificate was parsed or generated when this CA was made")
     }
 }
 
-/// The host names and IP addresses in a certificate (PEM). `None` if it cannot be read.
-pub(super) fn names_in(pem: &[u8]) -> Option<Vec<String>> {
-    let (_, pem) = parse_x509_pem(pem).ok()?;
-    let certificate = pem.parse_x509().ok()?;
-    let names = certificate.subject_alternative_name().ok()??;
-    let names = names.value.general_names.iter();
-    let names = names.filter_map(|name| match name {
-        GeneralName::DNSName(name) => Some((*name).to_owned()),
-        GeneralName::IPAddress(address) => {
-            let v4 = <[u8; 4]>::try_from(*address).map(IpAddr::from);
-            let address = v4.or_else(|_| <[u8; 16]>::try_from(*address).map(IpAddr::from));
-            address.ok().map(|address| address.to_string())
-        }
-        _ => None,
-    });
-    Some(names.collect())
+fn set_validity(params: &mut CertificateParams, now: Duration, days: u16) {
+    let epoch = date_time_ymd(1970, 1, 1);
+    params.not_before = epoch + now.saturating_sub(CLOCKS_DIFFER);
+    params.not_after = epoch + now + Duration::from_secs(u64::from(days) * 24 * 60 * 60);
 }
 
-fn named(name: &str) -> CertificateParams {
-    let mut params = CertificateParams::default();
+fn named(name: &str) -> DistinguishedName {
     let mut distinguished = DistinguishedName::new();
     distinguished.push(DnType::CommonName, name);
-    params.distinguished_name = distinguished;
-    params
+    distinguished
 }
 
+/// The clocks of other machines may be behind.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(60 * 60);

@@ -1,28 +1,34 @@
-//! `certs`: creates a certificate authority (CA) for one cluster, and a certificate for each node.
+//! `certs`: creates a certificate authority (CA) for one cluster, issues and revokes certificates, and rotates the CA.
 //!
 //! ```text
-//! authority.pem   the CA that every node trusts: [tls] authorities
-//! authority.key   signs certificates of further nodes: keep it off the servers
-//! node-1.pem      [tls] certificate of node 1
-//! node-1.key      [tls] key of node 1
-//! alice.pem       certificate of an operator, for `raftctl --cert`
-//! alice.key       its key
+//! authority.pem               the CA that every node trusts, and its revocation list: [tls] authorities
+//! authority.key               signs certificates of further nodes: keep it off the servers
+//! node-1.pem                  [tls] certificate of node 1
+//! node-1.key                  [tls] key of node 1
+//! alice.pem                   certificate of an operator, for `raftctl --cert`
+//! alice.key                   its key
+//! replaced_certificates.pem   certificates that were renewed and are still valid, for a later revocation
+//! authority.old.key           during a rotation, the key of the CA that is being replaced
 //! ```
 //!
 //! A certificate names its node and its cluster, in the form that the transports expect by default. So it
-//! works for no other node and in no other cluster.
+//! works for no other node and in no other cluster. Each is verified as a node verifies it, before anything is written.
 
+mod directory;
 mod files;
 mod issue;
+mod pem;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use raft_core::id::{ClusterId, NodeId};
 use raft_transport_stream::tls::{NamePattern, TlsConfig};
 
+use self::directory::{AUTHORITY_KEY, AUTHORITY_PEM, Directory, OLD_KEY};
 use self::files::{New, replace, write_new};
-use self::issue::{Authority, Holder, Validity, names_in};
+use self::issue::Holder;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::terminal::say;
 
@@ -30,12 +36,12 @@ use crate::cli::terminal::say;
 #[derive(Clone, Debug, Args)]
 pub struct CertsOptions {
     /// The cluster's name, as in the configuration of its nodes.
-    #[arg(long)]
-    cluster: String,
+    #[arg(long, required_unless_present = "ca_step")]
+    cluster: Option<String>,
     /// The node ids: 1,2,3.
     #[arg(
         long = "node",
-        required_unless_present = "operators",
+        required_unless_present_any = ["operators", "ca_step"],
         value_delimiter = ','
     )]
     nodes: Vec<u64>,
@@ -54,38 +60,101 @@ pub struct CertsOptions {
     /// Running nodes notice it and use them.
     #[arg(long)]
     renew: bool,
+    /// Revoke all certificates of these nodes and operators, by a revocation list (CRL) in authority.pem. With
+    /// --renew, they also get new ones.
+    #[arg(long)]
+    revoke: bool,
+    /// Begin a rotation of the CA: create a new CA, which signs from now on. authority.pem then has both CAs.
+    #[arg(long, group = "ca_step", conflicts_with_all = OF_HOLDERS)]
+    rotate_ca: bool,
+    /// Finish a rotation after all certificates were renewed: remove the old CA from authority.pem, and delete its key.
+    #[arg(long, group = "ca_step", conflicts_with_all = OF_HOLDERS)]
+    retire_ca: bool,
     /// How many days the certificates are valid. The CA certificate is valid for ten years.
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u16).range(1..=3650))]
     days: u16,
 }
 
-/// Creates the files. None of them may exist, unless they are to be renewed.
+/// The options that concern nodes and operators.
+const OF_HOLDERS: [&str; 6] = ["nodes", "operators", "hosts", "renew", "revoke", "days"];
+
+/// Carries out the command. Without an option that asks for it, no file is overwritten.
 ///
 /// # Errors
-/// [`Failure`] if one exists already, or cannot be written.
+/// [`Failure`] if a file exists already or cannot be written, or if a node would reject it.
 pub fn run(options: &CertsOptions) -> Result<(), Failure> {
-    let CertsOptions {
-        cluster,
-        nodes,
-        operators,
-        hosts,
-        directory,
-        renew,
-        days,
-    } = options;
-    let nodes = nodes.iter().map(|node| Holder::node(cluster, *node, hosts));
-    let operators = operators.iter().map(|name| Holder::operator(name));
-    let holders: Result<Vec<Holder>, Failure> = nodes.map(Ok).chain(operators).collect();
-    let written = certify(&holders?, directory, *days, *renew)?;
-    for path in written {
+    for path in options.write()? {
         say(format_args!("wrote {}", path.display()));
     }
-    say(format_args!(
-        "give each node its own two files and {}; keep {} off the servers",
-        directory.join(AUTHORITY_PEM).display(),
-        directory.join(AUTHORITY_KEY).display()
-    ));
+    let file = |name| options.directory.join(name).display().to_string();
+    let (trusted, key) = (file(AUTHORITY_PEM), file(AUTHORITY_KEY));
+    let everywhere = format!("copy {trusted} to every node and client");
+    let next = match options {
+        CertsOptions {
+            rotate_ca: true, ..
+        } => {
+            format!("{everywhere}. When all have loaded it, renew all certificates with --renew")
+        }
+        CertsOptions {
+            revoke: true,
+            renew: true,
+            ..
+        } => {
+            format!("give each holder its own two files, and then {everywhere}")
+        }
+        CertsOptions { revoke: true, .. }
+        | CertsOptions {
+            retire_ca: true, ..
+        } => everywhere,
+        _ => format!("give each node its own two files and {trusted}; keep {key} off the servers"),
+    };
+    say(format_args!("{next}"));
     Ok(())
+}
+
+impl CertsOptions {
+    /// Returns the paths of the files that were written.
+    fn write(&self) -> Result<Vec<PathBuf>, Failure> {
+        let (path, holders) = (&self.directory, self.holders()?);
+        if !(self.renew || self.revoke || self.rotate_ca || self.retire_ca) {
+            return certify(&holders, path, self.days);
+        }
+        let mut directory = Directory::open(path)?.ok_or_else(|| {
+            let path = path.display();
+            Failure::new(format!(
+                "there is no CA in {path}: name the directory in which the files were made"
+            ))
+        })?;
+        let mut files = Vec::new();
+        if self.rotate_ca {
+            files = directory.rotate()?;
+        } else if self.retire_ca {
+            files.push(directory.retire()?);
+        } else {
+            if self.revoke {
+                files.push(directory.revoke(&holders)?);
+            }
+            if self.renew {
+                files.extend(directory.renew(&holders, self.days)?);
+            }
+        }
+        replace(&files)?;
+        if self.retire_ca {
+            let key = path.join(OLD_KEY);
+            std::fs::remove_file(&key).or_fail(|| format!("cannot delete {}", key.display()))?;
+        }
+        Ok(paths(files))
+    }
+
+    fn holders(&self) -> Result<Vec<Holder>, Failure> {
+        let cluster = self.cluster.as_deref().unwrap_or_default();
+        let nodes = BTreeSet::from_iter(&self.nodes).into_iter();
+        let nodes = nodes.map(|node| Ok(Holder::node(cluster, *node, &self.hosts)));
+        let operators = BTreeSet::from_iter(&self.operators).into_iter();
+        nodes
+            .chain(operators.map(|name| Holder::operator(name)))
+            .collect()
+    }
 }
 
 /// Creates certificates for `nodes` of a cluster, and a CA if there is none. Returns the paths of
@@ -100,69 +169,23 @@ pub fn make(
     days: u16,
 ) -> Result<Vec<PathBuf>, Failure> {
     let holders = nodes.iter().map(|node| Holder::node(cluster, *node, &[]));
-    certify(&holders.collect::<Vec<_>>(), directory, days, false)
+    certify(&holders.collect::<Vec<_>>(), directory, days)
 }
 
-fn certify(
-    holders: &[Holder],
-    directory: &Path,
-    days: u16,
-    renew: bool,
-) -> Result<Vec<PathBuf>, Failure> {
-    let cannot = || format!("cannot make the directory {}", directory.display());
-    std::fs::create_dir_all(directory).or_fail(cannot)?;
-    let paths = (directory.join(AUTHORITY_PEM), directory.join(AUTHORITY_KEY));
-    let mut news = Vec::new();
-    let authority = match (paths.0.exists(), paths.1.exists()) {
-        (true, true) => {
-            let read = |path: &Path| {
-                std::fs::read_to_string(path).or_fail(|| format!("cannot read {}", path.display()))
-            };
-            Authority::of(&read(&paths.0)?, &read(&paths.1)?)
-                .or_fail(|| format!("cannot use the CA in {}", directory.display()))?
-        }
-        (false, false) if renew => {
-            let directory = directory.display();
-            return Err(Failure::new(format!(
-                "there is no CA in {directory}: renew the files where they were made"
-            )));
-        }
-        (false, false) => {
-            let (authority, pem, key) =
-                Authority::found().or_fail(|| "cannot create the CA".into())?;
-            news.push(New::public(paths.0, pem));
-            news.push(New::secret(paths.1, key));
-            authority
-        }
-        (has_certificate, _) => {
-            let (there, missing) = match has_certificate {
-                true => (paths.0, paths.1),
-                false => (paths.1, paths.0),
-            };
-            return Err(Failure::new(format!(
-                "{} exists and {} does not: provide both, or choose a different directory",
-                there.display(),
-                missing.display()
-            )));
-        }
+fn certify(holders: &[Holder], path: &Path, days: u16) -> Result<Vec<PathBuf>, Failure> {
+    let cannot = || format!("cannot make the directory {}", path.display());
+    std::fs::create_dir_all(path).or_fail(cannot)?;
+    let (directory, mut files) = match Directory::open(path)? {
+        Some(directory) => (directory, Vec::new()),
+        None => Directory::create(path)?,
     };
-    for holder in holders {
-        let path = |kind| directory.join(format!("{}.{kind}", holder.file));
-        let holder = match renew {
-            true => &holder.with_names_of(&path("pem")),
-            false => holder,
-        };
-        let (pem, key) = authority
-            .certify(holder, Validity::days(days.into()))
-            .or_fail(|| format!("cannot issue a certificate for {}", holder.file))?;
-        news.push(New::public(path("pem"), pem));
-        news.push(New::secret(path("key"), key));
-    }
-    match renew {
-        true => replace(&news)?,
-        false => write_new(&news)?,
-    }
-    Ok(news.into_iter().map(|new| new.path).collect())
+    files.extend(directory.certify(holders, days)?);
+    write_new(&files)?;
+    Ok(paths(files))
+}
+
+fn paths(files: Vec<New>) -> Vec<PathBuf> {
+    files.into_iter().map(|file| file.path).collect()
 }
 
 impl Holder {
@@ -175,22 +198,6 @@ impl Holder {
         holder.add_names(LOCAL_HOSTS.map(str::to_owned));
         holder.add_names(hosts.iter().cloned());
         holder
-    }
-
-    fn add_names(&mut self, names: impl IntoIterator<Item = String>) {
-        for name in names {
-            if !self.names.contains(&name) {
-                self.names.push(name);
-            }
-        }
-    }
-
-    /// The holder with the names of its present certificate, too, if there is one.
-    fn with_names_of(&self, certificate: &Path) -> Self {
-        let mut all = self.clone();
-        let present = std::fs::read(certificate).ok();
-        all.add_names(present.and_then(|pem| names_in(&pem)).unwrap_or_default());
-        all
     }
 
     fn operator(name: &str) -> Result<Self, Failure> {
@@ -229,14 +236,163 @@ fn name_of(cluster: &str, node: u64) -> String {
 
 /// The names of this machine for itself.
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-const AUTHORITY_PEM: &str = "authority.pem";
-const AUTHORITY_KEY: &str = "authority.key";
 
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
+    use clap::Parser;
+    use raft_transport_stream::tls::Credentials;
+    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd};
+
     use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        options: CertsOptions,
+    }
+
+    /// Returns the number of files written, or the error.
+    fn certs(directory: &Path, line: &str) -> Result<usize, String> {
+        let start = [
+            "certs",
+            "--cluster",
+            "orders",
+            "--directory",
+            directory.to_str().unwrap(),
+        ];
+        let line = Line::try_parse_from(start.into_iter().chain(line.split(' ')));
+        let written = line.map_err(|error| error.to_string())?.options.write();
+        written
+            .map(|paths| paths.len())
+            .map_err(|error| error.to_string())
+    }
+
+    fn read(directory: &Path, file: &str) -> String {
+        std::fs::read_to_string(directory.join(file)).unwrap()
+    }
+
+    /// Why a node would reject this certificate. Empty if it would not.
+    fn rejection(directory: &Path, certificate: &str) -> String {
+        let (trusted, now) = (
+            read(directory, AUTHORITY_PEM),
+            std::time::UNIX_EPOCH.elapsed().unwrap(),
+        );
+        let verified = raft_transport_stream::tls::verify_chain(
+            (directory, certificate),
+            (directory, &trusted),
+            false,
+            now,
+        );
+        verified
+            .err()
+            .map(|error| error.to_string())
+            .unwrap_or_default()
+    }
+
+    #[test]
+    fn a_revocation_covers_every_certificate_of_its_holder_and_keeps_earlier_revocations() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = directory.path();
+        certs(at, "--node 1,2,2 --operator ann").unwrap();
+        let mut revoked = vec![read(at, "ann.pem"), read(at, "node-2.pem")];
+        let kept = read(at, "node-1.pem");
+        certs(at, "--node 1 --operator ann --renew").unwrap();
+        revoked.push(read(at, "ann.pem"));
+        assert_eq!(certs(at, "--operator ann --revoke"), Ok(1));
+        certs(at, "--node 2 --revoke --renew").unwrap();
+        certs(at, "--operator ann --revoke").unwrap();
+        for certificate in revoked {
+            assert!(rejection(at, &certificate).contains("it is revoked"));
+        }
+        assert_eq!(rejection(at, &kept), "");
+        for node in [1, 2] {
+            Credentials::load(section(at, node))
+                .unwrap()
+                .verify()
+                .unwrap();
+        }
+        // Programs that read only the first list must see all revocations.
+        assert_eq!(read(at, AUTHORITY_PEM).matches("BEGIN X509 CRL").count(), 1);
+        let error = certs(at, "--operator anne --revoke").unwrap_err();
+        assert!(error.contains("anne.pem"), "{error}");
+    }
+
+    #[test]
+    fn the_old_ca_is_retired_only_when_no_certificate_needs_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = directory.path();
+        let fails = |line, text| {
+            let error = certs(at, line).unwrap_err();
+            assert!(error.contains(text), "{error}");
+        };
+        fails("--rotate-ca", "there is no CA");
+        certs(at, "--node 1,2 --operator ann").unwrap();
+        let old = read(at, "node-1.pem");
+        fails("--retire-ca", "no rotation is in progress");
+        fails("--rotate-ca --node 1", "cannot be used with");
+        // An interrupted attempt leaves this copy.
+        std::fs::copy(at.join(AUTHORITY_KEY), at.join(OLD_KEY)).unwrap();
+        certs(at, "--rotate-ca").unwrap();
+        fails("--rotate-ca", "a rotation is in progress");
+        certs(at, "--node 1,2 --renew").unwrap();
+        fails("--retire-ca", "ann.pem");
+        certs(at, "--node 2 --operator ann --revoke").unwrap();
+        for file in ["ann.pem", "node-2.pem"] {
+            assert!(rejection(at, &read(at, file)).contains("it is revoked"));
+        }
+        assert_eq!(rejection(at, &old), "");
+        certs(at, "--retire-ca").unwrap();
+        assert!(rejection(at, &old).contains("no CA in"));
+        assert!(rejection(at, &read(at, "node-2.pem")).contains("it is revoked"));
+        assert_eq!(rejection(at, &read(at, "node-1.pem")), "");
+        assert!(!at.join(OLD_KEY).exists());
+    }
+
+    #[test]
+    fn nothing_is_written_with_a_ca_whose_certificates_would_be_rejected() {
+        let outcome = |change: fn(&mut CertificateParams), has_own_key: bool| {
+            let directory = tempfile::tempdir().unwrap();
+            let (at, key) = (directory.path(), KeyPair::generate().unwrap());
+            let mut params = CertificateParams::default();
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            change(&mut params);
+            std::fs::write(
+                at.join(AUTHORITY_PEM),
+                params.self_signed(&key).unwrap().pem(),
+            )
+            .unwrap();
+            let key = if has_own_key {
+                key
+            } else {
+                KeyPair::generate().unwrap()
+            };
+            std::fs::write(at.join(AUTHORITY_KEY), key.serialize_pem()).unwrap();
+            let outcome = certs(at, "--node 1");
+            assert_eq!(at.join("node-1.pem").exists(), outcome.is_ok());
+            format!("{outcome:?}")
+        };
+        // The object identifier of a common name, so that the name has that attribute twice.
+        let twice = |params: &mut CertificateParams| {
+            params
+                .distinguished_name
+                .push(DnType::CustomDnType(vec![2, 5, 4, 3]), "again");
+        };
+        let expired = |params: &mut CertificateParams| params.not_after = date_time_ymd(2002, 1, 1);
+        for (outcome, expected) in [
+            (outcome(|_| {}, true), "Ok(2)"),
+            (outcome(|_| {}, false), "is not the key of"),
+            (outcome(twice, true), "nodes would reject"),
+            (outcome(expired, true), "has expired"),
+            (
+                outcome(|params| params.is_ca = IsCa::ExplicitNoCa, true),
+                "does not allow it to sign",
+            ),
+        ] {
+            assert!(outcome.contains(expected), "{outcome}");
+        }
+    }
 
     #[test]
     fn keys_are_for_their_owner_alone_and_nothing_is_overwritten() {
@@ -263,22 +419,21 @@ mod tests {
         assert_eq!(authority, same);
         // Renewed, a node has other files of the same authority, for the same hosts.
         let hosts = ["db2.example.com", "10.0.0.2", "fd00::2"].map(str::to_owned);
-        let named = [Holder::node("orders", 2, &hosts)];
-        certify(&named, directory.path(), 30, true).unwrap();
-        let holder = [Holder::node("orders", 2, &[])];
-        assert_eq!(
-            certify(&holder, directory.path(), 30, true).unwrap().len(),
-            2
-        );
-        let pem = std::fs::read(directory.path().join("node-2.pem")).unwrap();
-        assert_eq!(names_in(&pem).as_ref(), Some(&named[0].names));
+        certs(
+            directory.path(),
+            &format!("--node 2 --renew --host {}", hosts.join(",")),
+        )
+        .unwrap();
+        assert_eq!(certs(directory.path(), "--node 2 --renew"), Ok(3));
+        let names = pem::Section::new(read(directory.path(), "node-2.pem")).names();
+        assert_eq!(names, Some(Holder::node("orders", 2, &hosts).names));
         let renewed = directory.path().join("node-2.key");
         assert_ne!(std::fs::read(&renewed).unwrap(), before);
         assert_eq!(
             renewed.metadata().unwrap().permissions().mode() & 0o777,
             0o600
         );
-        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 8);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 9);
         std::fs::remove_file(directory.path().join(AUTHORITY_KEY)).unwrap();
         let error = make("orders", &[4], directory.path(), 30).unwrap_err();
         assert!(error.to_string().contains("authority.key"), "{error}");
