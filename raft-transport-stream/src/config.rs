@@ -21,7 +21,8 @@ pub struct TransportConfig {
     /// The timeout for making a connection, including the handshake of the network (TLS). Default 2 s:
     /// longer than the kernel waits before it retransmits a lost SYN.
     pub connect_timeout: HumanDuration,
-    /// The timeout for the handshake of an incoming connection, and again for its hello. Default 5 s.
+    /// The timeout for the handshake of an incoming connection, again for its hello, and for the offer that
+    /// begins a snapshot. Default 5 s.
     pub handshake_timeout: HumanDuration,
     /// The initial backoff after a failed connection attempt. It doubles up to [`backoff_max`](Self::backoff_max). Each
     /// delay has random jitter, so that a restarted node is not dialed by all others at once.

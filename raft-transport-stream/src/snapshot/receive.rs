@@ -10,7 +10,7 @@ use raft_core::transport::{IncomingSnapshot, SnapshotReceiver};
 use raft_core::wire::{Frame, FrameKind, RefusalReason, SnapshotOffer};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::connection::{Connection, LinkError};
 use crate::context::Context;
@@ -50,7 +50,13 @@ pub(crate) async fn receive(
     link: &mut Connection<'_>,
     peer: NodeId,
 ) -> Result<(), LinkError> {
-    let offer = link.next_frame().await?.snapshot_offer()?;
+    // The offer follows the hello at once. If its length is corrupt, both ends would wait for `idle_timeout`.
+    let within = context.config.handshake_timeout.0;
+    let Ok(frame) = timeout(within, link.next_frame()).await else {
+        let text = format!("no snapshot offer within {within:?}");
+        return Err(LinkError::refused(RefusalReason::TimedOut, &text));
+    };
+    let offer = frame?.snapshot_offer()?;
     let Ok(_turn) = context.snapshots.incoming.try_acquire() else {
         let most = context.config.snapshot_streams_max;
         let text = format!("{most} snapshots are being received here, snapshot_streams_max");

@@ -1,9 +1,11 @@
 //! A relay for connections. A cut ends them, and a disturbance ends them at any byte.
 
 use std::io;
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
 
 use super::chance::Chance;
 use super::rough::Weather;
@@ -30,6 +32,14 @@ async fn connect(mut caller: TcpStream, weather: Weather) {
     let Ok(mut called) = TcpStream::connect(weather.destination()).await else {
         return;
     };
+    // Otherwise the second of two small writes waits for a delayed acknowledgement.
+    if caller
+        .set_nodelay(true)
+        .and(called.set_nodelay(true))
+        .is_err()
+    {
+        return;
+    }
     let (from_caller, to_caller) = caller.split();
     let (from_called, to_called) = called.split();
     let there = carry(from_caller, to_called, weather.clone());
@@ -62,6 +72,8 @@ enum Kind {
 const PASSING_POWER_MAX: u64 = 23;
 /// The largest number of bytes between an altered byte and the end.
 const SOON_BYTES: usize = 64 << 10;
+/// The longest pause after an altered byte. If it was part of a length, both ends wait, and no more bytes come.
+const SOON: Duration = Duration::from_millis(500);
 
 /// Copies bytes in one direction, until they end or the fault happens.
 async fn carry(
@@ -70,9 +82,13 @@ async fn carry(
     weather: Weather,
 ) -> io::Result<()> {
     let mut buffer = vec![0; 64 << 10];
-    let mut trouble = None;
+    let (mut trouble, mut is_altered) = (None, false);
     loop {
-        let read = from.read(&mut buffer).await?;
+        let read = from.read(&mut buffer);
+        let read = match is_altered {
+            true => timeout(SOON, read).await??,
+            false => read.await?,
+        };
         if read == 0 {
             return to.shutdown().await;
         }
@@ -98,6 +114,7 @@ async fn carry(
                 }
                 to.write_all(before).await?;
                 to.write_all(rest).await?;
+                is_altered = true;
                 let after = weather.disturbed(|chance| chance.index(SOON_BYTES));
                 trouble = after.map(|after| Trouble {
                     after,

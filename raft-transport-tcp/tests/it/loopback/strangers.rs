@@ -114,6 +114,20 @@ async fn a_node_of_another_cluster_is_refused_on_both_ends() {
 }
 
 #[tokio::test]
+async fn a_snapshot_whose_offer_never_completes_is_given_up_before_the_idle_timeout() {
+    let two = End::start_with(2, |config| {
+        config.idle_timeout = HumanDuration::from_millis(3_600_000)
+    });
+    let mut raw = Raw::introduced(&two, Lane::Snapshot).await;
+    raw.stream.write_all(&raft_core::wire::MAGIC).await.unwrap();
+    tokio::time::pause();
+    tokio::time::advance(TransportConfig::default().handshake_timeout.0).await;
+    tokio::time::resume();
+    two.counts(|stats| refused(stats, RefusalReason::TimedOut))
+        .await;
+}
+
+#[tokio::test]
 async fn a_node_of_another_group_is_refused_on_both_ends() {
     let caller = Setup {
         group: 5,
