@@ -4,11 +4,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use raft_core::Identity;
-use raft_core::address::AddressForm;
-use raft_core::membership::Peer;
-use raft_core::message::Message;
-use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
 use raft_transport_stream::tls::{Credentials, TlsConfig, TlsError};
 use raft_transport_stream::{StreamTransport, TransportConfig, TransportStats};
 
@@ -72,56 +67,4 @@ impl QuicTransport {
     }
 }
 
-impl Transport for QuicTransport {
-    fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
-        self.shared.start(local, inbox)
-    }
-
-    fn send(&self, to: &Peer, message: Message) {
-        self.shared.send(to, message);
-    }
-
-    fn connect(&self, to: &Peer) {
-        self.shared.connect(to);
-    }
-
-    fn set_members(&self, members: &[Peer]) {
-        self.shared.set_members(members);
-    }
-
-    fn set_fallback_addresses(&self, configured: &[Peer]) {
-        self.shared.set_fallback_addresses(configured);
-    }
-
-    fn address_form(&self) -> AddressForm {
-        AddressForm::HostPort
-    }
-
-    fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
-        self.shared.send_snapshot(to, snapshot);
-    }
-
-    fn set_snapshot_rate(&self, bytes_per_second: Option<u64>) {
-        self.shared.set_snapshot_rate(bytes_per_second);
-    }
-
-    fn stop(&self) {
-        self.shared.stop();
-    }
-
-    fn message_bytes_max(&self) -> Option<usize> {
-        self.shared.message_bytes_max()
-    }
-
-    fn local_address(&self) -> Option<String> {
-        self.shared.local_address()
-    }
-
-    fn stated_address(&self) -> Option<String> {
-        self.shared.stated_address()
-    }
-
-    fn connections(&self) -> Option<u64> {
-        self.shared.connections()
-    }
-}
+raft_transport_stream::delegate_transport!(QuicTransport);

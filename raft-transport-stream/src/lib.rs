@@ -51,6 +51,7 @@ mod auth_failure;
 mod config;
 mod connection;
 mod context;
+mod delegate;
 mod deprecated;
 mod listener;
 mod sender;
