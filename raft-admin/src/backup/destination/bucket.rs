@@ -28,7 +28,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::time::timeout;
 use tokio_util::io::StreamReader;
 
-use super::{Destination, Pending};
+use super::interface::{Destination, Pending};
 use crate::backup::config::BucketAccess;
 use crate::backup::stream::{BackupStream, Pieces};
 

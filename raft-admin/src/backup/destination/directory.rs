@@ -9,7 +9,7 @@ use futures_util::TryStreamExt as _;
 use raft_core::store::{create_directory, free_bytes, publish};
 use tokio::task::spawn_blocking;
 
-use super::{Destination, INCOMPLETE, Pending};
+use super::interface::{Destination, INCOMPLETE, Pending};
 use crate::backup::stream::{BackupStream, Pieces, pieces, write_piece};
 
 pub(in crate::backup) struct Directory(pub(in crate::backup) PathBuf);
