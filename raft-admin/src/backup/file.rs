@@ -175,7 +175,8 @@ fn corrupt(fault: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-#[cfg(all(test, feature = "server"))]
+#[cfg(test)]
+#[cfg(feature = "server")]
 pub(super) mod tests {
     use super::*;
 
