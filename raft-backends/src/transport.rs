@@ -2,13 +2,11 @@
 
 use std::io;
 use std::path::PathBuf;
-#[cfg(any(feature = "tls", feature = "quic"))]
-use std::time::UNIX_EPOCH;
 
 use raft_core::transport::Transport;
 use raft_transport_stream::TransportConfig;
 #[cfg(any(feature = "tls", feature = "quic"))]
-use raft_transport_stream::tls::Credentials;
+use raft_transport_stream::tls::{Credentials, TlsError};
 
 use crate::address::Address;
 use crate::kinds::{NotCompiled, TransportKind};
@@ -89,20 +87,11 @@ fn certificates(config: &TransportSettings<'_>) -> Result<TlsSection, BindError>
     let missing = BindError::NoCertificates(config.transport);
     let tls = config.tls.cloned().ok_or(missing)?;
     // The transport reads the files again, and names one that cannot be used.
-    let validity = Credentials::load(tls.clone()).ok();
-    let validity = validity.and_then(|credentials| credentials.validity());
-    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-    match validity {
-        Some(validity) if validity.end <= now => Err(BindError::Expired {
-            path: tls.certificate,
-            days: (now - validity.end) / DAY_SECONDS,
-        }),
-        Some(_) | None => Ok(tls),
+    match Credentials::load(tls.clone()).and_then(|credentials| credentials.verify()) {
+        Err(TlsError::Expired { path, days }) => Err(BindError::Expired { path, days }),
+        Ok(()) | Err(_) => Ok(tls),
     }
 }
-
-#[cfg(any(feature = "tls", feature = "quic"))]
-const DAY_SECONDS: u64 = 24 * 60 * 60;
 
 #[cfg(any(feature = "tcp", feature = "quic"))]
 fn boxed<T: Transport>(

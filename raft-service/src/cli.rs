@@ -52,7 +52,8 @@ impl<A: DeserializeOwned> Service<A> {
     ///
     /// The exit code is 0 after a signal to stop, 1 after an error, and 2 for an invalid command line.
     pub async fn run(mut self) -> ExitCode {
-        let (name, version) = (self.parts.name, self.parts.version);
+        let own = concat!("(raft-service ", env!("CARGO_PKG_VERSION"), ")");
+        let (name, version) = (self.parts.name, self.parts.version.unwrap_or(own));
         let parser = Options::command().name(name).version(version);
         let options = Options::from_arg_matches(&parser.get_matches());
         let Options { file, command } = options.unwrap_or_else(|error| error.exit());

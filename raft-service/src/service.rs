@@ -18,7 +18,8 @@ use crate::replicated::{Replicated, TypedReplica};
 /// A replicated service, ready to [run](Service::run). `A` is the type of the section `[app]` in its configuration.
 ///
 /// A node starts again within its process when it repairs itself or joins a recovered cluster. So a service takes
-/// functions, and calls them at each start.
+/// functions, and calls them at each start. A background task must drop its replica when the node has
+/// [stopped](raft_core::Node::stopped), or it keeps the data directory in use.
 #[must_use = "a service does nothing until it runs"]
 pub struct Service<A = NoSettings> {
     pub(crate) open: Open<A>,
@@ -32,7 +33,7 @@ pub(crate) type Permission = Arc<dyn Fn(&Request) -> Option<Right> + Send + Sync
 /// Everything but the application. `None` stands for the part that the configuration selects.
 pub(crate) struct Parts {
     pub(crate) name: &'static str,
-    pub(crate) version: &'static str,
+    pub(crate) version: Option<&'static str>,
     pub(crate) stores: Option<Make<Result<Stores, Failure>>>,
     pub(crate) transport: Option<Make<Result<Box<dyn Transport>, Failure>>>,
     pub(crate) access: Option<Make<Access>>,
@@ -97,7 +98,7 @@ impl<A> Service<A> {
     ) -> Self {
         let parts = Parts {
             name,
-            version: concat!("(raft-service ", env!("CARGO_PKG_VERSION"), ")"),
+            version: None,
             stores: None,
             transport: None,
             access: None,
@@ -110,9 +111,10 @@ impl<A> Service<A> {
         Self { open, parts }
     }
 
-    /// Sets the text of `--version`, usually `env!("CARGO_PKG_VERSION")`. The default is the version of this crate.
+    /// Sets the version that `--version`, `raftctl status` and the metrics show, usually `env!("CARGO_PKG_VERSION")`. The
+    /// default is the version of this crate.
     pub fn version(mut self, version: &'static str) -> Self {
-        self.parts.version = version;
+        self.parts.version = Some(version);
         self
     }
 

@@ -95,6 +95,23 @@ async fn an_expired_certificate_is_refused_at_the_start_with_the_remedy() {
     assert!(said.contains(remedy), "{said}");
 }
 
+#[cfg(feature = "tls")]
+#[tokio::test]
+async fn a_typo_in_the_cluster_name_fails_the_check_and_the_first_start_and_writes_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let program = Path::new(crate::common::KV);
+    let cluster = LocalCluster::create(program, directory.path(), "test", 1, |_| {}).unwrap();
+    let check = |file: &Path| kv(&["check", "--config", file.to_str().unwrap()]);
+    let (said, _) = texts(&check(&cluster.config_path(1)));
+    assert!(said.ends_with("is valid\n"), "{said}");
+    let typo = changed_config(&cluster, "\"test\"", "\"tset\"");
+    assert_eq!(check(&typo).status.code(), Some(1));
+    let (code, said) = refused(&typo).await;
+    assert_eq!(code, Some(1));
+    assert!(said.contains("node-1.pem"), "{said}");
+    assert!(!cluster.data_directory(1).exists());
+}
+
 #[tokio::test]
 async fn an_address_that_is_not_of_this_machine_is_refused_by_name() {
     let directory = tempfile::tempdir().unwrap();

@@ -86,6 +86,7 @@ async fn serve<S: Replicated + Default>(
     };
     let needed = |request: &Request| (request.uri() != "/public").then_some(Right::Read);
     let service = service
+        .version("7.7.7")
         .stores(|_| Ok(MemoryStores::new().open()))
         .transport(move |_| Ok(Box::new(network.transport(1))))
         .access(move |_| Access::Tokens(tokens.clone()))
@@ -183,6 +184,7 @@ async fn a_service_has_its_own_settings_stores_and_permissions() {
         assert_eq!(get("private", "reader"), (200, "hello".into()));
         assert_eq!(get("private", "wrong").0, 401);
         assert_eq!(get("raft/status", "wrong").0, 401);
+        assert!(get("raft/status", "reader").1.contains("7.7.7"));
     };
     serve(&file, Network::new(), test).await;
     assert!(!place.path().join("data").exists());

@@ -1,6 +1,9 @@
 //! The checks that a service adds. `raft-backends` tests the others.
 
-use super::ServerConfig;
+use raft_core::Membership;
+
+use super::service_config::variables;
+use super::{ServerConfig, ServiceConfig};
 
 const GOOD: &str = r#"
 cluster = "orders"
@@ -125,4 +128,141 @@ fn a_file_of_the_first_release_keeps_its_meaning() {
     assert_eq!(read, ServerConfig::parse(new).unwrap());
     let typo = ServerConfig::parse(&old.replace("timing", "timings"));
     assert!(typo.unwrap_err().to_string().contains("line 9"));
+}
+
+fn with_variables(text: &str, set: &[(&str, &str)]) -> Result<(ServiceConfig, App), String> {
+    let environment = set.iter().map(|(name, value)| (name.into(), value.into()));
+    let variables = variables("my-app", environment).unwrap();
+    ServiceConfig::parse_with(text, &variables).map_err(|error| error.to_string())
+}
+
+#[derive(Debug, Default, serde::Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct App {
+    pages: u64,
+    password: String,
+}
+
+#[test]
+fn variables_override_keys_with_the_type_of_the_key() {
+    let (config, app) = with_variables(
+        &format!("{GOOD}[app]\npages = 1"),
+        &[
+            ("MY_APP__ID", "2"),
+            ("MY_APP__CLUSTER", "7"),
+            ("MY_APP__SELF_REPAIR", "false"),
+            ("MY_APP__AUTOPILOT__KEEP", "[1, 2]"),
+            ("MY_APP__RAFT__TUNING__ELECTION_TIMEOUT", "2s"),
+            ("MY_APP__APP__PAGES", "5"),
+            ("MY_APP__APP__PASSWORD", "123"),
+            ("MY_APP_PORT", "tcp://set-by-kubernetes:1"),
+        ],
+    )
+    .unwrap();
+    let expected = GOOD.replace(
+        "id = 1",
+        "id = 2\nself_repair = false\nautopilot.keep = [1, 2]",
+    );
+    let expected = expected.replace("orders", "7").replace("150ms", "2s");
+    assert_eq!(*config, ServerConfig::parse(&expected).unwrap());
+    assert_eq!((app.pages, app.password.as_str()), (5, "123"));
+}
+
+#[test]
+fn an_error_in_a_variable_names_it_and_not_its_value() {
+    for (name, value, expected) in [
+        ("MY_APP__ID", "s3cr3t", "expected u64"),
+        ("MY_APP__ID__X", "s3cr3t", ""),
+        ("MY_APP__ACCESS", "s3cr3t", "expected struct"),
+        ("MY_APP__AUTOPILOT__KEEP", "[1, 's3cr3t']", "expected u64"),
+        ("MY_APP__ACCESS__REED_TOKEN", "s3cr3t", "mean `read_token`?"),
+        ("MY_APP__AP__PAGES", "s3cr3t", "mean `app`?"),
+    ] {
+        let error = with_variables(GOOD, &[(name, value)]).unwrap_err();
+        assert!(error.starts_with(&format!("{name}: ")), "{error}");
+        assert!(
+            error.contains(expected) && !error.contains("s3cr3t"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn no_error_in_a_file_quotes_a_token() {
+    for line in [
+        "access.read_token = s3cr3t",
+        "access.read_token = \"s3cr3t",
+        "access.read_token = \"s3cr3t\\q\"",
+        "access.read_token = [\"s3cr3t\"]",
+        "access.read_token: s3cr3t=x",
+        "access = \"s3cr3t\"",
+        "access = { writers = 5, read_token = \"s3cr3t\" }",
+        "access.read_token = 'a'\naccess.read_token = 's3cr3t'",
+        "app.password = { s = 's3cr3t' }",
+        "s3cr3t",
+        "s3cr3t==",
+    ] {
+        let error = with_variables(&format!("{line}\n{GOOD}"), &[]).unwrap_err();
+        assert!(
+            error.starts_with("line ") && !error.contains("s3cr3t"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn a_file_as_people_save_it_is_read_or_its_error_names_the_cause() {
+    let place = tempfile::tempdir().unwrap();
+    let read = |bytes: &[u8]| {
+        let file = place.path().join("1.toml");
+        std::fs::write(&file, bytes).unwrap();
+        ServerConfig::read(&file).map_err(|error| error.to_string())
+    };
+    let clean = read(GOOD.as_bytes());
+    assert_eq!(
+        clean.as_ref().unwrap().raft.directory,
+        place.path().join("data/1")
+    );
+    let windows = format!("\u{feff}{}", GOOD.replace('\n', "\r\n"));
+    assert_eq!(read(windows.as_bytes()), clean);
+    let wide: Vec<u8> = GOOD.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert!(read(&wide).unwrap_err().contains("save it as UTF-8"));
+    for (from, to, cause) in [
+        ("data/1", "~/data", "not expanded"),
+        ("data/1", "$HOME/data", "not expanded"),
+        ("data/1", "/srv/node-${ID}", "not expanded"),
+        ("data/1", "%APPDATA%/data", "not expanded"),
+        ("data/1", "C:\\data", "single quotes"),
+        ("\"orders\"", "\u{201c}orders\u{201d}", "typographic quotes"),
+        ("id = 1", "id =\u{a0}1", "no-break space"),
+        ("id = 1", "id = \"1\"", "leave out the quotes"),
+        ("id = 1", "```toml", "Markdown fence"),
+        ("id = 1", "", "1.toml: missing field `id`"),
+        ("\"150ms\"", "150ms", "quote"),
+        ("\"tcp\"", "\"TCP\"", "did you mean `tcp`?"),
+        ("127.0.0.1:8001", "http://127.0.0.1:8001", "it is a URL"),
+    ] {
+        let error = read(GOOD.replacen(from, to, 1).as_bytes()).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+    // Data that a node has stored under such a name stays in use.
+    std::fs::create_dir_all(place.path().join("~/data")).unwrap();
+    read(GOOD.replace("data/1", "~/data").as_bytes()).unwrap();
+}
+
+#[test]
+fn founders_and_others_take_the_place_of_peers_and_join() {
+    let (own, _) = GOOD.split_once("[peers.1]").unwrap();
+    let own = own.replace("127.0.0.1", "0.0.0.0");
+    let read = |keys: &str| with_variables(&format!("{keys}\n{own}"), &[]).unwrap().0;
+    let three = read("founders = ['a:1', 'b:1', 'c:1']\nothers = ['b:2']");
+    let expected = Membership::of_voters([(1, "a:1"), (2, "b:1"), (3, "c:1")]);
+    assert_eq!(three.membership().unwrap(), expected.ok());
+    assert_eq!(three.other_urls().collect::<Vec<_>>(), ["http://b:2"]);
+    assert_eq!(three.backends().network.advertise, "");
+    assert!(three.open && three.repairs_itself());
+    assert!(!read("founders = ['a:1']\nothers = ['b:2']").repairs_itself());
+    assert_eq!(read("others = []").membership().unwrap(), None);
+    let both = with_variables(&format!("others = []\n{GOOD}"), &[]).unwrap_err();
+    assert!(both.contains("only one of the two forms"), "{both}");
 }

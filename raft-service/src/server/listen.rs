@@ -69,6 +69,7 @@ pub(super) fn api(
     let access = Access::Current(live.access.clone());
     let options = AdminOptions::new(access.clone())
         .cluster_name(&config.cluster)
+        .version(parts.version.unwrap_or(env!("CARGO_PKG_VERSION")))
         .others(config.other_urls().map(admin))
         .url(admin(config.own_url()))
         .credentials(credentials.clone())

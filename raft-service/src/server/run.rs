@@ -37,7 +37,7 @@ impl<A: DeserializeOwned> Service<A> {
         warn_of(&self.parts, &config);
         config.membership()?;
         config.backup.check().map_err(|error| Failure::of(&error))?;
-        check_certificate(&config)
+        credentials(&config, true).map(drop)
     }
 
     /// Runs a node until SIGINT, SIGTERM or `stop`, or until the node stops by itself. At SIGHUP it reads the file again,
@@ -97,7 +97,9 @@ impl<A: DeserializeOwned> Service<A> {
         hangups: &mut Hangups,
     ) -> Result<End, Failure> {
         let (parts, config) = (&self.parts, &file.0);
-        let credentials = credentials(config)?;
+        // A first start records the cluster and the ID permanently. Later, the stores report a wrong one more exactly.
+        let is_first = StoreConfig::detect(&config.raft.directory).is_none();
+        let credentials = credentials(config, is_first)?;
         let listener = TcpListener::bind(config.http.as_str())
             .await
             .or_fail(|| format!("cannot listen for clients on {}", config.http))?;
@@ -174,10 +176,6 @@ impl<A: DeserializeOwned> Service<A> {
                 .bind_transport()
                 .map_err(|error| Failure::of(&error))?,
         };
-        // A first start records the cluster and the ID permanently. Later, the stores report a wrong one more exactly.
-        if StoreConfig::detect(&config.raft.directory).is_none() {
-            check_certificate(config)?;
-        }
         let stores = match &parts.stores {
             Some(open) => open(config)?,
             None => match config.raft.open_stores() {
@@ -222,15 +220,23 @@ enum End {
     LaterEpoch(RecoveryEpoch),
 }
 
-fn credentials(config: &ServiceConfig) -> Result<Option<Arc<Credentials>>, Failure> {
-    let files = config.certificate_files().cloned();
-    let credentials = files.map(Credentials::load).transpose();
-    credentials.or_fail(|| "cannot use the certificate".into())
-}
-
-/// Checks that the other nodes will accept the certificate for this node.
-fn check_certificate(config: &ServiceConfig) -> Result<(), Failure> {
-    credentials(config).map(drop)
+/// Loads the certificate, if there is one. A transport verifies it too, so a fault is fatal here only if `strict`.
+fn credentials(config: &ServiceConfig, strict: bool) -> Result<Option<Arc<Credentials>>, Failure> {
+    let Some(files) = config.certificate_files() else {
+        return Ok(None);
+    };
+    let cannot = || format!("node {} cannot use its certificate", config.id);
+    let credentials = Credentials::load(files.clone()).or_fail(cannot)?;
+    let named = credentials.check_node(config.id.into(), ClusterId::from_name(&config.cluster));
+    match credentials.verify().and(named).or_fail(cannot) {
+        Err(failure) if strict && config.raft.transport.is_secure() => return Err(failure),
+        // Clients may accept a certificate that the other nodes reject.
+        Err(failure) if config.https && !config.raft.transport.is_secure() => {
+            tracing::warn!("{failure}; the admin API cannot reach other nodes with it");
+        }
+        Err(_) | Ok(()) => {}
+    }
+    Ok(Some(credentials))
 }
 
 /// Returns the description of the damage if the node repairs itself, and otherwise the failure.
