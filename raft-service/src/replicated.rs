@@ -1,7 +1,7 @@
 //! A state in memory, for which an application writes only `apply`.
 
 use std::fmt;
-use std::io::{BufReader, Read};
+use std::io::{BufRead as _, BufReader, Read};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use raft_admin::server::Problem;
@@ -16,8 +16,10 @@ use crate::replica::{Replica, decode, encode, unless_too_new};
 
 /// A state that every node keeps in memory, and changes by the same commands in the same order.
 ///
-/// Snapshots and backups hold the state as JSON. So its maps need strings or integers as keys, its floating-point numbers
-/// must be finite, and a field that you add later needs `#[serde(default)]`. Commands wait while a snapshot is encoded.
+/// Snapshots and backups hold the state as MessagePack with the names of fields, so a field that you add later needs
+/// `#[serde(default)]`. The format does not tell `Some(None)` or `Some(())` from `None`, so avoid those types. Commands
+/// wait while a snapshot is encoded.
+///
 /// For a large state, or one on disk, implement [`StateMachine`](raft_core::StateMachine) and use
 /// [`Service::open`](crate::Service::open).
 pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
@@ -33,6 +35,10 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Whether it is harmless to apply any command twice, even with other commands in between. Commands are then retried
     /// without a session, so members need no [`Sessions`](raft_core::sessions::Sessions).
     const IDEMPOTENT: bool = false;
+
+    /// Whether snapshots are written as JSON, for a group with members that read nothing else. Both formats are always
+    /// read. JSON needs strings or integers as the keys of maps, and does not keep floating-point numbers exactly.
+    const JSON_SNAPSHOTS: bool = false;
 
     /// Applies one command. The result may depend only on the state and the arguments: use `at.time` instead of a
     /// clock, and do not iterate over a `HashMap`. If the command makes no sense, say so in the response.
@@ -107,18 +113,26 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        let json = serde_json::to_vec(&*self.read()).map_err(StateMachineError::new)?;
-        Ok(SnapshotView::of_bytes(json))
+        let (state, mut bytes) = (self.read(), Vec::new());
+        if S::JSON_SNAPSHOTS {
+            serde_json::to_writer(&mut bytes, &*state).map_err(StateMachineError::new)?;
+        } else {
+            bytes.extend([MARK, FORMAT]);
+            rmp_serde::encode::write_named(&mut bytes, &*state).map_err(StateMachineError::new)?;
+        }
+        Ok(SnapshotView::of_bytes(bytes))
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        let state = from_json(from)?;
+        let state = decode_state(from)?;
         *self.write() = state;
         Ok(())
     }
 
     fn restore_check(&self) -> Option<RestoreCheck> {
-        Some(RestoreCheck::new(|_, from| from_json::<S>(from).map(drop)))
+        Some(RestoreCheck::new(|_, from| {
+            decode_state::<S>(from).map(drop)
+        }))
     }
 
     fn backup_kind(&self) -> String {
@@ -126,9 +140,25 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     }
 }
 
-fn from_json<S: DeserializeOwned>(from: &mut dyn Read) -> Result<S, StateMachineError> {
-    serde_json::from_reader(BufReader::new(from)).map_err(StateMachineError::new)
+fn decode_state<S: DeserializeOwned>(from: &mut dyn Read) -> Result<S, StateMachineError> {
+    let mut from = BufReader::new(from);
+    if from.fill_buf()?.first() != Some(&MARK) {
+        return serde_json::from_reader(from).map_err(StateMachineError::new);
+    }
+    let mut header = [0; 2];
+    from.read_exact(&mut header)?;
+    match header {
+        [_, FORMAT] => rmp_serde::from_read(from).map_err(StateMachineError::new),
+        [_, later] => Err(StateMachineError::new(format!(
+            "the state has format {later}, and this program reads format {FORMAT}: upgrade it"
+        ))),
+    }
 }
+
+/// Begins a state that is not JSON, before its [`FORMAT`]. No UTF-8 text has this byte.
+const MARK: u8 = 0xc1;
+/// MessagePack, with structs as maps.
+const FORMAT: u8 = 1;
 
 impl<S: Replicated> TypedReplica<S> {
     pub(crate) fn new(replica: Replica, state: InMemory<S>) -> Self {
@@ -224,5 +254,65 @@ impl<S> Clone for TypedReplica<S> {
 impl<S> fmt::Debug for TypedReplica<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("TypedReplica").field(&self.replica).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[derive(Debug, Default, PartialEq, Serialize, serde::Deserialize)]
+    struct State<T, const JSON: bool = false> {
+        value: T,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        added: Option<u8>,
+    }
+
+    impl<T: Serialize + DeserializeOwned + Send + Sync + 'static, const JSON: bool> Replicated
+        for State<T, JSON>
+    {
+        type Command = ();
+        type Response = ();
+        const JSON_SNAPSHOTS: bool = JSON;
+
+        fn apply(&mut self, _: EntryMeta, (): ()) {}
+    }
+
+    fn snapshot<T, const JSON: bool>(value: T) -> Vec<u8>
+    where
+        State<T, JSON>: Replicated,
+    {
+        let (mut machine, mut bytes) = (InMemory::new(State { value, added: None }), Vec::new());
+        machine.snapshot().unwrap().write(&mut bytes).unwrap();
+        bytes
+    }
+
+    #[test]
+    fn a_snapshot_keeps_what_json_would_not() {
+        type Value = (BTreeMap<(u8, i128), u128>, [f64; 2]);
+        let map = BTreeMap::from([((1, i128::MIN), u128::MAX)]);
+        let floats = [f64::NAN, 0.1 + 0.2];
+        let bytes = snapshot::<Value, false>((map.clone(), floats));
+        let State { value, .. }: State<Value> = decode_state(&mut &*bytes).unwrap();
+        assert_eq!(
+            (value.0, value.1.map(f64::to_bits)),
+            (map, floats.map(f64::to_bits))
+        );
+    }
+
+    #[test]
+    fn both_formats_are_pinned_and_read_without_a_field_that_was_added() {
+        let (packed, json) = (snapshot::<u8, false>(7), snapshot::<u8, true>(7));
+        assert_eq!(packed, b"\xc1\x01\x81\xa5value\x07");
+        assert_eq!(json, br#"{"value":7}"#);
+        for bytes in [packed, json] {
+            let state: State<u8> = decode_state(&mut &*bytes).unwrap();
+            assert_eq!((state.value, state.added), (7, None));
+        }
+        let later = decode_state::<u8>(&mut &b"\xc1\x02\x07"[..]).unwrap_err();
+        assert!(later.to_string().contains("format 2"), "{later}");
+        assert_eq!(State::<u8>::backup_kind(), "raft_service::State");
     }
 }

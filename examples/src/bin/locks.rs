@@ -48,7 +48,9 @@ impl Replicated for Locks {
     type Command = Command;
     type Response = Answer;
     const COMMAND_VERSION: u16 = 1;
-    const IDEMPOTENT: bool = true; // Delete this line unless your commands may be applied twice.
+    // Older members need these two lines. Leave them out of a new service.
+    const IDEMPOTENT: bool = true;
+    const JSON_SNAPSHOTS: bool = true;
 
     fn apply(&mut self, at: EntryMeta, command: Command) -> Answer {
         // Sweeps so rarely that each command pays for two leases.
