@@ -8,6 +8,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use raft_admin::terminal::say;
 use serde::de::DeserializeOwned;
 
+use crate::config::Members;
 use crate::logging::{Log, LogFormat};
 use crate::service::Service;
 
@@ -46,7 +47,7 @@ impl<A: DeserializeOwned> Service<A> {
     ///
     /// ```text
     /// NAME serve --config FILE [--log-format json]    runs a node, and prints its URL when it is up
-    /// NAME FILE                                       the same
+    /// NAME FILE                                       the same; the file need not name other nodes
     /// NAME check --config FILE                        validates the file
     /// ```
     ///
@@ -57,6 +58,10 @@ impl<A: DeserializeOwned> Service<A> {
         let parser = Options::command().name(name).version(version);
         let options = Options::from_arg_matches(&parser.get_matches());
         let Options { file, command } = options.unwrap_or_else(|error| error.exit());
+        if command.is_none() {
+            // Files for this command line have never had to name other nodes.
+            self.parts.members = Members::Optional;
+        }
         let command = command.unwrap_or_else(|| Command::Serve {
             config: file.unwrap_or_default(),
             log_format: LogFormat::Text,

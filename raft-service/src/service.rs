@@ -11,7 +11,7 @@ use raft_core::sessions::SessionLimits;
 use raft_core::{Stores, Transport};
 
 use crate::app::App;
-use crate::config::{NoSettings, ServiceConfig};
+use crate::config::{Members, NoSettings, ServiceConfig};
 use crate::replica::SESSION_LIMITS;
 use crate::replicated::{Replicated, TypedReplica};
 
@@ -40,6 +40,7 @@ pub(crate) struct Parts {
     pub(crate) permission: Permission,
     pub(crate) admin: Box<dyn Fn(AdminOptions) -> AdminOptions + Send + Sync>,
     pub(crate) sessions: SessionLimits,
+    pub(crate) members: Members,
     /// Whether the standard output gets a line when the node is up.
     pub(crate) prints_url: bool,
 }
@@ -105,6 +106,7 @@ impl<A> Service<A> {
             permission: Arc::new(permission_by_method),
             admin: Box::new(|options| options),
             sessions: SESSION_LIMITS,
+            members: Members::Required,
             prints_url: false,
         };
         let open = Box::new(open);

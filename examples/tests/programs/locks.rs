@@ -379,12 +379,16 @@ fn a_file_with_founders_finds_its_data_from_any_directory() {
     let [old, etc, elsewhere] = ["old", "etc", "elsewhere"].map(|name| place.path().join(name));
     for folder in [&old, &etc, &elsewhere] {
         std::fs::create_dir(folder).unwrap();
-        configure_one(folder);
     }
+    configure_one(&old);
     let server = Server::start(&old, 1);
     assert_eq!(server.ask("POST", "/raft/found", &Value::Null).0, 200);
     token_of(&server.acquire("ann"));
     drop(server);
+    // A node that has its data needs no list of members.
+    let file = std::fs::read_to_string(old.join("1.toml")).unwrap();
+    let lines = file.lines().filter(|line| !line.starts_with("founders"));
+    std::fs::write(etc.join("1.toml"), lines.collect::<Vec<_>>().join("\n")).unwrap();
     // The data is beside the file in the first case, and in the working directory in the second.
     for (directory, file) in [(&elsewhere, &old), (&old, &etc)] {
         let server = Server::start_in(directory, &file.join("1.toml"), 1);
@@ -408,6 +412,12 @@ fn ended_leases_are_swept_but_not_by_every_command() {
         let backup = format!("curl -fsS http://{}/raft/backup", server.http);
         let backup = bash(place.path(), &backup).output().unwrap();
         assert!(backup.status.success(), "{backup:?}");
+        // Older members read only JSON, without a table of sessions before it.
+        let mut lines = backup.stdout.split(|byte| *byte == b'\n');
+        assert!(
+            lines.nth(1).unwrap().starts_with(br#"{"last_token":"#),
+            "{backup:?}"
+        );
         String::from_utf8_lossy(&backup.stdout)
             .matches("\"ended")
             .count()

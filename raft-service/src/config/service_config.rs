@@ -38,6 +38,14 @@ pub struct ServiceConfig {
 #[non_exhaustive]
 pub struct NoSettings {}
 
+/// Whether a file must have one of the keys `peers`, `join`, `founders` and `others`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Members {
+    Required,
+    /// A file without them counts as one with `others = []`.
+    Optional,
+}
+
 /// The names and values of the environment variables that override keys.
 type Variables = [(String, String)];
 
@@ -47,7 +55,15 @@ impl ServiceConfig {
     /// # Errors
     /// [`Failure`] names the file and the line, or the variable, and the fix.
     pub fn read<A: DeserializeOwned>(path: &Path, name: &str) -> Result<(Self, A), Failure> {
-        Self::read_with(path, &variables(name, std::env::vars_os())?)
+        Self::read_for(path, name, Members::Required)
+    }
+
+    pub(crate) fn read_for<A: DeserializeOwned>(
+        path: &Path,
+        name: &str,
+        members: Members,
+    ) -> Result<(Self, A), Failure> {
+        Self::read_with(path, &variables(name, std::env::vars_os())?, members)
     }
 
     /// Reads and checks a text, without environment variables. Its paths stay as they are.
@@ -55,12 +71,13 @@ impl ServiceConfig {
     /// # Errors
     /// [`Failure`] names the line and the fix.
     pub fn parse<A: DeserializeOwned>(text: &str) -> Result<(Self, A), Failure> {
-        Self::parse_with(text, &[])
+        Self::parse_with(text, &[], Members::Required)
     }
 
-    pub(super) fn read_with<A: DeserializeOwned>(
+    fn read_with<A: DeserializeOwned>(
         path: &Path,
         variables: &Variables,
+        members: Members,
     ) -> Result<(Self, A), Failure> {
         let name = path.display();
         let bytes = std::fs::read(path).or_fail(|| format!("cannot read {name}"))?;
@@ -73,7 +90,7 @@ impl ServiceConfig {
             ))
         })?;
         let in_file = |error| Failure::new(format!("{name}: {error}"));
-        let (mut config, app) = Self::parse_with(&text, variables).map_err(in_file)?;
+        let (mut config, app) = Self::parse_with(&text, variables, members).map_err(in_file)?;
         if TomlDocument::parse(&text).is_ok_and(|file| first_release::is_written_for_it(&file)) {
             tracing::warn!("{name} has deprecated keys: {}", first_release::NEW_KEYS);
             return Ok((config, app));
@@ -92,10 +109,14 @@ impl ServiceConfig {
     pub(super) fn parse_with<A: DeserializeOwned>(
         text: &str,
         variables: &Variables,
+        members: Members,
     ) -> Result<(Self, A), Failure> {
         let read = Self::deserialize(text, variables);
         let (mut config, others, app) = read.map_err(|error| Failure::of(&error))?;
         let server = &mut config.server;
+        if members == Members::Optional && server.peers.is_empty() && server.join.is_empty() {
+            config.founders.get_or_insert_default();
+        }
         let checked = match config.founders {
             None => server.check(),
             Some(_) if !server.peers.is_empty() || !server.join.is_empty() => Err(
@@ -103,7 +124,8 @@ impl ServiceConfig {
             ),
             Some(_) => {
                 server.join = others;
-                // Files of this form have always served every client that reaches a plain HTTP address.
+                // Files of this form have always served every client that reaches a plain HTTP address. One with
+                // permissions is rejected below, because they need HTTPS.
                 server.open |= !server.https && !is_of_this_machine(&server.http);
                 server.check_server()
             }
@@ -216,7 +238,11 @@ impl ServerConfig {
     /// # Errors
     /// [`Failure`] names the file, the line and the fix.
     pub fn read(path: &Path) -> Result<Self, Failure> {
-        Ok(ServiceConfig::read_with::<NoSettings>(path, &[])?.0.server)
+        Ok(
+            ServiceConfig::read_with::<NoSettings>(path, &[], Members::Required)?
+                .0
+                .server,
+        )
     }
 
     /// Reads and checks a text.

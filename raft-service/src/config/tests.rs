@@ -3,7 +3,7 @@
 use raft_core::Membership;
 
 use super::service_config::variables;
-use super::{ServerConfig, ServiceConfig};
+use super::{Members, ServerConfig, ServiceConfig};
 
 const GOOD: &str = r#"
 cluster = "orders"
@@ -133,7 +133,8 @@ fn a_file_of_the_first_release_keeps_its_meaning() {
 fn with_variables(text: &str, set: &[(&str, &str)]) -> Result<(ServiceConfig, App), String> {
     let environment = set.iter().map(|(name, value)| (name.into(), value.into()));
     let variables = variables("my-app", environment).unwrap();
-    ServiceConfig::parse_with(text, &variables).map_err(|error| error.to_string())
+    ServiceConfig::parse_with(text, &variables, Members::Required)
+        .map_err(|error| error.to_string())
 }
 
 #[derive(Debug, Default, serde::Deserialize)]
@@ -263,6 +264,9 @@ fn founders_and_others_take_the_place_of_peers_and_join() {
     assert!(three.open && three.repairs_itself());
     assert!(!read("founders = ['a:1']\nothers = ['b:2']").repairs_itself());
     assert_eq!(read("others = []").membership().unwrap(), None);
+    let guarded = format!("others = []\naccess.write_token = 'x'\n{own}");
+    let guarded = with_variables(&guarded, &[]).unwrap_err();
+    assert!(guarded.contains("write https = true"), "{guarded}");
     let both = with_variables(&format!("others = []\n{GOOD}"), &[]).unwrap_err();
     assert!(both.contains("only one of the two forms"), "{both}");
 }

@@ -84,7 +84,7 @@ impl<A: DeserializeOwned> Service<A> {
     }
 
     fn read(&self, path: &Path) -> Result<(ServiceConfig, A), Failure> {
-        ServiceConfig::read(path, self.parts.name)
+        ServiceConfig::read_for(path, self.parts.name, self.parts.members)
     }
 
     /// Starts the node, and serves until it is told to stop, or has to start again. `epoch` is the recovery epoch
