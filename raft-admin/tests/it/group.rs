@@ -13,6 +13,7 @@ use axum::Router;
 use raft_admin::http::HttpServer;
 use raft_admin::server::{Access, AdminOptions, router};
 use raft_core::config::Config;
+use raft_core::consensus::TransferTarget;
 use raft_core::id::ClusterId;
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
@@ -79,6 +80,16 @@ impl Group {
 
     pub(crate) fn node(&self, id: usize) -> &Node {
         &self.nodes[id - 1]
+    }
+
+    /// Repeats the request, because the leader may be busy with a transfer of its own.
+    pub(crate) async fn transfer(&self, from: usize, to: usize) {
+        let (began, to) = (Instant::now(), self.node(to));
+        while to.watch().borrow().leader != Some(to.id()) {
+            let target = TransferTarget::Node(to.id());
+            let done = self.node(from).transfer_leadership(target).await;
+            assert!(began.elapsed() < Duration::from_secs(60), "{done:?}");
+        }
     }
 
     pub(crate) fn close_api(&mut self, id: usize) {

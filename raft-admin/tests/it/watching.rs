@@ -1,4 +1,4 @@
-//! The commands of `raftctl` that only look at a running group.
+//! The output of `raftctl` about a running group.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 #![cfg(all(
@@ -124,4 +124,18 @@ async fn a_url_of_no_member_says_nothing_about_the_group() {
         assert!(status.stdout.starts_with(b"UNKNOWN\n"));
         says(&status, 1, "the state of the group is not known");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_change_that_waits_says_so() {
+    let group = group(2, 0).await;
+    // Nobody runs node 9, so it never catches up.
+    let mut add = raftctl(&group.urls[0], &["add", "9", "9:1", "--within", "60s"]);
+    add.env("RAFT_TOKEN", format!("other-{TOKEN}"));
+    let mut add = add.stderr(Stdio::piped()).spawn().unwrap();
+    let said = BufReader::new(add.stderr.take().unwrap()).lines().next();
+    add.kill().unwrap();
+    add.wait().unwrap();
+    let said = said.unwrap().unwrap();
+    assert!(said.starts_with("waiting for the change to "), "{said}");
 }

@@ -42,6 +42,8 @@ const ARGUMENTS: &[&str] = &[
     "--disable-field-trial-config",
     "--disable-site-isolation-trials",
     "--disable-smooth-scrolling",
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess",
+    "--window-size=500,600",
 ];
 
 impl Browser {

@@ -15,6 +15,14 @@
     /** @type {(fire: () => void, ms: number) => number} Long timers are not for polling. */
     setTimeout: (fire, ms) => (ms > 10_000 ? realTimeout(fire, ms) : timers.push({ due: timerClock + ms, fire })),
   });
+  const realFetch = fetch.bind(window);
+  /** @type {Promise<unknown>[]} */
+  const posts = [];
+  window.fetch = (path, request) => {
+    const response = realFetch(path, request);
+    if (request?.method === "POST") posts.push(response.then((it) => it.clone().text()));
+    return response;
+  };
   performance.now = () => timeoutClock;
   AbortSignal.timeout = () => new AbortController().signal;
   addEventListener("error", (event) => errors.push(event.message));
@@ -81,6 +89,8 @@
   const driver = {
     /** @type {(selector: string, words: string, skip?: number) => Promise<unknown>} */
     sees: (selector, words, skip) => until(selector, (element) => element.textContent.includes(words), skip),
+    /** Waits for the responses to all changes, so that a late one cannot replace the result of the next step. */
+    settled: () => Promise.all(posts),
     /** @param {string} selector */
     usable: (selector) => until(selector, isUsable),
     /** @param {string} selector */

@@ -17,7 +17,6 @@ mod browser;
 use raft_admin::server::{Access, Tokens};
 use raft_core::change::MembershipChange;
 use raft_core::config::Config;
-use raft_core::consensus::TransferTarget;
 use raft_core::membership::Priority;
 use serde_json::json;
 use tokio::runtime::{Builder, Handle};
@@ -171,6 +170,7 @@ fn every_membership_change_can_be_made(browser: &Browser, group: &Group) {
     browser.click("#change button");
     browser.answer(&[]);
     browser.sees("#change[hidden]", "");
+    browser.run("await driver.settled()", &json!([]));
 }
 
 fn a_node_is_looked_after(browser: &Browser) {
@@ -205,8 +205,7 @@ fn a_change_by_an_old_view_is_rejected(browser: &Browser, group: &Group) {
     browser.change(1, "remove");
     let other = MembershipChange::new().set_priority(5, Priority::new(80));
     wait(group.node(5).change_membership(other)).unwrap();
-    // Node 5 may have begun this transfer by itself, because node 1 has the highest priority.
-    let _ = wait((group.node(5)).transfer_leadership(TransferTarget::Node(1.into())));
+    wait(group.transfer(5, 1));
     browser.sees("#members tr:has(.leader)", "1:1");
     browser.answer(&[]);
     browser.sees("#result.failed", "read it again and retry");
@@ -230,7 +229,7 @@ fn everything_is_readable_in_both_themes_and_on_a_phone(browser: &Browser) {
     browser.sees("#latency .line[d^=M]", "");
     browser.click("button[data-member='4']");
     browser.sees("#fields fieldset.danger", "Remove it");
-    for width in [1_100, 360] {
+    for width in [360, 1_100] {
         let device =
             json!({ "width": width, "height": 740, "deviceScaleFactor": 1, "mobile": width < 500 });
         browser.devtools("Emulation.setDeviceMetricsOverride", &device);
@@ -247,7 +246,7 @@ fn everything_is_readable_in_both_themes_and_on_a_phone(browser: &Browser) {
             assert_eq!(faults, json!([]), "{scheme}, {width} px");
         }
     }
-    // The remaining steps happen on the phone.
+    // The earlier steps have used the narrow layout, and the remaining ones use the wide one.
     browser.click("#cancel");
 }
 
