@@ -21,6 +21,7 @@
 //! | folder | contents |
 //! |---|---|
 //! | `run` | the phases of a run, and the liveness checks after its faults |
+//! | `driven` | a cluster whose faults come from its caller, for the tests of `raft-admin` |
 //! | `faults`, `operator` | what goes wrong and what an operator does, as implementations of one trait |
 //! | `world` | the cluster: timeline, network, and the driver of each node |
 //! | `workload`, `user_machine` | the clients, and your state machine |
@@ -30,6 +31,8 @@
 
 mod check;
 mod deprecated;
+#[doc(hidden)]
+pub mod driven;
 mod faults;
 pub mod model;
 mod node;

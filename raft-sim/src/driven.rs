@@ -1,0 +1,270 @@
+//! A simulated cluster that its caller drives step by step, to test the tools that operate a group.
+//!
+//! The clients, the network and the safety checkers are those of every run. All other faults come from the caller.
+//! Only this project's crates of the same version may use this module: anything in it may change in any release.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_core::Identity;
+use raft_core::change::MembershipChange;
+use raft_core::consensus::{Conditions, Effect, Event, RaftStatus};
+use raft_core::id::NodeId;
+use raft_core::internal::Responder;
+use raft_core::time::Timestamp;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use crate::check::Held;
+use crate::node::SimNode;
+use crate::node::calls::Calls;
+use crate::operator::disaster::lose_quorum;
+use crate::plan::Plan;
+use crate::rng::Chance;
+use crate::workload::Write;
+use crate::world::{Cluster, Fault, Happening, Occasion, Work};
+
+/// A cluster, and the faults that its caller can inject. Nodes are named by their ids.
+pub struct Driven {
+    cluster: Cluster,
+    disks: Rc<Disks>,
+    chance: Chance,
+    /// The first violation so far.
+    held: Held,
+}
+
+/// The answer to a request, which may not have come yet.
+pub struct Reply(Box<dyn FnMut() -> Option<Result<(), String>>>);
+
+/// Stalls fsyncs, and observes repairs.
+#[derive(Default)]
+struct Disks {
+    stalled: RefCell<BTreeSet<NodeId>>,
+    /// The nodes whose current process has announced a repair.
+    repairing: RefCell<BTreeSet<NodeId>>,
+}
+
+impl Driven {
+    /// Starts the initial members of the plan. Of its faults, only those of messages and the drift of clocks apply.
+    pub fn new(plan: Plan) -> Self {
+        let (disks, chance) = (Rc::new(Disks::default()), Chance::new(plan.seed, 100));
+        let cluster = Cluster::new(Plan { spares: 0, ..plan }, vec![disks.clone()]);
+        let mut driven = Self {
+            cluster,
+            disks,
+            chance,
+            held: Ok(()),
+        };
+        driven.act(|cluster| cluster.run_until(Timestamp::ZERO));
+        driven
+    }
+
+    /// Random numbers for the caller, which follow from the seed.
+    pub fn chance(&mut self) -> &mut Chance {
+        &mut self.chance
+    }
+
+    /// The simulated time since the start.
+    pub fn now(&self) -> Duration {
+        self.cluster.now.since(Timestamp::ZERO)
+    }
+
+    /// Lets this much time pass.
+    ///
+    /// # Errors
+    /// The first violation of a safety property since the start.
+    pub fn run_for(&mut self, time: Duration) -> Result<(), String> {
+        self.act(|cluster| cluster.run_until(cluster.now + time));
+        let held = self.held.clone();
+        held.map_err(|broken| format!("{}: {}", broken.property, broken.detail))
+    }
+
+    /// The greatest log index that an answer to a client has reflected.
+    pub fn acknowledged(&self) -> u64 {
+        self.cluster.checks.floor().get()
+    }
+
+    /// Whether a node runs, and is not paused.
+    pub fn answers(&self, id: u64) -> bool {
+        self.cluster.is_up(id.into())
+    }
+
+    /// The state of a node. `None` unless it [answers](Self::answers).
+    pub fn status(&self, id: u64) -> Option<(Identity, RaftStatus)> {
+        let node = self.cluster.nodes.get(&id.into());
+        let node = node.filter(|_| self.answers(id))?;
+        let identity = Identity {
+            epoch: self.cluster.epoch,
+            ..node.identity(id.into())
+        };
+        Some((identity, node.raft.as_ref()?.status()))
+    }
+
+    /// Whether the current process of a node has announced that it repairs its data.
+    pub fn has_announced_repair(&self, id: u64) -> bool {
+        self.disks.repairing.borrow().contains(&id.into())
+    }
+
+    /// The address of a node.
+    pub fn address(&self, id: u64) -> String {
+        self.cluster.address(id.into())
+    }
+
+    /// Starts a node, unless it runs. A node with a new id is empty, and has no initial membership.
+    pub fn start(&mut self, id: u64) {
+        let id = NodeId::new(id);
+        self.act(|cluster| {
+            let new = || SimNode::new(id, &cluster.plan, None);
+            cluster.nodes.entry(id).or_insert_with(new);
+            cluster.happen(Happening::Restart(id))
+        });
+    }
+
+    /// Kills the process of a node. Data that was not fsynced may be lost.
+    pub fn crash(&mut self, id: u64) {
+        self.cluster.crash(id.into());
+    }
+
+    /// Pauses the process of a node.
+    pub fn pause(&mut self, id: u64, length: Duration) {
+        self.cluster.pause(id.into(), length);
+    }
+
+    /// Kills a node, and gives it an empty disk. If `is_known`, the new stores record that they replace corrupt ones.
+    pub fn replace_disk(&mut self, id: u64, is_known: bool) {
+        self.crash(id);
+        match self.cluster.nodes.get_mut(&id.into()) {
+            Some(node) if is_known => node.rebuild(id.into(), "a flipped bit", true, false),
+            Some(node) => node.forget_everything(true),
+            None => {}
+        }
+    }
+
+    /// Tells the current process of a node whether its disk is nearly full.
+    pub fn set_disk_full(&mut self, id: u64, is_full: bool) {
+        let id = NodeId::new(id);
+        let tell =
+            move |cluster: &mut Cluster| cluster.step(id, Event::DiskSpaceChanged { is_full });
+        self.act(|cluster| cluster.happen(Happening::Action(Some(id), Box::new(tell))));
+    }
+
+    /// Sets whether the fsyncs that a node begins from now on never end.
+    pub fn set_disk_stalled(&mut self, id: u64, is_stalled: bool) {
+        let mut stalled = self.disks.stalled.borrow_mut();
+        stalled.remove(&id.into());
+        stalled.extend(is_stalled.then_some(NodeId::new(id)));
+    }
+
+    /// Cuts these links, each from its first node to its second, and heals all others.
+    pub fn set_cuts(&mut self, cuts: &BTreeSet<(u64, u64)>) {
+        self.cluster.network.heal();
+        for (from, to) in cuts.iter().copied() {
+            self.cluster.network.cut_link(from.into(), to.into());
+        }
+    }
+
+    /// Kills all nodes, recovers the group from a random minority if that has data, and starts all nodes.
+    pub fn recover(&mut self) {
+        let mut chance = Chance::new(self.chance.number(), 100);
+        self.act(|cluster| lose_quorum(cluster, &mut chance).map(drop));
+    }
+
+    /// Begins a linearizable read at a node.
+    pub fn read(&mut self, id: u64) -> Reply {
+        self.request(id, |calls, reply| {
+            Event::ReadsRequested(vec![calls.own.proposals.read(reply.into())])
+        })
+    }
+
+    /// Proposes a write at a node, which forwards it to its leader.
+    pub fn write(&mut self, id: u64) -> Reply {
+        let write = Write::of(self.cluster.clients.command(), 0).proposed_by(None);
+        self.request(id, |calls, reply| {
+            let (reply, deadline) = (reply.into(), None);
+            calls.own.proposals.propose(Responder { reply, deadline });
+            let conditions = Conditions {
+                forward: true,
+                ..Conditions::default()
+            };
+            Event::Proposed(conditions, vec![write.sealed])
+        })
+    }
+
+    /// Requests a membership change at a node. The reply comes when the change is complete or has failed.
+    pub fn change(&mut self, id: u64, change: MembershipChange) -> Reply {
+        self.request(id, |calls, reply| {
+            calls.own.administration.change_asked(reply);
+            Event::ChangeRequested(change)
+        })
+    }
+
+    fn request<T: 'static, E: fmt::Display + 'static>(
+        &mut self,
+        id: u64,
+        register: impl FnOnce(&mut Calls, oneshot::Sender<Result<T, E>>) -> Event,
+    ) -> Reply {
+        let (reply, mut answer) = oneshot::channel();
+        if self.answers(id)
+            && let Some(node) = self.cluster.nodes.get_mut(&id.into())
+        {
+            let event = register(&mut node.calls, reply);
+            self.act(|cluster| cluster.step(id.into(), event));
+        }
+        Reply(Box::new(move || match answer.try_recv() {
+            Ok(answer) => Some(answer.map(drop).map_err(|error| error.to_string())),
+            Err(TryRecvError::Closed) => Some(Err(format!("node {id} does not answer"))),
+            Err(TryRecvError::Empty) => None,
+        }))
+    }
+
+    /// Does nothing after a violation.
+    fn act(&mut self, action: impl FnOnce(&mut Cluster) -> Held) {
+        if self.held.is_ok() {
+            self.held = action(&mut self.cluster);
+        }
+    }
+}
+
+impl Reply {
+    /// Takes the answer, if it has come. An error is a text for people.
+    pub fn take(&mut self) -> Option<Result<(), String>> {
+        self.0()
+    }
+}
+
+impl Fault for Disks {
+    fn react(&self, _: &mut Cluster, occasion: Occasion<'_>) -> Held {
+        match occasion {
+            Occasion::Starting(id) => self.repairing.borrow_mut().remove(&id),
+            Occasion::Reported(id, Effect::Rebuilding { .. }) => {
+                self.repairing.borrow_mut().insert(id)
+            }
+            _ => false,
+        };
+        Ok(())
+    }
+
+    fn delays(&self, _: &mut Cluster, work: Work<'_>, usual: Duration) -> Duration {
+        match work {
+            Work::Sync(id) if self.stalled.borrow().contains(&id) => LONGER_THAN_A_RUN,
+            _ => usual,
+        }
+    }
+}
+
+impl fmt::Debug for Driven {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("Driven");
+        fields.field("now", &self.now()).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Reply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reply").finish_non_exhaustive()
+    }
+}
+
+const LONGER_THAN_A_RUN: Duration = Duration::from_secs(1_000_000);
