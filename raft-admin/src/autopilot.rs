@@ -13,6 +13,9 @@
 //! It makes one change at a time, and only while a majority would remain without the dead voter. It never removes a
 //! node that it is to [keep](Autopilot::keep). Silence counts only while the leader's autopilot is running and
 //! watching, so a paused leader removes nobody when it resumes. A change that is not complete after 30 s is aborted.
+//! So is any change that waits for a dead node, if the autopilot has a change of its own to make.
+
+mod pilot;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -24,6 +27,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::api::{ChangeRequest, NodeReport};
 use crate::health::{Fault, Verdict};
+
+pub(crate) use pilot::{CHANGE_WITHIN, LOOK_EVERY, Pilot};
 
 /// The settings of the autopilot. They can be a section of the service's configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,20 +10,22 @@ use raft_core::node::{Node, TransferLeadershipError};
 
 use super::forward::Hops;
 use crate::api::{
-    ChangeRequest, Changed, Problem, SettingValues, SettingsChanged, TransferRequest, Transferred,
-    with_values,
+    ChangeRequest, Changed, NodeReport, Problem, SettingValues, SettingsChanged, TransferRequest,
+    Transferred, with_values,
 };
+use crate::join::unmark_promoted;
 use crate::server::state::Api;
 
 pub(super) async fn members(
     State(api): State<Api>,
     hops: Hops,
-    Json(request): Json<ChangeRequest>,
+    Json(mut request): Json<ChangeRequest>,
 ) -> Result<Response, Problem> {
     let node = &api.node;
     let own = node.id();
     let leaves = [&request.remove, &request.demote].map(|nodes| nodes.contains(&own.get()));
-    let raft = node.status().await?.raft;
+    let status = node.status().await?;
+    let raft = &status.raft;
     let leads = raft.leadership.leader == Some(own);
     // A change by an old view will be refused, and must not cost the leadership.
     let is_current = request
@@ -41,6 +43,7 @@ pub(super) async fn members(
             .await
             .unwrap_or(Err(problem));
     }
+    unmark_promoted(&mut request, &NodeReport::of(&status));
     let at = node.change_membership(request.change()).await?;
     let (index, term) = (at.index.get(), at.term.get());
     Ok(Json(Changed { index, term }).into_response())
