@@ -116,6 +116,10 @@ fn missing(reports: &[&NodeReport]) -> String {
         return "no node answers: check that the nodes are running, and that these are their URLs"
             .into();
     };
+    if newest.members.is_empty() {
+        return "no node answers that knows the members: check that the nodes are running, and that these are their URLs"
+            .into();
+    }
     let answers = |member: &MemberReport| reports.iter().any(|report| report.id == member.id);
     let voters = newest.members.iter().filter(|member| member.voter);
     let silent = voters.filter(|voter| !answers(voter));
@@ -123,7 +127,9 @@ fn missing(reports: &[&NodeReport]) -> String {
         .map(|voter| format!("{} ({})", voter.id, voter.address))
         .collect();
     match silent.is_empty() {
-        true => "no node leads: an election takes a moment".into(),
+        true => "no node leads: an election takes a moment. If it lasts, check the network between the nodes. Only if \
+                 half of the voters or more have lost their data, recover the group (raftctl recover)"
+            .into(),
         false => format!(
             "no node that answers leads. Start the other voters, or ask them, too: {}",
             silent.join(", ")
@@ -134,7 +140,8 @@ fn missing(reports: &[&NodeReport]) -> String {
 /// The remedy for a node that runs and is no member any more.
 fn removed(report: &NodeReport, leader: &NodeReport) -> Option<String> {
     let is_member = leader.members.iter().any(|member| member.id == report.id);
-    let waits_to_be_added = report.members.is_empty();
+    // A node that has lost its data was a member once, and would wait for its repair in vain.
+    let waits_to_be_added = report.members.is_empty() && report.rebuilding.is_none();
     // Otherwise the leader's report is older, or the node has another remedy.
     let leader_knows = report.recovery_epoch == leader.recovery_epoch
         && report.membership_at <= leader.membership_at;
@@ -201,10 +208,9 @@ impl Health {
             let obstacle = report.obstacle.as_ref()?;
             Some(format!("node {}: {obstacle}", report.id))
         });
-        let mut troubles: Vec<String> = obstacles.collect();
-        if troubles.is_empty() {
-            troubles.push(missing(reports));
-        }
+        // An obstacle names one cause, and there may be more: a missing voter, or a disk that keeps a node from voting.
+        let mut troubles: Vec<String> = obstacles.chain([missing(reports)]).collect();
+        troubles.extend(reports.iter().copied().flat_map(troubles_within));
         Self::new(HealthState::Unavailable, 0, troubles)
     }
 
@@ -244,7 +250,7 @@ fn troubles_within(report: &NodeReport) -> Vec<String> {
     if report.disk_waits >= SLOW_DISK_MILLIS {
         let waits = report.disk_waits;
         troubles.push(format!(
-            "the disk of node {id} has completed no write for {waits} ms"
+            "the disk of node {id} has completed no write for {waits} ms: check that disk and its load"
         ));
     }
     if report.disk_is_full {
@@ -255,7 +261,7 @@ fn troubles_within(report: &NodeReport) -> Vec<String> {
     if let Some(days) = days_of_old_certificate(report) {
         troubles.push(format!(
             "the certificate of node {id} is valid for {days} more days: renew its files (raftctl certs --renew \
-             --cluster NAME --node {id} --directory DIRECTORY)"
+             --cluster NAME --node {id} --directory DIRECTORY), or replace its CA if that expires first"
         ));
     }
     if report.apply_lag >= SLOW_MACHINE_MILLIS {
@@ -372,6 +378,56 @@ mod tests {
         }
         let unknown = ClusterReport::new(views(&[follower(2), follower(3)]));
         assert!(!unknown.can_stop(2).safe, "the leader does not answer");
+    }
+
+    #[test]
+    fn no_node_is_safe_to_stop_while_the_voters_may_change() {
+        let (mut waiting, mut uncommitted) = (leader([0, 0]), leader([0, 0]));
+        waiting.changing_to = Some("voters 1, 2, 3, 4".into());
+        uncommitted.membership_at.index = raft_core::id::LogIndex::new(5);
+        for leads in [waiting, uncommitted] {
+            let verdict = ClusterReport::new(views(&[leads])).can_stop(2);
+            assert!(!verdict.safe && verdict.reason.contains("membership change"));
+        }
+    }
+
+    #[test]
+    fn stalled_disks_and_missing_votes_make_an_outage_with_a_remedy() {
+        let mut leads = leader([0, 0]);
+        leads.members[1].progress.as_mut().unwrap().vote_counts = false;
+        let mut stalled = follower(3);
+        stalled.disk_waits = 9_000;
+        assert!(!health(&[leads, stalled.clone()]).is_available());
+        stalled.leader = None;
+        stalled.obstacle = Some("the group exists".into());
+        let text = health(&[stalled]).to_string();
+        for remedy in ["check that disk", "Start the other voters"] {
+            assert!(text.contains(remedy), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_removed_node_that_has_lost_its_data_is_not_left_waiting() {
+        let empty = NodeReport {
+            id: 8,
+            rebuilding: Some("a flipped bit".into()),
+            ..NodeReport::default()
+        };
+        let text = health(&[leader([0, 0]), empty]).to_string();
+        assert!(text.contains("node 8 was removed"), "{text}");
+    }
+
+    #[test]
+    fn a_full_disk_and_a_stalled_one_are_no_outage_together() {
+        let (mut full, mut stalled) = (follower(2), follower(3));
+        (full.disk_is_full, stalled.disk_waits) = (true, 9_000);
+        assert!(health(&[leader([0, 0]), full, stalled]).is_available());
+    }
+
+    #[test]
+    fn an_empty_node_alone_does_not_suggest_an_election() {
+        let text = health(&[NodeReport::default()]).to_string();
+        assert!(text.contains("check that the nodes are running"), "{text}");
     }
 
     #[test]

@@ -9,4 +9,4 @@ pub(crate) use advice::days_of_old_certificate;
 pub use advice::{Health, HealthState, tolerance};
 pub(crate) use cluster::ClusterReport;
 pub use verdict::StopVerdict;
-pub(crate) use verdict::{Fault, SILENT_MILLIS, Verdict, readiness};
+pub(crate) use verdict::{Fault, SILENT_MILLIS, Verdict, has_vote, readiness};

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use raft_core::consensus::RaftStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::api::{MemberReport, NodeReport, NodeView};
@@ -43,6 +44,8 @@ pub(crate) enum Fault {
 pub(crate) struct Verdict<'a> {
     pub(crate) leader: &'a NodeReport,
     faults: BTreeMap<u64, Fault>,
+    /// The nodes whose disks complete no writes, whatever other fault they have.
+    stalled: Vec<u64>,
 }
 
 /// Whether a node can be stopped without an outage of its group. It holds for one node at a time: after a node was
@@ -72,8 +75,13 @@ impl<'a> Verdict<'a> {
             let view = nodes.iter().find(|node| node.id == member.id);
             Some((member.id, fault_of(member, leader, view)?))
         });
-        let faults = faults.collect();
-        Self { leader, faults }
+        let reports = nodes.iter().filter_map(|node| node.report.as_ref());
+        let stalled = reports.filter(|report| report.disk_waits >= SILENT_MILLIS);
+        Self {
+            leader,
+            faults: faults.collect(),
+            stalled: stalled.map(|report| report.id).collect(),
+        }
     }
 
     /// `None` if the group can rely on this member.
@@ -88,11 +96,21 @@ impl<'a> Verdict<'a> {
     }
 
     /// Whether a quorum stores commands, once the nodes `removed` have left the group. Unlike [`Self::tolerance`], it
-    /// overlooks the faults that pass by themselves.
+    /// overlooks the faults that only delay a commit.
     pub(crate) fn commits(&self, removed: &[u64]) -> bool {
-        use Fault::{DiskFull, GivenUp, Silent};
-        let stores = |id| !matches!(self.fault(id), Some(Silent(_) | GivenUp | DiskFull));
-        self.spare_voters(removed, stores).is_some()
+        let counts = |id| {
+            let member = self.leader.members.iter().find(|member| member.id == id);
+            let progress = member.and_then(|member| member.progress.as_ref());
+            // A new leader has not heard any incarnation yet.
+            let has_no_vote =
+                progress.is_some_and(|it| it.incarnation.is_some() && !it.vote_counts);
+            !has_no_vote && !matches!(self.fault(id), Some(Fault::Silent(_) | Fault::GivenUp))
+        };
+        // The leader accepts a command if a quorum has room. Then a nearly full disk stores it, too.
+        let has_room = |id| counts(id) && self.fault(id) != Some(Fault::DiskFull);
+        let stores = |id| counts(id) && !self.stalled.contains(&id);
+        self.spare_voters(removed, has_room).is_some()
+            && self.spare_voters(removed, stores).is_some()
     }
 
     /// How many more voters work than a quorum needs. During a joint membership, each set needs its own.
@@ -165,8 +183,13 @@ fn has_old_disk(view: &NodeView, leader: &NodeReport) -> bool {
     })
 }
 
-/// Checks what a ready node needs besides a successful linearizable read. `has_vote` tells whether its membership
-/// records its current incarnation, and `epoch` is the newest recovery epoch that it has heard of.
+/// Whether the membership of a node records its current incarnation.
+pub(crate) fn has_vote(raft: &RaftStatus) -> bool {
+    raft.membership.incarnation(raft.id) == Some(raft.incarnation)
+}
+
+/// Checks what a ready node needs besides a successful linearizable read. `epoch` is the newest recovery epoch that it
+/// has heard of.
 ///
 /// The other members do not matter here: if their faults made a node unready, one failure would take the whole group
 /// out of service.
@@ -198,7 +221,13 @@ impl StopVerdict {
                 "the group does not know this node: check its id".into(),
             );
         }
-        if !verdict.leader.voter_sets.concat().contains(&node) {
+        // The change may give this node a vote, take that of a working node, or be rolled back.
+        let leader = verdict.leader;
+        if leader.changing_to.is_some() || leader.membership_at.index.get() > leader.committed {
+            let reason = "a membership change is in progress, so the voters are not certain";
+            return answer(false, reason.into());
+        }
+        if !leader.voter_sets.concat().contains(&node) {
             return answer(true, "it is not a voter".into());
         }
         match verdict.spare_voters(&[], |id| id != node && verdict.fault(id).is_none()) {

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::http::Uri;
 use raft_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use crate::api::now;
+use crate::api::{NodeReport, now};
 use crate::http::host_and_port;
 
 /// The known URLs.
@@ -23,9 +24,14 @@ pub(super) struct Directory {
     known: Mutex<BTreeMap<u64, Entry>>,
     /// The configured URLs. One of them may stand for several nodes.
     pub(super) others: Vec<String>,
-    /// The recovery epoch that each node has last announced, and when.
-    epochs: Mutex<BTreeMap<u64, (u64, Instant)>>,
+    epochs: Mutex<Epochs>,
+    /// Notified when a node begins to announce a newer recovery epoch than that of this node.
+    pub(super) newer_epoch: Arc<Notify>,
 }
+
+/// The first and the last time at which a node has announced a recovery epoch, by node and epoch. Two processes may
+/// use one node id.
+type Epochs = BTreeMap<(u64, u64), (Instant, Instant)>;
 
 /// The URL of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +59,7 @@ impl Directory {
             known: Mutex::new(own.into_iter().collect()),
             others: others.into_iter().map(trimmed).collect(),
             epochs: Mutex::default(),
+            newer_epoch: Arc::default(),
         }
     }
 
@@ -86,32 +93,61 @@ impl Directory {
         }
     }
 
-    /// Records the recovery epoch that `node` has just announced.
-    pub(super) fn learn_epoch(&self, node: u64, epoch: u64) {
-        let mut epochs = self.epochs();
-        if epochs.len() < KNOWN_MAX || epochs.contains_key(&node) {
-            epochs.insert(node, (epoch, Instant::now()));
+    /// Records the recovery epoch that `node` has just announced. `own` is the report of this node.
+    ///
+    /// Returns whether the URLs in that announcement count. Those of a recovered copy would replace the members' URLs.
+    pub(super) fn learn_epoch(&self, node: u64, epoch: u64, own: &NodeReport) -> bool {
+        let (mut epochs, now) = (self.epochs(), Instant::now());
+        let first = epochs.get(&(node, epoch)).map(|(first, _)| *first);
+        if epochs.len() < KNOWN_MAX || first.is_some() {
+            epochs.insert((node, epoch), (first.unwrap_or(now), now));
         }
+        if epoch > own.recovery_epoch && first.is_none() {
+            // Only the next round of announcements can show whether it is a copy.
+            self.newer_epoch.notify_one();
+            return false;
+        }
+        !is_of_copy(&epochs, epoch, own)
     }
 
-    /// The newest recovery epoch that a node has announced recently.
-    pub(super) fn newest_epoch(&self) -> u64 {
-        self.epochs()
-            .values()
-            .map(|(epoch, _)| *epoch)
-            .max()
-            .unwrap_or(0)
+    /// The newest recovery epoch that a node has announced recently, unless it is that of a copy.
+    pub(super) fn newest_epoch(&self, own: &NodeReport) -> u64 {
+        let epochs = self.epochs();
+        let all = epochs.keys().map(|(_, epoch)| *epoch);
+        let real = all.filter(|epoch| !is_of_copy(&epochs, *epoch, own));
+        real.max().unwrap_or(0)
     }
 
-    fn epochs(&self) -> MutexGuard<'_, BTreeMap<u64, (u64, Instant)>> {
+    fn epochs(&self) -> MutexGuard<'_, Epochs> {
         let mut epochs = self.epochs.lock().unwrap_or_else(PoisonError::into_inner);
-        epochs.retain(|_, (_, heard)| heard.elapsed() < EPOCH_LASTS);
+        epochs.retain(|_, (_, last)| last.elapsed() < EPOCH_LASTS);
         epochs
     }
 
     pub(super) fn known(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Whether a newer epoch comes from the recovery of a copy of the group's data, as in a drill.
+///
+/// A real recovery takes a member out of the old group. So it is a copy if a member announces the epoch, and yet every
+/// such member and every voter has announced the old epoch since.
+fn is_of_copy(epochs: &Epochs, epoch: u64, own: &NodeReport) -> bool {
+    let claims = own
+        .members
+        .iter()
+        .filter_map(|it| epochs.get(&(it.id, epoch)));
+    let Some(since) = claims.map(|(first, _)| *first).min() else {
+        return false;
+    };
+    let is_running = |id| {
+        let heard = epochs.get(&(id, own.recovery_epoch));
+        id == own.id || heard.is_some_and(|(_, last)| *last > since)
+    };
+    let members = own.members.iter();
+    let mut needed = members.filter(|it| it.voter || epochs.contains_key(&(it.id, epoch)));
+    epoch > own.recovery_epoch && needed.all(|member| is_running(member.id))
 }
 
 /// The URL of an admin API.
@@ -158,6 +194,7 @@ impl fmt::Display for Location {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::MemberReport;
 
     fn entry(url: &str, since: u64) -> Entry {
         Entry {
@@ -166,14 +203,47 @@ mod tests {
         }
     }
 
+    /// The directory and the report of node 1, in a group of three voters.
+    fn of_three() -> (Directory, NodeReport) {
+        let voter = |id| MemberReport {
+            id,
+            voter: true,
+            ..MemberReport::default()
+        };
+        let own = NodeReport {
+            id: 1,
+            members: [1, 2, 3].map(voter).into(),
+            ..NodeReport::default()
+        };
+        (Directory::new(NodeId::new(1), None, vec![]), own)
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_recovery_epoch_counts_while_a_node_announces_it() {
-        let directory = Directory::new(NodeId::new(1), None, vec![]);
-        directory.learn_epoch(3, 7);
-        directory.learn_epoch(2, 0);
-        assert_eq!(directory.newest_epoch(), 7);
+        let (directory, own) = of_three();
+        directory.learn_epoch(3, 0, &own);
+        directory.learn_epoch(3, 7, &own);
+        tokio::time::advance(Duration::from_secs(1)).await;
+        directory.learn_epoch(2, 0, &own);
+        assert_eq!(directory.newest_epoch(&own), 7);
+        assert!(directory.learn_epoch(3, 7, &own), "its URLs count");
         tokio::time::advance(EPOCH_LASTS).await;
-        assert_eq!(directory.newest_epoch(), 0);
+        assert_eq!(directory.newest_epoch(&own), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_epoch_of_a_recovered_copy_does_not_count_while_every_voter_runs() {
+        let (directory, own) = of_three();
+        assert!(!directory.learn_epoch(3, 7, &own));
+        directory.newer_epoch.notified().await;
+        tokio::time::advance(Duration::from_secs(1)).await;
+        directory.learn_epoch(3, 0, &own);
+        assert_eq!(directory.newest_epoch(&own), 7, "node 2 may be recovered");
+        directory.learn_epoch(2, 0, &own);
+        assert_eq!(directory.newest_epoch(&own), 0);
+        assert!(!directory.learn_epoch(3, 7, &own), "its URLs do not count");
+        directory.learn_epoch(4, 9, &own);
+        assert_eq!(directory.newest_epoch(&own), 9, "no member exists twice");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use raft_core::node::{Node, ReadMode};
 use tokio::time::timeout;
 
 use crate::api::NodeReport;
-use crate::health::readiness;
+use crate::health::{has_vote, readiness};
 use crate::server::state::{Api, Shared};
 
 type Answer = (StatusCode, String);
@@ -39,13 +39,9 @@ pub(super) async fn is_ready(State(api): State<Api>) -> Answer {
 async fn check(api: &Shared) -> Result<(), String> {
     let status = api.node.status().await;
     let status = status.map_err(|reason| format!("the node has stopped: {reason}"))?;
-    let raft = &status.raft;
-    let has_vote = raft.membership.incarnation(raft.id) == Some(raft.incarnation);
-    readiness(
-        &NodeReport::of(&status),
-        has_vote,
-        api.directory.newest_epoch(),
-    )
+    let report = NodeReport::of(&status);
+    let epoch = api.directory.newest_epoch(&report);
+    readiness(&report, has_vote(&status.raft), epoch)
 }
 
 fn unavailable(why: String) -> Answer {

@@ -2,7 +2,7 @@
 //! a node that joins later is soon known to all.
 
 use std::collections::BTreeMap;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Json;
@@ -29,8 +29,8 @@ pub(crate) struct Announcement {
     recovery_epoch: Option<u64>,
 }
 
-/// The pause between two rounds while the URL of a member is unknown or this node is new, and after news, which others
-/// may lack.
+/// The pause between two rounds while the URL of a member is unknown, this node is new or it seems to be given up, and
+/// after news, which others may lack.
 const SEARCH_EVERY: Duration = Duration::from_secs(1);
 /// The pause between two rounds otherwise.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(30);
@@ -53,10 +53,14 @@ impl Announcement {
         }
     }
 
-    fn record(self, api: &Shared) {
-        api.directory
-            .learn_epoch(self.from, self.recovery_epoch.unwrap_or(0));
-        api.directory.learn(self.known);
+    async fn record(self, api: &Shared) {
+        let Ok(own) = api.report().await else {
+            return;
+        };
+        let epoch = self.recovery_epoch.unwrap_or(0);
+        if api.directory.learn_epoch(self.from, epoch, &own) {
+            api.directory.learn(self.known);
+        }
     }
 }
 
@@ -73,7 +77,7 @@ pub(crate) async fn answer(
         );
         return Err(Problem::new(StatusCode::CONFLICT, "refused", &text));
     }
-    news.record(&api);
+    news.record(&api).await;
     Ok(Json(Announcement::of(&api).await))
 }
 
@@ -90,19 +94,19 @@ pub(crate) async fn run(api: Weak<Shared>) {
             tracing::warn!(node = %api.node.id(), %error, "some admin APIs do not answer");
         }
         last = error;
-        let Ok(status) = api.node.status().await else {
+        let Ok(own) = api.report().await else {
             return;
         };
-        let mut members = status.raft.membership.members().keys();
-        let is_complete = members.all(|member| api.directory.url(member.get()).is_some());
-        let is_settled = is_complete && !was_new && api.directory.nodes() == before;
+        let mut members = own.members.iter();
+        let is_complete = members.all(|member| api.directory.url(member.id).is_some());
+        let is_current = api.directory.newest_epoch(&own) <= own.recovery_epoch;
+        let is_settled = is_complete && is_current && !was_new && api.directory.nodes() == before;
+        let newer_epoch = Arc::clone(&api.directory.newer_epoch);
         drop(api);
-        sleep(if is_settled {
-            ANNOUNCE_EVERY
-        } else {
-            SEARCH_EVERY
-        })
-        .await;
+        tokio::select! {
+            () = sleep(if is_settled { ANNOUNCE_EVERY } else { SEARCH_EVERY }) => {}
+            () = newer_epoch.notified() => {}
+        }
     }
 }
 
@@ -141,7 +145,7 @@ async fn tell(
     let answer = api.ask::<Announcement>(&node, request, own, ANSWER_WITHIN);
     let answer = answer.await?;
     let is_other = answer.from != own.from;
-    answer.record(api);
+    answer.record(api).await;
     Ok(is_other.then_some(node))
 }
 

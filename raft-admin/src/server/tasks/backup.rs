@@ -59,7 +59,8 @@ async fn round(
     now: u64,
 ) -> io::Result<()> {
     let identity = api.node.identity();
-    if api.directory.newest_epoch() > identity.epoch.get() {
+    let own = api.report().await.map_err(io::Error::other)?;
+    if api.directory.newest_epoch(&own) > own.recovery_epoch {
         return Err(io::Error::other(
             "a recovery has given this node up, so its state is not the group's: stop the node",
         ));
