@@ -45,6 +45,7 @@ mod released;
 #[cfg(all(feature = "wal", feature = "redb"))]
 mod released_data;
 mod reload;
+mod rolling;
 #[path = "../../../raft-conformance/tests/it/sampled.rs"]
 mod sampled;
 #[cfg(all(feature = "wal", feature = "tcp"))]

@@ -1,0 +1,87 @@
+//! Every disk of a cluster of real processes is replaced in turn under load, as a StatefulSet does it.
+
+use std::cell::Cell;
+use std::fs;
+use std::time::Duration;
+
+use raft_examples::local::LocalCluster;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::{interval, timeout};
+
+use crate::common::{PATIENCE, running, unhurried};
+
+/// Whether a node answers its readiness probe with 200.
+async fn is_ready(cluster: &LocalCluster, id: u64) -> bool {
+    let url = cluster.url(id);
+    let address = url.trim_start_matches("http://");
+    let Ok(mut stream) = TcpStream::connect(address).await else {
+        return false;
+    };
+    let probe =
+        format!("GET /raft/readyz HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
+    let mut answer = String::new();
+    stream.write_all(probe.as_bytes()).await.is_ok()
+        && stream.read_to_string(&mut answer).await.is_ok()
+        && answer.starts_with("HTTP/1.1 200")
+}
+
+async fn await_readiness(cluster: &LocalCluster, id: u64) {
+    let probing = async {
+        let mut probes = interval(Duration::from_millis(10));
+        while !is_ready(cluster, id).await {
+            probes.tick().await;
+        }
+    };
+    let ready = timeout(PATIENCE, probing).await;
+    assert!(ready.is_ok(), "node {id} does not become ready");
+}
+
+#[tokio::test]
+#[ignore = "takes long; scripts/long.sh runs it"]
+async fn replacing_every_disk_gated_on_readiness_loses_no_write_and_causes_no_outage() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = running(directory.path(), 3, |config| {
+        unhurried(config);
+        // An empty node needs a snapshot.
+        let tuning = &mut config.raft.tuning;
+        (tuning.snapshot_entries, tuning.trailing_entries) = (50, 10);
+    })
+    .await;
+    let (client, other) = (cluster.client(), cluster.client());
+    let value = |number: u64| number.to_string().repeat(1_000);
+    let (written, is_over) = (Cell::new(0), Cell::new(false));
+    let load = async {
+        while !is_over.get() {
+            let (key, value) = (format!("key-{}", written.get()), value(written.get()));
+            client.put(&key, value.as_bytes(), PATIENCE).await.unwrap();
+            written.set(written.get() + 1);
+        }
+    };
+    let replacements = async {
+        while written.get() < 200 {
+            other.put("warm", b"up", PATIENCE).await.unwrap();
+        }
+        for id in 1..=3 {
+            await_readiness(&cluster, id).await;
+        }
+        for id in [1, 2, 3, 3, 2, 1] {
+            cluster.kill(id);
+            // This needs both other nodes, so the one that has just become ready must have its vote.
+            other.put("without", b"one", PATIENCE).await.unwrap();
+            fs::remove_dir_all(cluster.data_directory(id)).unwrap();
+            cluster.start(id).unwrap();
+            await_readiness(&cluster, id).await;
+        }
+        is_over.set(true);
+    };
+    tokio::join!(load, replacements);
+    for number in 0..written.get() {
+        let read = client
+            .get(&format!("key-{number}"), PATIENCE)
+            .await
+            .unwrap();
+        assert_eq!(read.as_deref(), Some(value(number).as_bytes()), "{number}");
+    }
+    cluster.stop_all().await.unwrap();
+}
