@@ -62,6 +62,8 @@ pub mod reload;
 pub mod server;
 #[cfg(feature = "server")]
 pub mod signals;
+#[cfg(all(test, feature = "server"))]
+mod simulation;
 
 #[cfg(feature = "certs")]
 pub use cli::offline::certs;

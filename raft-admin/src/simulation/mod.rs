@@ -1,0 +1,69 @@
+//! Runs the health verdict, the autopilot and the join decisions on simulated clusters, under seeded faults.
+//!
+//! `group` plays the admin API of each node, and `faults` breaks things. Each other file checks one promise against
+//! the true state of the simulation, and has [mutations](Mutation) that the check must find. The simulator's own
+//! safety checkers run throughout.
+//!
+//! `RAFT_LONG=1` runs many more seeds, from `RAFT_SEED` on. `HEALTH_SEEDS=7..8` repeats one run.
+
+mod advice;
+mod autopilot;
+mod faults;
+mod group;
+mod ready;
+mod stop;
+
+use std::collections::BTreeMap;
+use std::env;
+
+use group::{Group, Mutation, Outcome};
+
+/// One run of a check.
+type Check = fn(&mut Group) -> Outcome;
+
+/// The number of seeds of each check with `RAFT_LONG`.
+const LONG_SEEDS: u64 = 1_000;
+
+/// Runs a check with `quick` seeds, and with more until each of the `events` has occurred. Without those, the runs would
+/// prove nothing.
+fn holds(check: Check, quick: u64, events: &[&str]) {
+    let chosen = env::var("HEALTH_SEEDS").ok().map(|seeds| {
+        let (first, end) = seeds.split_once("..").expect("HEALTH_SEEDS=FIRST..END");
+        first.parse().unwrap()..end.parse().unwrap()
+    });
+    let first = env::var("RAFT_SEED").map_or(0, |seed| seed.parse().unwrap());
+    let long = env::var_os("RAFT_LONG").map(|_| first..first + LONG_SEEDS);
+    let events = if chosen.is_some() { &[] } else { events };
+    let seeds = chosen.or(long).unwrap_or(0..quick);
+    let (mut counts, mut failed) = (BTreeMap::<_, u64>::new(), Vec::new());
+    for seed in seeds.start.. {
+        let missing = events.iter().find(|event| !counts.contains_key(**event));
+        match missing {
+            None if seed >= seeds.end => break,
+            _ => assert!(seed < seeds.end + LONG_SEEDS, "no run has {missing:?}"),
+        }
+        let mut group = Group::new(seed, None);
+        if let Err(violation) = check(&mut group) {
+            let (log, health) = (group.log.join("\n"), group.ask_all().health);
+            println!("{log}\n{health}\nseed {seed}: {violation}\n");
+            failed.push(seed);
+        }
+        for event in group.events {
+            *counts.entry(event).or_default() += 1;
+        }
+    }
+    println!("{counts:?}");
+    assert!(failed.is_empty(), "these seeds fail: {failed:?}");
+}
+
+/// Asserts that a check finds a mutation, as a violation of `property`. The seeds begin with one that is known to find it.
+/// The following ones keep the test valid when a change of the simulator or the protocol changes the runs.
+fn finds(check: Check, mutation: Mutation, property: &str, first: u64) {
+    let found = (first..first + LONG_SEEDS).find(|seed| {
+        let outcome = check(&mut Group::new(*seed, Some(mutation)));
+        outcome.is_err_and(|violation| violation.starts_with(property))
+            && check(&mut Group::new(*seed, None)).is_ok()
+    });
+    println!("{mutation:?} is found by seed {found:?}");
+    assert!(found.is_some(), "no seed finds {mutation:?}");
+}

@@ -1,0 +1,120 @@
+//! A ready node serves, and readiness is all that the replacement of every disk has to wait for.
+
+use std::time::Duration;
+
+use raft_core::id::NodeId;
+
+use super::faults::Fault;
+use super::group::{Group, MOMENT, Mutation, OUTAGE, Outcome, SECOND, TICK};
+use super::{finds, holds};
+
+const PROPERTY: &str = "a ready node serves";
+const ROLLING: &str = "rolling replacement";
+
+fn check(group: &mut Group) -> Outcome {
+    group.begin()?;
+    let faults = group.some_of(&Fault::ALL);
+    for _ in 0..6 {
+        let (fault, victim) = (*group.chance().pick(&faults).unwrap(), group.any_node());
+        group.strike(fault, victim);
+        for _ in 0..8 {
+            let pause = group.chance().duration(MOMENT, TICK);
+            group.run_for(pause)?;
+            let any = group.any_node();
+            probe(group, victim)?;
+            probe(group, any)?;
+        }
+        if group.chance().coin() {
+            group.fix_all();
+        }
+    }
+    Ok(())
+}
+
+/// Probes a node, and compares the answer with the node's true state.
+fn probe(group: &mut Group, id: u64) -> Outcome {
+    let acknowledged = group.sim.acknowledged();
+    let is_ready = group.is_ready(id)?;
+    group
+        .events
+        .push(if is_ready { "ready" } else { "not ready" });
+    let Some((_, raft)) = group.sim.status(id).filter(|_| is_ready) else {
+        return Ok(());
+    };
+    let lacks_vote = group.leader().is_some_and(|(_, membership)| {
+        let is_voter = membership.is_voter(raft.id) && raft.membership.is_voter(raft.id);
+        is_voter && membership.incarnation(raft.id) != Some(raft.incarnation)
+    });
+    let fault = match () {
+        () if raft.applied.get() < acknowledged => "it lacks acknowledged writes",
+        () if group.machine(id).is_full => "its disk is full",
+        () if lacks_vote => "its vote does not count",
+        () => return Ok(()),
+    };
+    Err(format!("{PROPERTY}: node {id} is ready, and {fault}"))
+}
+
+/// Replaces each disk as soon as the last node is ready. The simulator's checkers notice a write that is lost meanwhile.
+fn replace_every_disk(group: &mut Group) -> Outcome {
+    group.begin()?;
+    let mut order = group.ids();
+    let first = group.chance().below(order.len() as u64);
+    order.rotate_left(usize::try_from(first).unwrap());
+    for id in order {
+        let leads = group.leader().is_some_and(|(leader, _)| leader == id);
+        group.events.push(if leads { "leader" } else { "follower" });
+        group.crash(id);
+        // A short downtime leaves the others no time to notice it, and a long one shows whether they serve.
+        if group.chance().coin() && !group.serves()? {
+            return Err(format!("{ROLLING}: there is an outage without node {id}"));
+        }
+        group.replace_disk(id, false);
+        let mut served = (group.sim.acknowledged(), group.sim.now());
+        let is_ready = group.wait_for(Duration::from_secs(60), MOMENT, |group| {
+            if group.sim.acknowledged() > served.0 {
+                served = (group.sim.acknowledged(), group.sim.now());
+            }
+            match group.sim.now() - served.1 > OUTAGE {
+                true => Err(format!(
+                    "{ROLLING}: there is an outage while node {id} catches up"
+                )),
+                false => group.is_ready(id),
+            }
+        })?;
+        if !is_ready {
+            return Err(format!("{ROLLING}: node {id} does not become ready"));
+        }
+    }
+    let acknowledged = group.sim.acknowledged();
+    let has_all = |group: &mut Group| {
+        let mut all = group.machines.keys().map(|id| group.sim.status(*id));
+        Ok(all.all(|status| {
+            status.is_some_and(|(_, raft)| {
+                let votes = |id: NodeId| raft.membership.incarnation(id) == Some(raft.incarnation);
+                raft.applied.get() >= acknowledged && votes(raft.id)
+            })
+        }))
+    };
+    match group.serves()? && group.wait_for(10 * SECOND, TICK, has_all)? {
+        true => Ok(()),
+        false => Err(format!("{ROLLING}: the group is not whole at the end")),
+    }
+}
+
+#[test]
+fn a_ready_node_has_every_acknowledged_write_and_room_and_its_vote() {
+    holds(check, 4, &["ready", "not ready"]);
+}
+
+#[test]
+fn replacing_every_disk_in_turn_gated_on_readiness_loses_no_write_and_causes_no_outage() {
+    holds(replace_every_disk, 8, &["leader", "follower"]);
+}
+
+#[test]
+fn a_probe_that_checks_too_little_is_found() {
+    finds(check, Mutation::FullDiskIgnored, PROPERTY, 1);
+    finds(check, Mutation::ReadyWithLeader, PROPERTY, 0);
+    finds(check, Mutation::ReadyWithoutVote, PROPERTY, 8);
+    finds(replace_every_disk, Mutation::ReadyWithLeader, ROLLING, 0);
+}
