@@ -514,6 +514,7 @@ async fn nodes_that_a_recovery_has_given_up_are_not_ready_and_give_no_backup() {
         .done(&["backup", file.to_str().unwrap()], "wrote")
         .await;
     assert!(std::fs::read(file).unwrap().ends_with(b"recovered"));
+    group.done(&["settings"], "node 3").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
