@@ -58,7 +58,7 @@ fn every_line_of_the_log_can_be_a_json_object() {
 async fn a_server_runs_while_nobody_reads_its_log() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = LocalCluster::create(Path::new(KV), directory.path(), "test", 1, |it| {
-        it.https = true
+        it.https = true;
     })
     .unwrap();
     let (unread, mut log) = UnixStream::pair().unwrap();

@@ -84,9 +84,9 @@ fn a_signal_during_the_start_does_not_end_the_server() {
             .unwrap()
             .success()
     );
-    let mut server = Command::new(env!("CARGO_BIN_EXE_locks"))
+    let mut server = Command::new(KV)
+        .args(["serve", "--config"])
         .arg(&path)
-        .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
