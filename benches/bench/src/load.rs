@@ -98,7 +98,8 @@ pub(crate) async fn measure(
     Ok(measured)
 }
 
-/// Calls `operation` until `work` is done, which begins after `warm_up`, and measures meanwhile.
+/// Calls `operation` until `work` is done, which begins after `warm_up`, and measures meanwhile. If no call has
+/// succeeded by then, the measurement continues until one does.
 ///
 /// # Errors
 /// The reason why a call cannot succeed.
@@ -134,6 +135,14 @@ pub(crate) async fn measure_during<T>(
     let (started, usage) = (Instant::now(), Usage::now());
     shared.phase.store(MEASURING, Ordering::Relaxed);
     let done = work.await;
+    // A machine may pause for the whole of a short measurement. That is a slow run, not a failed one.
+    let give_up = Instant::now() + FIRST_CALL_WITHIN;
+    while !shared.has_measured_a_call() && Instant::now() < give_up {
+        match callers.try_join_next() {
+            Some(caller) => caller.map_err(|error| error.to_string())??,
+            None => sleep(RETRY_PAUSE).await,
+        }
+    }
     shared.phase.store(DONE, Ordering::Relaxed);
     let (took, usage) = (started.elapsed(), Usage::now().since(usage));
     let counts = shared.operation.counts().await?.since(counts);
@@ -164,6 +173,11 @@ impl<O> Shared<O> {
             usage,
             counts,
         }
+    }
+
+    fn has_measured_a_call(&self) -> bool {
+        let latency = self.latency.lock();
+        !latency.unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
     fn is_done(&self) -> bool {
@@ -295,8 +309,34 @@ const WARMING_UP: u8 = 0;
 const MEASURING: u8 = 1;
 const DONE: u8 = 2;
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
+const FIRST_CALL_WITHIN: Duration = Duration::from_secs(30);
 const LATENCY_MAX_NANOS: u64 = 120_000_000_000;
 /// With a fixed rate, calls begin in bursts, so that the thread that begins them does not take a core.
 const BURST_INTERVAL: Duration = Duration::from_micros(500);
 /// So many calls without an answer mean that the rate is too high.
 const WAITING_MAX: usize = 200_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A call that succeeds after this time.
+    struct Slow(Duration);
+
+    impl Operation for Slow {
+        async fn call(&self) -> Result<(), CallError> {
+            sleep(self.0).await;
+            Ok(())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_measurement_waits_for_its_first_call_for_a_limited_time() {
+        let second = Duration::from_secs(1);
+        let measured = measure(Slow(5 * second), Load::Callers(1), second).await;
+        let measured = measured.unwrap();
+        assert!(measured.p50 >= 4 * second && measured.took >= 5 * second);
+        let measured = measure(Slow(2 * FIRST_CALL_WITHIN), Load::Callers(1), second).await;
+        assert!(measured.unwrap_err().starts_with("no call succeeded"));
+    }
+}
