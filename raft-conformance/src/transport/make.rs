@@ -62,11 +62,9 @@ pub(super) const APPEND_BYTES: usize = MESSAGE_BYTES + HEADER_BYTES;
 
 /// Bytes in which any two neighbours differ, and any two blocks.
 pub(super) fn payload(bytes: usize) -> Bytes {
-    let words = (1_u64..).map(|number| number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-    let mut payload = Vec::with_capacity(bytes + 8);
-    for word in words.take(bytes.div_ceil(8)) {
-        payload.extend_from_slice(&word.to_be_bytes());
-    }
+    let word = |number: u64| number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes();
+    let words: Vec<_> = (1..=bytes.div_ceil(8) as u64).map(word).collect();
+    let mut payload = words.into_flattened();
     payload.truncate(bytes);
     payload.into()
 }

@@ -107,11 +107,8 @@ impl State {
     }
 
     fn checksum(self) -> u32 {
-        let rest = crc32c::crc32c(pattern());
         let whole = (0..self.size / BLOCK).fold(0, |sum, number| {
-            let block = crc32c::crc32c(&self.head(number));
-            let block = crc32c::crc32c_combine(block, rest, pattern().len());
-            crc32c::crc32c_combine(sum, block, BLOCK_BYTES)
+            crc32c::crc32c_append(crc32c::crc32c_append(sum, &self.head(number)), pattern())
         });
         let mut tail = vec![0; usize_of(self.size % BLOCK)];
         self.fill(self.size - self.size % BLOCK, &mut tail);
