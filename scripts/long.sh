@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers packages platforms versions s3 complete seeds mutations simulation fuzz)
+steps=(advisories peers packages platforms versions s3 complete seeds mutations coverage simulation fuzz)
 
 usage() {
   cat <<'END'
@@ -20,6 +20,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   complete     every test with all features and without sampling: every disk fault, every flipped byte
   seeds        random scenarios, property tests and kills, with the seeds of today
   mutations    the tests find every mutation
+  coverage     the simulator executes more than 95 % of the protocol's lines
   simulation   1,000 simulated hours, with the seeds of today
   fuzz         ten minutes for each parser
 END
@@ -82,6 +83,10 @@ step_seeds() {
 
 step_mutations() {
   run_tests --run-ignored all --no-capture -E 'test(every_fault_is_found)'
+}
+
+step_coverage() {
+  scripts/coverage.sh
 }
 
 # A violation names its seed, which then goes to raft-sim/tests/seeds.txt.

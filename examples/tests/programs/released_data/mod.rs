@@ -184,6 +184,7 @@ impl Fixture {
         }
     }
 
+    #[expect(deprecated, reason = "the released calls must keep working")]
     async fn restores(self) {
         let mut backup = BufReader::new(File::open(self.path("backup")).unwrap());
         let mut line = String::new();

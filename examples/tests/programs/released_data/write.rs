@@ -54,6 +54,7 @@ async fn set_keys(nodes: &Vec<Node>, numbers: impl Iterator<Item = u32>) {
     }
 }
 
+#[expect(deprecated, reason = "the released calls must keep working")]
 async fn write(store: StoreKind, directory: &Path) {
     let (network, mut nodes) = (Network::new(), Vec::new());
     for id in 1..=3 {
