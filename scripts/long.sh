@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers packages platforms versions s3 complete seeds mutations coverage simulation fuzz)
+steps=(advisories peers packages platforms versions rolling s3 complete seeds mutations coverage simulation fuzz)
 
 usage() {
   cat <<'END'
@@ -16,6 +16,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   packages     the crates can be packaged, and used outside the checkout
   platforms    the minimum Rust version, macOS and Windows
   versions     a group of the last release is upgraded node by node
+  rolling      every disk of a group is replaced in turn under load
   s3           scheduled backups to a real S3 server (SeaweedFS) on loopback
   complete     every test with all features and without sampling: every disk fault, every flipped byte
   seeds        random scenarios, property tests and kills, with the seeds of today
@@ -57,6 +58,10 @@ run_tests() {
 
 step_versions() {
   run_tests --run-ignored all --no-capture -E 'test(/^two_builds::/)'
+}
+
+step_rolling() {
+  run_tests --run-ignored all -E 'test(/^rolling::/)'
 }
 
 step_s3() {
