@@ -24,7 +24,7 @@ fn a_crash_between_any_two_actions_breaks_nothing() {
 #[test]
 fn two_leaders_at_once_break_nothing() {
     let report = search(|bounds| {
-        bounds.depth = 10;
+        bounds.depth = sampled(8, 10);
         bounds.timeouts = 3;
         bounds.crashes = 0;
         bounds.heartbeats = 0;
@@ -32,7 +32,7 @@ fn two_leaders_at_once_break_nothing() {
     });
     println!("{report:?}");
     assert_ne!(report.end, End::CutOff);
-    assert!(report.elections_most >= 3 && report.committed_most >= 3);
+    assert!(report.elections_most >= sampled(2, 3) && report.committed_most >= 3);
 }
 
 #[test]
@@ -87,6 +87,7 @@ fn transfers_break_nothing() {
 fn changes_of_membership_break_nothing() {
     let report = search(|bounds| {
         small(bounds);
+        bounds.depth = sampled(10, 12);
         bounds.changes = 1;
     });
     println!("{report:?}");
@@ -98,7 +99,7 @@ fn changes_of_membership_break_nothing() {
 fn two_changes_of_membership_break_nothing() {
     let report = search(|bounds| {
         small(bounds);
-        bounds.depth = sampled(10, 11);
+        bounds.depth = sampled(9, 11);
         bounds.timeouts = 2;
         bounds.changes = 2;
     });
@@ -122,7 +123,7 @@ fn snapshots_break_nothing() {
 /// replaced nevertheless.
 fn figure_of_two_rivals(bounds: &mut Bounds) {
     bounds.start = Start::TwoRivals;
-    bounds.depth = FIGURE_DEPTH;
+    bounds.depth = sampled(10, FIGURE_DEPTH);
     bounds.timeouts = 3;
     bounds.timeouts_each = 1;
     bounds.heartbeats = 0;
@@ -137,10 +138,7 @@ const FIGURE_DEPTH: u32 = 12;
 
 #[test]
 fn an_entry_of_an_earlier_term_on_a_majority_may_be_replaced() {
-    let report = search(|bounds| {
-        figure_of_two_rivals(bounds);
-        bounds.depth = FIGURE_DEPTH;
-    });
+    let report = search(figure_of_two_rivals);
     println!("{report:?}");
     assert_ne!(report.end, End::CutOff);
     // The elections of the two rivals, and two more.

@@ -8,12 +8,14 @@ use std::ops::Range;
 
 use raft_sim::{Report, Situation};
 
+use crate::sampled::sampled;
+
 /// Seeds that once found a fault, with its description.
 const PAST: &str = include_str!("../seeds.txt");
 
 fn seeds() -> Range<u64> {
     let Ok(text) = env::var("SIM_SEEDS") else {
-        return 0..150;
+        return 0..sampled(75, 150);
     };
     let (from, to) = text.split_once("..").expect("SIM_SEEDS is FROM..TO");
     from.parse().expect("FROM is a number")..to.parse().expect("TO is a number")
@@ -80,7 +82,7 @@ fn no_seed_breaks_a_promise() {
 fn seeds_that_once_failed_are_sound_today() {
     let lines = PAST.lines().filter(|line| !line.starts_with('#'));
     let mut seeds = 0;
-    for line in lines {
+    for line in lines.step_by(sampled(3, 1)) {
         let (seed, reason) = line.split_once(' ').expect("SEED REASON");
         assert!(!reason.trim().is_empty(), "seed {seed} needs a reason");
         live(seed.parse().expect("SEED is a number"));
