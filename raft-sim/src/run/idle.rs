@@ -16,7 +16,7 @@ const PROPERTY: &str = "an idle group knows what is committed";
 /// apply it.
 const TIMEOUTS: u32 = 10;
 /// The number of the first client that reads at the end.
-const READERS: u64 = 1_000;
+pub(super) const READERS: u64 = 1_000;
 
 /// At the end of the run the clients stop writing. Then one member, or every member, is restarted.
 pub(super) fn be_idle(cluster: &mut Cluster) -> Held {
@@ -85,7 +85,7 @@ fn is_all_known(cluster: &Cluster) -> bool {
 }
 
 /// Checks that every member answers a read.
-fn read_everywhere(cluster: &mut Cluster) -> Held {
+pub(super) fn read_everywhere(cluster: &mut Cluster) -> Held {
     if cluster.subject.is_some() {
         return Ok(()); // A user's clients choose their reads themselves.
     }
@@ -104,7 +104,7 @@ fn read_everywhere(cluster: &mut Cluster) -> Held {
 }
 
 /// Whether each member answers its client. The clients are numbered from `first` on.
-fn are_all_answered(cluster: &mut Cluster, first: u64) -> Result<bool, Broken> {
+pub(super) fn are_all_answered(cluster: &mut Cluster, first: u64) -> Result<bool, Broken> {
     let (members, before) = (cluster.members(), cluster.report.reads);
     for (id, client) in members.iter().zip(first..) {
         cluster.begin(client, *id, Kind::Read, cluster.checks.floor());

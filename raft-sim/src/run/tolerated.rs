@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_core::consensus::{Event, Raft};
 use raft_core::id::NodeId;
 
-use super::idle::know_all;
+use super::idle::{READERS, are_all_answered, know_all, read_everywhere};
 use super::lasting::{ELECTION_TIMEOUTS, PAUSE_TIMEOUTS};
 use super::liveness::request_patience;
 use super::serving::{draw_majority, is_served, led_membership, write_at_leader};
@@ -46,7 +46,8 @@ fn fill_disks(cluster: &mut Cluster, nodes: &BTreeSet<NodeId>) -> Held {
     for id in nodes {
         cluster.step(*id, Event::DiskSpaceChanged { is_full: true })?;
     }
-    keeps_working(cluster, PAUSE_TIMEOUTS)
+    keeps_working(cluster, PAUSE_TIMEOUTS)?;
+    read_everywhere(cluster)
 }
 
 /// The slow nodes may include the leader. It stays the leader as long as a quorum answers within an election
@@ -106,6 +107,8 @@ fn lose_single_messages(cluster: &mut Cluster, chance: &mut Chance) -> Held {
 /// Checks that the group serves, and that no request and no snapshot stays in progress.
 fn keeps_working(cluster: &mut Cluster, pause_max: u32) -> Held {
     is_served(cluster, WATCHED_TIMEOUTS, pause_max)?;
+    // A slow node may fail these reads, but must answer them.
+    are_all_answered(cluster, 3 * READERS)?;
     // The writes do not wait for answers, so they queue up behind a slow leader with a small window. That one
     // commits at least one of them for each fsync and round trip.
     let last = cluster
