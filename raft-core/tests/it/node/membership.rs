@@ -114,6 +114,20 @@ async fn several_members_are_replaced_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_that_demotes_itself_reports_success() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    cluster.write(leader, 0..1).await;
+    let node = cluster.node(leader);
+    let change = MembershipChange::new().demote(leader);
+    let at = soon(node.change_membership(change)).await.unwrap();
+    let successor = cluster.leader_other_than(leader).await;
+    let status = cluster.node(successor).status().await.unwrap().raft;
+    assert_eq!(status.membership_at, at);
+    assert!(status.membership.contains(node.id()) && !status.membership.is_voter(node.id()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_removes_itself_hands_over_and_its_successor_completes_the_change() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

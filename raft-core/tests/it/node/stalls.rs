@@ -356,8 +356,6 @@ async fn a_machine_that_hangs_costs_no_leadership() {
     }
     let leadership = soon(node.status()).await.unwrap().raft.leadership;
     assert_eq!((leadership.role, leadership.term), (RoleName::Leader, term));
-    // The paused clock would run while the machine's thread catches up.
-    tokio::time::resume();
     gate.open();
     let mut applied = 0;
     for writer in writers {
