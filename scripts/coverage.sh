@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# Measures which lines of raft-core/src/consensus the simulator executes, and fails below the required share.
+# usage: scripts/coverage.sh [HOURS]     simulated cluster-hours from seed 0, by default 20
+set -euo pipefail
+cd "$(dirname "$0")/.."
+# shellcheck source=scripts/lib.sh
+. scripts/lib.sh
+
+percent_min=95
+hours="${1:-20}"
+sources=raft-core/src/consensus
+
+# Prints the path of an LLVM tool. The format of a profile changes with LLVM, so the version must be that of rustc.
+llvm_tool() {
+  command -v "$(rustc --print target-libdir)/../bin/$1" || command -v "$1-$llvm_version"
+}
+
+need_toolchain
+llvm_version="$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')"
+llvm_tool llvm-cov >/dev/null || rustup component add llvm-tools || apt_install "llvm-$llvm_version" || true
+advice="run 'rustup component add llvm-tools', or install LLVM $llvm_version"
+cov="$(llvm_tool llvm-cov)" || fail "llvm-cov is missing: $advice"
+profdata="$(llvm_tool llvm-profdata)" || fail "llvm-profdata is missing: $advice"
+
+# Different compiler flags would invalidate everything in a shared target directory.
+target="${CARGO_TARGET_DIR:-target}/coverage"
+mkdir -p "$target"
+target="$(cd "$target" && pwd)"
+program="$target/release/simulate"
+
+# Build scripts are instrumented too, and would leave their profiles among the sources.
+say "building the instrumented simulator"
+LLVM_PROFILE_FILE="$target/build.profraw" RUSTFLAGS="-C instrument-coverage" CARGO_PROFILE_RELEASE_DEBUG=false \
+  cargo build --locked --release -p raft-sim --bin simulate --target-dir "$target"
+
+say "simulating $hours cluster-hours"
+LLVM_PROFILE_FILE="$target/run.profraw" "$program" run --hours "$hours" --seed 0 >"$target/run.txt" ||
+  fail "the simulation has failed: see $target/run.txt"
+"$profdata" merge --sparse "$target/run.profraw" --output "$target/run.profdata"
+
+measured=("$program" --instr-profile "$target/run.profdata" --sources "$sources")
+"$cov" show "${measured[@]}" >"$target/lines.txt"
+"$cov" report --show-region-summary=false --show-branch-summary=false "${measured[@]}" | tee "$target/report.txt"
+
+read -r lines missed < <(awk '$1 == "TOTAL" { print $5, $6 }' "$target/report.txt") || fail "the report has no total"
+say "$((lines - missed)) of $lines lines were executed; $target/lines.txt has the count of each"
+(((lines - missed) * 100 > lines * percent_min)) ||
+  fail "the simulator must execute more than $percent_min % of $sources: add the missing situations, or delete dead code"
