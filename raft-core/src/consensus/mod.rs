@@ -162,10 +162,6 @@ impl Raft {
 
     /// The time at which [`Event::TimePassed`] is needed next.
     pub fn deadline(&self) -> Option<Timestamp> {
-        if self.state.halted {
-            None
-        } else {
-            self.state.timers.next()
-        }
+        self.state.timers.next().filter(|_| !self.state.halted)
     }
 }

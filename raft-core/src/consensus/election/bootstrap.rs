@@ -132,8 +132,7 @@ impl NodeState {
         if !is_unconfirmed {
             return;
         }
-        let first = entries.first();
-        let theirs = match first {
+        let theirs = match entries.first() {
             Some(first) if first.index() == last.id.index => Some(first.link()),
             Some(first) if previous == last.id => Some(ChainLink {
                 id: previous,
@@ -206,7 +205,7 @@ impl Leader {
     /// The content of a new leader's first entry. Usually it is blank. The first leader of a group records
     /// the incarnations of the voters and the founding.
     pub(crate) fn first_payload(&self, state: &mut NodeState) -> Payload {
-        if !self.is_first_leader {
+        if !state.is_founding() {
             return Payload::Blank;
         }
         let incarnation_of = |node| match self.peers.get(&node) {
@@ -217,10 +216,8 @@ impl Leader {
         let known = membership.recording(incarnation_of);
         let known = known.unwrap_or_else(|| Membership::clone(membership));
         // A recovered group continues with the data of its founding.
-        let founding = match known.founding() {
-            Some(founding) => founding,
-            None => FoundingId::new(state.timers.random_number().max(1)),
-        };
+        let draw = || FoundingId::new(state.timers.random_number().max(1));
+        let founding = known.founding().unwrap_or_else(draw);
         // A membership that was encoded once can be encoded again.
         Payload::membership(known.founded(founding)).unwrap_or(Payload::Blank)
     }

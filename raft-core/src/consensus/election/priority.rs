@@ -52,9 +52,7 @@ impl NodeState {
             .filter(|priority| *priority > own)
             .collect();
         let defers = (turns as usize) < better.len().min(TURNS_MAX);
-        if defers {
-            self.backoff.turns += 1;
-        }
+        self.backoff.turns += u32::from(defers);
         defers
     }
 

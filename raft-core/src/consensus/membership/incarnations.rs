@@ -106,11 +106,8 @@ impl Leader {
     /// recorded one. `None` for this node itself.
     pub(crate) fn counted_progress(&self, state: &NodeState, voter: NodeId) -> Option<&Progress> {
         let progress = self.peers.get(&voter)?;
-        let counts = match state.membership().incarnation(voter) {
-            Some(recorded) => progress.incarnation == Some(recorded),
-            None => false, // No incarnation is recorded yet (`record_voters`).
-        };
-        counts.then_some(progress)
+        let recorded = state.membership().incarnation(voter)?;
+        (progress.incarnation == Some(recorded)).then_some(progress)
     }
 
     /// The latest incarnation of a node that this leader has heard.

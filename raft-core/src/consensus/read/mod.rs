@@ -273,8 +273,7 @@ impl NodeState {
         let Freshness::Bounded(lag) = freshness else {
             return Refusal::TimedOut;
         };
-        let complete = self.reads.complete_as_of;
-        let behind = complete.map(|as_of| self.now.since(as_of));
+        let behind = self.reads.complete_as_of.map(|it| self.now.since(it));
         Refusal::TooStale { lag, behind }
     }
 

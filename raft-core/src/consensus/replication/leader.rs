@@ -42,7 +42,6 @@ impl Leader {
         Self {
             term: state.term(),
             first: next,
-            is_first_leader: state.is_founding(),
             peers: peers.map(|peer| (peer, progress(peer))).collect(),
             elected_at: state.now,
             time_at_election: state.log.last_time(),

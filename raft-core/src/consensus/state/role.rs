@@ -63,9 +63,6 @@ pub(crate) struct Leader {
     /// The first entry of the term. Before it is committed, the leader serves no read and changes no
     /// membership.
     pub(crate) first: LogIndex,
-    /// Whether the election has founded or recovered the group: the log ended with a membership without
-    /// recorded incarnations.
-    pub(crate) is_first_leader: bool,
     /// The state of each other member, and for a while of removed ones, as far as this leader knows
     /// (`progress`).
     pub(crate) peers: BTreeMap<NodeId, Progress>,
