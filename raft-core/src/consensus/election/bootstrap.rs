@@ -54,6 +54,21 @@ impl NodeState {
         self.membership().founding()
     }
 
+    /// Whether `entries` must wait until the bootstrap among them is committed. Until then a different bootstrap
+    /// can replace it, unless one of its recorded voters stores it and so votes for no other. Any other node
+    /// would belong to a group that never existed, and ignore its real one. A recovery is final, so the entries
+    /// before it never wait.
+    pub(crate) fn awaits_bootstrap(&self, entries: &[Entry], commit: LogIndex) -> bool {
+        let may_fail = |entry: &Entry| match entry.payload() {
+            Payload::Membership { membership, .. } if membership.founding().is_some() => {
+                let is_final = entry.index() <= commit || entry.term() <= self.epoch.first_term();
+                Some(!is_final && !membership.admits(self.id, self.incarnation))
+            }
+            _ => None,
+        };
+        self.founding().is_none() && entries.iter().find_map(may_fail) == Some(true)
+    }
+
     /// Records that `from` has data of a founded group, if this node has none.
     pub(crate) fn note_founding(&mut self, from: NodeId, theirs: Option<FoundingId>) {
         if theirs.is_some() && self.founding().is_none() {

@@ -103,6 +103,9 @@ impl Follower {
         if is_probe && let Some(fault) = state.conflict(previous) {
             return state.halt(fault, out);
         }
+        if state.awaits_bootstrap(&entries, commit) {
+            return; // As if the message were lost: the leader sends the entries again.
+        }
         state.discard_conflicting_bootstrap_entry(previous, &entries, out);
         // The last entry that the message covers.
         let covered = entries.last().map_or(previous, Entry::id);

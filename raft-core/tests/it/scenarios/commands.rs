@@ -5,7 +5,7 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `nodes 1..3 [incarnations=unknown] [priority=1:50,2:0] [disk=instant] [machine=slow\|durable\|sessions] [reader=slow\|slowest] [snapshots=fail\|slow\|in-parts] [peers=faulty] [seeds=fresh] [FIELD=NUMBER]` | creates a new group and starts it, by default with all incarnations recorded and one retained snapshot; with `peers=faulty` messages and disks may lie, so only the checks of single nodes run; with `seeds=fresh` a node draws new random numbers after each start; fields are those of the configuration |
+//! | `nodes 1..3 [learners=3] [incarnations=unknown] [priority=1:50,2:0] [disk=instant] [machine=slow\|durable\|sessions] [reader=slow\|slowest] [snapshots=fail\|slow\|in-parts] [peers=faulty] [seeds=fresh] [FIELD=NUMBER]` | creates a new group and starts it, by default with all incarnations recorded and one retained snapshot; with `peers=faulty` messages and disks may lie, so only the checks of single nodes run; with `seeds=fresh` a node draws new random numbers after each start; fields are those of the configuration |
 //! | `load 1 terms=1,1,4 [term=5] [vote=2] [epoch=1]` | restarts node 1 on a log with entries of these terms, or on an empty disk (`terms=none`) |
 //! | `campaign 1`, `elect 1` | requests an election at node 1; `elect` also lets it win |
 //! | `propose 1 a b [by=leader] [term=2] [bytes=1000] [version=1]` | proposes commands at node 1, which forwards them to its leader; only in term 2; with this many bytes; of this version |
@@ -52,6 +52,7 @@
 //! | `serves [within=30000]` | ends all faults and starts every node. Then each member must apply a new command within this many ms, or the scenario fails, unless the group has lost too many disks |
 //! | `status [1,2]`, `log 1`, `state 1`, `members 1`, `incarnations 1`, `sessions 1`, `messages` | shows the status, the log, the state, and so on |
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raft_core::change::MembershipChange;
@@ -260,7 +261,7 @@ impl Harness {
         self.clients = Clients::default();
         let world = &mut self.cluster;
         world.config.snapshots_retained = 1;
-        let mut wanted = Vec::new();
+        let (mut wanted, mut learners) = (Vec::new(), BTreeSet::new());
         let mut is_founded = true;
         for (key, value) in &command.pairs {
             match (*key, *value) {
@@ -275,6 +276,7 @@ impl Harness {
                 ("snapshots", "in-parts") => world.in_parts = true,
                 ("machine", "durable") => world.durable_machine = true,
                 ("priority", list) => wanted = priorities(list),
+                ("learners", nodes) => learners = list(nodes),
                 ("seeds", "fresh") => world.starts = Some(0),
                 ("peers", "faulty") => world.has_faulty_peers = true,
                 ("incarnations", "unknown") => is_founded = false,
@@ -282,8 +284,10 @@ impl Harness {
             }
         }
         world.config.validate().unwrap();
-        let voters = nodes.iter().map(|node| (*node, format!("node-{node}")));
-        let mut membership = Membership::of_voters(voters).unwrap();
+        let members = nodes.iter().map(|node| (*node, format!("node-{node}")));
+        let (learners, voters): (Vec<_>, Vec<_>) =
+            members.partition(|(node, _)| learners.contains(node));
+        let mut membership = Membership::new(voters, learners).unwrap();
         for (node, priority) in wanted {
             membership = membership.with_priority(node, priority).unwrap();
         }
