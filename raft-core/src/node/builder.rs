@@ -129,7 +129,9 @@ impl<H> NodeBuilder<H> {
         self
     }
 
-    /// The initial state of the group, from [`Node::backup`](super::Node::backup). The default is an empty
+    /// The initial state of the group, from [`Node::create_backup`](super::Node::create_backup).
+    /// [`BackupDescription::into_meta_for`](super::BackupDescription::into_meta_for) checks the backup's kind, and
+    /// returns `meta`. The default is an empty
     /// state machine. Like the initial membership, which it requires, it is used only on empty stores. Give
     /// every initial member the same state: members with different ones stop when they hear each other. A
     /// backup of a different [cluster](NodeBuilder::cluster) is rejected, unless it is [for

@@ -79,7 +79,7 @@ pub enum NodeEvent {
     Obstructed(Obstacle),
     /// A snapshot of this node's state machine is durable.
     SnapshotTaken(SnapshotMeta),
-    /// A [restored](crate::node::Node::restore) backup has become the state.
+    /// A [restored](crate::node::Node::restore_backup) backup has become the state.
     BackupRestored {
         /// The entry that ended the restore.
         at: LogId,

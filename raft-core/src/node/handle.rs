@@ -173,18 +173,19 @@ impl Node {
             .unwrap_or_else(|reason| Err(SnapshotError::Stopped(reason)))
     }
 
-    /// Takes a snapshot as [`Node::snapshot`], and opens it. The bytes are those that the state machine
-    /// wrote, and are verified while they are read. Keep them together with their description. They can bootstrap a
-    /// new group ([`NodeBuilder::initial_state`](super::NodeBuilder::initial_state)), or replace the state of a
-    /// running one ([`Node::restore`]). Call [`Node::read_barrier`] before, if the backup must contain every write
-    /// that was acknowledged so far.
-    ///
-    /// Prefer [`Node::create_backup`], whose description also has the kind of the state machine. Opening the
-    /// snapshot may block for a moment.
+    /// Takes a snapshot as [`Node::snapshot`], and opens it, which may block for a moment. The bytes are those
+    /// that the state machine wrote, and are verified while they are read. Keep them together with their
+    /// description, which has the date and the [kind](crate::state_machine::StateMachine::backup_kind) of the
+    /// state machine. They can bootstrap a new group
+    /// ([`NodeBuilder::initial_state`](super::NodeBuilder::initial_state)), or replace the state of a running one
+    /// ([`Node::restore_backup`]). Call [`Node::read_barrier`] before, if the backup must contain every write that
+    /// was acknowledged so far.
     ///
     /// # Errors
     /// As [`Node::snapshot`]. [`SnapshotError::Failed`] also if it cannot be opened.
-    pub async fn backup(&self) -> Result<(BackupMeta, Box<dyn SnapshotRead>), SnapshotError> {
+    pub async fn create_backup(
+        &self,
+    ) -> Result<(BackupDescription, Box<dyn SnapshotRead>), SnapshotError> {
         let taken = self.snapshot().await?;
         let failed = |error: StoreError| SnapshotError::Failed(error.to_string());
         let snapshots = &self.shared.snapshots;
@@ -198,8 +199,24 @@ impl Node {
             }
         };
         let (snapshot, data) = opened;
-        let cluster = Some(self.identity().cluster);
-        Ok((BackupMeta { cluster, snapshot }, data))
+        let description = BackupDescription {
+            cluster: Some(self.identity().cluster),
+            snapshot,
+            kind: Some(self.shared.command_versions.kind().to_owned()),
+            cluster_name: None,
+            created_at: date(),
+        };
+        Ok((description, data))
+    }
+
+    /// As [`Node::create_backup`], without the date and the kind of the state machine.
+    ///
+    /// # Errors
+    /// As [`Node::create_backup`].
+    #[deprecated(note = "use `create_backup`, whose backups a different service rejects")]
+    pub async fn backup(&self) -> Result<(BackupMeta, Box<dyn SnapshotRead>), SnapshotError> {
+        let (description, data) = self.create_backup().await?;
+        Ok((description.meta(), data))
     }
 
     /// Changes the membership, and returns the entry of the final membership when that is committed. Only
@@ -379,24 +396,6 @@ impl Node {
         if let Some(transport) = self.shared.transport.upgrade() {
             transport.set_snapshot_rate(bytes_per_second);
         }
-    }
-
-    /// Makes a backup as [`Node::backup`], and also records the date and the
-    /// [kind](crate::state_machine::StateMachine::backup_kind) of the state machine. [`Node::restore_backup`]
-    /// restores it.
-    ///
-    /// # Errors
-    /// As [`Node::backup`].
-    pub async fn create_backup(
-        &self,
-    ) -> Result<(BackupDescription, Box<dyn SnapshotRead>), SnapshotError> {
-        let (meta, data) = self.backup().await?;
-        let description = BackupDescription {
-            kind: Some(self.shared.command_versions.kind().to_owned()),
-            created_at: date(),
-            ..meta.into()
-        };
-        Ok((description, data))
     }
 }
 

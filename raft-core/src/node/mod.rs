@@ -15,7 +15,7 @@
 //! | `raft-1-apply` | owns the state machine | the state machine [may block](crate::state_machine::StateMachine::may_block) |
 //! | `raft-1-snapshots` | writes, opens and removes snapshots | always |
 //! | `raft-1-disk` | checks the free disk space | the snapshot store [reports it](crate::store::SnapshotStore::free_bytes) |
-//! | `raft-1-restore` | reads a backup | during [`Node::restore`] |
+//! | `raft-1-restore` | reads a backup | during [`Node::restore_backup`] |
 //!
 //! Calls that never block are made on the event loop itself, so a write to stores in memory needs no other
 //! thread. A thread takes all queued work at once, and is woken once for it. Nothing waits for a batch to

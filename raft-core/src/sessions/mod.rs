@@ -24,7 +24,7 @@
 //! - A client with a single command needs no session of its own: [`execute_once`] takes one entry.
 //! - The table is bounded: see [`SessionLimits`].
 //! - The table is part of a snapshot, before the machine's own bytes, with a checksum. So a
-//!   [restored](crate::node::Node::restore) backup replaces the table: sessions that it does not contain
+//!   [restored](crate::node::Node::restore_backup) backup replaces the table: sessions that it does not contain
 //!   have ended, and the others are back in their state at the time of the backup. A backup of a different group
 //!   ends all sessions, because a session is named by the index of the entry that opened it, and the same index
 //!   means something else there.

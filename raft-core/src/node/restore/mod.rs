@@ -108,6 +108,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::restore_backup`].
+    #[deprecated(note = "use `restore_backup`, which checks the kind of the state machine")]
     pub async fn restore(
         &self,
         meta: BackupMeta,
@@ -120,6 +121,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::restore_backup_within`].
+    #[deprecated(note = "use `restore_backup_within`, which checks the kind of the state machine")]
     pub async fn restore_within(
         &self,
         meta: BackupMeta,

@@ -1,5 +1,7 @@
 //! Backups of a running group, and new groups that begin with a backup.
 
+#![expect(deprecated, reason = "the calls without a kind must keep working")]
+
 use std::io::{self, Cursor, Read, Write};
 use std::sync::Arc;
 

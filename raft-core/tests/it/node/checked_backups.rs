@@ -1,5 +1,7 @@
 //! Intact backups of another kind of state machine. Neither a running group nor a new one may accept them.
 
+#![expect(deprecated, reason = "the calls without a kind must keep working")]
+
 use std::io::{Cursor, Read};
 
 use bytes::Bytes;

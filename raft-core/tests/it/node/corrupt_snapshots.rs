@@ -50,7 +50,7 @@ async fn a_backup_replaces_a_corrupt_or_missing_snapshot() {
             Some(corrupt) => fs::write(&file, corrupt).unwrap(),
             None => fs::remove_file(&file).unwrap(),
         }
-        let (_, mut data) = soon(node.backup()).await.unwrap();
+        let (_, mut data) = soon(node.create_backup()).await.unwrap();
         let mut state = String::new();
         data.read_to_string(&mut state).unwrap();
         assert_eq!(state, LINE);
@@ -71,7 +71,7 @@ async fn an_intact_snapshot_is_not_written_again() {
     let (node, file) = with_snapshot(&directory).await;
     let marked = fs::File::options().write(true).open(&file).unwrap();
     marked.set_modified(std::time::UNIX_EPOCH).unwrap();
-    soon(node.backup()).await.unwrap();
+    soon(node.create_backup()).await.unwrap();
     let modified = fs::metadata(&file).unwrap().modified().unwrap();
     assert_eq!(modified, std::time::UNIX_EPOCH);
 }

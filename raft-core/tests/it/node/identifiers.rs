@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_core::change::MembershipChange;
 use raft_core::id::LogIndex;
-use raft_core::node::{BackupMeta, Node, RestoreError};
+use raft_core::node::{BackupDescription, Node, RestoreError};
 use raft_core::sessions::{SessionClient, SessionError, SessionLimits, Sessions};
 
 use crate::node::support::{Book, Cluster, found_if_new, members, soon};
@@ -29,8 +29,8 @@ async fn group_with_session() -> (Node, Book, SessionClient<Node>) {
     (node, book, session.expect("the node leads"))
 }
 
-async fn backup_of(node: &Node) -> (BackupMeta, Cursor<Vec<u8>>) {
-    let (meta, mut data) = node.backup().await.expect("the node runs");
+async fn backup_of(node: &Node) -> (BackupDescription, Cursor<Vec<u8>>) {
+    let (meta, mut data) = node.create_backup().await.expect("the node runs");
     let mut bytes = Vec::new();
     data.read_to_end(&mut bytes).expect("it is in memory");
     (meta, Cursor::new(bytes))
@@ -46,7 +46,7 @@ async fn no_client_inherits_a_session_of_a_different_group() {
     let (node, book, ours) = group_with_session().await;
     assert_eq!(ours.id(), theirs.id());
     ours.execute("early", WITHIN).await.unwrap();
-    node.restore(meta, data).await.unwrap();
+    node.restore_backup(meta, data).await.unwrap();
     let error = ours.execute("d", WITHIN).await.unwrap_err();
     assert!(matches!(error, SessionError::Expired { .. }), "{error}");
     let next = SessionClient::open(node, SessionLimits::default(), WITHIN);
@@ -62,10 +62,13 @@ async fn the_log_continues_above_the_backup() {
     // More than one batch of entries.
     let last = LogIndex::new(20_000);
     meta.snapshot.header.last.id.index = last;
-    let restored = node.restore(meta.clone(), data.clone()).await.unwrap();
+    let restored = node
+        .restore_backup(meta.clone(), data.clone())
+        .await
+        .unwrap();
     assert!(restored.id.index > last, "{restored:?}");
     meta.snapshot.header.last.id.index = LogIndex::new(u64::MAX);
-    let error = node.restore(meta, data).await.unwrap_err();
+    let error = node.restore_backup(meta, data).await.unwrap_err();
     assert!(matches!(error, RestoreError::Data(_)), "{error}");
 }
 
@@ -76,7 +79,7 @@ async fn a_flipped_bit_after_a_rewritten_table_is_found() {
     let (meta, mut data) = backup_of(&former).await;
     *data.get_mut().last_mut().unwrap() ^= 1;
     let (node, _, _) = group_with_session().await;
-    let error = node.restore(meta, data).await.unwrap_err();
+    let error = node.restore_backup(meta, data).await.unwrap_err();
     assert!(matches!(error, RestoreError::Data(_)), "{error}");
 }
 

@@ -145,7 +145,7 @@ async fn rebuilt_stores_with_a_snapshot_stay_in_their_epoch() {
         let leader = cluster.leader().await;
         cluster.write(leader, 0..3).await;
         has_all(cluster.node(3)).await;
-        let (meta, mut bytes) = soon(cluster.node(3).backup()).await.unwrap();
+        let (meta, mut bytes) = soon(cluster.node(3).create_backup()).await.unwrap();
         cluster.stop_node(3).await;
         rebuild(&mut cluster, 3);
         let stores = cluster.disks[&3].open();

@@ -1,5 +1,7 @@
 //! Backups that replace the state of a running group.
 
+#![expect(deprecated, reason = "the calls without a kind must keep working")]
+
 use std::io::{self, Cursor, Read};
 use std::sync::mpsc as threads;
 use std::time::Duration;

@@ -307,14 +307,18 @@ async fn a_restored_backup_brings_its_sessions_and_ends_the_others() {
     let open = || SessionClient::open(nodes(&cluster), SessionLimits::default(), PATIENCE);
     let early = soon(open()).await.unwrap();
     soon(early.execute("a", PATIENCE)).await.unwrap();
-    let (meta, mut data) = soon(cluster.node(1).backup()).await.unwrap();
+    let (meta, mut data) = soon(cluster.node(1).create_backup()).await.unwrap();
     let mut bytes = Vec::new();
     data.read_to_end(&mut bytes).unwrap();
     let late = soon(open()).await.unwrap();
     soon(late.execute("b", PATIENCE)).await.unwrap();
-    soon(cluster.node(1).restore(meta, std::io::Cursor::new(bytes)))
-        .await
-        .unwrap();
+    soon(
+        cluster
+            .node(1)
+            .restore_backup(meta, std::io::Cursor::new(bytes)),
+    )
+    .await
+    .unwrap();
     soon(early.execute("c", PATIENCE)).await.unwrap();
     let error = soon(late.execute("d", PATIENCE)).await.unwrap_err();
     assert!(matches!(error, SessionError::Expired { .. }), "{error}");
