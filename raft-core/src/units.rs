@@ -6,26 +6,27 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use serde::de::{Deserialize, Deserializer, Error as _};
+use serde::de::{self, Deserialize, Deserializer, Error as _, Visitor};
 use serde::ser::{Serialize, Serializer};
 
 pub use crate::deprecated::units::*;
 
-/// A length of time, written as whole numbers with units, such as `150ms`, `2s` or `1m 30s`.
+/// A length of time, written as whole numbers with units, such as `150ms`, `2s` or `1m 30s`. The unit `M` is
+/// rejected, because it could mean minutes or months.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HumanDuration(pub Duration);
 
-/// A number of bytes, written as a whole number and a unit: `B`, `KiB`, `MiB` or `GiB`.
+/// A number of bytes, written as a whole number and a unit in any letter case: `B`; `KiB`, `MiB`, `GiB` or `TiB`
+/// (powers of 1,024, also without the `B`); or `kB`, `MB`, `GB` or `TB` (powers of 1,000).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ByteSize(pub u64);
 
 /// A text that is not a quantity of the expected kind.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a {kind}: write a whole number and its unit, for example {example:?}")]
+#[error("{text:?} {problem}")]
 pub struct UnitError {
     text: String,
-    kind: &'static str,
-    example: &'static str,
+    problem: &'static str,
 }
 
 impl HumanDuration {
@@ -46,12 +47,18 @@ impl FromStr for HumanDuration {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Self, UnitError> {
-        let duration = humantime::parse_duration(text).map_err(|_| UnitError {
-            text: text.to_owned(),
-            kind: "duration",
-            example: "150ms",
-        })?;
-        Ok(Self(duration))
+        let mut units = text.split(|c: char| !c.is_alphabetic());
+        let problem = match humantime::parse_duration(text) {
+            Ok(_) if units.any(|unit| unit == "M") => {
+                r#"is ambiguous: write the unit "m" for minutes, or "months""#
+            }
+            Ok(duration) => return Ok(Self(duration)),
+            Err(_) => {
+                r#"is not a duration: write a whole number and its unit, for example "150ms""#
+            }
+        };
+        let text = text.to_owned();
+        Err(UnitError { text, problem })
     }
 }
 
@@ -59,10 +66,9 @@ impl FromStr for ByteSize {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Self, UnitError> {
-        let bytes = bytes_in(text).ok_or_else(|| UnitError {
+        let bytes = bytes_in(text.trim()).ok_or_else(|| UnitError {
             text: text.to_owned(),
-            kind: "size",
-            example: "64MiB",
+            problem: r#"is not a size: write a whole number and its unit, for example "64MiB""#,
         })?;
         Ok(Self(bytes))
     }
@@ -70,14 +76,14 @@ impl FromStr for ByteSize {
 
 impl<'de> Deserialize<'de> for HumanDuration {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
+        let text = Quoted::DURATION.read(deserializer)?;
         text.parse().map_err(D::Error::custom)
     }
 }
 
 impl<'de> Deserialize<'de> for ByteSize {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
+        let text = Quoted::SIZE.read(deserializer)?;
         text.parse().map_err(D::Error::custom)
     }
 }
@@ -111,6 +117,30 @@ impl fmt::Display for ByteSize {
     }
 }
 
+/// Reads the text of a quantity. For a value that is not a string, such as a bare number, the error shows the right form.
+struct Quoted(&'static str);
+
+impl Quoted {
+    const DURATION: Self = Self(r#"a duration in quotes with its unit, for example "150ms""#);
+    const SIZE: Self = Self(r#"a size in quotes with its unit, for example "64MiB""#);
+
+    fn read<'de, D: Deserializer<'de>>(self, from: D) -> Result<String, D::Error> {
+        from.deserialize_string(self)
+    }
+}
+
+impl Visitor<'_> for Quoted {
+    type Value = String;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<String, E> {
+        Ok(text.to_owned())
+    }
+}
+
 /// For `#[serde(with = "duration")]`: a [`Duration`] that is written as a [`HumanDuration`].
 pub(crate) mod duration {
     use super::*;
@@ -124,7 +154,7 @@ pub(crate) mod duration {
     }
 }
 
-/// For `#[serde(with = "optional_duration")]`: as [`duration`], for a setting that may be off.
+/// For `#[serde(with = "optional_duration")]`: as [`duration`], for a setting that may be `"off"`.
 pub(crate) mod optional_duration {
     use super::*;
 
@@ -138,7 +168,17 @@ pub(crate) mod optional_duration {
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         from: D,
     ) -> Result<Option<Duration>, D::Error> {
-        Ok(Option::<HumanDuration>::deserialize(from)?.map(|period| period.0))
+        Ok(Option::<Period>::deserialize(from)?.and_then(|period| period.0))
+    }
+
+    struct Period(Option<Duration>);
+
+    impl<'de> Deserialize<'de> for Period {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            let text = Some(Quoted::DURATION.read(from)?).filter(|text| text != "off");
+            let period = text.map(|text| text.parse::<HumanDuration>()).transpose();
+            Ok(Self(period.map_err(D::Error::custom)?.map(|it| it.0)))
+        }
     }
 }
 
@@ -165,7 +205,7 @@ pub(crate) mod size {
     }
 }
 
-/// The units of sizes, smallest first, each with its number of bytes.
+/// The units in which sizes are printed, smallest first, each with its number of bytes.
 const SIZE_UNITS: [(&str, u64); 4] = [
     ("B", 1),
     ("KiB", 1 << 10),
@@ -176,9 +216,20 @@ const SIZE_UNITS: [(&str, u64); 4] = [
 fn bytes_in(text: &str) -> Option<u64> {
     let unit_at = text.find(|c: char| !c.is_ascii_digit())?;
     let (number, unit) = text.split_at(unit_at);
-    let mut units = SIZE_UNITS.iter();
-    let (_, bytes) = units.find(|(name, _)| *name == unit.trim_start())?;
-    number.parse::<u64>().ok()?.checked_mul(*bytes)
+    let unit = unit.trim_start().to_ascii_lowercase();
+    let bytes = match unit.split_at_checked(1)? {
+        ("b", "") => 1,
+        (prefix, rest) => {
+            let base: u64 = match rest {
+                "i" | "ib" => 1_024,
+                "b" => 1_000,
+                _ => return None,
+            };
+            let mut powers = ["k", "m", "g", "t"].into_iter().zip(1..);
+            base.pow(powers.find(|(name, _)| *name == prefix)?.1)
+        }
+    };
+    number.parse::<u64>().ok()?.checked_mul(bytes)
 }
 
 #[cfg(test)]
@@ -194,6 +245,45 @@ mod tests {
             assert_eq!(text.parse::<ByteSize>().unwrap().to_string(), text);
         }
         assert_eq!("64 MiB".parse::<ByteSize>().unwrap(), ByteSize(64 << 20));
+    }
+
+    #[test]
+    fn sizes_have_binary_and_decimal_units_in_any_letter_case() {
+        for (text, bytes) in [
+            ("2b", 2),
+            ("2Ki", 2 << 10),
+            (" 2 mib ", 2 << 20),
+            ("2TiB", 2 << 40),
+            ("2kB", 2_000),
+            ("2GB", 2_000_000_000),
+        ] {
+            assert_eq!(text.parse(), Ok(ByteSize(bytes)), "{text}");
+        }
+        for text in ["64M", "64", "64bb", "64PiB", "64\u{e9}", "1.5GB"] {
+            assert!(text.parse::<ByteSize>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_unit_that_could_mean_minutes_or_months_is_rejected() {
+        for text in ["10M", "1h 10M", "10M 5s"] {
+            let error = text.parse::<HumanDuration>().unwrap_err().to_string();
+            assert!(error.contains("is ambiguous"), "{error}");
+        }
+        assert!("10months".parse::<HumanDuration>().is_ok());
+    }
+
+    #[test]
+    fn a_period_may_be_off_and_a_bare_number_is_rejected_with_an_example() {
+        let read =
+            |json| optional_duration::deserialize(&mut serde_json::Deserializer::from_str(json));
+        assert_eq!(read(r#""off""#).unwrap(), None);
+        assert_eq!(read("null").unwrap(), None);
+        assert_eq!(read(r#""2s""#).unwrap(), Some(Duration::from_secs(2)));
+        let error = read("300").unwrap_err().to_string();
+        assert!(error.contains(Quoted::DURATION.0), "{error}");
+        let error = serde_json::from_str::<ByteSize>("300").unwrap_err();
+        assert!(error.to_string().contains(Quoted::SIZE.0), "{error}");
     }
 
     #[test]
