@@ -110,7 +110,11 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
 
 /// As [`decode`], but also reads a value above the limit. Use this only for bytes that cannot be that large
 /// unless this process has encoded them, because a false length in them would be allocated.
-pub(crate) fn decode_large<T: DeserializeOwned>(
+///
+/// # Errors
+/// As [`decode`].
+#[doc(hidden)]
+pub fn decode_large<T: DeserializeOwned>(
     what: &'static str,
     bytes: &[u8],
 ) -> Result<T, CodecError> {
