@@ -122,7 +122,7 @@ impl Database {
     }
 
     /// Repeats `commit` while RocksDB refuses it because its background work is behind. RocksDB itself would
-    /// wait for that work for ever if the disk has filled up.
+    /// wait for that work indefinitely if the disk has filled up.
     #[expect(
         clippy::disallowed_methods,
         reason = "RocksDB does not tell when it has made room"

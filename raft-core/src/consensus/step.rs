@@ -259,7 +259,7 @@ impl Raft {
     }
 
     /// Handles a message from an earlier term. If its sender leads or campaigns, it is told the present term,
-    /// so that a later one begins. Otherwise this node could be cut off for ever: it ignores that leader, and
+    /// so that a later one begins. Otherwise this node could be cut off permanently: it ignores that leader, and
     /// the others ignore its requests for votes as long as they hear the leader (rule 56).
     fn on_outdated(&mut self, from: NodeId, body: &Body, out: &mut Effects) {
         let state = &self.state;

@@ -1,6 +1,6 @@
 //! The messages between nodes: everything that was ever sent.
 //!
-//! A message stays in the network for ever, so it can arrive late, early, never, or any number of times.
+//! A message stays in the network permanently, so it can arrive late, early, never, or any number of times.
 //! Loss, delay, disorder and repetition therefore need no actions of their own, and have no bound.
 
 use raft_core::id::{LogId, NodeId, Term};

@@ -245,7 +245,7 @@ pub(crate) struct Way {
     pub(crate) to: NodeId,
 }
 
-/// More events than any run has. A run that exceeds this has nodes that answer each other for ever.
+/// More events than any run has. A run that exceeds this has nodes that answer each other indefinitely.
 const HAPPENINGS_MAX: u64 = 3_000_000;
 
 impl Cluster {

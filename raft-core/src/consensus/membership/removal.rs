@@ -1,6 +1,6 @@
 //! Tells a node that it was removed from the group while it was down or cut off.
 //!
-//! Otherwise it would campaign for ever. So a member that refuses its pre-vote names the committed entry
+//! Otherwise it would campaign indefinitely. So a member that refuses its pre-vote names the committed entry
 //! whose membership no longer contains the node. The node then reports its removal once, and campaigns only
 //! rarely. The word of one member is enough, because a mistake does no harm: the node still answers every
 //! message, and counts as a member again when it hears a leader.

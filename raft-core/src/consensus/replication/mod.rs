@@ -125,7 +125,7 @@ impl Leader {
     /// The question is an append without entries, and travels behind those that were sent. So if the follower
     /// then lacks entries, they were lost, and `on_rejected` sends them again. If it has all of them, it
     /// repeats the acknowledgement that was lost. The question is sent even if the window is full, because
-    /// otherwise a window that is full of lost messages would stay full for ever.
+    /// otherwise a window that is full of lost messages would stay full permanently.
     ///
     /// `verified` is the index through which the follower has compared its log, according to its last reply.
     pub(super) fn ask_for_overdue(

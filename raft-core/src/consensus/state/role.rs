@@ -106,7 +106,7 @@ pub(crate) struct Leader {
     /// recorded. `None` if there was none yet.
     pub(crate) complete_at: Option<LogId>,
     /// Whether the leader has tried to transfer its leadership because the change in progress removes its
-    /// vote. It tries only once, so that the change does not wait for ever.
+    /// vote. It tries only once, so that the change does not wait indefinitely.
     pub(crate) has_tried_transfer: bool,
     /// Whether the change that removes this leader's vote is committed. The leader then steps down at the end
     /// of the step.

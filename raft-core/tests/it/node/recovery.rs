@@ -1,4 +1,4 @@
-//! A group that has lost its quorum for ever, and is recovered by its operator.
+//! A group that has lost its quorum permanently, and is recovered by its operator.
 
 use raft_core::id::{NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;

@@ -1,4 +1,4 @@
-//! Groups that have lost their quorum for ever, and the recovery on the stores of the remaining nodes.
+//! Groups that have lost their quorum permanently, and the recovery on the stores of the remaining nodes.
 
 use raft_core::id::{ChainLink, NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;
