@@ -172,7 +172,7 @@ pub(crate) fn encode(command: &impl serde::Serialize) -> Result<Bytes, Problem> 
 pub(crate) fn decode<T: serde::de::DeserializeOwned>(response: &[u8]) -> Result<T, Problem> {
     let unknown =
         |error: CodecError| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "unknown", &error);
-    codec::decode("response", response).map_err(unknown)
+    codec::decode_large("response", response).map_err(unknown)
 }
 
 pub(crate) const SESSION_LIMITS: SessionLimits = SessionLimits {
