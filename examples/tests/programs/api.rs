@@ -52,6 +52,8 @@ async fn a_change_with_a_condition_is_made_only_if_it_is_met() {
     assert_eq!(json_of(&body)["code"], "condition_failed", "{body}");
     assert_eq!(put("If-Match: Utrecht", "Leiden").0, 400);
     assert_eq!(http(("GET", &key), &[], "").2, "Delft");
+    let admin = format!("{}/raft/snapshot", cluster.url(1));
+    assert_eq!(http(("POST", &admin), &[&first], "").0, 412);
     cluster.stop_all().await.unwrap();
 }
 

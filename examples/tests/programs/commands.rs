@@ -80,7 +80,7 @@ async fn keys_are_compared_and_set_listed_and_watched_across_servers() {
         .map(|at| json!({"key": format!("b{at}"), "value": ""}))
         .collect();
     let post = ("POST", &*format!("{}/kv", cluster.url(2)));
-    while http(post, &[], &json!(pages).to_string()).0 != 200 {}
+    while http(post, &[], &json!(pages).to_string()).0 == 503 {}
     assert_eq!(
         texts(&run("list a")).0,
         format!("a\t{second}\t2\\u{{1b}}\n")

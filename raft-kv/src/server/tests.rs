@@ -10,6 +10,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use futures_util::{FutureExt as _, StreamExt as _};
+use raft_admin::server::{Access, CurrentAccess, Tokens};
 use raft_core::change::MembershipChange;
 use raft_core::codec::CONTROL_BYTES_MAX;
 use raft_core::config::Config;
@@ -330,6 +331,26 @@ async fn a_watch_ends_at_a_node_that_is_cut_off_or_removed() {
         assert_eq!(parsed(last.unwrap())["error"]["code"], "unavailable");
     };
     join(ends(false), ends(true)).await;
+}
+
+#[tokio::test]
+async fn a_watch_ends_with_its_token() {
+    let tokens = |read: &str| {
+        Access::Tokens(Tokens {
+            read: read.into(),
+            ..Tokens::default()
+        })
+    };
+    let (mut server, current) = (Server::alone().await, CurrentAccess::new(tokens("old")));
+    let access = Some(Access::Current(current.clone()));
+    server.api = Replica::new(server.node.clone()).guard(server.api, access);
+    let watch = server
+        .send("GET /kv?watch=0 | authorization: Bearer old", ())
+        .await;
+    assert_eq!(watch.status(), 200);
+    current.set(tokens("new"));
+    let mut lines = watch.into_body().into_data_stream();
+    assert!(lines.next().await.unwrap().is_err());
 }
 
 #[tokio::test]

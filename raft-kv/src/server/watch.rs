@@ -71,7 +71,8 @@ impl Watcher {
         })
     }
 
-    /// Sends lines for as long as a leader confirms that this node is up to date. No leader confirms a removed node.
+    /// Sends lines for as long as a leader confirms that this node is up to date. A leader soon stops confirming a
+    /// removed node.
     pub(super) fn respond(self, reader: Reader) -> Response {
         let confirmations = unfold(reader, async |reader| {
             sleep(PROGRESS_EVERY).await;
