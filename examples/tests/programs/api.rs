@@ -83,6 +83,7 @@ async fn several_changes_are_made_together_and_keys_are_listed_in_pages() {
     let page = list("prefix=b/&limit=2&after=b/2");
     assert_eq!(page["entries"].as_array().unwrap().len(), 1, "{page}");
     assert_eq!(page["next"], Value::Null);
+    assert_eq!(list("limit=0&after=b/1")["next"], "b/1");
     assert_eq!(list("")["entries"].as_array().unwrap().len(), 3);
     cluster.stop_all().await.unwrap();
 }

@@ -93,9 +93,9 @@ fn page(state: &KvState, applied: u64, options: &ReadOptions) -> Page {
             changed_by: stored.changed_by,
         });
     }
-    let last = entries.last().map(|entry| entry.key.clone());
+    let last = entries.last().map_or(&options.after, |entry| &entry.key);
     Page {
-        next: listed.peek().and(last),
+        next: listed.peek().map(|_| last.clone()),
         entries,
         // The state knows only its last command. A different node's history may begin at a later entry of Raft's own.
         index: state.applied().index.get().max(applied),
