@@ -30,7 +30,6 @@ pub struct KvOptions {
 /// unknown.
 #[derive(Debug, Parser)]
 #[command(name = "kv", version)]
-#[expect(clippy::large_enum_variant, reason = "a process has one command")]
 pub(super) enum AnyCommand {
     // A public enum cannot grow, so further commands are here.
     #[command(flatten)]

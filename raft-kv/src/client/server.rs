@@ -147,7 +147,7 @@ impl Server {
             let (head, body) = self.open(call).await?.into_parts();
             Ok((head.status, head.headers, self.collect(body).await?))
         };
-        self.attempt(deadline, answer).await
+        self.attempt(deadline, Box::pin(answer)).await
     }
 
     /// Sends a request, and waits for the head of the answer.
