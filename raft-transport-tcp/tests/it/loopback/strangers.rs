@@ -116,7 +116,7 @@ async fn a_node_of_another_cluster_is_refused_on_both_ends() {
 #[tokio::test]
 async fn a_snapshot_whose_offer_never_completes_is_given_up_before_the_idle_timeout() {
     let two = End::start_with(2, |config| {
-        config.idle_timeout = HumanDuration::from_millis(3_600_000)
+        config.idle_timeout = HumanDuration::from_millis(3_600_000);
     });
     let mut raw = Raw::introduced(&two, Lane::Snapshot).await;
     raw.stream.write_all(&raft_core::wire::MAGIC).await.unwrap();

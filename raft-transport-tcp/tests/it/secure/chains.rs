@@ -156,7 +156,7 @@ async fn a_node_neither_starts_with_nor_reloads_a_chain_that_its_peers_would_rej
     let (root, other) = (Authority::new("root"), Authority::new("other"));
     let (good, names) = (root.issue_with(&[&name(1)], serial(7)), [&*name(1)]);
     let expired = root.intermediate("expired", |params| {
-        params.not_after = date_time_ymd(2002, 1, 1)
+        params.not_after = date_time_ymd(2002, 1, 1);
     });
     let only = |usage| root.issue_with(&names, |params| params.extended_key_usages = vec![usage]);
     let with = |list: String| format!("{}{list}", root.pem);

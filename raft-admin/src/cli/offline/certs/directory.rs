@@ -134,7 +134,7 @@ impl<'a> Directory<'a> {
             let cannot = || format!("cannot revoke {}", path.display());
             match self.current(holder)? {
                 Some(current) if authorities().any(|it| it.has_issued(&current)) => {
-                    issued.push(current)
+                    issued.push(current);
                 }
                 Some(_) => {
                     let text = "the key of its CA is not in this directory, so use that CA's tools";
