@@ -62,7 +62,8 @@ pub mod reload;
 pub mod server;
 #[cfg(feature = "server")]
 pub mod signals;
-#[cfg(all(test, feature = "server"))]
+#[cfg(test)]
+#[cfg(feature = "server")]
 mod simulation;
 
 #[cfg(feature = "certs")]

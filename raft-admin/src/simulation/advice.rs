@@ -135,7 +135,7 @@ fn follow(group: &mut Group, remedy: Remedy) -> Outcome<bool> {
             group.replace_disk(id, false);
         }
         Remedy::Start(id) | Remedy::StartOrReplace(id) | Remedy::StartOrRemove(id) => {
-            group.start(id)
+            group.start(id);
         }
         Remedy::Stop(id) => group.crash(id),
         Remedy::CheckLinksOf(id) => group.heal(|from, to| from == id || to == id),
