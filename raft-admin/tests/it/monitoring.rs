@@ -55,6 +55,10 @@ async fn metrics() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/raft/metrics", listener.local_addr().unwrap());
     tokio::spawn(HttpServer::new(listener).serve(api, std::future::pending()));
+    scrape(&url).await
+}
+
+async fn scrape(url: &str) -> String {
     let request = Request::get(url).body(Body::empty()).unwrap();
     let answer = HttpClient::new().send(request).await.unwrap();
     let text = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
@@ -125,4 +129,26 @@ fn the_page_has_every_alert_and_no_other_with_its_severity_and_advice() {
         assert!(row.is_some_and(|row| row.ends_with(". |")), "{start}");
     }
     assert_eq!(PAGE.matches("| `Raft").count(), rules.len());
+}
+
+/// The leader's own report lacks this fault, as it lacks a full or stalled disk of a follower.
+#[cfg(feature = "client")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_tolerance_counts_the_faults_that_the_status_counts() {
+    let mut group = crate::group::Group::start(3, 0, &Access::Loopback).await;
+    let url = format!("{}/metrics", group.urls[0]);
+    let reaches = async |voters: u64| {
+        let line = format!("raft_failure_tolerance{{node=\"1\",group=\"0\"}} {voters}\n");
+        let began = tokio::time::Instant::now();
+        loop {
+            let metrics = scrape(&url).await;
+            if metrics.contains(&line) {
+                return;
+            }
+            assert!(began.elapsed().as_secs() < 60, "{metrics}");
+        }
+    };
+    reaches(1).await;
+    group.close_api(3);
+    reaches(0).await;
 }

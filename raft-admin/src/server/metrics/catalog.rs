@@ -6,8 +6,9 @@ use raft_core::node::{Histogram, Latencies, Status, StopReason};
 
 use crate::api::{NodeReport, ProgressReport};
 use crate::backup::meter::BackupMeter;
-use crate::health::{days_of_old_certificate, tolerance};
+use crate::health::days_of_old_certificate;
 use crate::server::state::Shared;
+use crate::server::survey::survey;
 
 /// A metric of a node.
 #[derive(Clone, Debug)]
@@ -38,9 +39,16 @@ pub(super) enum Value {
 /// The current metrics of a node.
 pub(super) async fn measure(api: &Shared) -> Result<Vec<Metric>, StopReason> {
     let status = api.node.status().await?;
+    let report = api.report_of(&status);
+    // Only the other nodes know whether their disks are full or stalled.
+    let group = match report.role == "leader" {
+        true => api.while_running(survey(api)).await,
+        false => None,
+    };
     let measured = Measured {
         status: &status,
-        report: &api.report_of(&status),
+        report: &report,
+        tolerance: group.map(|group| group.health.tolerance),
         stored_bytes: api.stored_bytes().await,
         clients: api.clients(),
     };
@@ -54,6 +62,8 @@ pub(super) async fn measure(api: &Shared) -> Result<Vec<Metric>, StopReason> {
 struct Measured<'a> {
     status: &'a Status,
     report: &'a NodeReport,
+    /// The fault tolerance of the group, if this node leads it.
+    tolerance: Option<u64>,
     /// The size of the node's files.
     stored_bytes: Option<u64>,
     /// The number of open connections to the HTTP server, if that is known.
@@ -301,7 +311,7 @@ impl Measured<'_> {
             gauge(
                 "raft_failure_tolerance",
                 "How many more voters may fail before the group loses its quorum.",
-                leads.then(|| number(tolerance(report))),
+                self.tolerance.map(number),
             ),
             Metric {
                 name: "raft_member_lag_entries",
