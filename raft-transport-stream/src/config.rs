@@ -296,6 +296,6 @@ mod tests {
         let unknown = error(r#"{"idle_timeout_ms": 3}"#);
         assert!(unknown.contains("unknown field"), "{unknown}");
         let bare = error(r#"{"idle_timeout": 3}"#);
-        assert!(bare.contains("expected a string"), "{bare}");
+        assert!(bare.contains("in quotes with its unit"), "{bare}");
     }
 }
