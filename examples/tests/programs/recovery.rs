@@ -4,6 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use raft_admin::http::HttpClient;
 use raft_core::store::{ProtectiveStop, StableRecord as _};
 use raft_examples::client::Client;
 use raft_examples::config::{NodeName, ServerConfig};
@@ -151,6 +154,20 @@ fn go_on_with(cluster: &mut LocalCluster, directory: &Path, (first, second): (u6
     cluster.start(second).unwrap();
 }
 
+async fn until_it_rejects_writes(server: &str) {
+    let (client, began) = (HttpClient::new(), tokio::time::Instant::now());
+    loop {
+        let request = Request::put(format!("{server}/kv/city")).body(Body::from("Astray"));
+        let answer = client.send(request.unwrap()).await.unwrap();
+        let text = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
+        let text = String::from_utf8_lossy(&text);
+        if text.contains("was given up by a recovery") {
+            return;
+        }
+        assert!(began.elapsed() < PATIENCE, "{text}");
+    }
+}
+
 /// Of five nodes, one has had its disk replaced. Three are lost; that one and the leader continue. Then the
 /// lost nodes come back with their data, elect a leader, and acknowledge writes that the recovered group
 /// does not know.
@@ -180,10 +197,19 @@ async fn a_lost_majority_that_comes_back_acknowledges_nothing_to_clients_of_the_
     let lost: Vec<u64> = (1..=5)
         .filter(|id| ![first, replaced].contains(id))
         .collect();
+    cluster.kill(first);
+    cluster.kill(replaced);
     lost.iter().for_each(|id| cluster.start(*id).unwrap());
     let servers: Vec<String> = lost.iter().map(|id| cluster.url(*id)).collect();
     let of_the_lost = Client::new(servers.clone());
     of_the_lost.put("city", b"Astray", PATIENCE).await.unwrap();
+
+    // Once they hear of the recovery, they take no more writes.
+    cluster.start(first).unwrap();
+    cluster.start(replaced).unwrap();
+    for server in &servers {
+        until_it_rejects_writes(server).await;
+    }
 
     // A client that has seen the recovered cluster refuses every answer of the lost nodes.
     for round in 0..10 {

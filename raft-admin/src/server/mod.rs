@@ -31,6 +31,7 @@
 mod access;
 mod directory;
 mod events;
+mod fence;
 mod history;
 mod metrics;
 mod options;
@@ -46,6 +47,7 @@ pub use crate::api::{
 };
 pub use crate::health::cluster::ClusterReport;
 pub use access::{Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens};
+pub use fence::Fence;
 pub use options::AdminOptions;
 pub use routes::openapi::OPENAPI;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use raft_transport_stream::tls::Credentials;
 
 use super::access::Access;
+use super::fence::Fence;
 use crate::autopilot::Autopilot;
 use crate::backup::BackupConfig;
 
@@ -24,6 +25,7 @@ pub struct AdminOptions {
     pub(super) autopilot: Autopilot,
     pub(super) backups: BackupConfig,
     pub(super) joins_at: Option<String>,
+    pub(super) fence: Fence,
     #[cfg(feature = "metrics")]
     pub(super) publish_every: Option<std::time::Duration>,
 }
@@ -41,6 +43,7 @@ impl AdminOptions {
             autopilot: Autopilot::default(),
             backups: BackupConfig::default(),
             joins_at: None,
+            fence: Fence::default(),
             #[cfg(feature = "metrics")]
             publish_every: None,
         }
@@ -59,6 +62,13 @@ impl AdminOptions {
     #[must_use]
     pub fn version(mut self, version: impl Into<String>) -> Self {
         self.version = version.into();
+        self
+    }
+
+    /// The API closes this fence while it knows that a recovery has given this node up.
+    #[must_use]
+    pub fn fence(mut self, fence: Fence) -> Self {
+        self.fence = fence;
         self
     }
 

@@ -21,6 +21,7 @@ use tokio::time::{sleep, timeout};
 use super::access::Access;
 use super::directory::{Directory, Location};
 use super::events::RecentEvents;
+use super::fence::Fence;
 use super::history::{self, History};
 use super::options::AdminOptions;
 use crate::api::{About, Extended, NodeReport, NodeView, Problem};
@@ -47,6 +48,7 @@ pub(crate) struct Shared {
     pub(super) backups: BackupMeter,
     /// Whether the node asks to be added to the group.
     pub(super) joins: bool,
+    pub(super) fence: Fence,
     /// Held while the files are measured, so that a stalled disk blocks only one thread.
     measuring: Arc<Mutex<()>>,
     /// The HTTP server, as soon as it has passed a request on.
@@ -117,6 +119,7 @@ impl Api {
             recent: RecentEvents::of(&node),
             backups: BackupMeter::new(&options.backups),
             joins: options.joins_at.is_some(),
+            fence: options.fence,
             node,
             cluster_name: options.cluster_name,
             version: options.version,

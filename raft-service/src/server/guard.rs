@@ -8,7 +8,7 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn_with_state, map_response_with_state};
 use axum::response::{IntoResponse as _, Response};
-use raft_admin::server::{Access, Problem};
+use raft_admin::server::{Access, Fence, Problem};
 
 use crate::replica::Replica;
 use crate::service::{Permission, permission_by_method};
@@ -84,6 +84,18 @@ async fn complete(State(replica): State<Replica>, answer: Response) -> Response 
     let role = node.watch().borrow().role;
     headers.insert("raft-role", HeaderValue::from_static(role.as_str()));
     answer
+}
+
+/// Rejects writes on a node that a recovery has given up. Reads go on, since it may hold the only copy of some writes.
+pub(super) async fn refuse_writes_if_fenced(
+    State(fence): State<Fence>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    if !request.method().is_safe() {
+        fence.check()?;
+    }
+    Ok(next.run(request).await)
 }
 
 /// Refuses all requests if this node was removed from the cluster. Clients then ask another node at once.

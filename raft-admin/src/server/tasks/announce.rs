@@ -83,7 +83,7 @@ pub(crate) async fn answer(
 
 /// Tells the other nodes the URL of this one, and learns theirs, until the API is dropped.
 pub(crate) async fn run(api: Weak<Shared>) {
-    let mut last = String::new();
+    let (mut last, mut was_current) = (String::new(), true);
     while let Some(api) = api.upgrade() {
         let (before, was_new) = (api.directory.nodes(), api.is_new().await);
         let Some((_, errors)) = api.while_running(announce_once(&api)).await else {
@@ -100,6 +100,9 @@ pub(crate) async fn run(api: Weak<Shared>) {
         let mut members = own.members.iter();
         let is_complete = members.all(|member| api.directory.url(member.id).is_some());
         let is_current = api.directory.newest_epoch(&own) <= own.recovery_epoch;
+        // Only a whole round after the news tells a recovery from a recovered copy.
+        api.fence.set(!is_current && !was_current);
+        was_current = is_current;
         let is_settled = is_complete && is_current && !was_new && api.directory.nodes() == before;
         let newer_epoch = Arc::clone(&api.directory.newer_epoch);
         drop(api);
