@@ -43,6 +43,9 @@ pub enum TlsError {
         /// The name that the certificate must have.
         reason: String,
     },
+    /// The transport uses plain text and has no files to read.
+    #[error("this transport sends plain text and has no certificates")]
+    PlainText,
     /// The certificate has expired, so every other node would reject this one.
     #[error(
         "the certificate {path:?} expired {days} days ago, and no other node accepts it: issue a new one \
@@ -62,9 +65,6 @@ pub enum TlsError {
         /// The fault, and the remedy.
         reason: String,
     },
-    /// The transport uses plain text and has no files to read.
-    #[error("this transport sends plain text and has no certificates")]
-    PlainText,
 }
 
 pub(super) fn unusable(path: &Path) -> impl FnOnce(rustls::Error) -> TlsError {
