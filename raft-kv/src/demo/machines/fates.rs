@@ -187,14 +187,16 @@ impl Fates {
             "   node {survivor} continues alone. Its recovery plan discards everything after entry {}",
             thousands(last.index.get())
         ));
-        self.bring_back(&lost).await?;
+        self.bring_back(&lost, survivor).await?;
         let address = self.cluster.url(survivor);
         self.load.read_all(&self.client, &address).await?;
         Ok(Recovery { at, last })
     }
 
     /// Starts the lost majority again, with all its data, beside the recovered cluster.
-    async fn bring_back(&mut self, lost: &[u64]) -> Result<(), Failure> {
+    async fn bring_back(&mut self, lost: &[u64], survivor: u64) -> Result<(), Failure> {
+        // They would reject writes as soon as they heard of the recovery.
+        self.cluster.kill(survivor);
         lost.iter().try_for_each(|id| self.cluster.start(*id))?;
         let astray = Client::new(lost.iter().map(|id| self.cluster.url(*id)));
         for key in Load::shared_keys() {
@@ -204,8 +206,9 @@ impl Fates {
             written.or_fail(|| "the lost majority does not elect a leader of its own".into())?;
         }
         say(format_args!(
-            "   nodes {lost:?} are back with their data, and acknowledge writes to a client that knows only them (split brain)"
+            "   nodes {lost:?} are back with their data while node {survivor} is off, and acknowledge writes to a client that knows only them (split brain)"
         ));
+        self.cluster.start(survivor)?;
         self.load.turn_down().await?;
         self.load.acknowledge(self.writes).await?;
         say(format_args!(
