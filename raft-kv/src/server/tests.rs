@@ -317,7 +317,17 @@ async fn a_watch_ends_at_a_node_that_is_cut_off_or_removed() {
         let network = Network::new();
         let group = Server::group(&network).await;
         group[2].index("PUT /kv/k", "v").await;
-        let watch = group[2].send("GET /kv?watch=0 | prefer: wait=0", ()).await;
+        // A request that does not wait fails during an election.
+        let open = async {
+            loop {
+                let watch = group[2].send("GET /kv?watch=0 | prefer: wait=0", ()).await;
+                if watch.status() == 200 {
+                    return watch;
+                }
+                tokio::task::yield_now().await;
+            }
+        };
+        let watch = timeout(TIMEOUT, open).await.unwrap();
         if is_removed {
             let nodes: Vec<_> = group.iter().map(|server| &server.node).collect();
             let remove = MembershipChange::new().remove(3);
