@@ -11,7 +11,7 @@ mod moments;
 mod overtaking;
 mod random;
 mod stalled_sync;
-mod tampering;
+pub(crate) mod tampering;
 mod targeted;
 pub(crate) mod tolerated;
 

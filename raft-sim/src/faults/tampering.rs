@@ -1,17 +1,21 @@
 //! Disks with other contents than their node has left: an older image of the database, or the disk of
 //! another node. Raft guarantees nothing on such a disk, but the store must notice it.
 
+use std::cell::Cell;
 use std::fmt;
 use std::rc::Rc;
+use std::time::Duration;
 
 use raft_core::id::NodeId;
 
 use crate::check::{Broken, Held};
 use crate::node::damage::Damaged;
 use crate::operator::{Operator, lose};
+use crate::plan::Plan;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
-use crate::world::{Cluster, Failure, Fault};
+use crate::rng::SharedChance;
+use crate::world::{Cluster, Failure, Fault, Happening};
 
 /// Active at the plan's rate of [tampering](crate::Plan::tampering).
 pub(super) struct Tampering {
@@ -64,10 +68,7 @@ impl Fault for Tampering {
         }
         let restores_all = cluster.plan.restores_old_copies && !swaps;
         if restores_all && !may_get_its_copy(cluster, victim) {
-            if let Some(node) = cluster.nodes.get_mut(&victim) {
-                node.disk.apart.copy = None;
-            }
-            copies(cluster, victim);
+            copy_again(cluster, victim);
             return Ok(());
         }
         let theirs = cluster
@@ -77,28 +78,19 @@ impl Fault for Tampering {
         let Some(disk) = cluster.nodes.get_mut(&victim).map(|node| &mut node.disk) else {
             return Ok(());
         };
-        // The snapshots are stored elsewhere.
-        let snapshots = disk.durable().clone();
-        let (image, tampered) = if swaps {
-            (theirs.map(Box::new), Tampered::Swapped(other))
+        let tampered = if swaps {
+            disk.apart.replaced_by = theirs.map(Box::new);
+            Tampered::Swapped(other)
         } else if restores_all {
-            let copy = disk.apart.copy.take();
-            // Nothing on the disk shows that there was more data.
-            disk.apart.floor = copy.as_ref().map_or(0, |copy| copy.stamp.syncs);
-            (copy, Tampered::Restored)
+            put_copy_back(cluster, victim);
+            Tampered::Restored
         } else {
+            // The snapshots are stored elsewhere.
             let copy = disk.apart.copy.take();
-            let copy = copy.map(|copy| Box::new(copy.with_snapshots_of(&snapshots)));
-            (copy, Tampered::RolledBack)
+            let copy = copy.map(|copy| Box::new(copy.with_snapshots_of(disk.durable())));
+            disk.apart.replaced_by = copy;
+            Tampered::RolledBack
         };
-        disk.apart.replaced_by = image;
-        if let Some(node) = cluster
-            .nodes
-            .get_mut(&victim)
-            .filter(|_| tampered == Tampered::Restored)
-        {
-            node.overwritten.push((node.incarnation(victim), snapshots));
-        }
         self.operator.count_harm();
         cluster.count(match tampered {
             Tampered::RolledBack => "disks rolled back",
@@ -130,6 +122,70 @@ impl Fault for Tampering {
     }
 }
 
+/// Reverts virtual machines to an image of a moment ago. They are back so soon that their leader still counts on
+/// what they have acknowledged.
+pub(crate) struct Reverts {
+    chance: SharedChance,
+    /// Decides whether the group can spare a disk, and limits the number of reverts.
+    operator: Operator,
+    /// The node whose disk was copied last.
+    copied: Cell<Option<NodeId>>,
+}
+
+/// The rate of attempts, for each millisecond, in a million.
+const REVERTS: u64 = 20_000;
+
+impl Reverts {
+    pub(crate) fn new(plan: &Plan) -> Self {
+        Self {
+            chance: SharedChance::new(plan.seed, 75),
+            operator: Operator::new(plan, false),
+            copied: Cell::new(None),
+        }
+    }
+}
+
+impl Fault for Reverts {
+    fn tick(&self, cluster: &mut Cluster) -> Held {
+        if !self.chance.happens(REVERTS) {
+            return Ok(());
+        }
+        let may_revert = |id: &NodeId| {
+            cluster.is_up(*id)
+                && self.operator.may_lose(cluster, *id)
+                && may_get_its_copy(cluster, *id)
+        };
+        let Some(victim) = self.copied.take().filter(may_revert) else {
+            let next = self.chance.pick(&cluster.ids()).copied();
+            self.copied.set(next);
+            next.into_iter().for_each(|id| copy_again(cluster, id));
+            return Ok(());
+        };
+        put_copy_back(cluster, victim);
+        self.operator.count_harm();
+        cluster.count("disks restored from a copy");
+        cluster.tell(Some(victim), Mark::Fault, || Tampered::Restored.to_string());
+        cluster.stop(victim, "is stopped")?;
+        let after = self
+            .chance
+            .duration(Duration::ZERO, Duration::from_millis(20));
+        cluster.schedule(after, Happening::Restart(victim));
+        Ok(())
+    }
+}
+
+/// Replaces the whole disk by its copy at the next start. Nothing on the disk shows that there was more data.
+fn put_copy_back(cluster: &mut Cluster, id: NodeId) {
+    let Some(node) = cluster.nodes.get_mut(&id) else {
+        return;
+    };
+    let copy = node.disk.apart.copy.take();
+    node.disk.apart.floor = copy.as_ref().map_or(0, |copy| copy.stamp.syncs);
+    node.disk.apart.replaced_by = copy;
+    let had = (node.incarnation(id), node.disk.durable().clone());
+    node.overwritten.push(had);
+}
+
 /// Whether Raft's guarantees hold if the whole disk of `victim` is replaced by its copy. No node can notice
 /// that before the next heartbeat, so the copy must have the same term and vote, and every other voter must
 /// have the entries that are lost.
@@ -153,6 +209,14 @@ fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
         .iter()
         .flat_map(|it| it.voters().union(it.outgoing()));
     copy.is_some_and(|copy| copy.hard_state == present.hard_state) && voters.all(has_all)
+}
+
+/// Replaces the copy of this database by a new one.
+fn copy_again(cluster: &mut Cluster, id: NodeId) {
+    if let Some(node) = cluster.nodes.get_mut(&id) {
+        node.disk.apart.copy = None;
+    }
+    copies(cluster, id);
 }
 
 /// Copies this database, unless there is a copy. Returns whether it did.

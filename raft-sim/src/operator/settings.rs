@@ -1,5 +1,7 @@
 //! An operator who changes the settings of running nodes.
 
+use std::time::Duration;
+
 use raft_core::config::Config;
 use raft_core::consensus::Event;
 use raft_core::id::NodeId;
@@ -43,6 +45,60 @@ impl Fault for Settings {
         let config = cluster.plan.config_of(id, 4 * chance.below(VARIANTS));
         set_config(cluster, id, config)
     }
+}
+
+/// Gives running nodes a size limit that some commands exceed, and different snapshot intervals. The nodes then
+/// disagree about which commands are acceptable.
+pub(crate) struct OddSettings {
+    chance: SharedChance,
+}
+
+impl OddSettings {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            chance: SharedChance::new(seed, 74),
+        }
+    }
+}
+
+impl Fault for OddSettings {
+    fn tick(&self, cluster: &mut Cluster) -> Held {
+        let chance = &self.chance;
+        if !chance.happens(2 * CHANGES) {
+            return Ok(());
+        }
+        let id = chance.pick(&cluster.ids()).copied();
+        let Some((id, node)) = id.and_then(|id| Some((id, cluster.nodes.get(&id)?))) else {
+            return Ok(());
+        };
+        let mut config = node.config.clone();
+        let timeout = cluster.plan.config.election_timeout;
+        let interval = chance.duration(timeout, 20 * timeout);
+        config.snapshot_interval = (chance.below(4) > 0).then_some(interval);
+        config.entry_bytes_max = 1 << chance.below(10);
+        set_config(cluster, id, config)
+    }
+
+    fn end(&self, cluster: &mut Cluster) -> Held {
+        let mut ids = cluster.ids().into_iter();
+        ids.try_for_each(|id| restore_settings(cluster, id))
+    }
+}
+
+/// Undoes [`OddSettings`], as soon as the node is not paused.
+fn restore_settings(cluster: &mut Cluster, id: NodeId) -> Held {
+    let Some(node) = cluster.nodes.get(&id) else {
+        return Ok(());
+    };
+    let paused_for = node.paused_until.since(cluster.now);
+    if paused_for > Duration::ZERO {
+        cluster.after(paused_for, move |cluster| restore_settings(cluster, id));
+        return Ok(());
+    }
+    let mut config = node.config.clone();
+    config.snapshot_interval = cluster.plan.config.snapshot_interval;
+    config.entry_bytes_max = cluster.plan.config.entry_bytes_max;
+    set_config(cluster, id, config)
 }
 
 /// Changes the settings of a running node.

@@ -31,7 +31,7 @@ pub struct Plan {
     pub transfer: u64,
     /// The duration of the faults. After that everything heals, and the cluster must recover. Some runs then
     /// have a fault that lasts. Others, if a node has crashed, have the same faults for up to 12 more seconds,
-    /// together with corrupt and very late messages.
+    /// together with corrupt and very late messages, or with reverted disks and conflicting settings.
     pub length: Duration,
     /// The configuration of every node. Its limits are small, so that they are reached.
     pub config: Config,

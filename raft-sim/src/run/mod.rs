@@ -18,7 +18,7 @@ use self::idle::be_idle;
 use self::lasting::bear_a_lasting_fault;
 use self::liveness::recover;
 use self::quiescence::stay_calm;
-use self::second_round::repeat_faults;
+use self::second_round::{make_mistakes, repeat_faults};
 use self::tolerated::serve_during_a_fault;
 use crate::check::{Broken, Checks, Held, panic_text};
 use crate::faults::of_plan;
@@ -146,6 +146,9 @@ fn run_phases(cluster: &mut Cluster) -> Held {
             0 if cluster.subject.is_none() => serve_during_a_fault(cluster, &mut chance)?,
             // A plan without crashes may be meant to be gentle.
             1 | 2 if had_crashes => repeat_faults(cluster, &mut chance, think)?,
+            3 if had_crashes && cluster.subject.is_none() => {
+                make_mistakes(cluster, &mut chance, think)?;
+            }
             _ => {}
         }
     }

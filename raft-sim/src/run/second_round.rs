@@ -1,5 +1,5 @@
 //! In some runs the faults begin a second time, together with corrupt and very late messages, and sometimes with a
-//! disaster in their midst. Then the group must recover again.
+//! disaster in their midst; or together with an operator's mistakes. Then the group must recover again.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,7 +9,9 @@ use super::liveness::recover;
 use crate::check::Held;
 use crate::faults::corrupt_messages::CorruptMessages;
 use crate::faults::late_messages::LateMessages;
+use crate::faults::tampering::Reverts;
 use crate::operator::disaster::{lose_quorum, restore_into_new_group};
+use crate::operator::settings::OddSettings;
 use crate::rng::Chance;
 use crate::world::Cluster;
 
@@ -18,9 +20,7 @@ pub(super) fn repeat_faults(cluster: &mut Cluster, chance: &mut Chance, think: D
     let seed = cluster.plan.seed;
     cluster.add_fault(Rc::new(LateMessages::new(seed)));
     cluster.add_fault(Rc::new(CorruptMessages::new(seed)));
-    cluster.plan.think = think;
-    cluster.clients.are_silent = false;
-    cluster.resume_faults();
+    resume(cluster, think);
     suffer(cluster, chance)?;
     let mut forced = None;
     // The reference for a user's state machine cannot forget what it has applied.
@@ -32,10 +32,29 @@ pub(super) fn repeat_faults(cluster: &mut Cluster, chance: &mut Chance, think: D
         }
     }
     suffer(cluster, chance)?;
+    heal(cluster)?;
+    forced.map_or(Ok(()), |forced| cluster.checks.has_recovered(forced))
+}
+
+/// As [`repeat_faults`], with reverted machines and settings that differ among the nodes.
+pub(super) fn make_mistakes(cluster: &mut Cluster, chance: &mut Chance, think: Duration) -> Held {
+    cluster.add_fault(Rc::new(Reverts::new(&cluster.plan)));
+    cluster.add_fault(Rc::new(OddSettings::new(cluster.plan.seed)));
+    resume(cluster, think);
+    suffer(cluster, chance)?;
+    heal(cluster)
+}
+
+fn resume(cluster: &mut Cluster, think: Duration) {
+    cluster.plan.think = think;
+    cluster.clients.are_silent = false;
+    cluster.resume_faults();
+}
+
+fn heal(cluster: &mut Cluster) -> Held {
     cluster.end_faults()?;
     recover(cluster)?;
-    be_idle(cluster)?;
-    forced.map_or(Ok(()), |forced| cluster.checks.has_recovered(forced))
+    be_idle(cluster)
 }
 
 fn suffer(cluster: &mut Cluster, chance: &mut Chance) -> Held {

@@ -56,6 +56,7 @@ fn no_seed_breaks_a_promise() {
         "lasting full disks",
         "lasting slowness",
         "short timeouts",
+        "old copies found out",
     ] {
         assert!(total.counts.contains_key(fault), "there were no {fault}");
     }
