@@ -95,10 +95,7 @@ impl Driven {
     pub fn status(&self, id: u64) -> Option<(Identity, RaftStatus)> {
         let node = self.cluster.nodes.get(&id.into());
         let node = node.filter(|_| self.answers(id))?;
-        let identity = Identity {
-            epoch: self.cluster.epoch,
-            ..node.identity(id.into())
-        };
+        let identity = node.identity(self.cluster.epoch);
         Some((identity, node.raft.as_ref()?.status()))
     }
 
@@ -136,7 +133,7 @@ impl Driven {
     pub fn replace_disk(&mut self, id: u64, is_known: bool) {
         self.crash(id);
         match self.cluster.nodes.get_mut(&id.into()) {
-            Some(node) if is_known => node.rebuild(id.into(), "a flipped bit", true, false),
+            Some(node) if is_known => node.rebuild("a flipped bit", true, false),
             Some(node) => node.forget_everything(true),
             None => {}
         }

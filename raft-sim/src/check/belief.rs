@@ -1,15 +1,12 @@
 //! The core's information about its own disk is true, and so is a leader's information about the disks of
 //! its followers (rule 1).
 
-use std::collections::BTreeMap;
-
 use raft_core::consensus::Effect;
 use raft_core::entry::Entry;
-use raft_core::id::{ChainLink, NodeId};
+use raft_core::id::ChainLink;
 
 use super::step::{Says, Step, Took};
-use super::{Held, broken};
-use crate::node::SimNode;
+use super::{Held, Nodes, broken};
 use crate::node::disk::Image;
 
 const PROPERTY: &str = "true belief";
@@ -42,7 +39,7 @@ impl Step<'_> {
     }
 
     /// Every entry that a leader believes to be stored on a follower is stored there.
-    pub(crate) fn knows_its_followers(&self, nodes: &BTreeMap<NodeId, SimNode>) -> Held {
+    pub(crate) fn knows_its_followers(&self, nodes: Nodes<'_>) -> Held {
         let Took::Message {
             from,
             says: Says::Follows | Says::Rejects { .. },
@@ -53,15 +50,15 @@ impl Step<'_> {
         };
         let known = self.raft.belief(from);
         let matched = known.and_then(|known| self.raft.link_at(known.matched));
-        let (Some(matched), Some(node)) = (matched, nodes.get(&from)) else {
+        let (Some(matched), Some(node)) = (matched, nodes(from)) else {
             return Ok(());
         };
         // The stored entries of one incarnation say nothing about the next one (rule 26).
         let incarnation = known.and_then(|known| known.incarnation);
-        let disk = incarnation.and_then(|incarnation| node.disk_of(from, incarnation));
+        let mut disks = node.disks().filter(|(of, _)| Some(*of) == incarnation);
         // Of what a later leader has put in its place, this one does not know.
-        let has_moved_on = disk.is_some_and(|disk| disk.term() > self.after.term);
-        let has_held = incarnation.is_some_and(|it| node.has_held((from, it), matched));
+        let has_moved_on = disks.any(|(_, disk)| disk.term() > self.after.term);
+        let has_held = incarnation.is_some_and(|it| node.has_held(it, matched));
         if has_moved_on || has_held || matched == ChainLink::ORIGIN {
             return Ok(());
         }

@@ -20,14 +20,14 @@ impl Step<'_> {
         let timeout = self.config.election_timeout;
         let is_due = election_deadline
             .is_some_and(|deadline| *local >= deadline && local.since(deadline) < timeout);
+        if *took != Took::TimePassed || before.role != RoleName::Follower || !is_due {
+            return Ok(());
+        }
         let membership = self.raft.membership();
         let own = membership.priority(self.node);
         let mut voters = membership.voters().union(membership.outgoing());
         let defers = voters.any(|voter| membership.priority(*voter) > own);
-        let must = *took == Took::TimePassed
-            && before.role == RoleName::Follower
-            && is_due
-            && self.raft.has_any_vote()
+        let must = self.raft.has_any_vote()
             && self.raft.is_free_to_campaign()
             && !defers
             // A founder listens first whether the group exists.

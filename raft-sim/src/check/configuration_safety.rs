@@ -1,8 +1,6 @@
 //! Only one change of the membership happens at a time. Each starts from a committed membership, and the
 //! quorums of two successive memberships always overlap (thesis §4.1, §4.3; the 2015 correction).
 
-use std::collections::BTreeMap;
-
 use raft_core::consensus::Effect;
 use raft_core::entry::Payload;
 use raft_core::id::{LogId, LogIndex, NodeId};
@@ -10,8 +8,7 @@ use raft_core::membership::Membership;
 use raft_core::time::Timestamp;
 
 use super::step::Step;
-use super::{Checks, Held, broken};
-use crate::node::SimNode;
+use super::{Checks, Held, Nodes, broken};
 
 const PROPERTY: &str = "configuration safety";
 
@@ -66,7 +63,7 @@ impl Checks {
         &self,
         step: &Step<'_>,
         now: Timestamp,
-        nodes: &BTreeMap<NodeId, SimNode>,
+        nodes: Nodes<'_>,
     ) -> Held {
         let Some(new) = appended(step) else {
             return Ok(());
@@ -99,7 +96,7 @@ impl Checks {
         old: &Membership,
         new: &Membership,
         now: Timestamp,
-        nodes: &BTreeMap<NodeId, SimNode>,
+        nodes: Nodes<'_>,
     ) -> Option<NodeId> {
         let then = now.before(3 * step.config.election_timeout);
         // A leader that was paused need not know what a later leader has committed.
@@ -107,13 +104,11 @@ impl Checks {
         let joining = new.voters().difference(old.voters()).copied();
         let mut joining = joining.filter(|node| *node != step.node);
         joining.find(|node| {
-            let Some(node) = nodes.get(node) else {
+            let Some(node) = nodes(*node) else {
                 return false;
             };
             // A leader that was paused may know only the former incarnation of the node.
-            let former = node.former_disks.iter();
-            let mut disks = former.chain([node.disk.durable()]);
-            disks.all(|disk| disk.last() < due)
+            node.disks().all(|(_, disk)| disk.last() < due)
         })
     }
 

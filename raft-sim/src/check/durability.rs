@@ -3,7 +3,24 @@
 use raft_core::id::{ChainLink, NodeId};
 use raft_core::membership::Membership;
 
-use super::{Checks, Held, broken};
+use super::step::Step;
+use super::{Checks, Held, Nodes, broken};
+
+impl Step<'_> {
+    /// The commit used the membership before the step, or the one that the step has appended.
+    pub(crate) fn commits_what_a_quorum_has(&self, nodes: Nodes<'_>) -> Held {
+        let Some(link) = self.raft.link_at(self.after.committed) else {
+            return Ok(());
+        };
+        let by = |membership: &Membership| {
+            Checks::committed_by_leader(self.node, link, membership, |voter| {
+                let recorded = nodes(*voter).zip(membership.incarnation(*voter));
+                recorded.is_some_and(|(node, incarnation)| node.has_held(incarnation, link))
+            })
+        };
+        by(&self.moment.membership).or_else(|_| by(&self.raft.membership()))
+    }
+}
 
 impl Checks {
     /// A leader has committed an entry. `holds` tells whose disks have it.

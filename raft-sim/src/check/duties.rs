@@ -1,7 +1,7 @@
 //! The duties of a node in a single step: to nodes of an earlier term, to candidates, to its log and to its
 //! state machine.
 
-use raft_core::consensus::{Effect, InvalidMessage};
+use raft_core::consensus::Effect;
 use raft_core::entry::Entry;
 use raft_core::message::Body;
 
@@ -36,13 +36,11 @@ impl Step<'_> {
         if !is_message || term >= self.moment.before.term || is_ignored {
             return Ok(());
         }
-        // Messages of another founding are not answered, because they may be late messages of a founding
-        // that failed.
+        // An invalid message is not answered, such as a late one of a founding that failed. The driver checks
+        // whether the node was right to drop it.
         let tells = |effect: &Effect| match effect {
             Effect::Send(message) => message.to == from && message.term == self.after.term,
-            Effect::Dropped(invalid_message) => {
-                matches!(invalid_message, InvalidMessage::OtherFounding { .. })
-            }
+            Effect::Dropped(_) => true,
             _ => false,
         };
         if self.effects.iter().any(tells) {

@@ -4,8 +4,21 @@ use raft_core::id::{Incarnation, NodeId, Term};
 
 use super::step::Step;
 use super::{Checks, Held, broken};
+use crate::node::disk::Image;
 
 const PROPERTY: &str = "election safety";
+
+impl Step<'_> {
+    /// A node that led before its own vote was durable could lead the same term again after a crash (rule 2).
+    pub(crate) fn has_stored_its_own_vote(&self, disk: &Image) -> Held {
+        let (node, term, stored) = (self.node, self.after.term, disk.hard_state);
+        if !self.is_elected() || (stored.term == term && stored.vote == Some(node)) {
+            return Ok(());
+        }
+        let detail = format!("node {node} leads term {term}, and its disk has {stored}");
+        broken(PROPERTY, detail)
+    }
+}
 
 impl Checks {
     pub(crate) fn elected(&mut self, term: Term, leader: NodeId) -> Held {
@@ -76,6 +89,13 @@ impl Checks {
             }
         }
         Ok(())
+    }
+
+    /// The terms in which this incarnation has sent a vote.
+    #[cfg(test)]
+    pub(crate) fn terms_voted(&self, voter: (NodeId, Incarnation)) -> impl Iterator<Item = Term> {
+        let votes = self.votes.keys();
+        votes.filter_map(move |(node, term, of)| ((*node, *of) == voter).then_some(*term))
     }
 
     /// The latest term that had a leader.

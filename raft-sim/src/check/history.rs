@@ -21,6 +21,9 @@ impl Checks {
         self.states.retain(|index, _| *index <= kept);
         self.written.retain(|_, index| *index <= kept);
         self.completed = self.completed.min(kept);
+        for committed in self.committed_in.values_mut() {
+            *committed = kept.min(*committed);
+        }
         self.progress.clear();
         // The survivor's entries stay, including those that a later leader had replaced elsewhere.
         self.refused.clear();

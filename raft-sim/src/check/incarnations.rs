@@ -1,14 +1,12 @@
 //! A node that has lost its disk does not act as its former incarnation (rules 25 and 26). Checks its
 //! claims, and which incarnations a leader removes.
 
-use std::collections::BTreeMap;
-
 use raft_core::consensus::{Effect, Raft};
 use raft_core::id::{LogId, NodeId};
 use raft_core::message::Body;
 
-use super::step::{Step, Took};
-use super::{Checks, Held, broken};
+use super::step::{Says, Step, Took};
+use super::{Checks, Held, Nodes, broken};
 use crate::node::SimNode;
 use crate::node::disk::Disk;
 
@@ -18,12 +16,18 @@ impl Step<'_> {
         let moment = self.moment;
         let counts_by_name =
             moment.membership_at == LogId::ORIGIN || moment.membership.is_founding();
-        let is_admitted = moment
-            .membership
-            .admits(self.node, node.incarnation(self.node));
+        let is_admitted = moment.membership.admits(self.node, node.incarnation);
         let is_given = self.raft.vote().is_some()
             && (self.raft.vote() != moment.vote || self.after.term > moment.before.term);
-        if !is_given || is_admitted || !counts_by_name || !node.is_repairing() {
+        // A node that finds that its disk has lost data records a vote for the leader, which is elected already.
+        let is_late = matches!(
+            moment.took,
+            Took::Message {
+                says: Says::Leads,
+                ..
+            }
+        );
+        if !is_given || is_late || is_admitted || !counts_by_name || !node.is_repairing() {
             return Ok(());
         }
         let (voter, term) = (self.node, self.after.term);
@@ -55,7 +59,7 @@ impl Step<'_> {
     }
 
     /// A leader removes only the incarnation that was reported as ended, and none that is still running.
-    pub(crate) fn strikes_off_who_is_over(&self, nodes: &BTreeMap<NodeId, SimNode>) -> Held {
+    pub(crate) fn strikes_off_who_is_over(&self, nodes: Nodes<'_>) -> Held {
         let (Took::Message { from, .. }, Some(over)) = (self.moment.took, self.moment.claims_over)
         else {
             return Ok(());
@@ -69,7 +73,7 @@ impl Step<'_> {
             && recorded.is_some()
             && after.contains(from)
             && after.incarnation(from) != recorded;
-        let goes_on = nodes.get(&from).map(|node| node.incarnation(from)) == recorded;
+        let goes_on = nodes(from).map(|node| node.incarnation) == recorded;
         if !is_struck_off || (recorded == Some(over) && !goes_on) {
             return Ok(());
         }
@@ -80,6 +84,14 @@ impl Step<'_> {
 }
 
 impl Checks {
+    pub(crate) fn started(&mut self, node: &SimNode) -> Held {
+        let Some(raft) = &node.raft else {
+            return Ok(());
+        };
+        self.has_membership(raft.membership_at());
+        Self::knows_its_past(node.id, raft, &node.disk)
+    }
+
     /// A node that starts knows whether its stores were rebuilt, and records when it is a voter again.
     pub(crate) fn knows_its_past(id: NodeId, raft: &Raft, disk: &Disk) -> Held {
         if raft.remembers_damage() == disk.is_repairing() {

@@ -9,7 +9,7 @@ impl Step<'_> {
     /// A leader keeps all entries of its log during its term, except those that a snapshot has replaced.
     pub(crate) fn only_appends_as_leader(&self) -> Held {
         let (before, after) = (&self.moment.before, self.after);
-        if !before.is_leader || !after.is_leader || before.term != after.term {
+        if !after.is_leader {
             return Ok(());
         }
         let truncates = self.effects.iter().any(

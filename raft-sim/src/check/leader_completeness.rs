@@ -12,11 +12,21 @@ impl Checks {
             .keys()
             .next_back()
             .is_none_or(|newest| *newest <= term);
-        let Some(committed) = self.canon.last().filter(|_| is_newest) else {
+        // A vote that arrives very late may elect the leader of an old term. That leader need not have the
+        // entries that later leaders have committed.
+        let through = match is_newest {
+            true => Some(self.committed()),
+            false => self
+                .committed_in
+                .range(..term)
+                .map(|(_, index)| *index)
+                .max(),
+        };
+        let Some(committed) = through.and_then(|index| self.canonical(index)) else {
             return Ok(());
         };
         let index = committed.id.index;
-        if raft.purged() >= index || raft.link_at(index) == Some(*committed) {
+        if raft.purged() >= index || raft.link_at(index) == Some(committed) {
             return Ok(());
         }
         let has = raft.link_at(index);

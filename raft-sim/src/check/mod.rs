@@ -17,6 +17,7 @@ mod exactly_once;
 mod group_time;
 mod history;
 mod incarnations;
+mod judge;
 mod leader_append_only;
 mod leader_completeness;
 mod lease;
@@ -38,14 +39,19 @@ mod watched;
 pub(super) use every_future_resolves::{Asked, Futures};
 pub(super) use exactly_once::ExactlyOnce;
 pub(super) use group_time::{Clocks, GroupTime};
+pub(super) use judge::Stepped;
 pub(super) use sends_once::SentOnce;
-pub(super) use step::{Moment, Step};
 pub(super) use watched::Watched;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_core::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId, Term};
 use raft_core::time::Timestamp;
+
+use crate::node::SimNode;
+
+/// Finds a node of the group.
+pub(super) type Nodes<'a> = &'a dyn Fn(NodeId) -> Option<&'a SimNode>;
 
 /// Facts about the whole run, with which single events are compared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -64,6 +70,8 @@ pub(super) struct Checks {
     founding: Option<FoundingId>,
     /// How much was committed at each recent time.
     progress: VecDeque<(Timestamp, LogIndex)>,
+    /// How much the leader of each term has committed.
+    committed_in: BTreeMap<Term, LogIndex>,
     /// The hash of the state machine after each applied index.
     states: BTreeMap<LogIndex, u32>,
     /// The entry that wrote each value.

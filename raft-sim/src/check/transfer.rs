@@ -1,16 +1,12 @@
 //! A transfer of the leadership always ends, no write is accepted during it, and only a node with the whole
 //! log is ordered to campaign (thesis §3.10).
 
-use std::collections::BTreeMap;
-
 use raft_core::consensus::Effect;
-use raft_core::id::NodeId;
 use raft_core::message::Body;
 
 use super::step::{Step, Took};
 use super::watched::Watched;
-use super::{Held, broken};
-use crate::node::SimNode;
+use super::{Held, Nodes, broken};
 
 const PROPERTY: &str = "transfer of leadership";
 
@@ -34,19 +30,19 @@ impl Step<'_> {
         Ok(())
     }
 
-    pub(crate) fn orders_only_who_has_all(&self, nodes: &BTreeMap<NodeId, SimNode>) -> Held {
+    pub(crate) fn orders_only_who_has_all(&self, nodes: Nodes<'_>) -> Held {
         for effect in self.effects {
             let Effect::Send(order) = effect else {
                 continue;
             };
-            let (Body::TimeoutNow, Some(target)) = (&order.body, nodes.get(&order.to)) else {
+            let (Body::TimeoutNow, Some(target)) = (&order.body, nodes(order.to)) else {
                 continue;
             };
             // This leader does not know which entries a later leader has written instead.
             let is_later = target.latest_term() > self.after.term;
             let last = self.raft.link_at(self.after.last.index);
             let voter = self.raft.membership().incarnation(order.to);
-            let lacks = |(voter, last)| !target.has_held((order.to, voter), last);
+            let lacks = |(voter, last)| !target.has_held(voter, last);
             if !is_later && voter.zip(last).is_some_and(lacks) {
                 let (node, to) = (self.node, order.to);
                 let detail = format!("node {node} orders {to} to campaign, which lacks {last:?}");

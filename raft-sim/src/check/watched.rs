@@ -11,6 +11,7 @@ use super::rounds::Rounds;
 use super::step::{Says, Step, Took, rejects};
 use super::tally::Tally;
 use super::wait::Wait;
+use crate::node::SimNode;
 
 /// The recorded facts about one process of a node.
 #[derive(Clone, Debug, Default)]
@@ -54,11 +55,15 @@ pub(crate) struct InUse {
 }
 
 impl Watched {
-    /// A new process, whose state machine has applied everything through `fed`.
-    pub(crate) fn new(fed: LogIndex, silent_until: Option<Timestamp>) -> Self {
+    /// A process that starts `now`.
+    pub(crate) fn new(node: &SimNode, now: Timestamp) -> Self {
+        let silence = node
+            .config
+            .lease_reads
+            .then_some(node.config.election_timeout);
         Self {
-            fed,
-            silent_until,
+            fed: node.machine.applied(),
+            silent_until: silence.map(|silence| node.local(now) + silence),
             ..Self::default()
         }
     }

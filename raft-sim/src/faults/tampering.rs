@@ -182,7 +182,7 @@ fn put_copy_back(cluster: &mut Cluster, id: NodeId) {
     let copy = node.disk.apart.copy.take();
     node.disk.apart.floor = copy.as_ref().map_or(0, |copy| copy.stamp.syncs);
     node.disk.apart.replaced_by = copy;
-    let had = (node.incarnation(id), node.disk.durable().clone());
+    let had = (node.incarnation, node.disk.durable().clone());
     node.overwritten.push(had);
 }
 

@@ -14,7 +14,7 @@ use raft_core::entry::{Entries, Proposal};
 use raft_core::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message};
-use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
+use raft_core::snapshot::SnapshotMeta;
 use raft_core::time::Timestamp;
 
 use super::bounds::{Bounds, ELECTION_TIMEOUT};
@@ -34,14 +34,11 @@ pub(super) struct Node {
     /// The number of disks that the node has lost.
     pub(super) disks_lost: u8,
     /// The oldest copy of the disk that has all votes of this node. `None` if the search uses no copies.
-    copy: Option<Arc<Disk>>,
+    copy: Option<Arc<Image>>,
     /// Whether the node has restarted on a copy.
     pub(super) was_rolled_back: bool,
     pub(super) raft: Raft,
-    /// The data that survive a crash.
     disk: Disk,
-    /// The writes that do not survive a crash.
-    unsynced: VecDeque<Write>,
     machine: Machine,
     /// The jobs of the state machine, in order.
     tasks: VecDeque<Task>,
@@ -120,7 +117,7 @@ impl Node {
     /// A node on its first disk.
     pub(super) fn first(id: NodeId, bounds: &Bounds, disk: Disk) -> Result<Self, Broken> {
         let mut node = Self::start((id, 0), &bounds.config(), disk, None)?;
-        node.copy = (bounds.old_copies > 0).then(|| Arc::new(node.disk.clone()));
+        node.copy = (bounds.old_copies > 0).then(|| Arc::new(node.durable().clone()));
         Ok(node)
     }
 
@@ -155,7 +152,6 @@ impl Node {
             was_rolled_back: false,
             raft: Raft::new(setup, started.recovery, started.applied, now),
             disk,
-            unsynced: VecDeque::new(),
             machine: replica.at(&started.applier.position),
             tasks: VecDeque::new(),
             now,
@@ -168,10 +164,7 @@ impl Node {
 
     /// The last entry of the disk, if the disk has changed since its copy was made.
     pub(super) fn last_beyond_copy(&self) -> Option<ChainLink> {
-        let (now, then) = (
-            self.durable().bounds(),
-            self.copy.as_ref()?.durable().bounds(),
-        );
+        let (now, then) = (self.durable().bounds(), self.copy.as_ref()?.bounds());
         (now.last != then.last).then_some(now.last)
     }
 
@@ -189,7 +182,7 @@ impl Node {
     }
 
     pub(super) fn unsynced(&self) -> usize {
-        self.unsynced.len()
+        self.disk.unsynced().len()
     }
 
     pub(super) fn has_tasks(&self) -> bool {
@@ -228,20 +221,21 @@ impl Node {
 
     /// Whether such a crash differs from one that keeps only whole writes.
     pub(super) fn may_keep(&self, kept: Kept) -> bool {
-        let mut writes = self.unsynced.iter();
+        let unsynced = self.disk.unsynced();
         match kept {
             Kept::Nothing => true,
             Kept::HardState => {
-                let first = self.unsynced.front();
+                let first = unsynced.front();
                 let is_alone = |write: &Write| {
                     write.hard_state.is_some()
                         && write.append.is_empty()
                         && write.truncate_from.is_none()
                         && write.purge_through.is_none()
                 };
-                writes.any(|write| write.hard_state.is_some()) && !first.is_some_and(is_alone)
+                unsynced.iter().any(|write| write.hard_state.is_some())
+                    && !first.is_some_and(is_alone)
             }
-            Kept::Torn => self.unsynced.front().is_some_and(|write| {
+            Kept::Torn => unsynced.front().is_some_and(|write| {
                 let cuts = write.truncate_from.is_some() || write.purge_through.is_some();
                 write.append.len() > usize::from(!cuts)
             }),
@@ -262,26 +256,12 @@ impl Hash for Node {
             was_rolled_back,
             raft,
             disk,
-            unsynced,
             machine,
             tasks,
             now: _,
         } = self;
         (id, disks_lost, copy, was_rolled_back).hash(state);
         (raft, disk, machine, tasks).hash(state);
-        for write in unsynced {
-            // The core knows the number of the write relative to the newest one.
-            let Write {
-                sequence: _,
-                hard_state,
-                truncate_from,
-                purge_through,
-                append,
-                repaired,
-                protective_stop: _,
-            } = write;
-            (hard_state, truncate_from, purge_through, append, repaired).hash(state);
-        }
     }
 }
 
@@ -331,7 +311,7 @@ impl Turn {
             Stimulus::OldCopy => {
                 self.node.was_rolled_back = true;
                 let copy = self.node.copy.as_deref().cloned();
-                copy.map_or(Ok(()), |copy| self.restart(copy))
+                copy.map_or(Ok(()), |copy| self.restart(copy.into()))
             }
             Stimulus::MachineWorks => self.work(),
             Stimulus::Propose(number) => {
@@ -346,7 +326,7 @@ impl Turn {
     /// Executes everything that happens at once because it is no action of its own.
     fn settle(&mut self, bounds: &Bounds) -> Held {
         loop {
-            let writes = self.node.unsynced.len();
+            let writes = self.node.unsynced();
             if let Some(event) = self.next.pop_front() {
                 self.step(event)?;
             } else if !bounds.slow_disks && writes > 0 {
@@ -389,7 +369,7 @@ impl Turn {
                 if !write.append.is_empty() {
                     self.facts.push(Fact::Appended(write.append.clone()));
                 }
-                self.node.unsynced.push_back(write);
+                self.node.disk.write(write);
                 Ok(())
             }
             Effect::Send(message) => self.send(message),
@@ -469,16 +449,15 @@ impl Turn {
     fn copy_disk_after_vote(&mut self) {
         let Node { copy, disk, .. } = &mut self.node;
         if let Some(copy) = copy
-            && copy.durable().hard_state != disk.durable().hard_state
+            && copy.hard_state != disk.durable().hard_state
         {
-            *copy = Arc::new(disk.clone());
+            *copy = Arc::new(disk.durable().clone());
         }
     }
 
     fn send_snapshot(&mut self, to: NodeId, term: Term, reaches: LogIndex) -> Held {
         let from = self.node.id;
-        let newest = self.node.disk.newest_snapshot().cloned();
-        let Some(snapshot) = newest.filter(|(meta, _)| meta.id().index >= reaches) else {
+        let Some(snapshot) = self.node.disk.snapshot_to_send(reaches) else {
             self.next.push_back(Event::SnapshotUnreadable { to, term });
             return Ok(());
         };
@@ -492,17 +471,9 @@ impl Turn {
     }
 
     fn fetch(&mut self, reader: Reader, range: IndexRange, bytes_max: usize) -> Held {
-        let from = range.start;
-        let event = match self.node.disk.read(range, bytes_max) {
-            Ok(Some(entries)) => Event::Fetched {
-                reader,
-                from,
-                entries,
-            },
-            // No disk of the model is ever corrupt.
-            Ok(None) | Err(_) => Event::FetchPurged { reader },
-        };
-        self.next.push_back(event);
+        let event = self.node.disk.fetch(reader, range, bytes_max);
+        self.next
+            .push_back(event.expect("no disk of the model is corrupt"));
         Ok(())
     }
 
@@ -537,12 +508,7 @@ impl Turn {
     }
 
     fn sync(&mut self, count: usize) -> Held {
-        let count = count.min(self.node.unsynced.len());
-        for write in self.node.unsynced.drain(..count) {
-            self.node.disk.write(write);
-        }
-        self.node.disk.begin_sync();
-        match self.node.disk.end_sync() {
+        match self.node.disk.sync(count) {
             Some(sequence) => self.step(Event::Persisted(sequence)),
             None => Ok(()),
         }
@@ -550,7 +516,7 @@ impl Turn {
 
     fn crash(&mut self, kept: Kept) -> Held {
         let node = &mut self.node;
-        let lost: Vec<Write> = node.unsynced.drain(..).collect();
+        let lost = node.disk.lose_unsynced();
         let survivor = match kept {
             Kept::Nothing => None,
             Kept::HardState => {
@@ -567,9 +533,7 @@ impl Turn {
             }),
         };
         if let Some(write) = survivor {
-            node.disk.write(write);
-            node.disk.begin_sync();
-            node.disk.end_sync();
+            node.disk.durable_mut().perform(&write);
         }
         let disk = std::mem::take(&mut node.disk);
         self.restart(disk)
@@ -615,16 +579,9 @@ impl Turn {
     }
 
     fn take_snapshot(&mut self) -> Held {
-        let machine = self.node.machine.clone();
-        let Some((membership_at, membership)) = machine.membership.clone() else {
+        let machine = &self.node.machine;
+        let Some(SnapshotMeta { header, .. }) = machine.meta() else {
             return self.step(Event::SnapshotNotTaken);
-        };
-        let header = SnapshotHeader {
-            command_version: 0,
-            last: machine.last,
-            time: machine.time,
-            membership,
-            membership_at,
         };
         let (meta, snapshot) = Machine::saved(header, machine.encode());
         self.node.disk.keep_snapshot(meta.clone(), snapshot);

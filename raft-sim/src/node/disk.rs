@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
 
-use raft_core::consensus::{IndexRange, Sequence, Write};
+use raft_core::consensus::{Event, IndexRange, Reader, Sequence, Write};
 use raft_core::entry::{Entry, Payload};
 use raft_core::id::{ChainLink, LogId, LogIndex, NodeId, Term};
 use raft_core::snapshot::SnapshotMeta;
@@ -19,7 +19,7 @@ use super::machine::Machine;
 use crate::rng::Chance;
 
 /// The durable [`Image`], and the writes that have not reached it.
-#[derive(Clone, Debug, Default, Hash)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
     durable: Image,
     queue: VecDeque<Write>,
@@ -33,7 +33,7 @@ pub(crate) struct Disk {
 pub(crate) struct Image {
     pub(crate) hard_state: HardState,
     purged: ChainLink,
-    entries: Vec<Entry>,
+    pub(crate) entries: Vec<Entry>,
     /// The snapshots, the newest last.
     snapshots: Vec<(SnapshotMeta, Machine)>,
     /// The former incarnations, if the stores were rebuilt.
@@ -65,8 +65,32 @@ impl Hash for Stamp {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
-impl Hash for Apart {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
+impl Hash for Disk {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (&self.durable, self.syncing, self.queue.len()).hash(state);
+        for write in &self.queue {
+            // The core knows the number of the write relative to the newest one.
+            let Write {
+                sequence: _,
+                hard_state,
+                truncate_from,
+                purge_through,
+                append,
+                repaired,
+                protective_stop: _,
+            } = write;
+            (hard_state, truncate_from, purge_through, append, repaired).hash(state);
+        }
+    }
+}
+
+impl From<Image> for Disk {
+    fn from(durable: Image) -> Self {
+        Self {
+            durable,
+            ..Self::default()
+        }
+    }
 }
 
 impl Disk {
@@ -115,10 +139,15 @@ impl Disk {
         self.queue.drain(..count).collect()
     }
 
-    /// Ends the sync, and returns the number through which writes are durable now.
-    pub(crate) fn end_sync(&mut self) -> Option<Sequence> {
+    /// The writes that are not durable, the oldest first.
+    pub(crate) fn unsynced(&self) -> &VecDeque<Write> {
+        &self.queue
+    }
+
+    /// Makes up to `count` writes durable, the oldest first. Returns the number of the last one.
+    pub(crate) fn sync(&mut self, count: usize) -> Option<Sequence> {
         let mut last = None;
-        for write in self.take_synced() {
+        for write in self.queue.drain(..count.min(self.queue.len())) {
             last = Some(write.sequence);
             self.durable.perform(&write);
         }
@@ -128,10 +157,16 @@ impl Disk {
         last
     }
 
+    /// The power fails. Returns the writes that are lost.
+    pub(crate) fn lose_unsynced(&mut self) -> Vec<Write> {
+        self.syncing = 0;
+        self.queue.drain(..).collect()
+    }
+
     /// The power fails. Some prefix of the unsynced writes may have reached the disk, cut between any two
     /// records. Term and vote of a write may be there without its entries.
     pub(crate) fn crash(&mut self, chance: &mut Chance) -> Lost {
-        let mut lost: Vec<Write> = self.queue.drain(..).collect();
+        let mut lost = self.lose_unsynced();
         let before = lost.len();
         let mut told = Lost {
             had_entries: lost.iter().any(|write| !write.append.is_empty()),
@@ -141,7 +176,6 @@ impl Disk {
                 .any(|write| write.hard_state.is_some_and(|state| state.vote.is_some())),
             ..Lost::default()
         };
-        self.syncing = 0;
         lost.truncate(usize::try_from(chance.below(lost.len() as u64 + 1)).unwrap_or(0));
         if chance.coin()
             && let Some(hard_state) = lost.iter().rev().find_map(|write| write.hard_state)
@@ -287,11 +321,29 @@ impl Disk {
         self.durable.snapshots.last().map(|(meta, _)| meta.id())
     }
 
-    /// The newest listed snapshot, if its data can be read.
-    pub(crate) fn newest_snapshot(&self) -> Option<&(SnapshotMeta, Machine)> {
-        let damage = &self.durable.damage;
+    /// The newest listed snapshot, if it contains the entry at `reaches` and its data can be read.
+    pub(crate) fn snapshot_to_send(&self, reaches: LogIndex) -> Option<(SnapshotMeta, Machine)> {
         let newest = self.durable.listed().next_back()?;
-        (!damage.data.contains(&newest.0.id())).then_some(newest)
+        let last = newest.0.id();
+        (last.index >= reaches && !self.durable.damage.data.contains(&last)).then(|| newest.clone())
+    }
+
+    /// Reads entries for the core.
+    pub(crate) fn fetch(
+        &self,
+        reader: Reader,
+        range: IndexRange,
+        bytes_max: usize,
+    ) -> Result<Event, Damaged> {
+        let from = range.start;
+        Ok(match self.read(range, bytes_max)? {
+            Some(entries) => Event::Fetched {
+                reader,
+                from,
+                entries,
+            },
+            None => Event::FetchPurged { reader },
+        })
     }
 
     /// Reads the entries in `range`, up to `bytes_max`. Like a real log, it returns written entries whether
@@ -328,14 +380,10 @@ impl Disk {
 impl Image {
     /// The disk of a cluster that starts with `entries`.
     pub(crate) fn bootstrapped(entries: Vec<Entry>) -> Disk {
-        let durable = Self {
+        Disk::from(Self {
             entries,
             ..Self::default()
-        };
-        Disk {
-            durable,
-            ..Disk::default()
-        }
+        })
     }
 
     /// New stores. They get the intact snapshots of these if `keeps` is set, except a snapshot of the
@@ -449,13 +497,13 @@ impl Image {
             .map_or(LogIndex::ZERO, |(meta, _)| meta.id().index)
     }
 
-    fn entry(&self, index: LogIndex) -> Option<&Entry> {
+    pub(crate) fn entry(&self, index: LogIndex) -> Option<&Entry> {
         let first = self.entries.first()?.index();
         let offset = index.get().checked_sub(first.get())?;
         self.entries.get(usize::try_from(offset).ok()?)
     }
 
-    fn perform(&mut self, write: &Write) {
+    pub(crate) fn perform(&mut self, write: &Write) {
         if let Some(hard_state) = write.hard_state {
             self.hard_state = hard_state;
             self.damage.hard_state = false;
@@ -473,10 +521,19 @@ impl Image {
     }
 
     pub(crate) fn append(&mut self, entries: &[Entry]) {
-        self.entries.extend_from_slice(entries);
+        for entry in entries {
+            let last = self.bounds().last;
+            assert!(entry.follows(last), "{entry:?} is appended after {last}");
+            self.entries.push(entry.clone());
+        }
     }
 
     pub(crate) fn truncate(&mut self, from: LogIndex) {
+        let purged = self.purged;
+        assert!(
+            from > purged.id.index,
+            "truncation from {from} reaches into the purged part, which ends with {purged}"
+        );
         self.damage.truncated(from);
         self.entries.retain(|entry| entry.index() < from);
     }
@@ -537,8 +594,7 @@ mod tests {
             hard_state: Some(hard_state),
             ..Write::default()
         });
-        assert!(disk.begin_sync());
-        disk.end_sync();
+        disk.sync(1);
     }
 
     fn used_disk() -> Disk {

@@ -13,10 +13,14 @@ pub(crate) mod stores;
 use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::config::Config;
-use raft_core::consensus::Raft;
-use raft_core::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
-use raft_core::internal::{Applier, Job, LogWriter, Peers, StatedAddresses};
+use raft_core::consensus::{Raft, Setup};
+use raft_core::id::{ChainLink, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
+use raft_core::internal::{Applier, Job, LogWriter, Peers, Progress, StatedAddresses};
 use raft_core::membership::Membership;
+use raft_core::node::{StartError, StopReason};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::StateMachine;
+use raft_core::store::Stores;
 use raft_core::time::Timestamp;
 use raft_core::transport::Inbox;
 use raft_core::{FormerIncarnations, Identity};
@@ -30,11 +34,15 @@ use self::replica::Replica;
 use self::start::Backup;
 use self::stores::LentDisk;
 use crate::plan::Plan;
+use crate::report::coverage::Situation;
 use crate::rng::Chance;
 
 /// One node: its core while it is running, and its disk, which remains.
 #[derive(Debug)]
 pub(crate) struct SimNode {
+    pub(crate) id: NodeId,
+    /// Changes each time its stores are rebuilt.
+    pub(crate) incarnation: Incarnation,
     pub(crate) raft: Option<Raft>,
     /// The initial membership at each start. It is used only if the stores are empty.
     pub(crate) initial_membership: Option<Membership>,
@@ -45,7 +53,7 @@ pub(crate) struct SimNode {
     /// The latest version of commands that its program knows.
     pub(crate) command_version: u16,
     /// The disks of earlier incarnations, which were damaged or lost.
-    pub(crate) former_disks: Vec<Image>,
+    pub(crate) former_disks: Vec<(Incarnation, Image)>,
     /// The state of its state machine, and its position in the log.
     pub(crate) machine: Machine,
     /// Writes the log while the node is running.
@@ -98,10 +106,21 @@ impl SimNode {
         let mut chance = Chance::new(plan.seed, 1_000 + id.get());
         let drift = i64::try_from(chance.below(2 * plan.drift + 1)).unwrap_or(0)
             - i64::try_from(plan.drift).unwrap_or(0);
+        let clock = Clock::new(chance.below(1 << 40), drift);
+        Self {
+            initial_membership,
+            ..Self::empty(id, plan.config_of(id, 0), clock)
+        }
+    }
+
+    /// A node that is down, with a new disk and no initial membership.
+    pub(crate) fn empty(id: NodeId, config: Config, clock: Clock) -> Self {
         let parts = Parts::default();
         Self {
+            id,
+            incarnation: Incarnation::new(id.get()),
             raft: None,
-            initial_membership,
+            initial_membership: None,
             initial_state: None,
             disk: Disk::new(),
             condition: Condition::Sound,
@@ -114,14 +133,14 @@ impl SimNode {
             lent: LentDisk::default(),
             process: 0,
             paused_until: Timestamp::ZERO,
-            calls: Calls::new(&plan.config, LogIndex::ZERO),
+            calls: Calls::new(&config, LogIndex::ZERO),
             restores: 0,
             elected_at: None,
             syncing_since: None,
             overwritten: Vec::new(),
             tail_lost_at: None,
-            config: plan.config_of(id, 0),
-            clock: Clock::new(chance.below(1 << 40), drift),
+            config,
+            clock,
             hardware: Hardware::default(),
             woken_at: None,
             jobs: VecDeque::new(),
@@ -132,6 +151,78 @@ impl SimNode {
             parts,
             sender: None,
             places: None,
+        }
+    }
+
+    /// Starts a process on the disk, with an empty `machine`. Returns the snapshot that the machine has restored,
+    /// and the rare situations of this start.
+    pub(crate) fn start(
+        &mut self,
+        machine: Box<dyn StateMachine>,
+        epoch: RecoveryEpoch,
+        seed: u64,
+        now: Timestamp,
+    ) -> Result<(Option<LogId>, Vec<Situation>), StartError> {
+        let identity = self.identity(epoch);
+        let started = self.lent.start_from(
+            self.initial_state.clone(),
+            &mut self.disk,
+            (identity, self.initial_membership.clone()),
+            &self.config,
+            machine,
+        )?;
+        self.process += 1;
+        self.jobs.clear();
+        self.busy_until = now;
+        self.restores = 0;
+        self.shown = LogIndex::ZERO;
+        let restored = started.base.as_ref().map(SnapshotMeta::id);
+        self.snapshotting = SnapshotRequests::new(started.base);
+        self.calls = Calls::new(&self.config, started.applied);
+        self.calls.own.time = started.applier.position.time;
+        self.woken_at = None;
+        let setup = Setup {
+            id: self.id,
+            incarnation: identity.incarnation,
+            group: identity.group,
+            config: self.config.clone(),
+            command_version: started.command_version,
+            seed,
+        };
+        let local = self.local(now);
+        self.raft = Some(Raft::new(setup, started.recovery, started.applied, local));
+        self.applier = Some(started.applier);
+        self.writer = Some(started.writer);
+        Ok((restored, started.situations))
+    }
+
+    /// Ends the process, and returns its core. The caller decides what becomes of the unsynced writes.
+    pub(crate) fn stop(&mut self) -> Option<Raft> {
+        self.applier = None;
+        self.writer = None;
+        self.raft.take()
+    }
+
+    /// Runs the node's own applier. `None` if the node is down.
+    pub(crate) fn perform(&mut self, jobs: Vec<Job>) -> Option<Result<Progress, StopReason>> {
+        let applier = self.applier.as_mut()?;
+        Some(self.lent.during(&mut self.disk, || applier.perform(jobs)))
+    }
+
+    /// Runs an offline tool on the stores.
+    pub(crate) fn on_stores<T>(
+        &mut self,
+        epoch: RecoveryEpoch,
+        tool: impl FnOnce(&mut Stores) -> T,
+    ) -> T {
+        let mut stores = self.lent.stores(self.identity(epoch));
+        self.lent.during(&mut self.disk, || tool(&mut stores))
+    }
+
+    /// Tells the receiving end of snapshots the term and the commit index of the core.
+    pub(crate) fn update_inbox(&self) {
+        if let Some((term, committed)) = self.raft.as_ref().map(Raft::term_and_commit) {
+            self.inbox.set_term_and_commit(term, committed);
         }
     }
 
@@ -148,21 +239,22 @@ impl SimNode {
     }
 
     /// Records the position of the machine in the log, and its state if it is the simulator's own machine.
-    pub(crate) fn look_at_machine(&mut self, applier: &Applier, is_a_users: bool) {
+    pub(crate) fn look_at_machine(&mut self, is_a_users: bool) {
+        let Some(Applier { position, .. }) = &self.applier else {
+            return;
+        };
         match is_a_users {
-            true => self.machine.move_to(&applier.position),
-            false => self.machine = self.replica.at(&applier.position),
+            true => self.machine.move_to(position),
+            false => self.machine = self.replica.at(position),
         }
     }
 
-    /// The incarnation of node `id`. It changes each time its stores are rebuilt.
-    pub(crate) fn incarnation(&self, id: NodeId) -> Incarnation {
-        Incarnation::new(id.get() + LIVES_APART * self.renewals())
-    }
-
-    /// The identity in the stores of node `id`.
-    pub(crate) fn identity(&self, id: NodeId) -> Identity {
-        start::identity(id, self.incarnation(id))
+    /// The identity in its stores.
+    pub(crate) fn identity(&self, epoch: RecoveryEpoch) -> Identity {
+        Identity {
+            epoch,
+            ..start::identity(self.id, self.incarnation)
+        }
     }
 
     /// Whether the stores were rebuilt and, as far as the node knows, its data is not complete yet.
@@ -171,58 +263,47 @@ impl SimNode {
         self.disk.is_repairing() && knows
     }
 
-    fn renewals(&self) -> u64 {
-        self.former_disks.len() as u64
-    }
-
-    /// The disk of this incarnation of node `id`: the present disk, or a former one as it was when it was
-    /// damaged or lost.
-    pub(crate) fn disk_of(&self, id: NodeId, incarnation: Incarnation) -> Option<&Image> {
-        let before = incarnation.get().checked_sub(id.get())? / LIVES_APART;
-        let before = usize::try_from(before).ok()?;
-        match before == self.former_disks.len() {
-            true => Some(self.disk.durable()),
-            false => self.former_disks.get(before),
-        }
+    /// The disk of each incarnation: the present disk, and the former ones as they were when they were damaged
+    /// or lost.
+    pub(crate) fn disks(&self) -> impl Iterator<Item = (Incarnation, &Image)> {
+        let former = self.former_disks.iter().map(|(of, disk)| (*of, disk));
+        former.chain([(self.incarnation, self.disk.durable())])
     }
 
     /// Whether this incarnation of the node has had the entry on its disk.
-    pub(crate) fn has_held(
-        &self,
-        (id, incarnation): (NodeId, Incarnation),
-        link: ChainLink,
-    ) -> bool {
-        let overwritten = self.overwritten.iter().filter(|(of, _)| *of == incarnation);
-        let mut disks = overwritten
-            .map(|(_, disk)| disk)
-            .chain(self.disk_of(id, incarnation));
-        disks.any(|disk| disk.holds(link))
+    pub(crate) fn has_held(&self, incarnation: Incarnation, link: ChainLink) -> bool {
+        let overwritten = self.overwritten.iter().map(|(of, disk)| (*of, disk));
+        let mut disks = overwritten.chain(self.disks());
+        disks.any(|(of, disk)| of == incarnation && disk.holds(link))
     }
 
     /// The latest term that any incarnation of this node has had on its disk.
     pub(crate) fn latest_term(&self) -> Term {
-        let former = self.former_disks.iter().map(Image::term);
-        former.fold(self.disk.durable().term(), Term::max)
+        let terms = self.disks().map(|(_, disk)| disk.term());
+        terms.max().unwrap_or_default()
     }
 
     /// Rebuilds the stores. The readable part of the damaged ones shows whose they were. Without that,
     /// their snapshots belong to no node.
-    pub(crate) fn rebuild(&mut self, id: NodeId, reason: &str, is_readable: bool, keeps: bool) {
-        let identity = self.identity(id);
-        let damaged = std::mem::take(&mut self.disk);
-        let image = damaged.durable();
-        let identity = Some(identity).filter(|_| is_readable);
+    pub(crate) fn rebuild(&mut self, reason: &str, is_readable: bool, keeps: bool) {
+        let image = self.disk.durable();
+        let identity = Some(self.identity(RecoveryEpoch::default())).filter(|_| is_readable);
         let before = image.former.clone().filter(|_| is_readable);
         let former = FormerIncarnations::new(identity, before, reason);
-        self.disk = image.rebuilt(former, is_readable && keeps);
-        self.former_disks.push(image.clone());
+        self.renew(image.rebuilt(former, is_readable && keeps));
+    }
+
+    /// The next incarnation begins on this disk.
+    fn renew(&mut self, disk: Disk) {
+        let lost = std::mem::replace(&mut self.disk, disk);
+        let former = self.incarnation;
+        self.former_disks.push((former, lost.durable().clone()));
+        self.incarnation = Incarnation::new(former.get() + LIVES_APART);
     }
 
     /// Empties the disk, so that nothing on it shows that there was data.
     pub(crate) fn forget_everything(&mut self, keeps_initial_membership: bool) {
-        let lost = std::mem::take(&mut self.disk);
-        self.former_disks.push(lost.durable().clone());
-        self.disk = Disk::new();
+        self.renew(Disk::new());
         if !keeps_initial_membership {
             self.initial_membership = None;
         }

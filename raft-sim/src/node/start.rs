@@ -162,8 +162,7 @@ mod tests {
             ..Write::default()
         };
         disk.write(write);
-        assert!(disk.begin_sync());
-        disk.end_sync();
+        disk.sync(1);
         assert!(!disk.is_damaged());
         start(&mut disk).unwrap();
     }

@@ -1,7 +1,6 @@
 //! Disaster recovery: a group that has lost its quorum is recovered from its survivors by the real
 //! [`raft_core::recover`], or a new group is bootstrapped from a backup.
 
-use raft_core::Identity;
 use raft_core::id::{ChainLink, NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;
 use raft_core::node::BackupMeta;
@@ -196,11 +195,7 @@ fn on_stores<T>(
         .nodes
         .get_mut(&id)
         .expect("the id is that of a node");
-    let mut stores = node.lent.stores(Identity {
-        epoch: cluster.epoch,
-        ..node.identity(id)
-    });
-    let done = node.lent.during(&mut node.disk, || tool(&mut stores));
+    let done = node.on_stores(cluster.epoch, tool);
     done.map_err(|error| Broken {
         property: "intact stores can be recovered",
         detail: format!("node {id}: {error}"),

@@ -54,7 +54,7 @@ impl Operator {
             };
         }
         if let Some(node) = cluster.nodes.get_mut(&id) {
-            node.rebuild(id, "the disk is lost", false, false);
+            node.rebuild("the disk is lost", false, false);
         }
         cluster.tell(Some(id), Mark::Fault, || "gets another disk".to_owned());
         let after = self.new_disk_takes();
@@ -80,7 +80,7 @@ impl Operator {
             return;
         };
         let again = node.is_repairing();
-        node.rebuild(id, reason, is_readable, keeps);
+        node.rebuild(reason, is_readable, keeps);
         if again {
             cluster.meet(Situation::DamagedDuringRepair);
         }

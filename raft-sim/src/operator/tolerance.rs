@@ -42,7 +42,7 @@ impl Operator {
             || (is_successor && !membership.is_voter(victim));
         // The vote of a node whose incarnation is not recorded counts in no later election.
         let is_met = |id: NodeId| {
-            let incarnation = cluster.nodes.get(&id).map(|node| node.incarnation(id));
+            let incarnation = cluster.nodes.get(&id).map(|node| node.incarnation);
             incarnation.is_some() && membership.incarnation(id) == incarnation
         };
         let is_intact = |id: &&NodeId| **id != victim && !cluster.is_impaired(**id) && is_met(**id);

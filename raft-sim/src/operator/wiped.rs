@@ -51,7 +51,7 @@ impl Operator {
             let Condition::Wiped { is_added_again } = node.condition else {
                 continue;
             };
-            if membership.admits(id, node.incarnation(id)) {
+            if membership.admits(id, node.incarnation) {
                 node.condition = Condition::Sound;
                 cluster.meet(Situation::WipedNodeBack);
                 return Ok(true);

@@ -88,14 +88,12 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(None);
         };
-        let Some(mut applier) = node.applier.take() else {
+        let Some(done) = node.perform(jobs) else {
             return Ok(None);
         };
-        let done = node.lent.during(&mut node.disk, || applier.perform(jobs));
-        node.look_at_machine(&applier, self.subject.is_some());
+        node.look_at_machine(self.subject.is_some());
         let told = node.replica.membership();
-        let in_force = applier.position.membership.as_ref().map(|(at, _)| *at);
-        node.applier = Some(applier);
+        let in_force = node.machine.membership.as_ref().map(|(at, _)| *at);
         match done {
             Ok(_) if self.subject.is_none() && told != in_force => {
                 let detail = format!("node {id} told it of {told:?}, and {in_force:?} is in force");

@@ -2,19 +2,17 @@
 
 use std::time::Duration;
 
-use raft_core::Identity;
-use raft_core::consensus::{Effect, Effects, Event, Raft, RoleName, Setup};
+use raft_core::consensus::{Effect, Event, Raft, RoleName};
 use raft_core::entry::Entries;
 use raft_core::id::{LogIndex, NodeId};
 use raft_core::internal::Job;
 use raft_core::message::{Body, Message};
 use raft_core::node::StartError;
-use raft_core::snapshot::SnapshotMeta;
 use raft_core::time::Timestamp;
 
 use super::{Cluster, Failure, Happening, Occasion, Own, Work};
-use crate::check::{Broken, Checks, Held, Moment, Watched};
-use crate::node::calls::{Calls, SnapshotRequests};
+use crate::check::{Broken, Held, Stepped, Watched};
+use crate::node::calls::Calls;
 use crate::node::damage::Damaged;
 use crate::node::replica::Replica;
 use crate::report::coverage::Situation;
@@ -31,62 +29,22 @@ impl Cluster {
             return Ok(());
         };
         node.replica = Replica::new(node.command_version);
-        let config = self.plan.config_of(id, node.process);
-        node.config = config.clone();
+        node.config = self.plan.config_of(id, node.process);
         let machine = match &mut self.subject {
             Some(subject) => subject.machine(id)?,
             None => Box::new(node.replica.clone()),
         };
-        let identity = Identity {
-            epoch: self.epoch,
-            ..node.identity(id)
-        };
-        let initial_membership = node.initial_membership.clone();
-        let started = node.lent.start_from(
-            node.initial_state.clone(),
-            &mut node.disk,
-            (identity, initial_membership),
-            &config,
-            machine,
-        );
-        let started = match started {
+        let (restored, situations) = match node.start(machine, self.epoch, seed, now) {
             Ok(started) => started,
             Err(error) => return self.cannot_start(id, &error),
         };
-        node.process += 1;
-        node.jobs.clear();
-        node.busy_until = now;
-        node.restores = 0;
-        node.shown = LogIndex::ZERO;
-        let restored = started.base.as_ref().map(SnapshotMeta::id);
-        node.snapshotting = SnapshotRequests::new(started.base);
-        node.calls = Calls::new(&config, started.applied);
-        node.calls.own.time = started.applier.position.time;
-        node.woken_at = None;
-        let setup = Setup {
-            id,
-            incarnation: identity.incarnation,
-            group: identity.group,
-            config: config.clone(),
-            command_version: started.command_version,
-            seed,
-        };
-        let local = node.clock.local(now);
-        let silent_until = config.lease_reads.then(|| local + config.election_timeout);
-        self.watched
-            .insert(id, Watched::new(started.applied, silent_until));
-        node.raft = Some(Raft::new(setup, started.recovery, started.applied, local));
-        if let Some(raft) = &node.raft {
-            self.checks.has_membership(raft.membership_at());
-            Checks::knows_its_past(id, raft, &node.disk)?;
-        }
-        node.look_at_machine(&started.applier, self.subject.is_some());
-        node.applier = Some(started.applier);
-        node.writer = Some(started.writer);
+        node.look_at_machine(self.subject.is_some());
+        self.watched.insert(id, Watched::new(node, now));
+        self.checks.started(node)?;
         if let Some(subject) = &mut self.subject {
             subject.restored(id, restored);
         }
-        self.begin_process(id, started.situations)
+        self.begin_process(id, situations)
     }
 
     /// Checks the disk of a node that is about to start. Returns false if the node must not start.
@@ -156,11 +114,9 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
-        let Some(raft) = node.raft.take() else {
+        let Some(raft) = node.stop() else {
             return;
         };
-        node.applier = None;
-        node.writer = None;
         let lost = node.disk.crash(&mut self.chance);
         node.syncing_since = None;
         self.network.lanes.close(id);
@@ -211,37 +167,22 @@ impl Cluster {
         if let Event::Received(message) = &event {
             self.sent_once.arrives(message);
         }
-        let (before, mut effects) = (raft.status_brief(), Effects::new());
+        let before = raft.status_brief();
         let seen = self.observe_event(&before, &event);
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
-        let Some(raft) = node.raft.as_mut() else {
+        let watched = self.watched.entry(id).or_default();
+        let Some(stepped) = Stepped::new(node, watched, now, event) else {
             return Ok(());
         };
-        let local = node.clock.local(now);
-        // When a clock jumps back, time stands still for the core and for its checkers.
-        let last_step = self.watched.entry(id).or_default().last_step;
-        let moment = Moment::new(raft, local.max(last_step), &event);
-        raft.step(local, event, &mut effects);
-        raft.check_state();
         self.report.steps += 1;
-        let after = raft.status_brief();
-        let newly_committed = before.committed.next()..after.committed.next();
-        let leads = before.is_leader || after.is_leader;
-        self.checks.commits((id, leads), raft, newly_committed)?;
-        if after.is_leader && !before.is_leader {
-            self.checks.elected(after.term, id)?;
-            self.checks.leads(id, after.term, raft)?;
-        }
-        if after.is_leader && after.committed > before.committed {
-            self.check_quorum_on_disk(id, after.committed, &moment.membership)?;
-        }
-        let effects: Vec<Effect> = effects.drain().collect();
-        if after.committed > before.committed {
-            self.checks.note_progress(now);
-        }
-        self.judge(id, &moment, &after, &effects)?;
+        self.judge(id, &stepped)?;
+        let Stepped {
+            moment,
+            after,
+            effects,
+        } = stepped;
         self.sent_once
             .meets_members(id, &moment.membership, &effects);
         self.observe_step(id, seen, (&before, &after), &effects);

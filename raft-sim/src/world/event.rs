@@ -81,19 +81,11 @@ impl Cluster {
                 self.snapshot_ended(id, Ok(meta))
             }
             Own::Fetch(reader, range, bytes, later) => {
-                let from = range.start;
                 let node = self.nodes.get(&id);
-                let read = node.map_or(Ok(None), |node| node.disk.read(range, bytes));
-                let event = match read {
-                    Ok(Some(entries)) => Event::Fetched {
-                        reader,
-                        from,
-                        entries,
-                    },
-                    Ok(None) => Event::FetchPurged { reader },
-                    Err(damaged) => {
-                        return self.stop_for_damage(id, &damaged);
-                    }
+                let event = match node.map(|node| node.disk.fetch(reader, range, bytes)) {
+                    Some(Ok(event)) => event,
+                    Some(Err(damaged)) => return self.stop_for_damage(id, &damaged),
+                    None => return Ok(()),
                 };
                 if later.is_zero() {
                     return self.step(id, event);

@@ -35,11 +35,7 @@ impl Cluster {
     ) -> Held {
         self.count("snapshots sent");
         let node = self.nodes.get(&from);
-        let newest = node.and_then(|node| node.disk.newest_snapshot());
-        let Some(snapshot) = newest
-            .filter(|(meta, _)| meta.id().index >= reaches)
-            .cloned()
-        else {
+        let Some(snapshot) = node.and_then(|node| node.disk.snapshot_to_send(reaches)) else {
             let unreadable = Own::SnapshotUnreadable(to, term);
             self.schedule(Duration::ZERO, Happening::Own(from, process, unreadable));
             return Ok(());
@@ -169,24 +165,15 @@ impl Cluster {
         self.schedule(after, Happening::Own(stream.from, stream.process, told));
     }
 
-    /// Tells the receiving end the term and the commit index of its node.
-    fn tell_intake(&self, to: NodeId) {
-        let node = self.nodes.get(&to);
-        if let Some((node, raft)) = node.and_then(|node| Some((node, node.raft.as_ref()?))) {
-            let brief = raft.status_brief();
-            node.inbox.set_term_and_commit(brief.term, brief.committed);
-        }
-    }
-
     fn on_offer(&mut self, stream: &mut Stream) -> Next {
         let to = stream.to;
         if self.has_no_room(to) {
             return Next::End(None);
         }
-        self.tell_intake(to);
         let Some(node) = self.nodes.get_mut(&to) else {
             return Next::End(None);
         };
+        node.update_inbox();
         let taken = node
             .inbox
             .receive_snapshot(stream.from, stream.term, stream.meta.clone());
@@ -252,7 +239,9 @@ impl Cluster {
 
     /// Ends the stream if the snapshot is no longer needed, or if its sender no longer leads.
     fn ends_as_stale(&mut self, stream: &mut Stream) -> Option<Next> {
-        self.tell_intake(stream.to);
+        if let Some(node) = self.nodes.get(&stream.to) {
+            node.update_inbox();
+        }
         let wanted = stream.incoming.as_ref().map(IncomingSnapshot::is_wanted);
         let outcome = match wanted {
             Some(Ok(true)) => return None,

@@ -1,0 +1,125 @@
+//! Makes a step of a node, and passes it to the checkers. They are grouped by what they assume, because a scenario
+//! may invent messages.
+
+use raft_core::consensus::{Effect, Effects, Event};
+use raft_core::internal::Brief;
+use raft_core::time::Timestamp;
+
+use super::step::{Moment, Step};
+use super::watched::Watched;
+use super::{Checks, Held, Nodes};
+use crate::node::SimNode;
+
+/// A step whose effects are still to be executed.
+#[derive(Debug)]
+pub(crate) struct Stepped {
+    pub(crate) moment: Moment,
+    pub(crate) after: Brief,
+    pub(crate) effects: Vec<Effect>,
+}
+
+impl Stepped {
+    /// Passes `event` to the core of `node`, and checks the core's own invariants. `None` if the node is down.
+    pub(crate) fn new(
+        node: &mut SimNode,
+        watched: &Watched,
+        now: Timestamp,
+        event: Event,
+    ) -> Option<Self> {
+        let (local, mut effects) = (node.local(now), Effects::new());
+        let raft = node.raft.as_mut()?;
+        // When a clock jumps back, time stands still for the core and for its checkers.
+        let moment = Moment::new(raft, local.max(watched.last_step), &event);
+        raft.step(local, event, &mut effects);
+        raft.check_state();
+        Some(Self {
+            moment,
+            after: raft.status_brief(),
+            effects: effects.drain().collect(),
+        })
+    }
+
+    /// The step together with the node that has made it. `None` if the node is down.
+    pub(crate) fn of<'a>(&'a self, node: &'a SimNode) -> Option<Step<'a>> {
+        Some(Step {
+            node: node.id,
+            raft: node.raft.as_ref()?,
+            config: &node.config,
+            moment: &self.moment,
+            after: &self.after,
+            effects: &self.effects,
+        })
+    }
+}
+
+impl Step<'_> {
+    /// The rules that a node keeps whatever the others tell it.
+    pub(crate) fn keeps_its_promises(&self, watched: &mut Watched, node: &SimNode) -> Held {
+        self.feeds_its_machine(watched)?;
+        self.only_appends_as_leader()?;
+        self.knows_its_disk(node.disk.durable())?;
+        self.has_stored_its_own_vote(node.disk.durable())
+    }
+}
+
+impl Checks {
+    /// The safety properties of Raft. Adds the step to the history of the group.
+    pub(crate) fn is_safe(&mut self, step: &Step<'_>, nodes: Nodes<'_>, now: Timestamp) -> Held {
+        let (id, before, after) = (step.node, &step.moment.before, step.after);
+        let newly_committed = before.committed.next()..after.committed.next();
+        let leads = before.is_leader || after.is_leader;
+        self.commits((id, leads), step.raft, newly_committed)?;
+        if step.is_elected() {
+            self.elected(after.term, id)?;
+            self.leads(id, after.term, step.raft)?;
+        }
+        if after.committed > before.committed {
+            if after.is_leader || (leads && after.term == before.term) {
+                step.commits_what_a_quorum_has(nodes)?;
+                self.committed_in.insert(after.term, after.committed);
+            }
+            self.note_progress(now);
+        }
+        Ok(())
+    }
+
+    /// The rules that clients cannot observe. They assume that every message comes from a correct node.
+    pub(crate) fn follows_the_protocol(
+        &self,
+        step: &Step<'_>,
+        watched: &mut Watched,
+        nodes: Nodes<'_>,
+        now: Timestamp,
+    ) -> Held {
+        let node = nodes(step.node).expect("it has made the step");
+        step.takes_nothing_from_the_past()?;
+        step.is_not_disrupted(watched)?;
+        step.does_not_go_back_without_cause()?;
+        watched.note(step);
+        step.tells_who_is_behind(step.moment.is_message)?;
+        step.votes_for_complete_logs()?;
+        step.commits_what_it_verified(watched)?;
+        step.sends_its_own_log()?;
+        step.confirms_rightly(watched)?;
+        step.has_no_long_lease(watched)?;
+        step.campaigns_rightly(watched, node.restores > 0)?;
+        step.campaigns_when_due()?;
+        step.votes_as_who_it_is(node)?;
+        step.claims_what_it_knows(node)?;
+        step.strikes_off_who_is_over(nodes)?;
+        step.leads_rightly(watched)?;
+        step.hands_over_rightly(watched)?;
+        step.keeps_bounds(watched)?;
+        step.keeps_a_short_log()?;
+        step.commits_rightly()?;
+        step.knows_its_followers(nodes)?;
+        step.orders_only_who_has_all(nodes)?;
+        self.memberships_agree(step)?;
+        self.changes_rightly(step, now, nodes)?;
+        if step.is_elected() {
+            self.has_votes(step, node.incarnation)?;
+            self.no_lease_excludes(step, now, nodes)?;
+        }
+        Ok(())
+    }
+}
