@@ -21,6 +21,7 @@
 //! | folder | contents |
 //! |---|---|
 //! | `run` | the phases of a run, and the liveness checks after its faults |
+//! | `scenario` | the scenario tests, in which a script replaces the timeline |
 //! | `driven` | a cluster whose faults come from its caller, for the tests of `raft-admin` |
 //! | `faults`, `operator` | what goes wrong and what an operator does, as implementations of one trait |
 //! | `world` | the cluster: timeline, network, and the driver of each node |
@@ -41,6 +42,8 @@ mod plan;
 mod report;
 mod rng;
 mod run;
+#[cfg(test)]
+mod scenario;
 mod user_machine;
 mod workload;
 mod world;

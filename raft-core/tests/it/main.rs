@@ -8,8 +8,5 @@ mod migration;
 mod node;
 mod recover;
 mod round_trips;
-#[path = "../../../raft-conformance/tests/it/sampled.rs"]
-mod sampled;
-mod scenarios;
 mod tidy;
 mod wire;

@@ -87,18 +87,18 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
     let mut command = match finder {
         Finder::Seeds(count) => seeds(copy, 0..*count),
         Finder::RandomStories => {
-            let mut command = copy.test("raft-core", "it");
+            let mut command = copy.test("raft-sim", "raft_sim");
             command.args([
                 "--exact",
-                "scenarios::random::the_first_thousand_scenarios_break_nothing",
+                "scenario::random::the_first_thousand_scenarios_break_nothing",
             ]);
             command
         }
         Finder::Story(name) => {
-            let mut command = copy.test("raft-core", "it");
+            let mut command = copy.test("raft-sim", "raft_sim");
             command.args([
                 "--exact",
-                "scenarios::recorded::every_file_has_its_recorded_output",
+                "scenario::recorded::every_file_has_its_recorded_output",
             ]);
             command.env("SCENARIO", name);
             command

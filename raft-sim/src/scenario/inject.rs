@@ -6,21 +6,30 @@ use raft_core::message::{Body, Message, ReadId, Round};
 
 use super::cluster::Cluster;
 use super::command::Command;
-use super::member::{GROUP, entry_after};
+use super::member::{entry_after, written};
 use super::print::Parcel;
 
-/// The message that a command describes.
-pub(crate) fn parcel(command: &Command<'_>, world: &Cluster) -> Parcel {
+/// Delivers the message that a command describes.
+pub(crate) fn deliver(world: &mut Cluster, command: &Command<'_>) {
+    let parcel = parcel(command, world);
+    let term = Term::new(command.number("term").unwrap_or_default());
+    let receiver = world.members.get(&parcel.to());
+    let is_stale = receiver.is_some_and(|it| term < it.disk.durable().hard_state.term);
+    world.has_heard_a_lie |= !is_stale;
+    world.deliver(parcel);
+}
+
+fn parcel(command: &Command<'_>, world: &Cluster) -> Parcel {
     if command.word(0) != "snapshot" {
         return Parcel::Message(message(command, world));
     }
     let node = |key| NodeId::new(command.number(key).unwrap_or_default());
-    let newest = world.members[&node("from")].disk.newest_snapshot();
+    let newest = world.members[&node("from")].newest_snapshot();
     Parcel::Snapshot {
         from: node("from"),
         to: node("to"),
         term: Term::new(command.number("term").unwrap_or_default()),
-        snapshot: newest.expect("the sender has a snapshot").clone(),
+        snapshot: Box::new(newest.expect("the sender has a snapshot").clone()),
     }
 }
 
@@ -83,7 +92,7 @@ fn message(command: &Command<'_>, world: &Cluster) -> Message {
         unknown => panic!("nobody says `{unknown}`"),
     };
     Message {
-        group: command.number("group").map_or(GROUP, GroupId::new),
+        group: GroupId::new(number("group")),
         from: NodeId::new(number("from")),
         incarnation: Incarnation::new(command.number("incarnation").unwrap_or(number("from"))),
         founding: command.number("founding").map(FoundingId::new),
@@ -114,17 +123,17 @@ fn committed(command: &Command<'_>, world: &Cluster) -> ChainLink {
         return ChainLink { id, checksum: 0 };
     }
     let receiver = NodeId::new(command.number("to").unwrap_or_default());
-    let log = world.members[&receiver].disk.with_queue();
+    let log = written(&world.members[&receiver].disk);
     let index = LogIndex::new(command.number("commit").unwrap_or_default());
-    log.entry(index).map_or(log.purged, Entry::link)
+    log.entry(index).map_or(log.purged(), Entry::link)
 }
 
 /// `prev=2.1 terms=1,2`: entries of these terms, right after the receiver's own entry `prev`.
 fn append(command: &Command<'_>, world: &Cluster) -> Body {
     let previous = command.log_id("prev");
     let receiver = NodeId::new(command.number("to").unwrap_or_default());
-    let log = world.members[&receiver].disk.with_queue();
-    let mut link = log.entry(previous.index).map_or(log.purged, Entry::link);
+    let log = written(&world.members[&receiver].disk);
+    let mut link = log.entry(previous.index).map_or(log.purged(), Entry::link);
     link.id = previous;
     let membership = world.membership.as_ref().expect("nodes come first");
     let mut entries = Vec::new();

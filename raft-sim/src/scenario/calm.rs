@@ -108,16 +108,16 @@ fn found_alone(world: &mut Cluster) {
 /// Whether all memberships that may come into force have a majority of disks that were never lost. While a
 /// group is being founded, it needs all of them.
 pub(crate) fn has_majority(world: &Cluster) -> bool {
-    let checks = world.checks.last_key_value();
+    let latest = world.histories.last_key_value();
     let memberships =
-        checks.map(|(epoch, checks)| checks.memberships_in_question(epoch.first_term()));
+        latest.map(|(epoch, history)| history.memberships_in_question(epoch.first_term()));
     let mut memberships = memberships.into_iter().flatten();
-    memberships.all(|membership| has_majority_of(world, &membership))
+    memberships.all(|membership| has_majority_of(world, membership))
 }
 
 /// The nodes of the latest recovery epoch. The others were given up.
 fn survivors(world: &Cluster) -> impl Iterator<Item = &Member> {
-    let latest = world.checks.keys().last().copied().unwrap_or_default();
+    let latest = world.latest_epoch();
     world.members.values().filter(move |it| it.epoch == latest)
 }
 
@@ -127,8 +127,8 @@ fn has_majority_of(world: &Cluster, membership: &Membership) -> bool {
         let member = survivors(world).find(|member| member.id == **voter);
         let member = member.filter(|member| !has_lost_its_snapshot(member));
         member.is_some_and(|member| match membership.incarnation(**voter) {
-            Some(recorded) => recorded == member.incarnation() && knows_its_vote(member),
-            None => member.wipes == 0,
+            Some(recorded) => recorded == member.incarnation && knows_its_vote(member),
+            None => member.is_first_incarnation(),
         })
     };
     // A change of the membership continues whichever nodes are lost, so the voters after the change count.
@@ -145,8 +145,7 @@ fn has_majority_of(world: &Cluster, membership: &Membership) -> bool {
 
 /// A corrupt snapshot cannot be replaced while a restore is open, and ending the restore needs a quorum.
 fn has_lost_its_snapshot(member: &Member) -> bool {
-    let newest = member.disk.newest_snapshot();
-    newest.is_some_and(|it| it.is_spoilt) && member.machine.is_gathering()
+    member.is_spoilt() && member.is_gathering()
 }
 
 /// Whether a node that has lost a disk knows that its new incarnation has a vote. Before that it does not
@@ -154,8 +153,8 @@ fn has_lost_its_snapshot(member: &Member) -> bool {
 fn knows_its_vote(member: &Member) -> bool {
     let status = member.raft.as_ref().map(Raft::status);
     let known =
-        status.is_some_and(|status| status.membership.admits(member.id, member.incarnation()));
-    member.wipes == 0 || known
+        status.is_some_and(|status| status.membership.admits(member.id, member.incarnation));
+    member.is_first_incarnation() || known
 }
 
 /// Proposes a command at the leader of the latest term, unless that leader has one already.
@@ -195,7 +194,7 @@ fn is_everywhere(world: &Cluster, at: LogId) -> bool {
         .iter()
         .flat_map(|membership| membership.members().keys());
     let mut present = members.filter_map(|node| survivors(world).find(|it| it.id == *node));
-    at.term == term && present.all(|member| member.machine.last.id.index >= at.index)
+    at.term == term && present.all(|member| member.machine.applied() >= at.index)
 }
 
 fn read_everywhere(world: &mut Cluster) {

@@ -374,7 +374,7 @@ impl Author {
     fn change(&mut self, world: &Cluster) -> String {
         let other = 1 + self.below(NODES_MAX);
         if !world.members.contains_key(&NodeId::new(other)) {
-            let epoch = world.checks.keys().last().copied().unwrap_or_default();
+            let epoch = world.latest_epoch();
             return match epoch.get() {
                 0 => format!("load {other} terms=none"),
                 epoch => format!("load {other} terms=none epoch={epoch}"),
@@ -552,8 +552,11 @@ impl Author {
 
     /// A term and an index close to those on the disk of `node`.
     fn near(&mut self, world: &Cluster, node: u64) -> (u64, u64) {
-        let image = &world.members[&NodeId::new(node)].disk.durable;
-        let (term, last) = (image.hard_state.term.get(), image.last().id.index.get());
+        let image = world.members[&NodeId::new(node)].disk.durable();
+        let (term, last) = (
+            image.hard_state.term.get(),
+            image.bounds().last.id.index.get(),
+        );
         let term = (term + 1).saturating_sub(self.one_of(&[0, 1, 1, 1, 2, 3]));
         (term, (last + 2).saturating_sub(self.below(6)))
     }

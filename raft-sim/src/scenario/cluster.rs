@@ -5,22 +5,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::config::Config;
-use raft_core::consensus::{
-    Effect, Effects, Event, IndexRange, Leadership, Reader, Refusal, RoleName,
-};
-use raft_core::entry::Entry;
-use raft_core::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
+use raft_core::consensus::{Effect, Event, IndexRange, Raft, Reader, Refusal, Write};
+use raft_core::id::{Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use raft_core::membership::Membership;
 use raft_core::message::{Message, ReadId};
 use raft_core::time::Timestamp;
 use raft_core::wire::{Hello, Lane};
 
-use super::checks::Checks;
-use super::disk::{Disk, DiskCopy};
-use super::machine::Applied;
+use super::failure::require;
+use super::history::History;
 use super::member::Member;
 use super::print::{self, Parcel};
-use super::watch::LostDisk;
+use crate::check::{Held, Stepped, Watched};
+use crate::node::SimNode;
+use crate::node::disk::Image;
 
 /// A scenario that needs more steps than this will never end.
 const STEPS_MAX: usize = 10_000;
@@ -75,6 +73,9 @@ pub(crate) struct Cluster {
     /// Whether messages and disks may lie. Raft then promises nothing about the group, so its history is
     /// not checked. Each node must still keep its own invariants, and must not panic.
     pub(crate) has_faulty_peers: bool,
+    /// Whether a node has received an invented message that is not of an earlier term. The safety properties are
+    /// still checked, but not the rules that trust messages.
+    pub(crate) has_heard_a_lie: bool,
     /// The number of starts so far, if each gets a new seed as in production. Otherwise a node draws the same
     /// timeouts after every start, which keeps a written scenario stable, but it also repeats its request ids.
     pub(crate) starts: Option<u64>,
@@ -90,8 +91,6 @@ pub(crate) struct Cluster {
     pub(crate) offices_lost: Vec<(NodeId, Term)>,
     /// Copies of disks.
     pub(crate) copies: BTreeMap<NodeId, DiskCopy>,
-    /// The number of disks that each node has lost, whatever copy it uses now.
-    pub(crate) renewals: BTreeMap<NodeId, u64>,
     refusals: BTreeSet<(NodeId, NodeId)>,
     pub(super) follow_ups: VecDeque<(NodeId, Event)>,
     /// Nodes that have stopped to protect their data.
@@ -100,18 +99,52 @@ pub(crate) struct Cluster {
     pub(crate) invalid_message: Vec<String>,
     /// Refused proposals, which are in no log and never will be.
     pub(crate) refused: Vec<Bytes>,
-    /// The contents of the lost disks.
-    pub(crate) lost_disks: Vec<LostDisk>,
-    pub(crate) checks: BTreeMap<RecoveryEpoch, Checks>,
+    /// The checkers' information about the latest process of each node.
+    pub(crate) watched: BTreeMap<NodeId, Watched>,
+    /// The history of each recovery epoch. Nodes of an earlier one may continue by themselves.
+    pub(crate) histories: BTreeMap<RecoveryEpoch, History>,
+}
+
+/// A copy of a disk, with the identity that its node had then.
+#[derive(Clone, Debug)]
+pub(crate) struct DiskCopy {
+    pub(crate) image: Image,
+    pub(crate) spoilt: Option<LogId>,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) epoch: RecoveryEpoch,
 }
 
 impl Cluster {
+    /// Starts a node. It replaces the one with the same id, which has lost its disk.
+    pub(crate) fn put(&mut self, mut member: Member) {
+        let id = member.id;
+        if let Some(Member { node: lost, .. }) = self.members.remove(&id) {
+            member.process = lost.process;
+            member.former_disks = lost.former_disks;
+            member
+                .former_disks
+                .push((lost.incarnation, lost.disk.durable().clone()));
+        }
+        self.members.insert(id, member);
+        self.start(id);
+    }
+
     /// Starts `node` on its disk.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.starts = self.starts.map(|starts| starts + 1);
         let (config, now, salt) = (self.config.clone(), self.now, self.starts);
-        self.member(node)
-            .start(config, now, salt.unwrap_or_default());
+        let member = self.member(node);
+        member.disk.sync(usize::MAX); // A node that halts completes its writes.
+        member.config = config;
+        let seed = member.incarnation.get() + (salt.unwrap_or_default() << 32);
+        let (machine, epoch) = (Box::new(member.list.clone()), member.epoch);
+        if let Err(error) = member.start(machine, epoch, seed, now) {
+            panic!("node {node} cannot start: {error}");
+        }
+        member.look_at_machine(true);
+        let watched = Watched::new(member, now);
+        self.watched.insert(node, watched);
+        require(self.check(node, |history, member| history.checks.started(member)));
     }
 
     /// Makes one step of `node`, and executes its immediate effects.
@@ -121,25 +154,19 @@ impl Cluster {
     }
 
     fn step_once(&mut self, node: NodeId, event: Event) {
-        if self.raft(node).is_none() {
-            return;
-        }
         let mut proposed = self.note_questions(node, &event);
-        let mut effects = Effects::new();
-        let now = self.now;
-        let Some(raft) = self.raft(node) else {
+        let running = self.members.get_mut(&node).zip(self.watched.get(&node));
+        let stepped = running.and_then(|(it, watched)| Stepped::new(it, watched, self.now, event));
+        let Some(stepped) = stepped else {
             return;
         };
-        let before = raft.status().membership;
-        raft.step(now, event, &mut effects);
-        raft.check_state();
-        for effect in effects.drain() {
+        require(self.judge(node, &stepped));
+        for effect in stepped.effects {
             self.check_answer(node, &effect, &mut proposed);
             self.execute(node, effect);
         }
         let unanswered = proposed.len();
         assert_eq!(unanswered, 0, "{unanswered} proposals were not answered");
-        self.check_commit(node, &before);
     }
 
     fn execute(&mut self, node: NodeId, effect: Effect) {
@@ -156,9 +183,9 @@ impl Cluster {
                 reader,
                 range,
                 bytes_max,
-            } => self.fetch(node, reader, &range, bytes_max),
+            } => self.fetch(node, reader, range, bytes_max),
             Effect::Apply(entries) => self.apply(node, &entries),
-            Effect::Restore(meta) => self.restore(node, &meta),
+            Effect::Restore(meta) => self.restore(node, meta),
             Effect::TakeSnapshot => self.snapshot_is_due(node),
             Effect::Accepted { term, indexes } => {
                 self.answer = Some(Ok(LogId::new(term, indexes.start)));
@@ -179,7 +206,9 @@ impl Cluster {
                 self.offices_lost.push((node, term));
                 self.see(format!("{node}: no longer leads term {term}"));
             }
-            Effect::StatusChanged(leadership) => self.stand(node, leadership),
+            Effect::StatusChanged(leadership) => {
+                self.see(format!("{node}: {}", print::leadership(leadership)));
+            }
             Effect::MembershipChanged { at, membership } => {
                 self.see(print::membership(node, at, &membership));
             }
@@ -207,7 +236,7 @@ impl Cluster {
     }
 
     fn serve(&mut self, node: NodeId, reads: &[ReadId], index: LogIndex) {
-        let applied = self.members[&node].machine.last.id.index;
+        let applied = self.members[&node].machine.applied();
         assert!(
             applied >= index,
             "a read at {index} after {applied} was applied"
@@ -217,39 +246,36 @@ impl Cluster {
     }
 
     fn send(&mut self, node: NodeId, message: Message) {
-        self.check(node, |checks, disk| checks.message_leaves(&message, disk));
+        require(self.check(node, |history, member| {
+            history.checks.leaves(&message, member.disk.durable())
+        }));
         self.post(Parcel::Message(message));
     }
 
-    fn stand(&mut self, node: NodeId, leadership: Leadership) {
-        self.check(node, |checks, disk| {
-            checks.leadership_changed(node, leadership, disk);
-        });
-        self.see(format!("{node}: {}", print::leadership(leadership)));
-    }
-
-    fn write(&mut self, node: NodeId, write: raft_core::consensus::Write) {
-        let role = self.role(node);
-        self.check(node, |checks, _| checks.writes(node, role, &write));
+    fn write(&mut self, node: NodeId, write: Write) {
+        require(self.check(node, |history, _| history.appended(&write.append)));
         let instant = self.instant_disk && !self.stalled.contains(&node);
         if !instant {
             self.see(format!("{node}: writes {}", print::write(&write)));
         }
         let member = self.member(node);
-        member.disk.queue.push_back(write);
+        member.disk.write(write);
         if instant && let Some(event) = member.persist(usize::MAX) {
             self.follow_ups.push_back((node, event));
         }
     }
 
-    fn fetch(&mut self, node: NodeId, reader: Reader, range: &IndexRange, bytes_max: usize) {
-        let event = self.members[&node].fetch(reader, range.clone(), bytes_max);
+    fn fetch(&mut self, node: NodeId, reader: Reader, range: IndexRange, bytes_max: usize) {
+        let (start, end) = (range.start, range.end);
+        let event = self.members[&node].disk.fetch(reader, range, bytes_max);
+        let event = event.expect("no log of a scenario is corrupt");
+        let is_empty = matches!(&event, Event::Fetched { entries, .. } if entries.is_empty());
+        assert!(!is_empty, "{start}..{end} is not durable on {node}");
         let is_slow = match reader {
             Reader::StateMachine => self.slowest_reader,
             Reader::Peer(_) => self.slow_reader || self.slowest_reader,
         };
         if is_slow {
-            let (start, end) = (range.start, range.end);
             self.see(format!("{node}: is to report {start}..{end} from its disk"));
             self.member(node).fetched.push_back(event);
         } else {
@@ -257,89 +283,11 @@ impl Cluster {
         }
     }
 
-    fn apply(&mut self, node: NodeId, entries: &[Entry]) {
-        let slow = self.slow_machine;
-        let shown = print::contents(entries);
-        let verb = if slow { "is to apply" } else { "applies" };
-        self.see(format!("{node}: {verb} {shown}"));
-        let member = self.member(node);
-        for entry in entries {
-            let stored = member.disk.durable.entry(entry.index());
-            assert_eq!(
-                stored,
-                Some(entry),
-                "{node} is to apply what its disk does not hold"
-            );
-        }
-        member.to_apply.extend_from_slice(entries);
-        if !slow && let Some(event) = member.apply() {
-            self.follow_ups.push_back((node, event));
-            self.report(node);
-        }
-    }
-
-    fn restore(&mut self, node: NodeId, meta: &raft_core::snapshot::SnapshotMeta) {
-        let slow = self.slow_machine;
-        let verb = if slow { "is to restore" } else { "restores" };
-        self.see(format!("{node}: {verb} snapshot {}", meta.id()));
-        let member = self.member(node);
-        member.to_apply.clear();
-        let found = member.disk.snapshots.iter().find(|one| one.meta == *meta);
-        member.to_restore = Some(found.expect("the store holds what is restored").clone());
-        if !slow && let Some(event) = member.apply() {
-            self.follow_ups.push_back((node, event));
-        }
-    }
-
-    /// Lets a slow state machine do its waiting jobs.
-    pub(crate) fn let_apply(&mut self, node: NodeId) {
-        let member = self.member(node);
-        let applied = member.apply();
-        let freeze = std::mem::take(&mut member.to_freeze);
-        let last = member.machine.last.id;
-        if let Some(event) = applied {
-            self.see(format!("{node}: has applied everything through {last}"));
-            self.step(node, event);
-            self.report(node);
-            self.drain();
-        }
-        if freeze {
-            self.take_snapshot(node);
-            self.drain();
-        }
-    }
-
-    /// Shows the results of the applied entries.
-    fn report(&mut self, node: NodeId) {
-        for (id, outcome) in std::mem::take(&mut self.member(node).outcomes) {
-            match outcome {
-                Applied::Nothing => {}
-                Applied::Response(response) => {
-                    if self.in_sessions {
-                        self.responses.push((node, id, response));
-                    }
-                }
-                Applied::Incomplete(reason) => self.see(format!("{node}: {id} is void: {reason}")),
-                Applied::Replace(backup) => {
-                    panic!("{backup:?} did not take the place of the state")
-                }
-                Applied::Replaced(meta) => {
-                    self.see(format!("{node}: from {id} on the backup is the state"));
-                    self.follow_ups
-                        .push_back((node, Event::SnapshotTaken(meta)));
-                }
-            }
-        }
-        let member = self.member(node);
-        if member.is_delayed && !member.machine.is_gathering() {
-            self.take_snapshot(node);
-        }
-    }
-
     /// Sends a message, unless the network is cut there.
     pub(crate) fn post(&mut self, parcel: Parcel) {
         let lost = self.is_cut(&parcel);
-        if let Some(refusal) = self.refusal(&parcel)
+        if lost
+            && let Some(refusal) = self.refusal(&parcel)
             && self.refusals.insert((parcel.from(), parcel.to()))
         {
             self.see(format!(
@@ -368,7 +316,7 @@ impl Cluster {
             snapshot,
         } = parcel
         {
-            let (to, term, last) = (*to, *term, snapshot.meta.id());
+            let (to, term, last) = (*to, *term, snapshot.0.id());
             let event = Event::SnapshotNotSent { to, term, last };
             self.follow_ups.push_back((*from, event));
         }
@@ -392,7 +340,7 @@ impl Cluster {
                 to,
                 term,
                 snapshot,
-            } => self.hand_over(from, to, term, snapshot),
+            } => self.hand_over(from, to, term, *snapshot),
         }
     }
 
@@ -494,18 +442,21 @@ impl Cluster {
         let group_of = |node| self.groups.iter().position(|group| group.contains(&node));
         let is_apart = group_of(parcel.from()) != group_of(parcel.to());
         self.refusal(parcel).is_some()
-            || self.blocked.contains(&parcel.kind())
+            || self.blocked.iter().any(|kind| *kind == parcel.kind())
             || self.cuts.contains(&(parcel.from(), parcel.to()))
             || !self.groups.is_empty() && is_apart
     }
 
     /// The reason why the receiver refuses the sender, by their identities.
     fn refusal(&self, parcel: &Parcel) -> Option<String> {
-        let from = self.members.get(&parcel.from())?.identity();
-        let to = self.members.get(&parcel.to())?.identity();
-        if from.node == to.node {
-            return None; // A node does not connect to itself, so the scenario has invented this message.
+        let (from, to) = (
+            self.members.get(&parcel.from())?,
+            self.members.get(&parcel.to())?,
+        );
+        if from.epoch == to.epoch {
+            return None; // There is one cluster with one group, so nothing else can differ.
         }
+        let (from, to) = (from.identity(from.epoch), to.identity(to.epoch));
         let hello = Hello::new(from, to.node, Lane::Control);
         hello.answer(to).err().map(|refusal| refusal.text)
     }
@@ -515,9 +466,9 @@ impl Cluster {
     pub(crate) fn recovered(&mut self, node: NodeId, epoch: RecoveryEpoch) {
         let member = self.members.get_mut(&node).expect("it was recovered");
         let former = std::mem::replace(&mut member.epoch, epoch);
-        let checks = self.checks.entry(former).or_default();
-        let checks = checks.recovered(&member.disk.durable);
-        self.checks.insert(epoch, checks);
+        let history = self.histories.entry(former).or_default();
+        let history = history.recovered(member.disk.durable(), self.now);
+        self.histories.insert(epoch, history);
         self.check_loaded(node);
     }
 
@@ -526,29 +477,33 @@ impl Cluster {
         self.recovered(node, self.members[&node].epoch);
     }
 
-    /// Compares `node` and its disk with the history of its group. With faulty peers there is no history, so
-    /// a check sees only this one event.
-    pub(crate) fn check(&mut self, node: NodeId, check: impl FnOnce(&mut Checks, &Disk)) {
+    /// Compares `node` with the history of its group. With faulty peers there is no history, so a check sees
+    /// only this one event.
+    pub(crate) fn check(
+        &mut self,
+        node: NodeId,
+        check: impl FnOnce(&mut History, &Member) -> Held,
+    ) -> Held {
         let member = &self.members[&node];
         match self.has_faulty_peers {
-            true => check(&mut Checks::default(), &member.disk),
-            false => check(self.checks.entry(member.epoch).or_default(), &member.disk),
+            true => check(&mut History::default(), member),
+            false => check(self.histories.entry(member.epoch).or_default(), member),
         }
     }
 
     /// The history of the group of `node`.
-    pub(crate) fn checks_of(&mut self, node: NodeId) -> &mut Checks {
+    pub(crate) fn history(&mut self, node: NodeId) -> &mut History {
         let epoch = self.member(node).epoch;
-        self.checks.entry(epoch).or_default()
+        self.histories.entry(epoch).or_default()
     }
 
-    fn role(&mut self, node: NodeId) -> RoleName {
-        self.raft(node)
-            .map_or(RoleName::Follower, |raft| raft.leadership().role)
+    /// The epoch of the latest recovery. The nodes of other epochs were given up.
+    pub(crate) fn latest_epoch(&self) -> RecoveryEpoch {
+        self.histories.keys().last().copied().unwrap_or_default()
     }
 
     /// The core of `node`, while it is running.
-    pub(crate) fn raft(&mut self, node: NodeId) -> Option<&mut raft_core::consensus::Raft> {
+    pub(crate) fn raft(&mut self, node: NodeId) -> Option<&mut Raft> {
         self.members.get_mut(&node)?.raft.as_mut()
     }
 
@@ -559,7 +514,7 @@ impl Cluster {
     }
 
     pub(crate) fn show_status(&mut self, node: NodeId) {
-        let Member { raft, disk, .. } = self.member(node);
+        let SimNode { raft, disk, .. } = &self.member(node).node;
         let line = match raft {
             Some(raft) => print::status(&raft.status(), disk),
             None => format!("{node}: down log={}", print::log(disk)),
@@ -574,10 +529,8 @@ impl Cluster {
 
     /// Checks a log that the scenario itself has written, like any other log.
     pub(crate) fn check_loaded(&mut self, node: NodeId) {
-        self.check(node, |checks, disk| {
-            for entry in &disk.durable.log {
-                checks.log_holds(node, entry);
-            }
-        });
+        require(self.check(node, |history, member| {
+            history.appended(&member.disk.durable().entries)
+        }));
     }
 }

@@ -62,7 +62,8 @@ fn judge(harness: &Harness) {
         "a node dropped a message of a correct node as invalid"
     );
     for (node, member) in &world.members {
-        let mut applied = member.machine.commands().to_vec();
+        let commands = member.list.commands();
+        let mut applied: Vec<&String> = commands.iter().collect();
         let count = applied.len();
         applied.sort_unstable();
         applied.dedup();
@@ -79,7 +80,7 @@ fn judge(harness: &Harness) {
         });
         assert_eq!(refused, None, "node {node} has applied what was refused");
         for (command, place) in harness.clients.answered() {
-            let found = member.machine.commands().get(place - 1);
+            let found = commands.get(place - 1);
             let is_there = found.is_none_or(|found| found == command);
             assert!(
                 is_there,

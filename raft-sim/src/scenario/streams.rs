@@ -3,8 +3,7 @@
 //! Both ends use the library's code, which selects the parts that a receiver lacks, and verifies them.
 
 use std::collections::BTreeMap;
-use std::io::{Cursor, Read};
-use std::rc::{Rc, Weak};
+use std::io::Cursor;
 
 use raft_core::consensus::Event;
 use raft_core::id::NodeId;
@@ -15,8 +14,8 @@ use raft_core::transport::{
 
 use super::cluster::Cluster;
 use super::command::Command;
-use super::machine::Snapshot;
 use super::print::Parcel;
+use crate::node::machine::Machine;
 
 /// The streams that are waiting, by sender and receiver.
 #[derive(Debug, Default)]
@@ -31,8 +30,8 @@ struct Stream {
     meta: SnapshotMeta,
     parts: SnapshotParts,
     incoming: IncomingSnapshot,
-    /// Ends with the receiver's process.
-    process: Weak<()>,
+    /// The process of the receiver.
+    process: u64,
 }
 
 /// The end of a stream.
@@ -101,12 +100,11 @@ fn connect(world: &mut Cluster, from: NodeId, to: NodeId) -> Option<Stream> {
     let Parcel::Snapshot { term, snapshot, .. } = parcel.clone() else {
         return None;
     };
-    let Snapshot { meta, bytes, .. } = snapshot;
-    tell_intake(world, to);
-    let offered = world.member(to).receiver.as_ref().map(|(inbox, _)| {
-        let taken = inbox.receive_snapshot(from, term, meta.clone());
-        taken.map_err(|error| error.to_string())
-    });
+    let (meta, machine) = *snapshot;
+    let receiver = world.member(to);
+    receiver.update_inbox();
+    let is_up = receiver.raft.is_some();
+    let offered = is_up.then(|| receiver.inbox.receive_snapshot(from, term, meta.clone()));
     let incoming = match offered {
         Some(Ok(SnapshotReceiver::Wanted(incoming))) => incoming,
         Some(Ok(SnapshotReceiver::Unneeded)) => {
@@ -133,7 +131,7 @@ fn connect(world: &mut Cluster, from: NodeId, to: NodeId) -> Option<Stream> {
     let outbound = OutboundSnapshot {
         term,
         meta: meta.clone(),
-        data: Box::new(Cursor::new(bytes)),
+        data: Box::new(Cursor::new(machine.saved.unwrap_or_default())),
     };
     let parts = outbound.parts(kept, PART).expect("memory can be read");
     Some(Stream {
@@ -141,27 +139,18 @@ fn connect(world: &mut Cluster, from: NodeId, to: NodeId) -> Option<Stream> {
         meta,
         parts,
         incoming,
-        process: Rc::downgrade(&world.member(to).process),
+        process: world.member(to).process,
     })
-}
-
-/// Tells the receiving end the term and the commit index of its node.
-fn tell_intake(world: &mut Cluster, node: NodeId) {
-    let Some((term, committed)) = world.raft(node).map(|raft| raft.term_and_commit()) else {
-        return;
-    };
-    if let Some((inbox, _)) = &world.member(node).receiver {
-        inbox.set_term_and_commit(term, committed);
-    }
 }
 
 impl Stream {
     /// The next part arrives. Returns the end of the stream if this was the last part.
     fn next(&mut self, world: &mut Cluster, to: NodeId) -> Option<End> {
-        if self.process.strong_count() == 0 {
+        let receiver = world.member(to);
+        if receiver.raft.is_none() || receiver.process != self.process {
             return Some(End::Broken(format!("{to} is down")));
         }
-        tell_intake(world, to);
+        receiver.update_inbox();
         match self.incoming.is_wanted() {
             Ok(true) => {}
             Ok(false) => return Some(End::Unneeded),
@@ -218,22 +207,15 @@ impl Stream {
 /// The snapshot is durable, and the node is told through its inbox.
 fn arrived(world: &mut Cluster, to: NodeId) {
     let member = world.member(to);
-    let (_, receiver) = member.receiver.as_mut().expect("the node is up");
-    let told = receiver
+    let told = member
+        .receiver
         .control
         .try_recv()
         .expect("the intake tells its node");
     let Inbound::SnapshotReceived { from, term, meta } = told else {
         panic!("the intake tells of a snapshot, not {told:?}");
     };
-    let snapshots = member.disk.arriving.open().snapshots;
-    let (_, mut data) = snapshots.open(meta.id()).expect("it is there");
-    let mut bytes = Vec::new();
-    data.read_to_end(&mut bytes).expect("memory can be read");
-    member.disk.keep_snapshot(Snapshot {
-        meta: meta.clone(),
-        bytes: bytes.into(),
-        is_spoilt: false,
-    });
+    let bytes = member.parts.take_finished().expect("it is there");
+    member.keep_snapshot(Machine::saved(meta.header.clone(), bytes));
     world.step(to, Event::SnapshotReceived { from, term, meta });
 }

@@ -2,13 +2,12 @@
 
 use raft_core::FormerIncarnations;
 use raft_core::consensus::Event;
-use raft_core::id::{NodeId, RecoveryEpoch};
+use raft_core::id::{Incarnation, NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, DiskCopy};
 use super::command::{Command, list};
-use super::disk::DiskCopy;
-use super::member::Member;
+use super::member::{INCARNATIONS_APART, Member};
 
 /// A node that has lost its disk starts with the same id. It has the initial membership or, with `joins`,
 /// none. With `voters` it has a different one than the group had.
@@ -28,10 +27,10 @@ pub(crate) fn wipe(world: &mut Cluster, command: &Command<'_>) {
 pub(crate) fn copy(world: &mut Cluster, command: &Command<'_>) {
     let member = world.member(command.node());
     let copy = DiskCopy {
-        durable: member.disk.durable.clone(),
-        snapshots: member.disk.snapshots.clone(),
-        wipes: member.wipes,
-        identity: member.identity(),
+        image: member.disk.durable().clone(),
+        spoilt: member.spoilt,
+        incarnation: member.incarnation,
+        epoch: member.epoch,
     };
     world.copies.insert(command.node(), copy);
 }
@@ -43,10 +42,9 @@ pub(crate) fn put_back(world: &mut Cluster, command: &Command<'_>) {
     let copy = copy.expect("the scenario has kept a copy of this disk");
     let membership = world.membership.as_ref().expect("nodes come first");
     let mut member = Member::new(node, &[], membership, world.in_sessions);
-    (member.disk.durable, member.disk.snapshots) = (copy.durable, copy.snapshots);
-    (member.wipes, member.epoch) = (copy.wipes, copy.identity.epoch);
+    (member.disk, member.spoilt) = (copy.image.into(), copy.spoilt);
+    (member.incarnation, member.epoch) = (copy.incarnation, copy.epoch);
     world.put(member);
-    world.start(node);
     world.step(node, Event::TimePassed);
     world.show_status(node);
 }
@@ -57,8 +55,8 @@ pub(crate) fn damage(world: &mut Cluster, command: &Command<'_>) {
     let node = command.node();
     let is_readable = !command.words.contains(&"unreadable");
     let member = world.member(node);
-    let identity = Some(member.identity()).filter(|_| is_readable);
-    let before = member.disk.durable.former.clone();
+    let identity = Some(member.identity(member.epoch)).filter(|_| is_readable);
+    let before = member.disk.durable().former.clone();
     let former = FormerIncarnations::new(identity, before.filter(|_| is_readable), "rot");
     rebuild(world, node, (&[], None), former);
 }
@@ -70,11 +68,12 @@ fn rebuild(
     former: FormerIncarnations,
 ) {
     // A copy that was put back has an earlier incarnation. No incarnation is used twice.
-    let latest = world.members.get(&node).map_or(0, |member| member.wipes);
-    let wipes = world
-        .renewals
+    let disks = world
+        .members
         .get(&node)
-        .map_or(latest, |most| latest.max(*most));
+        .into_iter()
+        .flat_map(|member| member.disks());
+    let latest = disks.map(|(of, _)| of.get()).fold(node.get(), u64::max);
     let membership = voters.as_ref().or(world.membership.as_ref());
     let membership = membership.expect("nodes come first");
     // The node is started with the epoch of its group. After a recovery it ignores initial members.
@@ -90,10 +89,8 @@ fn rebuild(
     };
     let mut member = Member::new(node, terms, membership, world.in_sessions);
     member.epoch = epoch;
-    member.wipes = wipes + 1;
-    world.renewals.insert(node, member.wipes);
-    member.disk.durable.former = Some(former);
+    member.incarnation = Incarnation::new(latest + INCARNATIONS_APART);
+    member.disk.durable_mut().former = Some(former);
     world.put(member);
-    world.start(node);
     world.show_status(node);
 }

@@ -60,6 +60,7 @@ use raft_core::config::Config;
 use raft_core::consensus::{Conditions, Event, TransferTarget};
 use raft_core::entry::Proposal;
 use raft_core::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
+use raft_core::internal::Job;
 use raft_core::membership::Membership;
 use raft_core::message::ReadId;
 use raft_core::{FormerIncarnations, HardState};
@@ -70,7 +71,7 @@ use super::cluster::Cluster;
 use super::command::{Command, list, priorities, to_usize};
 use super::incarnations;
 use super::inject;
-use super::member::Member;
+use super::member::{Member, written};
 use super::print::{self, Parcel};
 use super::restoring::Backups;
 use super::streams::Streams;
@@ -119,7 +120,7 @@ pub(crate) const COMMANDS: &[(&str, Run)] = &[
     ("cut", |it, command| it.cluster.cuts.extend(command.links())),
     ("heal", |it, _| it.cluster.heal()),
     ("unreachable", |it, command| for (node, lost) in command.links() { it.cluster.step(node, Event::Unreachable(lost)); }),
-    ("inject", |it, command| it.cluster.deliver(inject::parcel(command, &it.cluster))),
+    ("inject", |it, command| inject::deliver(&mut it.cluster, command)),
     // Processes.
     ("nodes", Harness::nodes),
     ("load", Harness::load),
@@ -140,8 +141,8 @@ pub(crate) const COMMANDS: &[(&str, Run)] = &[
     ("copy", |it, command| incarnations::copy(&mut it.cluster, command)),
     ("put-back", |it, command| incarnations::put_back(&mut it.cluster, command)),
     // Snapshots, backups and recoveries.
-    ("snapshot", |it, command| it.each(command, |world, node| { world.take_snapshot(node); world.drain(); })),
-    ("spoil", |it, command| it.each(command, |world, node| world.member(node).disk.spoil_snapshot())),
+    ("snapshot", |it, command| it.each(command, |world, node| { world.work_at_once(node, vec![Job::TakeSnapshot]); world.drain(); })),
+    ("spoil", |it, command| it.each(command, spoil)),
     ("stream", |it, command| it.streams.go_on(&mut it.cluster, command)),
     ("outcome", Harness::outcome),
     ("backup", |it, command| it.backups.keep(&mut it.cluster, command.node())),
@@ -160,11 +161,11 @@ pub(crate) const COMMANDS: &[(&str, Run)] = &[
     ("serves", |it, command| { it.streams.break_all(&mut it.cluster); calm::serves(&mut it.cluster, command); }),
     ("forget", |it, command| it.cluster.forget(command.node())),
     ("status", |it, command| it.each(command, Cluster::show_status)),
-    ("log", |it, command| it.show(command, |member| Some(print::contents(&member.disk.with_queue().log)))),
-    ("state", |it, command| it.show(command, |member| Some(member.machine.commands().join(" ")))),
+    ("log", |it, command| it.show(command, |member| Some(print::contents(&written(&member.disk).entries)))),
+    ("state", |it, command| it.show(command, |member| Some(member.list.commands().join(" ")))),
     ("members", |it, command| it.show(command, |member| Some(print::members(&member.raft.as_ref()?.status())))),
     ("incarnations", |it, command| it.show(command, |member| Some(print::recorded(&member.raft.as_ref()?.status())))),
-    ("sessions", |it, command| it.show(command, |member| Some(format!("{} open", member.machine.sessions())))),
+    ("sessions", |it, command| it.show(command, |member| Some(format!("{} open", member.list.sessions())))),
     ("messages", |it, _| it.cluster.seen.extend(it.cluster.pool.iter().map(Parcel::line))),
 ];
 
@@ -213,10 +214,15 @@ impl Harness {
             configure(&mut world.config, field, value);
         }
         world.config.validate().unwrap();
-        self.step(
-            command,
-            &Event::ConfigChanged(Box::new(self.cluster.config.clone())),
-        );
+        self.each(command, |world, node| {
+            let config = world.config.clone();
+            if let Some(raft) = &world.members[&node].raft {
+                let watched = world.watched.entry(node).or_default();
+                watched.settings_change(node, raft, world.now);
+            }
+            world.member(node).config = config.clone();
+            world.step(node, Event::ConfigChanged(Box::new(config)));
+        });
     }
 
     fn told(&mut self, command: &Command<'_>) {
@@ -296,9 +302,9 @@ impl Harness {
         }
         for node in nodes {
             let mut member = Member::new(node, &[1], &membership, world.in_sessions);
-            member.disk.durable.former = (!is_founded).then(FormerIncarnations::of_empty_stores);
+            member.disk.durable_mut().former =
+                (!is_founded).then(FormerIncarnations::of_empty_stores);
             world.put(member);
-            world.start(node);
             world.check_loaded(node);
         }
         world.membership = Some(membership);
@@ -315,13 +321,12 @@ impl Harness {
         let membership = world.membership.as_ref().expect("nodes come first");
         let mut member = Member::new(node, &terms, membership, world.in_sessions);
         let last = terms.last().copied().unwrap_or_default();
-        member.disk.durable.hard_state = HardState {
+        member.disk.durable_mut().hard_state = HardState {
             term: Term::new(command.number("term").unwrap_or(last)),
             vote: command.number("vote").map(NodeId::new),
         };
         member.epoch = RecoveryEpoch::new(command.number("epoch").unwrap_or_default());
         world.put(member);
-        world.start(node);
         world.check_loaded(node);
         world.show_status(node);
     }
@@ -440,7 +445,12 @@ impl Harness {
         let keep_machine = self.cluster.durable_machine;
         let member = self.cluster.member(node);
         member.stop(keep_machine);
-        let lost = member.disk.crash(kept, torn);
+        member.disk.sync(kept);
+        let mut lost = member.disk.lose_unsynced();
+        if torn && let Some(hard_state) = lost.first_mut().and_then(|write| write.hard_state.take())
+        {
+            member.disk.durable_mut().hard_state = hard_state;
+        }
         let lost: Vec<String> = lost.iter().map(print::write).collect();
         self.cluster.see(match lost.is_empty() {
             true => format!("{node}: crashes"),
@@ -487,6 +497,11 @@ fn fetch(world: &mut Cluster, node: NodeId) {
     world.step(node, event.expect("something was read"));
 }
 
+fn spoil(world: &mut Cluster, node: NodeId) {
+    let member = world.member(node);
+    member.spoilt = Some(member.disk.newest_stored().expect("there is a snapshot"));
+}
+
 fn elect(world: &mut Cluster, node: NodeId) {
     let seen = std::mem::take(&mut world.seen);
     world.step(node, Event::CampaignRequested);
@@ -498,7 +513,7 @@ fn elect(world: &mut Cluster, node: NodeId) {
 fn restart(world: &mut Cluster, node: NodeId, program: Option<u64>) {
     let member = world.member(node);
     let program = program.map(|version| u16::try_from(version).unwrap());
-    member.program = program.unwrap_or(member.program);
+    member.list.program = program.unwrap_or(member.list.program);
     assert!(member.raft.is_none(), "node {node} is running");
     world.start(node);
     world.step(node, Event::TimePassed);

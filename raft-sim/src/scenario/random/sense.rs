@@ -8,7 +8,7 @@ use raft_core::id::{ChainLink, LogIndex, NodeId, Term};
 use super::super::cluster::Cluster;
 use super::super::command::Command;
 use super::super::commands::Harness;
-use super::super::member::{Member, entry_after};
+use super::super::member::{Member, entry_after, written};
 use super::super::print::Parcel;
 
 /// Whether `line` is possible now, and has an effect.
@@ -54,17 +54,12 @@ pub(super) fn makes_sense(harness: &Harness, line: &str) -> bool {
         "restore" => all(world, &command, |member| {
             member.raft.is_some() && !world.suspended.contains(&member.id)
         }),
-        "backup" => all(world, &command, |member| {
-            member.disk.newest_snapshot().is_some()
-        }),
+        "backup" => all(world, &command, |member| member.newest_snapshot().is_some()),
         "resume" => all(world, &command, |member| {
             world.suspended.contains(&member.id)
         }),
         "spoil" => all(world, &command, |member| {
-            member
-                .disk
-                .newest_snapshot()
-                .is_some_and(|one| !one.is_spoilt)
+            member.newest_snapshot().is_some() && !member.is_spoilt()
         }),
         "stall" => all(world, &command, |member| {
             !world.stalled.contains(&member.id)
@@ -72,12 +67,10 @@ pub(super) fn makes_sense(harness: &Harness, line: &str) -> bool {
         "unstall" => all(world, &command, |member| world.stalled.contains(&member.id)),
         "persist" => all(world, &command, |member| {
             let is_awake = !world.suspended.contains(&member.id);
-            member.raft.is_some() && is_awake && !member.disk.queue.is_empty()
+            member.raft.is_some() && is_awake && !member.disk.is_idle()
         }),
         "apply" => all(world, &command, |member| {
-            let is_awake = !world.suspended.contains(&member.id);
-            let has_entries = member.to_restore.is_some() || !member.to_apply.is_empty();
-            is_awake && (has_entries || member.to_freeze)
+            !world.suspended.contains(&member.id) && !member.jobs.is_empty()
         }),
         "fetch" => all(world, &command, |member| {
             !world.suspended.contains(&member.id) && !member.fetched.is_empty()
@@ -109,8 +102,11 @@ fn may_lose_its_disk(world: &Cluster, node: NodeId) -> bool {
         return false;
     };
     let remembers = |member: &Member| {
-        let has_begun = member.disk.durable.last().id.index > LogIndex::new(1);
-        member.id != node && founders.is_voter(member.id) && member.wipes == 0 && has_begun
+        let has_begun = member.disk.durable().bounds().last.id.index > LogIndex::new(1);
+        member.id != node
+            && founders.is_voter(member.id)
+            && member.is_first_incarnation()
+            && has_begun
     };
     let is_met = founders.unrecorded().next().is_none();
     world.members.contains_key(&node) && (is_met || world.members.values().any(remembers))
@@ -125,24 +121,26 @@ fn may_put_back(world: &Cluster, node: NodeId) -> bool {
     if world.has_faulty_peers {
         return true;
     }
-    let Some(checks) = world.checks.get(&member.epoch) else {
+    let Some(history) = world.histories.get(&member.epoch) else {
         return false;
     };
-    let owner = (node, copy.identity.incarnation);
-    let is_same_disk = member.incarnation() == owner.1;
-    let lost = world.lost_disks.iter().filter(|disk| disk.owner == owner);
-    let lost = lost.map(|disk| disk.durable.last());
+    let is_same_disk = member.incarnation == copy.incarnation;
+    let lost = member
+        .former_disks
+        .iter()
+        .filter(|(of, _)| *of == copy.incarnation);
+    let lost = lost.map(|(_, image)| image.bounds().last);
     // A leader sends entries before its own disk has them.
-    let mut forgotten = lost.chain(is_same_disk.then(|| member.disk.with_queue().last()));
+    let mut forgotten = lost.chain(is_same_disk.then(|| written(&member.disk).bounds().last));
     let is_everywhere = |last: ChainLink| {
         let others = world.members.values().filter(|other| other.id != node);
-        let mut images = others.map(|other| &other.disk.durable);
-        images.all(|image| image.last() == ChainLink::ORIGIN || image.holds(last))
+        let mut images = others.map(|other| other.disk.durable());
+        images.all(|image| image.bounds().last == ChainLink::ORIGIN || image.holds(last))
     };
-    member.epoch == copy.identity.epoch
+    member.epoch == copy.epoch
         && (is_same_disk || may_lose_its_disk(world, node))
-        && !checks.was_alone(node)
-        && !checks.has_voted_since(owner, copy.durable.hard_state)
+        && !history.was_alone(node)
+        && !history.has_voted_since((node, copy.incarnation), copy.image.hard_state)
         && forgotten.all(is_everywhere)
 }
 
@@ -154,11 +152,11 @@ fn may_inject(world: &Cluster, command: &Command<'_>) -> bool {
         return false;
     };
     let is_possible = match command.word(0) {
-        "snapshot" => from.disk.newest_snapshot().is_some(),
+        "snapshot" => from.newest_snapshot().is_some(),
         "read-index-reply" => world.pool.iter().any(|it| it.kind() == "read-index"),
         kind => !kind.is_empty(),
     };
-    let is_stale = Term::new(term) < to.disk.durable.hard_state.term && from.id != to.id;
+    let is_stale = Term::new(term) < to.disk.durable().hard_state.term && from.id != to.id;
     let arrives = to.raft.is_some() && !world.suspended.contains(&to.id);
     is_possible && arrives && (is_stale || world.has_faulty_peers)
 }
@@ -178,7 +176,7 @@ fn may_recover(harness: &Harness, command: &Command<'_>) -> bool {
     let (world, Some(plan)) = (&harness.cluster, &harness.survivors.plan) else {
         return false;
     };
-    let latest = world.checks.keys().last().copied().unwrap_or_default();
+    let latest = world.latest_epoch();
     let is_due = match command.name {
         "force" => latest < plan.epoch,
         _ => latest == plan.epoch,
@@ -188,7 +186,7 @@ fn may_recover(harness: &Harness, command: &Command<'_>) -> bool {
 
 /// Whether a node was not started with the initial members of a different group.
 fn is_of_the_group(world: &Cluster, member: &Member) -> bool {
-    let first = member.disk.durable.entry(LogIndex::new(1));
+    let first = member.disk.durable().entry(LogIndex::new(1));
     let ours = |it| entry_after(ChainLink::ORIGIN, Term::new(1), it);
     first.is_none() || first == world.membership.as_ref().map(ours).as_ref()
 }

@@ -29,10 +29,10 @@ impl Backups {
 
     /// `backup 1`: keeps the newest snapshot of node 1.
     pub(crate) fn keep(&mut self, world: &mut Cluster, node: NodeId) {
-        let newest = world.member(node).disk.newest_snapshot();
-        let snapshot = newest.expect("a snapshot comes first").clone();
-        let (id, size) = (snapshot.meta.id(), snapshot.meta.size);
-        self.kept = Some((snapshot.meta, snapshot.bytes));
+        let newest = world.member(node).newest_snapshot().cloned();
+        let (meta, machine) = newest.expect("a snapshot comes first");
+        let (id, size) = (meta.id(), meta.size);
+        self.kept = Some((meta, machine.saved.unwrap_or_default()));
         self.sent = 0;
         world.see(format!(
             "the backup is snapshot {id} of node {node}, {size} bytes"

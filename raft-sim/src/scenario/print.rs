@@ -9,8 +9,9 @@ use raft_core::id::{Incarnation, LogId, NodeId, Term};
 use raft_core::membership::{Membership, Priority};
 use raft_core::message::{Body, Message, ReadId};
 
-use super::disk::Disk;
-use super::machine::{Snapshot, command_of};
+use super::machine::command_of;
+use super::member::{Snapshot, written};
+use crate::node::disk::Disk;
 
 /// Longer logs are shown as ranges with one term.
 const SHOWN_ENTRIES_MAX: usize = 12;
@@ -29,7 +30,7 @@ pub(crate) enum Parcel {
         /// The sender's term.
         term: Term,
         /// The snapshot.
-        snapshot: Snapshot,
+        snapshot: Box<Snapshot>,
     },
 }
 
@@ -60,7 +61,7 @@ impl Parcel {
 
     /// Whether it is a heartbeat or its reply, which are often hidden.
     pub(crate) fn is_heartbeat(&self) -> bool {
-        self.kind().starts_with("heartbeat")
+        matches!(self, Self::Message(message) if message.body.name().starts_with("heartbeat"))
     }
 
     /// Describes it in one line.
@@ -69,7 +70,7 @@ impl Parcel {
         match self {
             Self::Message(message) => format!("{route} term={}{}", message.term, body(message)),
             Self::Snapshot { term, snapshot, .. } => {
-                format!("{route} term={term} last={}", snapshot.meta.id())
+                format!("{route} term={term} last={}", snapshot.0.id())
             }
         }
     }
@@ -265,14 +266,14 @@ pub(crate) fn leadership(leadership: Leadership) -> String {
 
 /// The log of a node. A bar stands before the entries that are not durable yet.
 pub(crate) fn log(disk: &Disk) -> String {
-    let written = disk.with_queue();
+    let written = written(disk);
     let durable = written
-        .log
+        .entries
         .iter()
-        .take_while(|entry| disk.durable.entry(entry.index()) == Some(*entry))
+        .take_while(|entry| disk.durable().entry(entry.index()) == Some(*entry))
         .count();
-    let (durable, waiting) = written.log.split_at(durable);
-    let base = match written.purged.id {
+    let (durable, waiting) = written.entries.split_at(durable);
+    let base = match written.purged().id {
         LogId::ORIGIN => String::new(),
         purged => format!("..{purged},"),
     };

@@ -1,10 +1,10 @@
 //! Random scenarios: random commands at any moment. The usual checks run after every step.
 //!
 //! They find faults in situations that no author of a test has imagined. A scenario that fails is shortened
-//! and printed, with the command that repeats it. Put it below `tests/testdata`, with the right output. To
+//! and printed, with the command that repeats it. Put it below `raft-core/tests/testdata`, with the right output. To
 //! run more of them:
 //!
-//! `SCENARIO_SEEDS=0..100000 cargo test -p raft-core --test it random_scenarios`
+//! `SCENARIO_SEEDS=0..100000 cargo test -p raft-sim --lib random_scenarios`
 
 mod author;
 mod sense;
@@ -22,15 +22,14 @@ use author::Author;
 use shorten::shorten;
 use stage::{Performance, perform};
 
-use crate::sampled::sampled;
-
 /// The mutations that random scenarios must find are found by this many.
 const FIXED: u64 = 1_000;
 
 /// `scripts/long.sh` sets new seeds every day.
 fn seeds() -> Vec<u64> {
     let Ok(text) = env::var("SCENARIO_SEEDS") else {
-        return (FIXED..FIXED + sampled(1_000, 5_000)).collect();
+        let is_long = env::var_os("RAFT_LONG").is_some();
+        return (FIXED..FIXED + if is_long { 5_000 } else { 1_000 }).collect();
     };
     let (from, to) = text.split_once("..").expect("SCENARIO_SEEDS is FROM..TO");
     let number = |text: &str| -> u64 { text.parse().expect("FROM and TO are numbers") };
@@ -50,7 +49,7 @@ fn report(seed: u64, scenario: &Performance) -> String {
     let next = seed + 1;
     format!(
         "{}\n  at {}\n\nThe shortest scenario that fails there:\n\n{}\n\nThe last that was seen of it:\n\n{}\n\n\
-         Run it again: SCENARIO_SEEDS={seed}..{next} cargo test -p raft-core --test it \
+         Run it again: SCENARIO_SEEDS={seed}..{next} cargo test -p raft-sim --lib \
          random_scenarios\n",
         failure.text,
         failure.at,

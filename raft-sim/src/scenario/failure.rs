@@ -4,10 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Once;
 
+use crate::check::{Broken, Held, panic_text};
+
 /// A failed check of the tests or of the core.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
-    /// The place of the check in the sources. Failures at the same place are of the same kind.
+    /// The violated property, or the place of the assertion in the sources. It is equal for failures of one kind.
     pub(crate) at: String,
     /// The message.
     pub(crate) text: String,
@@ -16,6 +18,13 @@ pub(crate) struct Failure {
 thread_local! {
     static IS_WATCHED: Cell<bool> = const { Cell::new(false) };
     static CAUGHT: RefCell<Option<Failure>> = const { RefCell::new(None) };
+}
+
+/// Ends the scenario if a checker has found a violation.
+pub(crate) fn require(held: Held) {
+    if let Err(broken) = held {
+        panic::panic_any(broken);
+    }
 }
 
 /// Runs `act`. Returns a panic in it without printing it. Every test here that expects panics must use
@@ -38,14 +47,15 @@ fn watch_panics() {
             if !IS_WATCHED.get() {
                 return usual(info);
             }
-            let at = info.location().map(ToString::to_string);
-            let payload = info.payload();
-            let text = payload.downcast_ref::<String>().map(String::as_str);
-            let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
-            let text = text.unwrap_or("it does not say why");
-            let failure = Failure {
-                at: at.unwrap_or_default(),
-                text: text.to_owned(),
+            let failure = match info.payload().downcast_ref::<Broken>() {
+                Some(Broken { property, detail }) => Failure {
+                    at: format!("the check of \"{property}\""),
+                    text: detail.clone(),
+                },
+                None => Failure {
+                    at: info.location().map(ToString::to_string).unwrap_or_default(),
+                    text: panic_text(info.payload()),
+                },
             };
             CAUGHT.set(Some(failure));
         }));

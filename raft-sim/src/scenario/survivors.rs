@@ -1,16 +1,13 @@
 //! Groups that have lost their quorum permanently, and the recovery on the stores of the remaining nodes.
 
-use raft_core::id::{ChainLink, NodeId, RecoveryEpoch};
+use raft_core::Identity;
+use raft_core::id::{NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;
-use raft_core::memory::MemoryStores;
 use raft_core::recover::{self, RecoverError, RecoveryPlan};
-use raft_core::store::{StableRecord, StoreError, Stores};
-use raft_core::{FormerIncarnations, HardState};
+use raft_core::store::{StableRecord, Stores};
 
 use super::cluster::Cluster;
 use super::command::{Command, list};
-use super::disk::Disk;
-use super::member::Member;
 use super::print::Parcel;
 
 /// The last plan.
@@ -18,8 +15,6 @@ use super::print::Parcel;
 pub(crate) struct Survivors {
     pub(crate) plan: Option<RecoveryPlan>,
 }
-
-const READ_BYTES: usize = 1 << 20;
 
 impl Survivors {
     /// `plan 1 voters=1,4 [learners=5] [new-disks=2]`: plans a recovery on the stores of node 1, which is
@@ -30,9 +25,10 @@ impl Survivors {
             nodes.into_iter().map(|node| (node, format!("node-{node}")))
         };
         let membership = Membership::new(named("voters"), named("learners")).unwrap();
-        let stores = stores_of(world.member(command.node())).expect("memory takes everything");
         let new_disks = command.value("new-disks").map(list).unwrap_or_default();
-        match recover::plan(&stores, membership) {
+        match on_stores(world, command.node(), |stores| {
+            recover::plan(stores, membership)
+        }) {
             Ok(plan) => {
                 let mut plan = plan.with_new_disks(new_disks);
                 // The library's step is random, and a scenario must always have the same output.
@@ -72,12 +68,14 @@ impl Survivors {
         act: impl Fn(&mut Stores, &RecoveryPlan) -> Result<(), RecoverError>,
     ) {
         let plan = self.plan.as_ref().expect("a plan comes first");
-        let mut stores = stores_of(world.member(node)).expect("memory takes everything");
-        if let Err(error) = act(&mut stores, plan) {
-            world.see(format!("{node}: refused: {error}"));
-            return;
-        }
-        let epoch = keep(&mut world.member(node).disk, &stores).expect("memory gives everything");
+        let changed = on_stores(world, node, |stores| {
+            act(stores, plan)?;
+            Ok::<_, RecoverError>(Identity::load(stores.stable.as_ref())?)
+        });
+        let epoch = match changed {
+            Ok(identity) => identity.expect("the stores have an owner").epoch,
+            Err(error) => return world.see(format!("{node}: refused: {error}")),
+        };
         let is_first = plan.found.identity.node == node;
         world.see(format!("{node}: is of recovery epoch {epoch}"));
         // Messages travel on connections, which end with the epoch of their handshake.
@@ -94,44 +92,9 @@ impl Survivors {
     }
 }
 
-/// The contents of a node's disk, as stores that the library can open.
-fn stores_of(member: &Member) -> Result<Stores, StoreError> {
-    assert!(member.raft.is_none(), "node {} is running", member.id);
-    let mut stores = MemoryStores::new().open();
-    let image = &member.disk.durable;
-    let stable = stores.stable.as_mut();
-    if !(image.log.is_empty() && image.purged == ChainLink::ORIGIN) {
-        member.identity().save(stable)?;
-        image.hard_state.save(stable)?;
-        stores.log.purge_prefix(image.purged)?;
-        stores.log.append(&image.log)?;
-        stores.log.sync()?;
-    }
-    if let Some(former) = &image.former {
-        former.save(stores.stable.as_mut())?;
-    }
-    for snapshot in &member.disk.snapshots {
-        let mut sink = stores.snapshots.create(&snapshot.meta.header)?;
-        sink.write_all(&snapshot.bytes)
-            .expect("memory takes everything");
-        sink.finish()?;
-    }
-    Ok(stores)
-}
-
-/// Copies the contents of the stores back to `disk`.
-fn keep(disk: &mut Disk, stores: &Stores) -> Result<RecoveryEpoch, StoreError> {
-    let stable = stores.stable.as_ref();
-    let image = &mut disk.durable;
-    image.hard_state = HardState::load(stable)?.unwrap_or_default();
-    image.former = FormerIncarnations::load(stable)?;
-    let bounds = stores.log.bounds()?;
-    image.purged = bounds.purged;
-    let range = bounds.range();
-    image.log = match range.is_empty() {
-        true => Vec::new(),
-        false => stores.log.reader()?.read(range, READ_BYTES)?,
-    };
-    let identity = raft_core::Identity::load(stable)?;
-    Ok(identity.map(|identity| identity.epoch).unwrap_or_default())
+/// Runs an offline tool on the stores of a node that is down.
+fn on_stores<T>(world: &mut Cluster, node: NodeId, tool: impl FnOnce(&mut Stores) -> T) -> T {
+    let member = world.member(node);
+    assert!(member.raft.is_none(), "node {node} is running");
+    member.node.on_stores(member.epoch, tool)
 }

@@ -1,4 +1,4 @@
-//! Runs every scenario file below `tests/testdata`, and compares its output with the recorded one.
+//! Runs every scenario file below `raft-core/tests/testdata`, and compares its output with the recorded one.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -13,13 +13,13 @@ use super::format;
 fn every_file_has_its_recorded_output() {
     let wanted = env::var("SCENARIO").unwrap_or_default();
     let regenerates = env::var_os("REGENERATE").is_some();
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/testdata");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../raft-core/tests/testdata");
     let (count, failures) = run_folder(&root, &wanted, regenerates);
     assert!(count > 0, "SCENARIO={wanted} selects no file");
     assert!(
         failures.is_empty(),
         "{}\n\n{} of {count} scenarios failed. To run one: \
-         SCENARIO=FOLDER/NAME cargo test -p raft-core --test it scenarios::recorded",
+         SCENARIO=FOLDER/NAME cargo test -p raft-sim --lib scenario::recorded",
         failures.join("\n\n"),
         failures.len()
     );

@@ -1,0 +1,102 @@
+//! The past of a group in one recovery epoch: the simulator's checkers, and the facts that commands ask for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use raft_core::HardState;
+use raft_core::entry::{Entry, Payload};
+use raft_core::id::{Incarnation, LogId, LogIndex, NodeId, Term};
+use raft_core::membership::Membership;
+use raft_core::time::Timestamp;
+
+use crate::check::{Checks, Held};
+use crate::node::disk::Image;
+use crate::node::machine::Machine;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct History {
+    pub(crate) checks: Checks,
+    /// Every entry that was written.
+    pub(crate) entries: BTreeMap<LogId, Entry>,
+    /// The time at which each entry was committed.
+    committed_at: Vec<Timestamp>,
+}
+
+impl History {
+    /// The history of a group that was recovered from `survivor`.
+    pub(crate) fn recovered(&self, survivor: &Image, now: Timestamp) -> Self {
+        let mut kept = self.clone();
+        kept.checks.rewind_to(survivor);
+        kept.note_commits(now);
+        kept
+    }
+
+    pub(crate) fn appended(&mut self, entries: &[Entry]) -> Held {
+        for entry in entries {
+            self.entries
+                .entry(entry.id())
+                .or_insert_with(|| entry.clone());
+        }
+        self.checks.appended(entries)
+    }
+
+    pub(crate) fn note_commits(&mut self, now: Timestamp) {
+        let count = usize::try_from(self.checks.committed().get()).unwrap();
+        self.committed_at.resize(count, now);
+    }
+
+    /// The last entry that the group had committed before `then`.
+    pub(crate) fn committed_before(&self, then: Timestamp) -> LogIndex {
+        LogIndex::new(self.committed_at.partition_point(|at| *at < then) as u64)
+    }
+
+    /// The header of a snapshot of `machine` would have the time and the membership of the log.
+    pub(crate) fn check_position(&self, machine: &Machine) {
+        let last = machine.last.id;
+        assert_eq!(machine.time, self.entries[&last].time(), "after {last}");
+        let committed = self.memberships().filter(|(at, _)| {
+            at.index <= last.index
+                && self
+                    .checks
+                    .canonical(at.index)
+                    .is_some_and(|it| it.id == *at)
+        });
+        let found = machine.membership.as_ref().map(|(at, it)| (*at, it));
+        assert_eq!(found, committed.last(), "the membership after {last}");
+    }
+
+    /// Whether this incarnation has sent a vote that `state` does not record.
+    pub(crate) fn has_voted_since(&self, voter: (NodeId, Incarnation), state: HardState) -> bool {
+        let is_recorded = |term| term < state.term || term == state.term && state.vote.is_some();
+        !self.checks.terms_voted(voter).all(is_recorded)
+    }
+
+    /// Whether `node` was ever the only voter, and so decided without sending anything.
+    pub(crate) fn was_alone(&self, node: NodeId) -> bool {
+        self.memberships()
+            .any(|(_, membership)| membership.voters().len() == 1 && membership.is_voter(node))
+    }
+
+    /// The last committed membership, and all that were written after it. A recovery ends all memberships
+    /// before the term `since`.
+    pub(crate) fn memberships_in_question(
+        &self,
+        since: Term,
+    ) -> impl Iterator<Item = &Arc<Membership>> {
+        let (newest, committed) = (self.checks.newest_membership(), self.checks.committed());
+        self.memberships()
+            .filter(move |(at, _)| {
+                at.term >= since && (at.index > committed || Some(*at) == newest)
+            })
+            .map(|(_, membership)| membership)
+    }
+
+    fn memberships(&self) -> impl Iterator<Item = (LogId, &Arc<Membership>)> {
+        self.entries
+            .values()
+            .filter_map(|entry| match entry.payload() {
+                Payload::Membership { membership, .. } => Some((entry.id(), membership)),
+                _ => None,
+            })
+    }
+}

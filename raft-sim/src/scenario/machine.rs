@@ -1,0 +1,188 @@
+//! The state machine of the scenarios. It is a list of the applied commands, with or without sessions.
+
+use std::io::Read;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use raft_core::entry::{Entry, Payload};
+use raft_core::id::LogId;
+use raft_core::restoration::Restoration;
+use raft_core::sessions::Sessions;
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{
+    CommandVersions, Committed, SnapshotView, StateMachine, StateMachineError,
+};
+
+/// A handle to the state machine of a node. The node's applier has another handle.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedList {
+    state: Arc<Mutex<State>>,
+    /// The latest version of commands that its program knows.
+    pub(crate) program: u16,
+    /// The last entry that it had applied before this process, if it is durable.
+    pub(crate) kept: Option<LogId>,
+}
+
+/// The commands, in order.
+#[derive(Debug, Default)]
+struct List(Vec<String>);
+
+#[derive(Debug)]
+enum State {
+    Plain(List),
+    InSessions(Sessions<List>),
+}
+
+impl SharedList {
+    /// An empty machine.
+    pub(crate) fn new(in_sessions: bool) -> Self {
+        let state = match in_sessions {
+            true => State::InSessions(Sessions::new(List::default())),
+            false => State::Plain(List::default()),
+        };
+        Self {
+            state: Arc::new(Mutex::new(state)),
+            program: 0,
+            kept: None,
+        }
+    }
+
+    /// Loses the state.
+    pub(crate) fn clear(&self) {
+        match &mut *self.state.lock().unwrap() {
+            State::Plain(list) => list.0.clear(),
+            State::InSessions(sessions) => *sessions = Sessions::new(List::default()),
+        }
+    }
+
+    /// The commands, in order.
+    pub(crate) fn commands(&self) -> Vec<String> {
+        match &*self.state.lock().unwrap() {
+            State::Plain(list) => list.0.clone(),
+            State::InSessions(sessions) => sessions.machine().0.clone(),
+        }
+    }
+
+    /// The number of open sessions.
+    pub(crate) fn sessions(&self) -> usize {
+        match &*self.state.lock().unwrap() {
+            State::Plain(_) => 0,
+            State::InSessions(sessions) => sessions.count(),
+        }
+    }
+
+    fn with<T>(&self, call: impl FnOnce(&mut dyn StateMachine) -> T) -> T {
+        match &mut *self.state.lock().unwrap() {
+            State::Plain(list) => call(list),
+            State::InSessions(sessions) => call(sessions),
+        }
+    }
+}
+
+impl StateMachine for SharedList {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        self.with(|machine| machine.apply(batch))
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.with(StateMachine::snapshot)
+    }
+
+    fn restore(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+    ) -> Result<(), StateMachineError> {
+        self.with(|machine| machine.restore(meta, from))
+    }
+
+    fn command_versions(&self) -> CommandVersions {
+        CommandVersions::new(self.program, |_| Some(0))
+    }
+
+    fn last_applied(&self) -> Option<LogId> {
+        self.kept
+    }
+}
+
+/// The bytes of a snapshot.
+pub(crate) fn bytes_of(view: SnapshotView) -> Bytes {
+    let mut bytes = Vec::new();
+    view.write(&mut bytes).expect("memory takes everything");
+    bytes.into()
+}
+
+/// Answers a command with the number of commands so far.
+impl StateMachine for List {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        let take = |committed: &Committed| {
+            self.0.push(word_of(&committed.command));
+            self.0.len().to_string().into()
+        };
+        Ok(batch.iter().map(take).collect())
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        let lines: String = self.0.iter().map(|line| format!("{line}\n")).collect();
+        Ok(SnapshotView::of_bytes(lines))
+    }
+
+    fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
+        let mut text = String::new();
+        from.read_to_string(&mut text)?;
+        self.0 = text.lines().map(str::to_owned).collect();
+        Ok(())
+    }
+}
+
+/// An entry's command as text; other payloads by name.
+pub(crate) fn command_of(entry: &Entry) -> String {
+    match entry.payload() {
+        Payload::Command(bytes) => request_of(bytes),
+        Payload::Blank => "blank".to_owned(),
+        Payload::Membership { .. } => "membership".to_owned(),
+        Payload::Restoration { part, .. } => part_of(part),
+        other => format!("{other:?}"),
+    }
+}
+
+/// A session's request is `add#3.1`: the first command of the session that entry 3 opened.
+pub(crate) fn request_of(bytes: &Bytes) -> String {
+    let number = |at: usize| {
+        let field = bytes.get(at..at + 8).expect("the format has it");
+        u64::from_le_bytes(field.try_into().expect("eight bytes"))
+    };
+    match bytes.as_ref() {
+        [0xf9, 0xca, 0xdd, 0x19, 0x41, 0x3a, 0x15, 0x3d, 2, kind, ..] => match kind {
+            1 => "open".to_owned(),
+            2 => {
+                let command = String::from_utf8_lossy(&bytes[34..]);
+                format!("{command}#{}.{}", number(10), number(18))
+            }
+            3 => format!("keep#{}", number(10)),
+            4 => format!("close#{}", number(10)),
+            other => format!("a request of kind {other}"),
+        },
+        _ => word_of(bytes),
+    }
+}
+
+/// The proposed word, without the bytes that make the command larger.
+fn word_of(command: &Bytes) -> String {
+    let text = String::from_utf8_lossy(command);
+    text.trim_end_matches('\0').to_owned()
+}
+
+fn part_of(part: &Restoration) -> String {
+    match part {
+        Restoration::Begin { size, .. } => format!("begin({size})"),
+        Restoration::Chunk {
+            begin,
+            offset,
+            data,
+        } => format!("piece#{begin}({offset}..{})", offset + data.len() as u64),
+        Restoration::End { begin, .. } => format!("end#{begin}"),
+        Restoration::Abort { begin } => format!("abort#{begin}"),
+        other => format!("{other:?}"),
+    }
+}

@@ -1,0 +1,31 @@
+//! Scenario tests: the simulator's nodes, controlled by commands, in the situations that the thesis and the rules
+//! describe.
+//!
+//! The nodes, their disks and the checkers are those of a simulated run. A script takes the place of the timeline:
+//! it decides when a message arrives, a write becomes durable, or time passes.
+//!
+//! A scenario is a text file below `raft-core/tests/testdata`. Each scene has a comment, one command on each line,
+//! `----`, the output, and a blank line. `commands.rs` explains every command.
+//! `REGENERATE=1 cargo test -p raft-sim --lib scenario::recorded` replaces the output; read the
+//! difference before you commit it.
+
+mod applying;
+mod calm;
+mod clients;
+mod cluster;
+mod command;
+mod commands;
+mod failure;
+mod format;
+mod history;
+mod incarnations;
+mod inject;
+mod machine;
+mod member;
+mod print;
+mod random;
+mod recorded;
+mod restoring;
+mod streams;
+mod survivors;
+mod watch;
