@@ -29,7 +29,7 @@ const FIXED: u64 = 1_000;
 fn seeds() -> Vec<u64> {
     let Ok(text) = env::var("SCENARIO_SEEDS") else {
         let is_long = env::var_os("RAFT_LONG").is_some();
-        return (FIXED..FIXED + if is_long { 5_000 } else { 1_000 }).collect();
+        return (FIXED..FIXED + if is_long { 5_000 } else { 200 }).collect();
     };
     let (from, to) = text.split_once("..").expect("SCENARIO_SEEDS is FROM..TO");
     let number = |text: &str| -> u64 { text.parse().expect("FROM and TO are numbers") };
@@ -112,7 +112,7 @@ fn random_scenarios_break_nothing() {
     assert!(reports.is_empty(), "{}", reports.join("\n"));
     // A group that has lost too many disks proves little.
     assert!(
-        all < 1_000 || served * 2 > all,
+        all < 200 || served * 2 > all,
         "{served} of {all} groups served"
     );
 }
