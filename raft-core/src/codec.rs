@@ -1,4 +1,4 @@
-//! Encodes small control values within a limit. Only this module uses bincode.
+//! Encodes small control values, and typed commands, within a limit. Only this module uses bincode.
 //!
 //! It uses bincode's fixed-width little-endian form, which other codecs can also produce, so bincode can be
 //! replaced without changing a format. Payloads are not encoded here. Encoders and decoders have the same
@@ -13,6 +13,8 @@ use serde::de::DeserializeOwned;
 
 /// The size of the largest encoded control value: 1 MiB.
 pub const CONTROL_BYTES_MAX: usize = 1 << 20;
+/// The size of the largest typed command or response. No entry is larger.
+pub(crate) const LARGE_BYTES_MAX: usize = 1 << 30;
 
 /// The reason why a value could not be encoded or decoded.
 #[derive(Debug, thiserror::Error)]
@@ -42,7 +44,25 @@ pub enum CodecError {
         /// The error of bincode.
         source: Box<bincode::error::EncodeError>,
     },
+    /// A typed command was encoded, and cannot be decoded again, so it was not proposed.
+    #[error("the command cannot be decoded from its own encoding ({source}): {UNSUPPORTED}")]
+    UnsupportedCommand {
+        /// The error of the decoder.
+        source: Box<CodecError>,
+    },
+    /// A typed command was applied, and its response cannot be decoded.
+    #[error(
+        "the command was applied, and its response cannot be decoded ({source}): if all nodes run the \
+         same program, {UNSUPPORTED}"
+    )]
+    UnreadableResponse {
+        /// The error of the decoder.
+        source: Box<CodecError>,
+    },
 }
+
+const UNSUPPORTED: &str = "its type needs a self-describing format, which the codec is not. Remove \
+    `serde_json::Value` (use JSON in a `String`) and serde's `skip_serializing_if`, `flatten`, `untagged` and `tag`";
 
 /// Encodes `value`, within the limit that [`decode`] has. `what` names it in the error.
 ///
@@ -53,7 +73,7 @@ pub fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Vec<u8>, Co
     encode_within(what, value, CONTROL_BYTES_MAX)
 }
 
-/// As [`encode`], with a different limit. Only [`decode_large`] reads more than [`CONTROL_BYTES_MAX`].
+/// As [`encode`], with a different limit.
 pub(crate) fn encode_within<T: Serialize>(
     what: &'static str,
     value: &T,
@@ -108,20 +128,56 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
     decode_as(what, bytes, layout())
 }
 
-/// As [`decode`], but also reads a value above the limit. Use this only for bytes that cannot be that large
-/// unless this process has encoded them, because a false length in them would be allocated.
+/// Encodes a typed command, and makes sure that a replica can decode it. A command above
+/// [`CONTROL_BYTES_MAX`] needs `may_be_large`; its limit is then that of the node.
+///
+/// # Errors
+/// [`CodecError::Unencodable`] or [`CodecError::UnsupportedCommand`].
+#[doc(hidden)]
+pub fn encode_command<T: Serialize + DeserializeOwned>(
+    command: &T,
+    may_be_large: bool,
+) -> Result<Vec<u8>, CodecError> {
+    let bytes = encode_within("command", command, LARGE_BYTES_MAX)?;
+    if bytes.len() > CONTROL_BYTES_MAX && !may_be_large {
+        let text = format!(
+            "it takes {} bytes, and the limit is 1 MiB: split it, or set LARGE_COMMANDS_SINCE in the \
+             state machine",
+            bytes.len()
+        );
+        let source = bincode::error::EncodeError::OtherString(text);
+        return Err(unencodable("command", source));
+    }
+    match decode_large::<T>("command", &bytes).map_err(Box::new) {
+        Ok(_) => Ok(bytes),
+        Err(source) => Err(CodecError::UnsupportedCommand { source }),
+    }
+}
+
+/// As [`decode`], for a typed command or response, which may be as large as an entry. A false length in a value
+/// above [`CONTROL_BYTES_MAX`] reserves up to 1 GiB.
 ///
 /// # Errors
 /// As [`decode`].
-#[doc(hidden)]
 pub fn decode_large<T: DeserializeOwned>(
     what: &'static str,
     bytes: &[u8],
 ) -> Result<T, CodecError> {
     match bytes.len() <= CONTROL_BYTES_MAX {
         true => decode(what, bytes),
-        false => decode_as(what, bytes, UNLIMITED),
+        false => decode_as(what, bytes, UNLIMITED.with_limit::<LARGE_BYTES_MAX>()),
     }
+}
+
+/// Decodes the response to a typed command.
+///
+/// # Errors
+/// [`CodecError::UnreadableResponse`].
+#[doc(hidden)]
+pub fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+    decode_large("response", bytes).map_err(|source| CodecError::UnreadableResponse {
+        source: Box::new(source),
+    })
 }
 
 fn decode_as<T: DeserializeOwned>(
@@ -184,6 +240,8 @@ mod tests {
         bytes.extend_from_slice(&[0; 4]);
         assert!(decode::<Vec<u64>>("list", &bytes).is_err());
         assert!(decode::<String>("text", &bytes).is_err());
+        bytes.resize(CONTROL_BYTES_MAX + 1, 0);
+        assert!(decode_large::<String>("text", &bytes).is_err());
     }
 
     #[test]

@@ -77,7 +77,9 @@ impl Replica {
         &self,
         command: &M::Command,
     ) -> Result<M::Response, Problem> {
-        let response = self.execute(encode(command)?).await?;
+        let response = self
+            .execute(encode(command, M::LARGE_COMMANDS_SINCE.is_some())?)
+            .await?;
         decode(&response)
     }
 
@@ -164,15 +166,25 @@ async fn pause_before(deadline: Instant) -> bool {
     has_time
 }
 
-pub(crate) fn encode(command: &impl serde::Serialize) -> Result<Bytes, Problem> {
-    let rejected = |error| Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "refused", &error);
-    Ok(codec::encode("command", command).map_err(rejected)?.into())
+pub(crate) fn encode<T: serde::Serialize + serde::de::DeserializeOwned>(
+    command: &T,
+    may_be_large: bool,
+) -> Result<Bytes, Problem> {
+    let rejected = |error| {
+        let status = match error {
+            CodecError::UnsupportedCommand { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+            _ => StatusCode::PAYLOAD_TOO_LARGE,
+        };
+        Problem::new(status, "refused", &error)
+    };
+    let encoded = codec::encode_command(command, may_be_large);
+    Ok(encoded.map_err(rejected)?.into())
 }
 
 pub(crate) fn decode<T: serde::de::DeserializeOwned>(response: &[u8]) -> Result<T, Problem> {
     let unknown =
         |error: CodecError| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "unknown", &error);
-    codec::decode_large("response", response).map_err(unknown)
+    codec::decode_response(response).map_err(unknown)
 }
 
 pub(crate) const SESSION_LIMITS: SessionLimits = SessionLimits {

@@ -23,14 +23,17 @@ use crate::replica::{Replica, decode, encode, unless_too_new};
 /// For a large state, or one on disk, implement [`StateMachine`](raft_core::StateMachine) and use
 /// [`Service::open`](crate::Service::open).
 pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// The commands, of at most 1 MiB each. They are stored in the log: add variants to an enum at its end, and never
-    /// change or remove one.
+    /// The commands. They are stored in the log: add variants to an enum at its end, and never change or remove one.
+    /// [`raft_core::typed`] lists the serde features that commands and responses cannot use.
     type Command: Serialize + DeserializeOwned + Send;
     /// The responses, which [`TypedReplica::execute`] returns.
     type Response: Serialize + DeserializeOwned;
 
     /// The latest version of the commands. See [`TypedStateMachine::COMMAND_VERSION`].
     const COMMAND_VERSION: u16 = 0;
+
+    /// The version from which a command may exceed 1 MiB. See [`TypedStateMachine::LARGE_COMMANDS_SINCE`].
+    const LARGE_COMMANDS_SINCE: Option<u16> = None;
 
     /// Whether it is harmless to apply any command twice, even with other commands in between. Commands are then retried
     /// without a session, so members need no [`Sessions`](raft_core::sessions::Sessions).
@@ -103,6 +106,7 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     type Command = S::Command;
     type Response = S::Response;
     const COMMAND_VERSION: u16 = S::COMMAND_VERSION;
+    const LARGE_COMMANDS_SINCE: Option<u16> = S::LARGE_COMMANDS_SINCE;
 
     fn version_of(command: &S::Command) -> u16 {
         S::version_of(command)
@@ -173,7 +177,8 @@ impl<S: Replicated> TypedReplica<S> {
     pub async fn execute(&self, mut command: S::Command) -> Result<S::Response, Problem> {
         let mut unknown = None;
         loop {
-            let (encoded, version) = (encode(&command)?, S::version_of(&command));
+            let encoded = encode(&command, S::LARGE_COMMANDS_SINCE.is_some())?;
+            let version = S::version_of(&command);
             // The version falls in each round, so the loop ends.
             let older = S::fallback(command).filter(|older| S::version_of(older) < version);
             let call = async {

@@ -1,9 +1,12 @@
 //! Commands and responses as Rust types instead of bytes.
 //!
 //! A [`TypedStateMachine`] applies its own command type; [`TypedAdapter`] makes it a [`StateMachine`], and
-//! [`TypedNode`] proposes to it. Both sides encode with [`crate::codec`], so an encoded command may have at
-//! most [`CONTROL_BYTES_MAX`] bytes. Implement [`StateMachine`] itself for larger commands; this also
-//! avoids copying them. A response has no limit.
+//! [`TypedNode`] proposes to it.
+//!
+//! Both sides encode with [`crate::codec`], which is compact and not self-describing. So a command or a
+//! response cannot contain a `serde_json::Value`, or use serde's `skip_serializing_if`, `flatten`, `untagged`
+//! or `tag`. Such a command is rejected before it is proposed. Commands and responses may be as large as
+//! entries; for commands above 1 MiB, set [`TypedStateMachine::LARGE_COMMANDS_SINCE`].
 //!
 //! A command's encoding is stored in the log, and read again after an upgrade: add variants to an enum at
 //! its end, and never change or remove one that was ever proposed. Give new variants a new
@@ -78,9 +81,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-#[cfg(doc)]
-use crate::codec::CONTROL_BYTES_MAX;
-use crate::codec::{self, CodecError};
+use crate::codec::{self, CONTROL_BYTES_MAX};
 use crate::id::LogId;
 use crate::membership::Membership;
 use crate::sessions::{is_of_a_session, refuse_sessions};
@@ -102,6 +103,14 @@ pub trait TypedStateMachine: Send + 'static {
     /// The latest version of the commands. Increase it whenever you add commands, and let
     /// [`TypedStateMachine::version_of`] return it for them. See [`CommandVersions`].
     const COMMAND_VERSION: u16 = 0;
+
+    /// The [version](TypedStateMachine::COMMAND_VERSION) from which an encoded command may exceed 1 MiB, up to
+    /// [`entry_bytes_max`](crate::config::Config::entry_bytes_max). By default such a command is rejected,
+    /// because it would stop a member that was built with release `ffeac9a`.
+    ///
+    /// Use `Some(0)` for a new group. For a running one, increase the version and give the new one here. The
+    /// leader then accepts large commands once every member knows that version.
+    const LARGE_COMMANDS_SINCE: Option<u16> = None;
 
     /// The version in which `command` was added.
     fn version_of(command: &Self::Command) -> u16 {
@@ -172,17 +181,9 @@ pub struct TypedAdapter<M>(pub M);
 impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
         let mut responses = Vec::with_capacity(batch.len());
-        for Committed { id, time, command } in batch {
-            let command =
-                codec::decode("command", command).map_err(|error| unread(*id, command, error))?;
-            let at = EntryMeta {
-                id: *id,
-                time: *time,
-            };
-            let response = self.0.apply(at, command);
-            // The command is committed, so a limit on its response would stop every member.
-            let response = codec::encode_within("response", &response, usize::MAX);
-            responses.push(response.map_err(StateMachineError::new)?.into());
+        for committed in batch {
+            let (at, command) = decode_committed(committed)?;
+            responses.push(encode_response(&self.0.apply(at, command))?);
         }
         Ok(responses)
     }
@@ -213,10 +214,7 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
 
     /// A command that cannot be decoded is unknown.
     fn command_versions(&self) -> CommandVersions {
-        CommandVersions::new(M::COMMAND_VERSION, |command| {
-            let command = codec::decode("command", command).ok()?;
-            Some(M::version_of(&command))
-        })
+        command_versions(M::COMMAND_VERSION, M::LARGE_COMMANDS_SINCE, M::version_of)
     }
 
     fn last_applied(&self) -> Option<LogId> {
@@ -232,12 +230,36 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
     }
 }
 
-/// The error for a committed command that cannot be applied.
-fn unread(id: LogId, command: &[u8], error: CodecError) -> StateMachineError {
-    match is_of_a_session(command) {
-        true => StateMachineError::new(format!(
+fn command_versions<C: DeserializeOwned>(
+    latest: u16,
+    large_since: Option<u16>,
+    version_of: impl Fn(&C) -> u16 + Send + Sync + 'static,
+) -> CommandVersions {
+    CommandVersions::new(latest, move |command| {
+        let of_size = match command.len() > CONTROL_BYTES_MAX {
+            true => large_since?,
+            false => 0,
+        };
+        let command = codec::decode_large("command", command).ok()?;
+        Some(version_of(&command).max(of_size))
+    })
+}
+
+fn decode_committed<C: DeserializeOwned>(
+    committed: &Committed,
+) -> Result<(EntryMeta, C), StateMachineError> {
+    let (id, time) = (committed.id, committed.time);
+    match codec::decode_large("command", &committed.command) {
+        Ok(command) => Ok((EntryMeta { id, time }, command)),
+        Err(_) if is_of_a_session(&committed.command) => Err(StateMachineError::new(format!(
             "entry {id} is a command of a session: wrap the state machine in Sessions, and start again"
-        )),
-        false => StateMachineError::new(error),
+        ))),
+        Err(error) => Err(StateMachineError::new(error)),
     }
+}
+
+/// The command is committed, so a limit on its response would stop every member.
+fn encode_response(response: &impl Serialize) -> Result<Bytes, StateMachineError> {
+    let encoded = codec::encode_within("response", response, usize::MAX);
+    Ok(encoded.map_err(StateMachineError::new)?.into())
 }

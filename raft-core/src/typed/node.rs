@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{TypedAdapter, TypedStateMachine};
-use crate::codec::{self, CONTROL_BYTES_MAX, CodecError};
+use crate::codec::{self, CodecError};
 use crate::id::{LogId, NodeId};
 use crate::node::{Node, NodeBuilder, Outcome, ProposeError, ProposeOptions};
 use crate::sessions::{SessionError, Sessions, plain};
@@ -29,6 +29,9 @@ pub trait TypedCommands: StateMachine {
     type Command: Serialize + DeserializeOwned;
     /// The type of the responses, which the proposer gets.
     type Response: Serialize + DeserializeOwned;
+
+    /// Whether an encoded command may exceed 1 MiB. See [`TypedStateMachine::LARGE_COMMANDS_SINCE`].
+    const LARGE_COMMANDS: bool = false;
 
     /// The bytes to propose for an encoded command. By default the command as it is.
     fn proposal(command: Bytes) -> Bytes {
@@ -63,11 +66,13 @@ pub enum TypedError {
 impl<M: TypedStateMachine> TypedCommands for TypedAdapter<M> {
     type Command = M::Command;
     type Response = M::Response;
+    const LARGE_COMMANDS: bool = M::LARGE_COMMANDS_SINCE.is_some();
 }
 
 impl<S: TypedCommands> TypedCommands for Sessions<S> {
     type Command = S::Command;
     type Response = S::Response;
+    const LARGE_COMMANDS: bool = S::LARGE_COMMANDS;
 
     fn proposal(command: Bytes) -> Bytes {
         plain(S::proposal(command))
@@ -116,12 +121,9 @@ impl<S: TypedCommands> TypedNode<S> {
         command: &S::Command,
         options: ProposeOptions,
     ) -> Result<(LogId, S::Response), TypedError> {
-        let proposal = S::proposal(encoded(command)?);
+        let proposal = proposal::<S>(command)?;
         let applied = self.node.propose_with(proposal, options).await?;
-        Ok((
-            applied.id,
-            codec::decode_large("response", &applied.response)?,
-        ))
+        Ok((applied.id, codec::decode_response(&applied.response)?))
     }
 
     pub(crate) fn of(node: Node) -> Self {
@@ -159,7 +161,9 @@ impl TypedError {
     /// Whether the command may have been applied, or may still be.
     pub fn outcome(&self) -> Outcome {
         match self {
-            Self::Codec(CodecError::Unencodable { .. }) => Outcome::NeverApplied,
+            Self::Codec(CodecError::Unencodable { .. } | CodecError::UnsupportedCommand { .. }) => {
+                Outcome::NeverApplied
+            }
             // There was a response, so the command was applied. But the caller cannot read the response,
             // and so does not know it.
             Self::Codec(_) => Outcome::Unknown,
@@ -169,22 +173,22 @@ impl TypedError {
     }
 }
 
-/// Encodes a command within the limit that every replica's decoder has. A larger command must not get into
-/// the log, because no replica could apply it.
-pub(super) fn encoded<C: Serialize>(command: &C) -> Result<Bytes, TypedError> {
-    let bytes = codec::encode_within("command", command, usize::MAX)?;
-    if bytes.len() > CONTROL_BYTES_MAX {
-        return Err(TypedError::Propose(ProposeError::TooLarge {
-            bytes: bytes.len(),
-            bytes_max: CONTROL_BYTES_MAX,
-        }));
-    }
-    Ok(bytes.into())
+const _: () = assert!(codec::LARGE_BYTES_MAX == crate::config::ENTRY_BYTES_LIMIT);
+
+/// The bytes to propose for a command of the machine `S`.
+pub(super) fn proposal<S: TypedCommands>(command: &S::Command) -> Result<Bytes, CodecError> {
+    let bytes = codec::encode_command(command, S::LARGE_COMMANDS)?;
+    Ok(S::proposal(bytes.into()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codec::CONTROL_BYTES_MAX;
+
+    fn encoded<C: Serialize + DeserializeOwned>(command: &C) -> Result<Vec<u8>, TypedError> {
+        Ok(codec::encode_command(command, false)?)
+    }
 
     #[test]
     fn whatever_passes_the_encoder_passes_the_decoder() {
@@ -202,6 +206,31 @@ mod tests {
     fn a_command_over_the_decoders_bound_is_never_proposed() {
         let error = encoded(&"x".repeat(CONTROL_BYTES_MAX)).unwrap_err();
         assert_eq!(error.outcome(), Outcome::NeverApplied);
-        assert!(error.to_string().contains("limit"), "{error}");
+        let text = error.to_string();
+        assert!(text.contains("limit is 1 MiB"), "{text}");
+        assert!(text.contains("LARGE_COMMANDS_SINCE"), "{text}");
+    }
+
+    #[test]
+    fn a_type_that_the_codec_cannot_decode_is_named_as_the_cause() {
+        #[derive(Debug, Serialize, serde::Deserialize)]
+        struct Page {
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            limit: Option<u64>,
+        }
+        let json = serde_json::json!([1, "a"]);
+        let response = codec::encode("response", &json).unwrap();
+        let response = codec::decode_response::<serde_json::Value>(&response);
+        for (error, outcome) in [
+            (encoded(&json).unwrap_err(), Outcome::NeverApplied),
+            (
+                encoded(&Page { limit: None }).unwrap_err(),
+                Outcome::NeverApplied,
+            ),
+            (response.unwrap_err().into(), Outcome::Unknown),
+        ] {
+            assert_eq!(error.outcome(), outcome);
+            assert!(error.to_string().contains("self-describing"), "{error}");
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use super::TypedNode;
-use super::node::{TypedCommands, TypedError, encoded};
+use super::node::{TypedCommands, TypedError, proposal};
 use crate::codec;
 use crate::node::Node;
 use crate::sessions::{Proposer, SessionClient, SessionError, SessionLimits, Sessions};
@@ -57,9 +57,8 @@ impl<S: TypedCommands, P: Proposer> TypedSession<S, P> {
         command: &S::Command,
         within: Duration,
     ) -> Result<S::Response, TypedError> {
-        let proposal = S::proposal(encoded(command)?);
-        let response = self.client.execute(proposal, within).await?;
-        Ok(codec::decode_large("response", &response)?)
+        let response = self.client.execute(proposal::<S>(command)?, within).await?;
+        Ok(codec::decode_response(&response)?)
     }
 
     /// Ends the session. See [`SessionClient::close`].

@@ -217,3 +217,51 @@ fn wrappers_have_the_backup_kind_of_their_machine() {
     let machine = Sessions::new(TypedAdapter(Verbose));
     assert_eq!(machine.backup_kind(), "a name of its own");
 }
+
+/// Responds with its command. A `VERSION` of one takes large commands.
+struct Echo<const VERSION: u16>;
+
+impl<const VERSION: u16> TypedStateMachine for Echo<VERSION> {
+    type Command = String;
+    type Response = String;
+    const COMMAND_VERSION: u16 = VERSION;
+    const LARGE_COMMANDS_SINCE: Option<u16> = if VERSION == 0 { None } else { Some(1) };
+
+    fn apply(&mut self, _: EntryMeta, text: String) -> String {
+        text
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::of_bytes(""))
+    }
+
+    fn restore(&mut self, _: &mut dyn Read) -> Result<(), StateMachineError> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_command_is_limited_only_by_the_size_of_an_entry() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.stop_node(1).await;
+    cluster.config.entry_bytes_max = 2 * codec::CONTROL_BYTES_MAX;
+    let node = start(&cluster, Sessions::new(TypedAdapter(Echo::<1>))).await;
+    let text = "x".repeat(cluster.config.entry_bytes_max - 8);
+    assert!(node.propose(&text).await.unwrap().1 == text);
+    let error = node.propose(&(text + "x")).await.unwrap_err();
+    assert!(error.to_string().contains("entry_bytes_max"), "{error}");
+}
+
+/// A member of an earlier version may be unable to decode it.
+#[test]
+fn a_large_command_has_the_version_that_allows_it() {
+    let [small, large] = [1, codec::CONTROL_BYTES_MAX].map(|bytes| {
+        codec::encode_command(&"x".repeat(bytes), true)
+            .unwrap()
+            .into()
+    });
+    let earlier = TypedAdapter(Echo::<0>).command_versions();
+    let later = TypedAdapter(Echo::<1>).command_versions();
+    assert_eq!((earlier.of(&small), earlier.of(&large)), (Some(0), None));
+    assert_eq!((later.of(&small), later.of(&large)), (Some(0), Some(1)));
+}
