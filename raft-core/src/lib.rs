@@ -63,7 +63,7 @@
 //!
 //! | to | use |
 //! |---|---|
-//! | write a state machine | [`TypedStateMachine`] for Rust values, [`StateMachine`] for bytes |
+//! | write a state machine | [`TypedStateMachine`] for Rust values, [`DurableStateMachine`] for a database, [`StateMachine`] for bytes |
 //! | start and tune a node | [`NodeBuilder`], [`Config`] |
 //! | write | [`Node::propose`]; after an error, [`Outcome`] says whether a retry is safe |
 //! | apply retried commands exactly once | [`sessions`] |
@@ -131,4 +131,6 @@ pub use node::{
 pub use state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 pub use store::{StoreError, Stores};
 pub use transport::Transport;
-pub use typed::{EntryMeta, TypedAdapter, TypedError, TypedNode, TypedStateMachine};
+pub use typed::{
+    DurableStateMachine, EntryMeta, TypedAdapter, TypedError, TypedNode, TypedStateMachine,
+};

@@ -3,10 +3,13 @@
 use std::fmt;
 
 use axum::Router;
+use raft_admin::failure::{Failure, OrFail};
 use raft_core::node::SessionMeter;
 use raft_core::sessions::Sessions;
-use raft_core::{StateMachine, TypedAdapter};
+use raft_core::typed::Durable;
+use raft_core::{DurableStateMachine, StateMachine, TypedAdapter};
 
+use crate::durable::DurableReplica;
 use crate::replica::Replica;
 use crate::replicated::{InMemory, Replicated, TypedReplica};
 
@@ -43,6 +46,20 @@ impl App {
         let state = InMemory::new(initial);
         let machine = Sessions::new(TypedAdapter(state.share()));
         Self::new(machine, |replica| routes(TypedReplica::new(replica, state)))
+    }
+
+    /// An application whose state is in a database. Blocks while it reads the machine's records.
+    ///
+    /// # Errors
+    /// [`Failure`] for the errors of [`Durable::open`].
+    pub fn durable<M: DurableStateMachine>(
+        machine: M,
+        routes: impl FnOnce(DurableReplica<M>) -> Router + Send + 'static,
+    ) -> Result<Self, Failure> {
+        let machine = Durable::open(machine).or_fail(|| "cannot open the state machine".into())?;
+        Ok(Self::new(machine, |replica| {
+            routes(DurableReplica::new(replica))
+        }))
     }
 }
 

@@ -29,7 +29,7 @@
 //! ```
 //!
 //! [`Service::new`] takes a [`Replicated`] state in memory. [`Service::open`] takes any
-//! [`StateMachine`](raft_core::StateMachine), such as a database on disk with a configuration section of its own.
+//! [`StateMachine`](raft_core::StateMachine), such as [a database on disk](App::durable) with a configuration section of its own.
 //!
 //! | part | default | to replace it |
 //! |---|---|---|
@@ -53,6 +53,7 @@
 mod app;
 mod cli;
 pub mod config;
+mod durable;
 pub mod logging;
 mod replica;
 mod replicated;
@@ -62,6 +63,7 @@ pub mod session;
 
 pub use app::App;
 pub use config::ServiceConfig;
+pub use durable::DurableReplica;
 pub use replica::Replica;
 pub use replicated::{InMemory, Replicated, TypedReplica};
 pub use service::Service;

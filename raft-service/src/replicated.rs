@@ -20,8 +20,8 @@ use crate::replica::{Replica, decode, encode, unless_too_new};
 /// `#[serde(default)]`. The format does not tell `Some(None)` or `Some(())` from `None`, so avoid those types. Commands
 /// wait while a snapshot is encoded.
 ///
-/// For a large state, or one on disk, implement [`StateMachine`](raft_core::StateMachine) and use
-/// [`Service::open`](crate::Service::open).
+/// For a large state, or one on disk, implement [`DurableStateMachine`](raft_core::DurableStateMachine) and use
+/// [`App::durable`](crate::App::durable).
 pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The commands. They are stored in the log: add variants to an enum at its end, and never change or remove one.
     /// [`raft_core::typed`] lists the serde features that commands and responses cannot use.

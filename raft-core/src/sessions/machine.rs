@@ -6,7 +6,7 @@ use std::io::Read;
 use ::bytes::Bytes;
 
 use super::batch::Batch;
-use super::durable::{DurableSessions, RecordsOf};
+use super::durable::{DurableSessions, RecordsOf, SessionRecord};
 use super::request::{Request, machine_command};
 use super::saved;
 use super::table::Table;
@@ -85,7 +85,16 @@ impl<M: DurableSessions> Sessions<M> {
     /// # Errors
     /// [`StateMachineError`] if the table cannot be read, or is corrupt.
     pub fn durable(machine: M) -> Result<Self, StateMachineError> {
-        let table = saved::from_records(machine.sessions()?)?;
+        let records = machine.sessions()?;
+        Self::with_records(machine, records)
+    }
+
+    /// As [`Sessions::durable`], if the records were read already.
+    pub(crate) fn with_records(
+        machine: M,
+        records: Vec<SessionRecord>,
+    ) -> Result<Self, StateMachineError> {
+        let table = saved::from_records(records)?;
         let meter = SessionMeter::default();
         meter.set(table.usage());
         Ok(Self {
@@ -207,7 +216,7 @@ fn apply_in_memory<M: StateMachine>(
     if let Some(kept) = kept.or_else(|| machine.last_applied()) {
         return Err(StateMachineError::new(format!(
             "the machine keeps its state itself (through entry {kept}) and would forget its sessions: \
-             implement DurableSessions, and use Sessions::durable"
+             implement DurableStateMachine and use Durable::open, or DurableSessions and Sessions::durable"
         )));
     }
     batch.settle(table, &responses)?;

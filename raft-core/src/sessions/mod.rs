@@ -72,7 +72,8 @@
 //! Such a machine starts with the state that it has
 //! [applied](crate::state_machine::StateMachine::last_applied) before, and earlier commands are not applied
 //! again. A session table in memory would be lost. So the machine has to store the table in the same
-//! transactions as its state: implement [`DurableSessions`] and use [`Sessions::durable`].
+//! transactions as its state. [`DurableStateMachine`](crate::typed::DurableStateMachine) does that for typed
+//! commands. For commands as bytes, implement [`DurableSessions`] and use [`Sessions::durable`].
 //! [`Sessions::new`] stops the node if the machine reports a stored state.
 
 mod batch;

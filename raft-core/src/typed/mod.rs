@@ -1,7 +1,8 @@
 //! Commands and responses as Rust types instead of bytes.
 //!
 //! A [`TypedStateMachine`] applies its own command type; [`TypedAdapter`] makes it a [`StateMachine`], and
-//! [`TypedNode`] proposes to it.
+//! [`TypedNode`] proposes to it. A machine that keeps its state on disk implements [`DurableStateMachine`]
+//! instead.
 //!
 //! Both sides encode with [`crate::codec`], which is compact and not self-describing. So a command or a
 //! response cannot contain a `serde_json::Value`, or use serde's `skip_serializing_if`, `flatten`, `untagged`
@@ -68,11 +69,15 @@
 //! # }
 //! ```
 
+mod durable;
 mod node;
+mod records;
 mod session;
 
 pub use crate::deprecated::typed::*;
+pub use durable::{Batch, Durable, DurableError, DurableStateMachine};
 pub use node::{TypedCommands, TypedError, TypedNode};
+pub use records::Records;
 pub use session::TypedSession;
 
 use std::io::Read;
@@ -134,7 +139,8 @@ pub trait TypedStateMachine: Send + 'static {
     /// [`StateMachineError`] stops the node.
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError>;
 
-    /// See [`StateMachine::last_applied`].
+    /// See [`StateMachine::last_applied`]. Prefer [`DurableStateMachine`] for a state on disk: this trait does
+    /// not learn the position of a snapshot, so its node may not restart after a backup was restored.
     fn last_applied(&self) -> Option<LogId> {
         None
     }

@@ -18,6 +18,8 @@ mod damage;
 #[cfg(test)]
 mod described_backups;
 #[cfg(test)]
+mod durable;
+#[cfg(test)]
 mod events;
 #[cfg(test)]
 mod failed_start;

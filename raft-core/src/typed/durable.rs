@@ -1,0 +1,306 @@
+//! A typed state machine that keeps its state on disk, with its position and its sessions.
+
+use std::fmt;
+use std::io::Read;
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::node::TypedCommands;
+use super::records::{Records, StoredKeys};
+use super::{EntryMeta, command_versions, decode_committed, encode_response};
+use crate::id::LogId;
+use crate::sessions::{DurableSessions, RecordsOf, SessionRecord, Sessions};
+use crate::snapshot::SnapshotMeta;
+use crate::state_machine::{
+    CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
+    default_kind,
+};
+
+/// A deterministic machine that keeps its state in a database, and applies typed commands exactly once.
+///
+/// Besides its own state it stores the library's [`Records`]: opaque bytes under integer keys, which hold the
+/// applied index and the [sessions](crate::sessions). There is one rule: **the records are written in the same
+/// transaction as the state.** A crash then leaves a state that the node can continue.
+///
+/// A commit must be atomic, and need not be fsynced. If a crash loses the latest transactions, the node applies
+/// their commands again.
+///
+/// [`StateMachine`] has the rules for determinism. One thread at a time calls the machine, and every call may
+/// block. [`Durable::open`] prepares the machine for a node. `docs/state-on-disk.md` has a complete service.
+///
+/// ```
+/// use std::io::Read;
+///
+/// use raft_core::snapshot::SnapshotMeta;
+/// use raft_core::typed::{Batch, DurableError, DurableStateMachine, Records};
+/// use raft_core::SnapshotView;
+/// # use std::collections::BTreeMap;
+/// # #[derive(Clone, Default)]
+/// # struct Transaction { total: u64, records: BTreeMap<u64, Vec<u8>> }
+/// # struct Database(Transaction);
+/// # impl Database {
+/// #     fn begin(&self) -> std::io::Result<Transaction> { Ok(self.0.clone()) }
+/// #     fn commit(&mut self, new: Transaction) -> std::io::Result<()> { Ok(self.0 = new) }
+/// # }
+///
+/// struct Till(Database);
+///
+/// impl DurableStateMachine for Till {
+///     type Command = u64;
+///     type Response = u64;
+///
+///     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
+///         let mut transaction = self.0.begin()?;
+///         let records = batch.run(|_, amount| {
+///             transaction.total += amount;
+///             Ok(transaction.total)
+///         })?;
+///         for (key, value) in records {
+///             match value {
+///                 Some(value) => transaction.records.insert(key, value),
+///                 None => transaction.records.remove(&key),
+///             };
+///         }
+///         Ok(self.0.commit(transaction)?)
+///     }
+///
+///     fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError> {
+///         Ok(self.0.begin()?.records.into_iter().collect())
+///     }
+///
+///     fn snapshot(&mut self) -> Result<SnapshotView, DurableError> {
+///         Ok(SnapshotView::of_bytes(self.0.begin()?.total.to_string()))
+///     }
+///
+///     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read, records: Records) -> Result<(), DurableError> {
+///         let mut transaction = self.0.begin()?;
+///         transaction.total = std::io::read_to_string(from)?.parse()?;
+///         transaction.records = records.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
+///         Ok(self.0.commit(transaction)?)
+///     }
+/// }
+/// # raft_core::typed::Durable::open(Till(Database(Transaction::default()))).unwrap();
+/// ```
+#[doc(alias("IOnDiskStateMachine", "BatchingFSM", "persistent"))]
+pub trait DurableStateMachine: Sized + Send + 'static {
+    /// The type of the commands. An encoded command may be as large as an entry.
+    type Command: Serialize + DeserializeOwned;
+    /// The type of the responses, which the proposer gets.
+    type Response: Serialize + DeserializeOwned;
+
+    /// See [`TypedStateMachine::COMMAND_VERSION`](super::TypedStateMachine::COMMAND_VERSION).
+    const COMMAND_VERSION: u16 = 0;
+
+    /// Begins a transaction, [runs](Batch::run) the commands in it, writes the records that this returns, and
+    /// commits. A batch may have no commands, and still changes records.
+    ///
+    /// Replicas cut the log into different batches. So each command must see the effects of the earlier ones in
+    /// its batch, and a command that is rejected must not undo them.
+    ///
+    /// # Errors
+    /// Any error stops the node, and must leave the transaction uncommitted. Return one if the disk fails. If a
+    /// command is invalid, say so in its response: an error would stop every member, at every start.
+    fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError>;
+
+    /// Every stored record, in any order. A new database has none. Called once, by [`Durable::open`].
+    ///
+    /// # Errors
+    /// Any error fails [`Durable::open`].
+    fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError>;
+
+    /// A frozen view of the state, such as a read transaction; see [`StateMachine::snapshot`]. It need not
+    /// contain the records.
+    ///
+    /// # Errors
+    /// Any error stops the node.
+    fn snapshot(&mut self) -> Result<SnapshotView, DurableError>;
+
+    /// Replaces the whole state by a snapshot, and all records by `records`, atomically. Records that the
+    /// snapshot contains must go too. `snapshot` names the entry from which the state continues; `records` has
+    /// that position already.
+    ///
+    /// # Errors
+    /// Any error stops the node, and must leave the former state and records.
+    fn restore(
+        &mut self,
+        snapshot: &SnapshotMeta,
+        from: &mut dyn Read,
+        records: Records,
+    ) -> Result<(), DurableError>;
+
+    /// The version in which `command` was added.
+    fn version_of(command: &Self::Command) -> u16 {
+        let _ = command;
+        0
+    }
+
+    /// See [`StateMachine::backup_kind`].
+    fn backup_kind(&self) -> String {
+        default_kind(std::any::type_name::<Self>())
+    }
+
+    /// See [`StateMachine::restore_check`].
+    fn restore_check(&self) -> Option<RestoreCheck> {
+        None
+    }
+}
+
+/// The reason why a [`DurableStateMachine`] cannot continue. `?` converts any error into it.
+pub type DurableError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The commands of one transaction, in log order. Retries of commands that were applied before are not among them.
+pub struct Batch<'a, M: DurableStateMachine> {
+    commands: Vec<(EntryMeta, M::Command)>,
+    finish: &'a mut dyn FnMut(Vec<Bytes>) -> Result<Records, StateMachineError>,
+}
+
+/// Turns a [`DurableStateMachine`] into a [`StateMachine`]. It exists only in [`Sessions`].
+#[derive(Debug)]
+pub struct Durable<M> {
+    machine: M,
+    stored: StoredKeys,
+    applied: Option<LogId>,
+}
+
+impl<M: DurableStateMachine> Batch<'_, M> {
+    /// Calls `apply` for each command. Returns the records to write in the same transaction: the position, and
+    /// those of the sessions that have changed.
+    ///
+    /// # Errors
+    /// The first error of `apply`, or a response that cannot be encoded. Do not commit, and return the error.
+    pub fn run(
+        self,
+        mut apply: impl FnMut(EntryMeta, M::Command) -> Result<M::Response, DurableError>,
+    ) -> Result<Records, DurableError> {
+        let mut responses = Vec::with_capacity(self.commands.len());
+        for (at, command) in self.commands {
+            responses.push(encode_response(&apply(at, command)?)?);
+        }
+        Ok((self.finish)(responses)?)
+    }
+}
+
+impl<M: DurableStateMachine> Durable<M> {
+    /// Reads the records of `machine`, and returns the state machine for
+    /// [`TypedNode::builder`](super::TypedNode::builder) or [`Node::builder`](crate::node::Node::builder).
+    /// Blocks while it reads.
+    ///
+    /// # Errors
+    /// [`StateMachineError`] if the records cannot be read, are corrupt, or are not those of one transaction.
+    pub fn open(machine: M) -> Result<Sessions<Self>, StateMachineError> {
+        let records = machine.records().map_err(StateMachineError::new)?;
+        let (stored, applied, sessions) = StoredKeys::read(records)?;
+        let durable = Self {
+            machine,
+            stored,
+            applied,
+        };
+        Sessions::with_records(durable, sessions)
+    }
+
+    /// The wrapped machine.
+    pub fn machine(&self) -> &M {
+        &self.machine
+    }
+}
+
+impl<M: DurableStateMachine> DurableSessions for Durable<M> {
+    fn apply_with_sessions(
+        &mut self,
+        batch: &[Committed],
+        through: LogId,
+        sessions: &mut RecordsOf<'_>,
+    ) -> Result<Vec<Bytes>, StateMachineError> {
+        let commands = batch.iter().map(decode_committed);
+        let mut responses = None;
+        let batch = Batch {
+            commands: commands.collect::<Result<_, _>>()?,
+            finish: &mut |encoded| {
+                let records = self.stored.change(through, sessions(&encoded)?);
+                responses = Some(encoded);
+                Ok(records)
+            },
+        };
+        self.machine.apply(batch).map_err(StateMachineError::new)?;
+        let responses = responses.ok_or_else(|| {
+            StateMachineError::new(format!(
+                "apply returned Ok without running the batch through entry {through}: call Batch::run, \
+                 and return its error"
+            ))
+        })?;
+        self.applied = Some(through);
+        Ok(responses)
+    }
+
+    fn restore_with_sessions(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+        sessions: &[SessionRecord],
+    ) -> Result<(), StateMachineError> {
+        self.stored = StoredKeys::default();
+        let records = self.stored.change(meta.id(), sessions.to_vec());
+        let restored = self.machine.restore(meta, from, records);
+        restored.map_err(StateMachineError::new)?;
+        self.applied = Some(meta.id());
+        Ok(())
+    }
+
+    fn sessions(&self) -> Result<Vec<SessionRecord>, StateMachineError> {
+        let records = self.machine.records().map_err(StateMachineError::new)?;
+        StoredKeys::read(records).map(|(_, _, sessions)| sessions)
+    }
+}
+
+impl<M: DurableStateMachine> StateMachine for Durable<M> {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        match batch.last() {
+            Some(last) => self.apply_with_sessions(batch, last.id, &mut |_| Ok(Vec::new())),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.machine.snapshot().map_err(StateMachineError::new)
+    }
+
+    fn restore(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+    ) -> Result<(), StateMachineError> {
+        self.restore_with_sessions(meta, from, &[])
+    }
+
+    fn backup_kind(&self) -> String {
+        self.machine.backup_kind()
+    }
+
+    fn restore_check(&self) -> Option<RestoreCheck> {
+        self.machine.restore_check()
+    }
+
+    fn command_versions(&self) -> CommandVersions {
+        command_versions(M::COMMAND_VERSION, Some(0), M::version_of)
+    }
+
+    fn last_applied(&self) -> Option<LogId> {
+        self.applied
+    }
+}
+
+impl<M: DurableStateMachine> TypedCommands for Durable<M> {
+    type Command = M::Command;
+    type Response = M::Response;
+    const LARGE_COMMANDS: bool = true;
+}
+
+impl<M: DurableStateMachine> fmt::Debug for Batch<'_, M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Batch")
+            .field("commands", &self.commands.len())
+            .finish_non_exhaustive()
+    }
+}

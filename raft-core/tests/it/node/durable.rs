@@ -1,0 +1,214 @@
+//! A typed state machine on disk, with sessions.
+
+use std::collections::BTreeMap;
+use std::io::{Cursor, Read};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use raft_core::sessions::{SessionLimits, Sessions, execute_named};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::time::ClusterTime;
+use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records, TypedNode};
+use raft_core::{MemoryStores, ReadMode, SnapshotView, codec};
+
+use crate::node::support::{Cluster, found_if_new, members, soon};
+
+#[derive(Clone, Debug, Default)]
+struct Disk {
+    total: u64,
+    records: BTreeMap<u64, Vec<u8>>,
+    /// The number of records that the last transaction has changed.
+    changed: usize,
+    restores: u32,
+}
+
+/// Sums up its commands. Clones share the disk.
+#[derive(Clone, Default)]
+struct Till(Arc<Mutex<Disk>>);
+
+/// The disk fails at this command.
+const FAILS: u64 = 13;
+/// The machine ignores the error of this command.
+const IS_SWALLOWED: u64 = 14;
+
+impl Till {
+    fn disk(&self) -> MutexGuard<'_, Disk> {
+        self.0.lock().unwrap()
+    }
+
+    fn commit(&self, mut new: Disk, records: Records) {
+        new.changed = 0;
+        for (key, value) in records {
+            new.changed += 1;
+            match value {
+                Some(value) => new.records.insert(key, value),
+                None => new.records.remove(&key),
+            };
+        }
+        *self.disk() = new;
+    }
+}
+
+impl DurableStateMachine for Till {
+    type Command = u64;
+    type Response = u64;
+
+    fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
+        let mut new = self.disk().clone();
+        let records = batch.run(|_, amount| match amount {
+            FAILS => Err("the disk fails".into()),
+            IS_SWALLOWED => Err("ignore this".into()),
+            _ => {
+                new.total += amount;
+                Ok(new.total)
+            }
+        });
+        match records {
+            Err(error) if error.to_string() == "ignore this" => {}
+            records => self.commit(new, records?),
+        }
+        Ok(())
+    }
+
+    fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError> {
+        Ok(self.disk().records.clone().into_iter().collect())
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, DurableError> {
+        Ok(SnapshotView::of_bytes(self.disk().total.to_string()))
+    }
+
+    fn restore(
+        &mut self,
+        _: &SnapshotMeta,
+        from: &mut dyn Read,
+        records: Records,
+    ) -> Result<(), DurableError> {
+        let new = Disk {
+            total: std::io::read_to_string(from)?.parse()?,
+            restores: self.disk().restores + 1,
+            ..Disk::default()
+        };
+        self.commit(new, records);
+        Ok(())
+    }
+}
+
+type TillNode = TypedNode<Sessions<Durable<Till>>>;
+
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// The empty stores and the network of a node that purges its whole log at each snapshot.
+async fn place() -> Cluster {
+    let mut cluster = Cluster::start(1).await;
+    cluster.stop_node(1).await;
+    cluster.disks.insert(1, MemoryStores::new());
+    cluster.config.trailing_entries = 0;
+    cluster.config.snapshots_retained = 1;
+    cluster
+}
+
+async fn start(cluster: &Cluster, till: &Till) -> TillNode {
+    let (stores, transport) = (cluster.disks[&1].open(), cluster.network.transport(1));
+    let node = TypedNode::builder(1, stores, transport, Durable::open(till.clone()).unwrap())
+        .config(cluster.config.clone())
+        .initial_membership(members(1));
+    let node = node.start().await.unwrap();
+    found_if_new(&node).await;
+    let mut leadership = node.watch();
+    let elected = leadership.wait_for(|now| now.leader.is_some());
+    drop(soon(elected).await.unwrap());
+    let caught_up = node.read_barrier(ReadMode::Linearizable);
+    soon(caught_up).await.unwrap();
+    node
+}
+
+async fn pay_once(node: &TillNode, name: u128, amount: u64) -> u64 {
+    let command = codec::encode("command", &amount).unwrap();
+    let (limits, now) = (SessionLimits::default(), ClusterTime::ZERO);
+    let response = execute_named(&**node, name, command, limits, now, WITHIN);
+    codec::decode("response", &soon(response).await.unwrap()).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_is_applied_once_after_a_restart_with_any_state_of_the_disk() {
+    for (kept, has_snapshot) in [
+        (2, false),
+        (1, false),
+        (0, false),
+        (2, true),
+        (1, true),
+        (0, true),
+    ] {
+        let (cluster, till) = (place().await, Till::default());
+        let node = start(&cluster, &till).await;
+        let mut disks = vec![till.disk().clone()];
+        for (name, total) in [(1, 5), (2, 10)] {
+            assert_eq!(pay_once(&node, name, 5).await, total);
+            disks.push(till.disk().clone());
+        }
+        if has_snapshot {
+            soon(node.snapshot()).await.unwrap();
+        }
+        soon(node.shutdown()).await.unwrap();
+        *till.disk() = disks.remove(kept);
+        for _ in 0..2 {
+            let node = start(&cluster, &till).await;
+            assert_eq!(pay_once(&node, 1, 5).await, 5);
+            assert_eq!(pay_once(&node, 2, 5).await, 10);
+            assert_eq!(till.disk().total, 10);
+            soon(node.shutdown()).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_changes_only_the_position_and_its_own_session() {
+    let (cluster, till) = (place().await, Till::default());
+    let node = start(&cluster, &till).await;
+    for name in 0..20 {
+        pay_once(&node, name, 1).await;
+        assert_eq!(till.disk().changed, 2);
+    }
+    let session = node.open_session(SessionLimits::default(), WITHIN);
+    let session = soon(session).await.unwrap();
+    assert_eq!(soon(session.execute(&1, WITHIN)).await.unwrap(), 21);
+    let sizes = |disk: &Disk| (disk.changed, disk.records.len());
+    assert_eq!(sizes(&till.disk()), (2, 22));
+    soon(session.close(WITHIN)).await.unwrap();
+    assert_eq!(sizes(&till.disk()), (2, 21));
+    assert_eq!(soon(node.propose(&1)).await.unwrap().1, 22);
+    assert_eq!(sizes(&till.disk()), (1, 21));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_restarts_after_the_backup_of_a_longer_log_was_restored() {
+    let other = start(&place().await, &Till::default()).await;
+    for name in 0..20 {
+        pay_once(&other, name, 1).await;
+    }
+    let (description, mut reader) = soon(other.create_backup()).await.unwrap();
+    let mut backup = Vec::new();
+    reader.read_to_end(&mut backup).unwrap();
+
+    let (cluster, till) = (place().await, Till::default());
+    let node = start(&cluster, &till).await;
+    pay_once(&node, 100, 7).await;
+    let restored = node.restore_backup(description, Cursor::new(backup));
+    soon(restored).await.unwrap();
+    soon(node.shutdown()).await.unwrap();
+    let node = start(&cluster, &till).await;
+    assert_eq!(pay_once(&node, 0, 1).await, 1, "the backup remembers it");
+    assert_eq!(pay_once(&node, 100, 7).await, 27, "the backup does not");
+    assert_eq!(till.disk().restores, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_error_stops_the_node_even_if_the_machine_ignores_it() {
+    for (amount, expected) in [(FAILS, "the disk fails"), (IS_SWALLOWED, "Batch::run")] {
+        let node = start(&place().await, &Till::default()).await;
+        soon(node.propose(&amount)).await.unwrap_err();
+        let reason = soon(node.stopped()).await.to_string();
+        assert!(reason.contains(expected), "{reason}");
+    }
+}
