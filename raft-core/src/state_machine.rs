@@ -38,7 +38,7 @@ pub trait StateMachine: Send + 'static {
     /// the view out while the machine applies further commands.
     ///
     /// # Errors
-    /// [`StateMachineError`] stops the node.
+    /// [`StateMachineError`] stops the node. To continue without a snapshot, return [`SnapshotView::declined`].
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError>;
 
     /// Replaces the whole state by a snapshot. After an error the machine is not used again.
@@ -105,6 +105,21 @@ pub trait StateMachine: Send + 'static {
         None
     }
 
+    /// Tells the machine that it has every command through the entry `through`, which may be one of Raft's own.
+    /// Called before each [snapshot](StateMachine::snapshot).
+    ///
+    /// A machine on disk should store `through` as its [last applied entry](StateMachine::last_applied).
+    /// Otherwise a restart restores that snapshot needlessly if the log no longer shows that no command is
+    /// missing. [`Sessions::durable`](crate::sessions::Sessions::durable) does this for its machine. A machine
+    /// that wraps a different one should pass the call on.
+    ///
+    /// # Errors
+    /// [`StateMachineError`] stops the node.
+    fn advance_to(&mut self, through: LogId) -> Result<(), StateMachineError> {
+        let _ = through;
+        Ok(())
+    }
+
     /// Tells the machine that the membership has changed. Called in log order, between batches.
     fn membership_changed(&mut self, at: LogId, membership: &Membership) {
         let _ = (at, membership);
@@ -133,6 +148,7 @@ pub struct Committed {
 #[doc(alias("FSMSnapshot", "RaftSnapshotBuilder"))]
 pub struct SnapshotView {
     write: WriteOnce,
+    is_declined: bool,
 }
 
 type WriteOnce = Box<dyn FnOnce(&mut dyn Write) -> Result<(), StateMachineError> + Send>;
@@ -184,6 +200,7 @@ impl SnapshotView {
     {
         Self {
             write: Box::new(write),
+            is_declined: false,
         }
     }
 
@@ -191,6 +208,22 @@ impl SnapshotView {
     pub fn of_bytes(bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
         Self::new(move |out| Ok(out.write_all(&bytes)?))
+    }
+
+    /// Takes the place of a view if the machine cannot make one now, for instance during a bulk load.
+    ///
+    /// The node continues, and treats it as a snapshot that could not be written: it reports `reason`, keeps its
+    /// log, and asks again when the next snapshot is due. A backup that waits for this snapshot fails.
+    pub fn declined(reason: impl fmt::Display) -> Self {
+        let text = format!("the state machine declines it for now: {reason}");
+        Self {
+            is_declined: true,
+            ..Self::new(|_| Err(StateMachineError::new(text)))
+        }
+    }
+
+    pub(crate) fn is_declined(&self) -> bool {
+        self.is_declined
     }
 
     /// Writes the state.

@@ -15,8 +15,8 @@ use crate::state_machine::{Committed, StateMachine, StateMachineError};
 /// new one has no state. It stores all records of one call in one transaction with the call's effect.
 /// Otherwise a crash between the two could apply a command twice or never.
 ///
-/// [`StateMachine::last_applied`] must return the `through` of the last transaction. That command may have
-/// changed only the table.
+/// [`StateMachine::last_applied`] must return the `through` of the last transaction. That entry may have
+/// changed only the table, or nothing.
 pub trait DurableSessions: StateMachine {
     /// As [`StateMachine::apply`], in one transaction with `through` and with the records that `sessions`
     /// returns for the responses. The batch may be empty.

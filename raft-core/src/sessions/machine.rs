@@ -38,6 +38,7 @@ pub struct Sessions<M> {
 struct Keeping<M> {
     apply: Apply<M>,
     restore: Restore<M>,
+    advance_to: fn(&mut M, LogId) -> Result<(), StateMachineError>,
 }
 
 type Apply<M> = fn(&mut M, &Batch, LogId, &mut Table) -> Result<Vec<Bytes>, StateMachineError>;
@@ -53,6 +54,7 @@ impl<M: StateMachine> Sessions<M> {
             keeping: Keeping {
                 apply: apply_in_memory,
                 restore: |machine, meta, from, _| machine.restore(meta, from),
+                advance_to: M::advance_to,
             },
         }
     }
@@ -104,6 +106,7 @@ impl<M: DurableSessions> Sessions<M> {
             keeping: Keeping {
                 apply: apply_durably,
                 restore: restore_durably,
+                advance_to: advance_durably,
             },
         })
     }
@@ -125,8 +128,11 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        let table = self.table.frozen();
         let machine = self.machine.snapshot()?;
+        if machine.is_declined() {
+            return Ok(machine);
+        }
+        let table = self.table.frozen();
         Ok(SnapshotView::new(move |out| {
             saved::write_snapshot(&table, machine, out)
         }))
@@ -182,6 +188,10 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
 
     fn last_applied(&self) -> Option<LogId> {
         self.machine.last_applied()
+    }
+
+    fn advance_to(&mut self, through: LogId) -> Result<(), StateMachineError> {
+        (self.keeping.advance_to)(&mut self.machine, through)
     }
 
     fn membership_changed(&mut self, at: LogId, membership: &Membership) {
@@ -240,6 +250,16 @@ fn apply_durably<M: DurableSessions>(
     };
     let records: &mut RecordsOf<'_> = &mut records;
     machine.apply_with_sessions(&batch.commands, through, records)
+}
+
+fn advance_durably<M: DurableSessions>(
+    machine: &mut M,
+    through: LogId,
+) -> Result<(), StateMachineError> {
+    if machine.last_applied() != Some(through) {
+        machine.apply_with_sessions(&[], through, &mut |_| Ok(Vec::new()))?;
+    }
+    Ok(())
 }
 
 fn restore_durably<M: DurableSessions>(

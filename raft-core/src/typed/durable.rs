@@ -114,7 +114,7 @@ pub trait DurableStateMachine: Sized + Send + 'static {
     /// contain the records.
     ///
     /// # Errors
-    /// Any error stops the node.
+    /// Any error stops the node. To continue without a snapshot, return [`SnapshotView::declined`].
     fn snapshot(&mut self) -> Result<SnapshotView, DurableError>;
 
     /// Replaces the whole state by a snapshot, and all records by `records`, atomically. Records that the

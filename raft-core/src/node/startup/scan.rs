@@ -3,13 +3,14 @@
 use std::ops::Range;
 
 use crate::consensus::{Gathering, Recovery};
-use crate::entry::{Entry, LogOutline};
+use crate::entry::{Entry, LogOutline, Payload};
 use crate::id::{LogId, LogIndex};
 use crate::node::error::StartError;
 use crate::node::workers::applier::Position;
+use crate::restoration::Restoration;
 use crate::snapshot::SnapshotMeta;
-use crate::store::walk::{check_last, for_each_entry};
-use crate::store::{LogBounds, LogReader};
+use crate::store::walk::{SCAN_BYTES, check_last, for_each_entry};
+use crate::store::{LogBounds, LogReader, StoreError};
 
 /// The single pass over the stored log.
 pub(crate) struct Scan {
@@ -81,6 +82,42 @@ impl Scan {
     }
 }
 
+/// Whether the log shows that a machine which has applied `kept` has the state of a later `snapshot`: it holds
+/// both entries, and nothing after `kept` changes a state.
+pub(crate) fn lacks_nothing(
+    reader: &mut dyn LogReader,
+    bounds: &LogBounds,
+    kept: LogId,
+    snapshot: LogId,
+) -> Result<bool, StoreError> {
+    let mut at = bounds.purged.id;
+    if !(at.index..snapshot.index).contains(&kept.index) || snapshot.index > bounds.last.id.index {
+        return Ok(false);
+    }
+    let mut is_in_log = at == kept;
+    let mut unread = kept.index.max(at.index.next())..snapshot.index.next();
+    while !unread.is_empty() {
+        let entries = reader.read(unread.clone(), SCAN_BYTES)?;
+        for entry in &entries {
+            at = entry.id();
+            is_in_log |= at == kept;
+            let changes_state = matches!(entry.payload(), Payload::Command(_))
+                || matches!(
+                    entry.payload().as_restoration(),
+                    Some(Restoration::End { .. })
+                );
+            if !is_in_log || (changes_state && at != kept) {
+                return Ok(false);
+            }
+        }
+        if entries.is_empty() {
+            return Ok(false); // The scan reports the missing entry.
+        }
+        unread.start = at.index.next();
+    }
+    Ok(at == snapshot)
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -90,13 +127,11 @@ mod tests {
 
     use super::*;
     use crate::config::Config;
-    use crate::entry::{Payload, Proposal};
+    use crate::entry::Proposal;
     use crate::hard_state::HardState;
     use crate::id::{ChainLink, Term};
     use crate::membership::Membership;
-    use crate::restoration::Restoration;
     use crate::snapshot::SnapshotHeader;
-    use crate::store::StoreError;
     use crate::time::ClusterTime;
 
     /// A stored log that counts the entries that are read.
@@ -227,6 +262,41 @@ mod tests {
             read_with < read_without / 2,
             "{read_with} of {read_without}"
         );
+    }
+
+    #[test]
+    fn a_machine_lacks_nothing_if_the_log_leads_from_it_to_the_snapshot_without_a_change() {
+        let command = || Payload::Command("x".into());
+        let (begin, time) = (LogIndex::FIRST, ClusterTime::ZERO);
+        let payloads = [
+            command(), // Purged.
+            Payload::Blank,
+            command(),
+            Payload::membership(members()).unwrap(),
+            Payload::restoration(&Restoration::Abort { begin }),
+            Payload::restoration(&Restoration::End { begin, time }),
+            Payload::Blank,
+        ];
+        let mut last = ChainLink::ORIGIN;
+        let entries = payloads.map(|payload| {
+            let entry = Entry::new(last, Term::new(1), time, Proposal::new(payload));
+            last = entry.link();
+            entry
+        });
+        let purged = entries[0].link();
+        let (entries, bounds) = (entries[1..].to_vec(), LogBounds { purged, last });
+        let mut log = Log { entries, read: 0 };
+        let ids = [1, 2].map(|term| (0..9).map(move |at| (term, at)));
+        let ids: Vec<(u64, u64)> = ids.into_iter().flatten().collect();
+        let id = |(term, at)| LogId::new(Term::new(term), LogIndex::new(at));
+        for kept in ids.clone() {
+            for snapshot in ids.clone() {
+                let expected = (kept.0, snapshot.0) == (1, 1)
+                    && [(1, 2), (3, 4), (3, 5), (4, 5), (6, 7)].contains(&(kept.1, snapshot.1));
+                let found = lacks_nothing(&mut log, &bounds, id(kept), id(snapshot));
+                assert_eq!(found.unwrap(), expected, "{kept:?}, {snapshot:?}");
+            }
+        }
     }
 
     #[test]

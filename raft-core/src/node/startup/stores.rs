@@ -15,11 +15,11 @@
 //! 4. A log that does not hold the base's last entry (the node was killed between receiving the snapshot
 //!    and purging the log) continues right after it.
 //! 5. Every entry is verified against its predecessor, and passed to the core (`node/startup/scan.rs`).
-//! 6. The state machine restores the base, unless it has a later state on its own disk.
+//! 6. The state machine restores the base, unless its own disk has every command of the base.
 
 use std::sync::Arc;
 
-use super::scan::Scan;
+use super::scan::{Scan, lacks_nothing};
 use crate::address::AddressForm;
 use crate::config::{Config, ConfigError};
 use crate::consensus::Recovery;
@@ -118,9 +118,14 @@ pub(crate) fn recover(
         list.extend(founded);
     }
     let purged = log.bounds()?.purged;
-    let kept = machine.last_applied();
-    let base = newest_usable(snapshots.as_ref(), list, unreadable, purged.id, kept)?;
     let mut reader = log.reader()?;
+    let mut kept = machine.last_applied();
+    if let (Some(own), Some(newest)) = (kept, list.first().map(SnapshotMeta::id))
+        && lacks_nothing(reader.as_mut(), &log.bounds()?, own, newest)?
+    {
+        kept = Some(newest);
+    }
+    let base = newest_usable(snapshots.as_ref(), list, unreadable, purged.id, kept)?;
     if let Some(base) = &base {
         align(log.as_mut(), reader.as_mut(), base.header.last)?;
     }

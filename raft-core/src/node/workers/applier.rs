@@ -352,6 +352,7 @@ impl Applier {
         let Some(header) = self.position.header() else {
             return Ok(None);
         };
+        self.call(|machine| machine.advance_to(header.last.id))?;
         let view = self.call(StateMachine::snapshot)?;
         Ok(Some((header, view)))
     }

@@ -5,13 +5,14 @@ use std::io::{Cursor, Read};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use raft_core::node::NodeEvent;
 use raft_core::sessions::{SessionLimits, Sessions, execute_named};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::time::ClusterTime;
 use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records, TypedNode};
 use raft_core::{MemoryStores, ReadMode, SnapshotView, codec};
 
-use crate::node::support::{Cluster, found_if_new, members, soon};
+use crate::node::support::{Cluster, event, found_if_new, members, soon};
 
 #[derive(Clone, Debug, Default)]
 struct Disk {
@@ -20,6 +21,7 @@ struct Disk {
     /// The number of records that the last transaction has changed.
     changed: usize,
     restores: u32,
+    is_busy: bool,
 }
 
 /// Sums up its commands. Clones share the disk.
@@ -75,7 +77,11 @@ impl DurableStateMachine for Till {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, DurableError> {
-        Ok(SnapshotView::of_bytes(self.disk().total.to_string()))
+        let disk = self.disk();
+        Ok(match disk.is_busy {
+            true => SnapshotView::declined("it is busy"),
+            false => SnapshotView::of_bytes(disk.total.to_string()),
+        })
     }
 
     fn restore(
@@ -211,4 +217,43 @@ async fn an_error_stops_the_node_even_if_the_machine_ignores_it() {
         let reason = soon(node.stopped()).await.to_string();
         assert!(reason.contains(expected), "{reason}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_that_lacks_nothing_is_not_restored_although_the_log_is_purged() {
+    let (cluster, till) = (place().await, Till::default());
+    for round in 0..5 {
+        let node = start(&cluster, &till).await;
+        if round == 2 {
+            pay_once(&node, 1, 5).await;
+        }
+        soon(node.snapshot()).await.unwrap();
+        soon(node.shutdown()).await.unwrap();
+    }
+    let disk = till.disk();
+    assert_eq!((disk.total, disk.restores), (5, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_continues_after_a_declined_snapshot_and_asks_again() {
+    let (mut cluster, till) = (place().await, Till::default());
+    cluster.config.snapshot_entries = 10;
+    till.disk().is_busy = true;
+    let node = start(&cluster, &till).await;
+    let mut events = node.events();
+    let error = soon(node.snapshot()).await.unwrap_err().to_string();
+    assert!(error.contains("declines it for now: it is busy"), "{error}");
+    for name in 0..12 {
+        pay_once(&node, name, 1).await;
+    }
+    let declined =
+        |event: &NodeEvent| matches!(event, NodeEvent::SnapshotFailed { .. }).then_some(());
+    event(&mut events, declined).await; // The caller's.
+    event(&mut events, declined).await; // The one that was due.
+    till.disk().is_busy = false;
+    for name in 12..24 {
+        pay_once(&node, name, 1).await;
+    }
+    let taken = |event: &NodeEvent| matches!(event, NodeEvent::SnapshotTaken(_)).then_some(());
+    event(&mut events, taken).await;
 }

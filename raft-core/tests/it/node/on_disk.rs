@@ -180,3 +180,21 @@ async fn a_machine_whose_disk_is_new_begins_with_the_snapshot() {
     write(&node, 25..26).await;
     assert_eq!(ledger.lines(), lines(26));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_is_not_restored_from_a_snapshot_that_adds_only_an_election() {
+    let (cluster, node, ledger) = purged().await;
+    write(&node, 0..3).await;
+    ledger.sync();
+    soon(node.shutdown()).await.unwrap();
+    let node = start(&cluster, &ledger).await;
+    let elected = node.read_barrier(raft_core::ReadMode::Linearizable);
+    soon(elected).await.unwrap();
+    let snapshot = soon(node.snapshot()).await.unwrap();
+    assert!(snapshot.id().index > ledger.last_applied().unwrap().index);
+    soon(node.shutdown()).await.unwrap();
+    let ledger = ledger.restarted();
+    let node = start(&cluster, &ledger).await;
+    write(&node, 3..4).await;
+    assert_eq!((ledger.lines(), ledger.restored()), (lines(4), vec![]));
+}
