@@ -183,7 +183,8 @@ async fn a_machine_whose_disk_is_new_begins_with_the_snapshot() {
 
 #[tokio::test(start_paused = true)]
 async fn a_machine_is_not_restored_from_a_snapshot_that_adds_only_an_election() {
-    let (cluster, node, ledger) = purged().await;
+    let (mut cluster, node, ledger) = purged().await;
+    cluster.config.trailing_entries = 5; // The log shows that no command is missing.
     write(&node, 0..3).await;
     ledger.sync();
     soon(node.shutdown()).await.unwrap();
