@@ -160,8 +160,12 @@ async fn a_panicking_store_is_a_reason_to_stop_and_not_a_hang() {
     let log = Box::new(Panics(stores.log));
     let stores = Stores { log, ..stores };
     let network = Network::new();
+    // To print a backtrace may take seconds, which must not count as a stalled disk.
+    let mut config = Config::default();
+    config.disk_stall_timeout = Duration::from_secs(600);
     let builder = Node::builder(1, stores, network.transport(1), Book::new());
     let node = builder
+        .config(config)
         .initial_membership(members(1))
         .start()
         .await
