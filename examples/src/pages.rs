@@ -1,7 +1,13 @@
 //! Compiles and runs the Rust examples of the README and of the pages in `docs`.
 
+#[doc = include_str!("../../docs/around-the-log.md")]
+mod around_the_log {}
+
 #[doc = include_str!("../../docs/backends.md")]
 mod backends {}
+
+#[doc = include_str!("../../docs/comparison.md")]
+mod comparison {}
 
 #[doc = include_str!("../../docs/getting-started.md")]
 mod getting_started {}

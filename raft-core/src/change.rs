@@ -1,5 +1,9 @@
 //! Membership changes: the caller states the goal, and the leader finds the steps.
 
+mod remaining;
+
+pub(crate) use remaining::Remaining;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::address::AddressError;

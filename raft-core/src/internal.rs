@@ -16,6 +16,7 @@ use crate::transport::IncomingSnapshot;
 pub use crate::consensus::checker_view::{Belief, Brief};
 pub use crate::node::event_loop::peers::Peers;
 pub use crate::node::event_loop::stated_addresses::{StatedAddresses, change_of};
+pub use crate::node::published::ReadView;
 pub use crate::node::requests::PendingRequests;
 pub use crate::node::requests::pending_changes::{ChangeResult, TransferResult};
 pub use crate::node::requests::pending_proposals::Responder;

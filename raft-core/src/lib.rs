@@ -68,8 +68,10 @@
 //! | write | [`Node::propose`]; after an error, [`Outcome`] says whether a retry is safe |
 //! | apply retried commands exactly once | [`sessions`] |
 //! | read, linearizably or with bounded staleness | [`Node::read_barrier`], [`ReadMode`] |
-//! | add and remove nodes | [`Node::change_membership`], [`MembershipChange`] |
-//! | monitor a node | [`Node::status`], [`Node::watch`], [`Node::events`] |
+//! | follow the committed commands | [`Node::subscribe`] |
+//! | run a task only on the leader | [`Node::while_leader`] |
+//! | add and remove nodes | [`Node::change_membership`], [`Node::ensure_membership`], [`MembershipChange`] |
+//! | monitor a node | [`Node::status`], [`Node::wait_for`], [`Node::watch`], [`Node::events`] |
 //! | back up and restore | [`Node::create_backup`], [`Node::restore_backup`] |
 //! | recover from a lost quorum | [`recover`] |
 //! | write a store or a transport | [`store`], [`transport`], [`wire`] |
@@ -126,7 +128,7 @@ pub use memory::{MemoryStores, Network};
 pub use node::{
     ChangeMembershipError, FoundError, Node, NodeBuilder, Outcome, ProposeError, ReadError,
     ReadMode, RestoreError, SetConfigError, SnapshotError, StartError, StopReason,
-    TransferLeadershipError,
+    SubscriptionError, TransferLeadershipError,
 };
 pub use state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 pub use store::{StoreError, Stores};

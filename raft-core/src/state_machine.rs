@@ -1,5 +1,9 @@
 //! The contract of the state machine: the one trait that a user implements.
 
+mod replay;
+
+pub(crate) use replay::{BeginReplay, Replay};
+
 use std::fmt;
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -159,6 +163,8 @@ pub struct RestoreCheck {
     check: Arc<Check>,
     /// Reads the first bytes of a backup from a different log, and returns those that take their place.
     rewrite_head: RewriteHead,
+    /// Set if the machine has sessions. It travels here because every wrapper passes this check on.
+    pub(crate) replay: Option<BeginReplay>,
 }
 
 type RewriteHead = fn(&mut dyn Read) -> Result<Vec<u8>, StateMachineError>;
@@ -248,6 +254,7 @@ impl RestoreCheck {
         Self {
             check: Arc::new(check),
             rewrite_head: |_| Ok(Vec::new()),
+            replay: None,
         }
     }
 

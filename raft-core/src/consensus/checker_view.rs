@@ -109,9 +109,7 @@ impl Raft {
 
     /// Whether a leader would answer reads by its lease if the time were `now`.
     pub fn has_lease_at(&self, now: Timestamp) -> bool {
-        self.role
-            .as_leader()
-            .is_some_and(|leader| leader.has_lease_at(&self.state, now))
+        self.read_limits().0.is_some_and(|end| now < end)
     }
 
     /// The time at which this node stops waiting for a leader.

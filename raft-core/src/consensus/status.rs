@@ -11,7 +11,7 @@ use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
 use crate::id::{Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
-use crate::time::ClusterTime;
+use crate::time::{ClusterTime, Timestamp};
 
 /// The state of a node's core at one moment.
 #[derive(Clone, Debug)]
@@ -172,6 +172,13 @@ impl Raft {
     /// The current term and the commit index.
     pub fn term_and_commit(&self) -> (Term, LogIndex) {
         (self.state.term(), self.state.committed)
+    }
+
+    /// The end of this leader's lease, and the last time as of which this node has applied every commit.
+    pub(crate) fn read_limits(&self) -> (Option<Timestamp>, Option<Timestamp>) {
+        let leader = self.role.as_leader();
+        let lease_end = leader.and_then(|leader| leader.lease_end(&self.state));
+        (lease_end, self.state.reads.complete_as_of)
     }
 
     /// Term and index of every entry that is not purged, for tests and inspection.

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+#[cfg(target_os = "linux")]
+use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 
 use crate::time::Timestamp;
@@ -17,6 +19,8 @@ use crate::time::Timestamp;
 pub(super) struct Clock {
     start: Instant,
     asleep: Asleep,
+    /// The time from the start of the machine to `start`, if the system tells it and no test can pause this clock.
+    boot_to_start: Option<Duration>,
 }
 
 /// The time that the machine has slept, as far as it was noticed. Clones share it.
@@ -34,9 +38,19 @@ impl Clock {
     /// A clock that starts now.
     pub(super) fn start() -> Self {
         Self {
+            boot_to_start: None,
             start: Instant::now(),
             // The longest of three measurements is used, because a short one would later look like a sleep.
             asleep: Asleep::start(time_suspended().max(time_suspended()).max(time_suspended())),
+        }
+    }
+
+    /// As [`Clock::start`]. `is_real` says that the runtime is the node's own, whose time is never paused.
+    pub(super) fn start_for_reads(is_real: bool) -> Self {
+        Self {
+            // Read first, so that `now_for_reads` is never behind `now`.
+            boot_to_start: since_boot().filter(|_| is_real),
+            ..Self::start()
         }
     }
 
@@ -44,6 +58,13 @@ impl Clock {
     pub(super) fn now(&self) -> Timestamp {
         let asleep = self.asleep.observe(time_suspended());
         Timestamp::ZERO + self.start.elapsed() + asleep
+    }
+
+    /// As [`Clock::now`], or slightly later. If possible it reads one clock of the system instead of three.
+    #[inline]
+    pub(super) fn now_for_reads(&self) -> Timestamp {
+        let real = (self.boot_to_start).and_then(|start| since_boot()?.checked_sub(start));
+        real.map_or_else(|| self.now(), |elapsed| Timestamp::ZERO + elapsed)
     }
 
     /// The time at which the timer must fire for `at`.
@@ -87,14 +108,28 @@ impl Asleep {
 /// that does not stop is read first.
 #[cfg(target_os = "linux")]
 fn time_suspended() -> Duration {
-    use rustix::time::{ClockId, clock_gettime};
-    let read = |clock| {
-        let time = clock_gettime(clock);
-        let seconds = Duration::from_secs(u64::try_from(time.tv_sec).unwrap_or(0));
-        seconds + Duration::from_nanos(u64::try_from(time.tv_nsec).unwrap_or(0))
-    };
     let awake_and_asleep = read(ClockId::Boottime);
     awake_and_asleep.saturating_sub(read(ClockId::Monotonic))
+}
+
+/// The time since the machine started, including its sleep.
+#[cfg(target_os = "linux")]
+#[inline]
+fn since_boot() -> Option<Duration> {
+    Some(read(ClockId::Boottime))
+}
+
+#[cfg(target_os = "linux")]
+#[inline]
+fn read(clock: ClockId) -> Duration {
+    let time = clock_gettime(clock);
+    let seconds = Duration::from_secs(u64::try_from(time.tv_sec).unwrap_or(0));
+    seconds + Duration::from_nanos(u64::try_from(time.tv_nsec).unwrap_or(0))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn since_boot() -> Option<Duration> {
+    None
 }
 
 /// On other systems only the monotonic clock is read.
@@ -127,6 +162,16 @@ mod tests {
         assert_eq!(clock.instant(at), clock.start + 2 * HOUR);
         clock.asleep.observe(clock.asleep.before + HOUR);
         assert_eq!(clock.instant(at), clock.start + HOUR);
+    }
+
+    #[test]
+    fn readers_never_see_an_earlier_time_than_the_event_loop() {
+        let clock = Clock::start_for_reads(true);
+        for _ in 0..1_000 {
+            let now = clock.now();
+            assert!(now <= clock.now_for_reads());
+        }
+        assert!(clock.now_for_reads() < clock.now() + HOUR);
     }
 
     /// No administrator sets either clock.

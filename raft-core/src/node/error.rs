@@ -9,7 +9,7 @@ use super::backup::{BackupRejection, ForeignBackup};
 use crate::config::ConfigError;
 use crate::consensus::{ChangeRefusal, Fault, RecoveryError, Refusal, TransferError};
 use crate::hard_state::Identity;
-use crate::id::{LogId, NodeId, Term};
+use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::state_machine::StateMachineError;
 use crate::store::StoreError;
 
@@ -58,7 +58,8 @@ pub enum StopReason {
     RuntimeGone,
 }
 
-/// The reason why [`Node::found`](super::Node::found) did not bootstrap a group.
+/// The reason why [`Node::found`](super::Node::found) or [`Node::bootstrap`](super::Node::bootstrap) did not bootstrap a
+/// group.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 #[doc(alias("BootstrapError", "InitializeError"))]
@@ -78,6 +79,9 @@ pub enum FoundError {
     /// The node has stopped.
     #[error(transparent)]
     Stopped(#[from] StopReason),
+    /// The membership cannot be the initial one of this node.
+    #[error("the initial membership cannot be used: {0}")]
+    InvalidMembership(String),
 }
 
 /// Whether a failed write may still take effect (rule 6).
@@ -294,6 +298,52 @@ pub enum ReadError {
     /// The node has stopped, or did so meanwhile.
     #[error("{0}")]
     Stopped(StopReason),
+}
+
+/// The reason why a [subscription](super::Node::subscribe) has ended. It has returned every command before that point.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SubscriptionError {
+    /// This node no longer has the entries, or with sessions the snapshot before them. They were removed before the
+    /// subscription began, or the node has installed a snapshot of its leader.
+    #[error(
+        "this node has no commands from index {next} on, only from {first} on: subscribe on a different member, or \
+         load the current state and subscribe after it"
+    )]
+    #[non_exhaustive]
+    Purged {
+        /// The first index that the subscription has not covered.
+        next: LogIndex,
+        /// The first index from which this node can serve a subscription at the moment.
+        first: LogIndex,
+    },
+    /// The subscription has held back the removal of old data beyond its limit, or while the disk was nearly full.
+    #[error(
+        "the subscription fell behind at index {next}, and the node keeps at most {held_bytes_max} bytes for it, or \
+         none on a full disk: subscribe on a different member, or load the current state and subscribe after it"
+    )]
+    #[non_exhaustive]
+    TooSlow {
+        /// The first index that the subscription has not covered.
+        next: LogIndex,
+        /// The limit, in bytes.
+        held_bytes_max: u64,
+    },
+    /// A [backup](super::Node::restore_backup) has replaced the state, so earlier commands no longer describe it.
+    #[error(
+        "a backup has replaced the state at entry {at}: load the current state, and subscribe after it"
+    )]
+    #[non_exhaustive]
+    Restored {
+        /// The entry from which on the backup is the state, on every member.
+        at: LogId,
+    },
+    /// The session table in a snapshot, or a command of a session, cannot be read.
+    #[error("the subscription cannot replay the sessions: {0}; subscribe on a different member")]
+    Unreadable(String),
+    /// The node has stopped.
+    #[error(transparent)]
+    Stopped(#[from] StopReason),
 }
 
 /// The reason why a membership change is not known to be complete.

@@ -147,6 +147,13 @@ pub enum NodeEvent {
     InvalidMessageDropped(InvalidMessage),
     /// The node has stopped. This is the last event.
     Stopped(StopReason),
+    /// On a leader: a member has answered no heartbeat for half an election timeout. Reported once, until the member
+    /// resumes or the leadership ends. The next leader reports it again.
+    #[doc(alias = "FailedHeartbeatObservation")]
+    PeerSilent(NodeId),
+    /// On a leader: a member that it has reported as [silent](NodeEvent::PeerSilent) answers again.
+    #[doc(alias = "ResumedHeartbeatObservation")]
+    PeerResumed(NodeId),
 }
 
 /// The events of one node since [`super::Node::events`] was called.

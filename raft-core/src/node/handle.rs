@@ -1,7 +1,7 @@
 //! The handle by which a program uses a running node.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -15,6 +15,7 @@ use super::error::{
     TransferLeadershipError,
 };
 use super::events::{EventStream, NodeEvent};
+use super::published::Published;
 use super::requests::reply_queue::ReplyQueues;
 use super::requests::request::{ProposalLimit, Request};
 use super::results::{ReadMode, ReadPoint};
@@ -27,6 +28,7 @@ use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{CommandVersions, RestoreCheck};
 use crate::store::{SnapshotRead, SnapshotStore, StoreError};
+use crate::time::Timestamp;
 use crate::transport::Transport;
 
 /// A handle to a running node. Clone it freely: the node runs until [`Node::shutdown`] is called, or the
@@ -51,6 +53,9 @@ pub(super) struct Shared {
     /// The present settings. Only the event loop changes them.
     pub(super) config: watch::Sender<Config>,
     pub(super) clock: Clock,
+    pub(super) published: Published,
+    /// The time at which a leader was last heard, in nanoseconds plus one. Zero if none was, or if this node has led since.
+    pub(super) leader_heard: AtomicU64,
     /// The state machine's check of a backup.
     pub(super) restore_check: Option<RestoreCheck>,
     /// The commands that the state machine knows.
@@ -96,14 +101,7 @@ impl Node {
     ///
     /// # Errors
     /// [`ReadError`]. Nothing was changed, so the read may be tried again.
-    #[doc(alias(
-        "Barrier",
-        "VerifyLeader",
-        "ensure_linearizable",
-        "read_index",
-        "ReadIndex",
-        "SyncRead"
-    ))]
+    #[doc(alias("ensure_linearizable", "read_index", "ReadIndex", "SyncRead"))]
     pub async fn read_barrier(&self, mode: ReadMode) -> Result<LogIndex, ReadError> {
         Ok(self.read_point(mode).await?.index)
     }
@@ -116,6 +114,11 @@ impl Node {
     pub async fn read_point(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
         if matches!(mode, ReadMode::Bounded { lag } if lag.is_zero()) {
             return Err(ReadError::ZeroLag);
+        }
+        if let Some(point) = self.shared.published.answer(mode) {
+            // Otherwise a loop of such reads would never yield to the other tasks of its thread.
+            tokio::task::coop::consume_budget().await;
+            return Ok(point);
         }
         let (reply, answer) = self.shared.replies.channel();
         self.ask(Request::Read(mode, reply), answer)
@@ -132,6 +135,44 @@ impl Node {
         let (reply, answer) = oneshot::channel();
         let status = self.ask(Request::Status(reply), answer).await?;
         Ok(*status)
+    }
+
+    /// Waits until the status meets `condition`, and returns that status. The condition is checked now, and again
+    /// whenever the node has done something. It may miss a state that lasts only for a moment. For role, term and leader,
+    /// [`Node::watch`] is cheaper.
+    ///
+    /// # Errors
+    /// The reason why the node stopped, if the node stops before.
+    #[doc(alias = "wait")]
+    pub async fn wait_for(
+        &self,
+        mut condition: impl FnMut(&Status) -> bool,
+    ) -> Result<Status, StopReason> {
+        let mut steps = 0;
+        loop {
+            let status = self.status_after(steps).await?;
+            if condition(&status) {
+                return Ok(*status);
+            }
+            steps = status.counters.steps;
+        }
+    }
+
+    /// The status, as soon as the core has made more than this number of steps. It makes the first when it starts.
+    pub(super) async fn status_after(&self, steps: u64) -> Result<Box<Status>, StopReason> {
+        let (reply, answer) = oneshot::channel();
+        self.ask(Request::StatusAfter(steps, reply), answer).await
+    }
+
+    /// The time since this node last got a heartbeat or entries from a leader. `None` on a leader, and until a leader is
+    /// heard after the start or after this node has led. Does not involve the event loop.
+    ///
+    /// A node that hears its leader may still lack entries. To limit staleness, read with [`ReadMode::Bounded`].
+    #[doc(alias = "LastContact")]
+    pub fn last_contact(&self) -> Option<Duration> {
+        let heard = self.shared.leader_heard.load(Ordering::Relaxed);
+        let heard = Timestamp::from_nanos(heard.checked_sub(1)?);
+        Some(self.shared.clock.now().since(heard))
     }
 
     /// The size of the files in which the node keeps its data, in bytes. `None` if they are not on a disk. Blocks
@@ -266,7 +307,7 @@ impl Node {
     ///
     /// # Errors
     /// [`FoundError`]; nothing has changed then.
-    #[doc(alias("bootstrap", "BootstrapCluster", "initialize"))]
+    #[doc(alias("BootstrapCluster", "initialize"))]
     pub async fn found(&self) -> Result<(), FoundError> {
         let status = self.status().await?.raft;
         if status.membership.founding().is_some() || status.last.term > Term::ZERO.next() {

@@ -18,8 +18,8 @@ use crate::time::Timestamp;
 pub struct Latencies {
     /// The time of each fsync of the log, with the writes before it.
     pub log_sync: Histogram,
-    /// On a leader: the time from the append of a proposal to its commit. Proposals that a different node has
-    /// forwarded are not measured.
+    /// On a leader: the time from the append of a proposal to its commit, including the proposals that other
+    /// nodes forward.
     pub commit: Histogram,
     /// The time from the commit of an entry until the state machine has applied it.
     pub apply: Histogram,

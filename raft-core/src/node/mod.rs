@@ -3,7 +3,8 @@
 //!
 //! In the source, a node [starts](NodeBuilder::start) in `startup/`. Then `event_loop/` passes every input to the
 //! core and executes its effects. `requests/` has the callers that wait for an answer, `workers/` the work that
-//! may block, and `restore/` the restore of a backup. `docs/architecture.md` follows a write through them.
+//! may block, `published/` the reads that need no event loop, and `restore/` the restore of a backup.
+//! `docs/architecture.md` follows a write through them.
 //!
 //! # Threads
 //!
@@ -11,7 +12,7 @@
 //! |---|---|---|
 //! | `raft-1` | opens the stores, runs the event loop and the transport's tasks, joins the other threads | always. With [`NodeBuilder::runtime`] it ends after it has opened the stores |
 //! | `raft-1-log` | owns the log store and the stable store | the log store [may block](crate::store::LogStore::may_block) |
-//! | `raft-1-reader` | reads old entries for followers that lag | as `log` |
+//! | `raft-1-reader` | reads entries for subscriptions, and for followers that lag | as `log` |
 //! | `raft-1-apply` | owns the state machine | the state machine [may block](crate::state_machine::StateMachine::may_block) |
 //! | `raft-1-snapshots` | writes, opens and removes snapshots | always |
 //! | `raft-1-disk` | checks the free disk space | the snapshot store [reports it](crate::store::SnapshotStore::free_bytes) |
@@ -46,12 +47,16 @@ pub(crate) mod event_loop;
 mod events;
 mod handle;
 mod latency;
+mod leader;
+mod members;
 mod propose;
+pub(crate) mod published;
 pub(crate) mod requests;
 pub(crate) mod restore;
 pub(crate) mod results;
 pub(crate) mod startup;
 mod status;
+mod subscription;
 pub(crate) mod workers;
 
 pub use backup::{BackupDescription, BackupMeta, BackupRejection, ForeignBackup};
@@ -59,7 +64,7 @@ pub use builder::NodeBuilder;
 pub use check_config::SetConfigError;
 pub use error::{
     ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
-    SnapshotError, StartError, StopReason, TransferLeadershipError,
+    SnapshotError, StartError, StopReason, SubscriptionError, TransferLeadershipError,
 };
 pub use events::{EventStream, NodeEvent};
 pub use handle::Node;
@@ -68,3 +73,4 @@ pub use propose::ProposeOptions;
 pub use restore::Restored;
 pub use results::{Applied, ReadMode, ReadPoint};
 pub use status::{Counters, SessionMeter, SessionUsage, Status};
+pub use subscription::Subscription;

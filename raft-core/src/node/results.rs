@@ -25,6 +25,9 @@ pub type ProposeResult = Result<Applied, ProposeError>;
 pub type ReadResult = Result<ReadPoint, ReadError>;
 
 /// The required freshness of a read.
+///
+/// A lease, bounded, at-least or local read that need not wait is answered on the caller's thread. It takes no lock and
+/// writes no shared memory, so such reads scale with the number of cores.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadMode {

@@ -156,13 +156,14 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
     /// sessions in a backup of a different group, so a machine that wraps this one must return it.
     fn restore_check(&self) -> Option<RestoreCheck> {
         let machine = self.machine.restore_check();
-        let check = RestoreCheck::new(move |meta, from| {
+        let mut check = RestoreCheck::new(move |meta, from| {
             let (_, own) = saved::read_snapshot(from)?;
             match &machine {
                 Some(check) => check.check(&own.meta(meta), &mut own.bytes(from)),
                 None => Ok(()),
             }
         });
+        check.replay = Some(super::replay::begin);
         Some(check.rewriting_head(saved::without_client_sessions))
     }
 

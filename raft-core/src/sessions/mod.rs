@@ -85,6 +85,7 @@ mod machine;
 mod named;
 mod once;
 mod proposer;
+mod replay;
 pub(crate) mod reply;
 pub(crate) mod request;
 mod room;

@@ -42,7 +42,7 @@ const TOO_LARGE: u32 = u32::MAX;
 
 /// The bytes after the table in a snapshot: those of the machine.
 pub(super) struct MachinePart {
-    table_bytes: u64,
+    pub(super) table_bytes: u64,
     /// The first of these bytes, which were read already.
     first: Vec<u8>,
 }

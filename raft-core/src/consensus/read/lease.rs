@@ -46,21 +46,16 @@ impl NodeState {
 impl Leader {
     /// Whether no other node can lead at the moment, so that this leader knows everything that is committed.
     pub(crate) fn has_lease(&self, state: &NodeState) -> bool {
-        self.has_lease_at(state, state.now)
-    }
-
-    /// Whether this leader would still have a lease at `now` if no further reply came until then.
-    pub(crate) fn has_lease_at(&self, state: &NodeState, now: Timestamp) -> bool {
-        state.config.lease_reads
-            && state.committed >= self.first
-            && self.lease_end(state).is_some_and(|end| now < end)
+        self.lease_end(state).is_some_and(|end| state.now < end)
     }
 
     /// The end of the lease, counted from the last round that a majority has answered.
-    fn lease_end(&self, state: &NodeState) -> Option<Timestamp> {
+    pub(crate) fn lease_end(&self, state: &NodeState) -> Option<Timestamp> {
+        if !state.config.lease_reads || state.committed < self.first {
+            return None;
+        }
         let answered = self.answered_round(state)?;
-        let sent = self.sent_rounds.iter().rev();
-        let (_, sent) = sent.into_iter().find(|(round, _)| *round <= answered)?;
+        let (_, sent) = self.sent_rounds.iter().rfind(|it| it.0 <= answered)?;
         Some(*sent + lease_length(state))
     }
 

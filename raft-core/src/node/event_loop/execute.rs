@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::EventLoop;
@@ -14,9 +15,10 @@ use crate::membership::Membership;
 use crate::message::{Body, Message};
 use crate::node::error::StopReason;
 use crate::node::events::NodeEvent;
+use crate::node::requests::retention::Removal;
 use crate::node::workers::completion::Completion;
 use crate::node::workers::jobs::Job;
-use crate::node::workers::log_reader::{self, Fetch};
+use crate::node::workers::log_reader::{self, Fetch, ReadJob};
 use crate::node::workers::snapshot_worker::SnapshotJob;
 use crate::queue::pop_front_if;
 
@@ -34,15 +36,16 @@ impl EventLoop {
                 reader,
                 range,
                 bytes_max,
-            } => self.workers.reader.push(Fetch {
+            } => self.workers.reader.push(ReadJob::Core(Fetch {
                 reader,
                 range,
                 bytes_max,
                 removals: self.removals,
-            }),
+            })),
             Effect::Apply(entries) => self.give_to_machine(entries),
             Effect::Restore(meta) => {
                 self.restores += 1;
+                self.installed = meta.id().index;
                 self.workers.applier.push(Job::Restore(meta));
             }
             Effect::TakeSnapshot => self.take_snapshot(),
@@ -52,18 +55,22 @@ impl EventLoop {
                 let last = indexes.end.previous();
                 self.latency.appended(last, count, self.now);
             }
+            Effect::TakenFrom { indexes, .. } => {
+                let count = indexes.end.distance_from(indexes.start);
+                let last = indexes.end.previous();
+                self.latency.appended(last, count, self.now);
+            }
             Effect::Refused { count, .. } => self.counters.proposals_refused += count as u64,
             Effect::Forwarded { count, .. } => self.counters.proposals_forwarded += count as u64,
             // These need only an answer to their callers.
             Effect::ForwardAnswered { .. }
             | Effect::ForwardLost { .. }
             | Effect::ForwardResponded { .. }
-            | Effect::TakenFrom { .. }
             | Effect::ReadReady { .. }
             | Effect::ReadFailed { .. }
             | Effect::ChangeAnswered(_)
             | Effect::MembershipSettled { .. } => {}
-            Effect::LeadershipLost { .. } => self.latency.leadership_lost(),
+            Effect::LeadershipLost { .. } => self.leadership_lost(),
             Effect::TransferEnded(outcome) => self.transfer_ended(outcome),
             Effect::StatusChanged(leadership) => self.leadership_changed(leadership),
             Effect::Leaderless { lasts, reason } => self.leaderless(lasts, reason),
@@ -111,7 +118,7 @@ impl EventLoop {
             return false;
         };
         let wanted = queue.pop_front();
-        let done = wanted.map(|fetch| log_reader::fetch(reader.as_mut(), fetch));
+        let done = wanted.and_then(|job| log_reader::perform(reader.as_mut(), job));
         self.now = self.shared.clock.now();
         if let Some(completion) = done {
             self.on_completion(completion);
@@ -154,7 +161,10 @@ impl EventLoop {
         if self.restores == 0 {
             let through = self.applied;
             let count = self.shared.config.borrow().snapshots_retained;
-            self.give_snapshot_job(SnapshotJob::Retain { count, through });
+            let removal = Removal::Snapshots { count, through };
+            if self.retention.permits(removal) {
+                self.remove(removal);
+            }
         }
     }
 
@@ -163,8 +173,14 @@ impl EventLoop {
         let _ = self.workers.snapshots.send(job);
     }
 
-    fn persist(&mut self, write: Write) {
+    fn persist(&mut self, mut write: Write) {
         self.counters.writes += 1;
+        self.last_write = write.sequence;
+        self.retention.appended(&write.append);
+        // A purge beyond the applied entries installs a snapshot, which cannot wait.
+        write.purge_through = write.purge_through.filter(|through| {
+            through.id.index > self.applied || self.retention.permits(Removal::Entries(*through))
+        });
         if write.truncate_from.is_some() || write.purge_through.is_some() {
             self.removals += 1;
         }
@@ -175,6 +191,9 @@ impl EventLoop {
         self.counters.messages_sent += 1;
         if let Body::Heartbeat { round, .. } = message.body {
             self.latency.heartbeat_sent(message.to, round, self.now);
+            if self.silence.heartbeat_sent(message.to, self.now) {
+                self.publish(NodeEvent::PeerSilent(message.to));
+            }
         }
         let transport = &self.transport;
         self.peers
@@ -208,6 +227,9 @@ impl EventLoop {
 
     /// Logs each change of leadership in one line. The intermediate steps of an election are details.
     fn leadership_changed(&mut self, leadership: Leadership) {
+        if leadership.role == RoleName::Leader {
+            self.shared.leader_heard.store(0, Ordering::Relaxed);
+        }
         let before = self.leadership.send_replace(leadership);
         let Leadership {
             role,
@@ -232,6 +254,13 @@ impl EventLoop {
         self.publish(NodeEvent::LeadershipChanged(leadership));
     }
 
+    fn leadership_lost(&mut self) {
+        self.latency.leadership_lost();
+        for node in self.silence.leadership_lost(self.now) {
+            self.publish(NodeEvent::PeerSilent(node));
+        }
+    }
+
     fn leaderless(&mut self, lasts: Duration, reason: LeadershipReason) {
         let node = self.shared.identity.node;
         tracing::warn!(%node, ?lasts, %reason, "no leader is known");
@@ -242,6 +271,7 @@ impl EventLoop {
         tracing::info!(%at, %membership, "membership changed");
         self.peers.learn(&membership);
         self.latency.learn(&membership);
+        self.silence.learn(&membership);
         self.stated_addresses.learn(self.now, at.index, &membership);
         self.publish(NodeEvent::MembershipChanged { at, membership });
     }

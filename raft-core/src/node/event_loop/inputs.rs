@@ -1,10 +1,11 @@
 //! Turns the input from the transport and the threads into events of the core.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::EventLoop;
 use crate::consensus::Event;
-use crate::message::Body;
+use crate::message::{Body, Message};
 use crate::node::error::{SnapshotError, StopReason};
 use crate::node::events::NodeEvent;
 use crate::node::requests::pending_snapshots::SnapshotResult;
@@ -18,13 +19,7 @@ impl EventLoop {
     /// Handles input from the transport. A message's share of the inbox is given back after the step.
     pub(super) fn on_inbound(&mut self, inbound: Inbound) {
         match inbound {
-            Inbound::Message(message, _share) => {
-                if let Body::HeartbeatReply { round, .. } = message.body {
-                    self.latency
-                        .heartbeat_answered(message.from, round, self.now);
-                }
-                self.step(Event::Received(message));
-            }
+            Inbound::Message(message, _share) => self.on_message(message),
             Inbound::Unreachable(peer) => {
                 tracing::debug!(%peer, "peer unreachable");
                 self.publish(NodeEvent::PeerUnreachable(peer));
@@ -40,6 +35,7 @@ impl EventLoop {
             Inbound::SnapshotReceived { from, term, meta } => {
                 tracing::info!(%from, %meta, "snapshot received");
                 self.snapshotting.stored(&meta);
+                self.retention.snapshot_stored(meta.id().index, meta.size);
                 let received = meta.clone();
                 self.publish(NodeEvent::SnapshotReceived { from, meta });
                 let meta = received;
@@ -79,6 +75,25 @@ impl EventLoop {
         }
     }
 
+    fn on_message(&mut self, message: Message) {
+        let (from, term) = (message.from, message.term);
+        if let Body::HeartbeatReply { round, .. } = message.body {
+            self.latency.heartbeat_answered(from, round, self.now);
+            if self.silence.heartbeat_answered(from) {
+                self.publish(NodeEvent::PeerResumed(from));
+            }
+        }
+        let is_of_a_leader = matches!(message.body, Body::Append { .. } | Body::Heartbeat { .. });
+        self.step(Event::Received(message));
+        if is_of_a_leader {
+            let now = self.raft.leadership();
+            if (now.leader, now.term) == (Some(from), term) {
+                let heard = self.now.as_nanos().saturating_add(1);
+                self.shared.leader_heard.store(heard, Ordering::Relaxed);
+            }
+        }
+    }
+
     /// Handles the completion of work, by a thread or in place.
     pub(super) fn on_completion(&mut self, completion: Completion) {
         match completion {
@@ -87,6 +102,10 @@ impl EventLoop {
                 let log_sync = &mut self.latency.measured.log_sync;
                 log_sync.record(took, persisted.log_syncs);
                 self.step(Event::Persisted(persisted.through));
+                if let Some(reply) = self.bootstrapping.take() {
+                    // Fails if the caller has gone.
+                    let _ = reply.send(Ok(()));
+                }
             }
             Completion::Fetched {
                 reader,
@@ -134,6 +153,7 @@ impl EventLoop {
             tracing::info!(free_mib = free >> 20, "the disk has room again");
             self.publish(NodeEvent::DiskHasRoom { free });
         }
+        self.retention.disk_is_full = is_full;
         self.step(Event::DiskSpaceChanged { is_full });
     }
 
@@ -180,6 +200,7 @@ impl EventLoop {
 
     fn on_snapshot_taken(&mut self, meta: SnapshotMeta) {
         tracing::info!(%meta, "snapshot taken");
+        self.retention.snapshot_stored(meta.id().index, meta.size);
         self.retain_snapshots();
         self.publish(NodeEvent::SnapshotTaken(meta.clone()));
         self.step(Event::SnapshotTaken(meta));
@@ -188,12 +209,16 @@ impl EventLoop {
     /// Handles the progress of the state machine: first answers callers, then tells the core, which may
     /// release reads.
     pub(super) fn on_progress(&mut self, mut progress: Progress) {
+        if let Some(through) = progress.through {
+            // A caller that has its response may read at once.
+            (self.applied, self.pending.time) = (through.index, progress.time);
+            self.publish_reads();
+        }
         self.pending.progressed(&mut progress);
         for (to, responses) in self.pending.owed.take_ready() {
             self.step(Event::Responded { to, responses });
         }
         if let Some(through) = progress.through {
-            self.applied = through.index;
             self.latency.applied(through.index, self.now);
             self.step(Event::Applied(through.index));
         }

@@ -4,13 +4,16 @@
 //! once in each turn, and comes back as a [`Completion`](super::completion::Completion).
 
 mod addresses;
+mod bootstrap;
 mod execute;
 mod inputs;
 pub(crate) mod peers;
 mod requests;
+mod silence;
 mod sources;
 mod spin;
 pub(crate) mod stated_addresses;
+mod subscribers;
 mod timer;
 
 pub(super) use sources::Sources;
@@ -18,22 +21,27 @@ pub(super) use timer::Timer;
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use self::peers::Peers;
+use self::silence::Silence;
 use self::spin::Spin;
 use self::stated_addresses::StatedAddresses;
-use super::error::StopReason;
+use super::error::{FoundError, StopReason};
 use super::events::NodeEvent;
 use super::handle::Shared;
 use super::latency::LatencyMeter;
+use super::published::ReadView;
 use super::requests::PendingRequests;
 use super::requests::pending_snapshots::Snapshotting;
+use super::requests::retention::Retention;
 use super::restore::WaitingParts;
-use super::status::Counters;
+use super::results::ReadPoint;
+use super::status::{Counters, Status};
 use super::workers::Workers;
+use super::workers::log_reader::LogRead;
 use crate::consensus::{
-    Effects, Event, Fault, Leadership, LeadershipReason, Raft, RoleName, Write,
+    Effects, Event, Fault, Leadership, LeadershipReason, Raft, RoleName, Sequence, Write,
 };
 use crate::id::LogIndex;
 use crate::time::Timestamp;
@@ -57,7 +65,21 @@ pub(super) struct EventLoop {
     /// The number of snapshots that the machine still has to restore.
     restores: usize,
     applied: LogIndex,
+    /// The view that readers have. `None` before the first.
+    published: Option<ReadView>,
+    /// The last write of the core.
+    last_write: Sequence,
+    /// The last index of the last snapshot that has replaced the log since the start, or zero.
+    installed: LogIndex,
+    retention: Retention,
+    /// The reads of subscriptions that wait for an entry to be applied.
+    log_reads: Vec<LogRead>,
+    /// The callers that want the status after more than a number of steps.
+    status_waiters: Vec<(u64, oneshot::Sender<Box<Status>>)>,
+    /// The caller that waits until the initial membership is durable.
+    bootstrapping: Option<oneshot::Sender<Result<(), FoundError>>>,
     peers: Peers,
+    silence: Silence,
     stated_addresses: StatedAddresses,
     transport: Arc<dyn Transport>,
     pub(super) leadership: watch::Sender<Leadership>,
@@ -89,7 +111,7 @@ impl EventLoop {
         if let Some(address) = transport.stated_address() {
             stated_addresses.state(shared.identity.node, address);
         }
-        Self {
+        let mut event_loop = Self {
             raft,
             effects: Effects::new(),
             now: shared.clock.now(),
@@ -102,7 +124,15 @@ impl EventLoop {
             snapshotting,
             restores: 0,
             applied: status.applied,
+            published: None,
+            last_write: Sequence::default(),
+            installed: LogIndex::ZERO,
+            retention: Retention::new(status.snapshot.map_or(LogIndex::ZERO, |last| last.index)),
+            log_reads: Vec::new(),
+            status_waiters: Vec::new(),
+            bootstrapping: None,
             peers,
+            silence: Silence::new(&status.membership, config.election_timeout),
             stated_addresses,
             transport,
             leadership: watch::Sender::new(status.leadership),
@@ -111,7 +141,9 @@ impl EventLoop {
             leaving: false,
             stop: None,
             shared,
-        }
+        };
+        event_loop.publish_reads();
+        event_loop
     }
 
     /// Runs until the node must stop.
@@ -192,6 +224,7 @@ impl EventLoop {
             .committed(self.raft.term_and_commit().1, self.now);
         self.pending.expire(self.now);
         self.restoring.expire(self.now);
+        self.answer_status_waiters();
     }
 
     /// Gives the core an event, and executes its effects one by one.
@@ -202,23 +235,39 @@ impl EventLoop {
         self.counters.steps += 1;
         let mut effects = std::mem::take(&mut self.effects);
         self.raft.step(self.now, event, &mut effects);
+        // Before the effects, because one of them may give up the lease, or tell a commit.
+        self.publish_reads();
         for effect in effects.drain() {
             self.execute(effect);
         }
         self.effects = effects;
     }
 
+    /// Tells the handles which reads they may answer themselves.
+    fn publish_reads(&mut self) {
+        let (index, time) = (self.applied, self.pending.time);
+        let view = ReadView::of(&self.raft, ReadPoint { index, time });
+        // A write would take the cache line from the readers.
+        if self.published.replace(view) != Some(view) {
+            self.shared.published.set(&view);
+        }
+    }
+
     /// Does the work that needs no thread, and steps its outcome, until nothing is left. The writes and
     /// entries of a turn go to the store and to the machine together.
     fn settle(&mut self) {
         while self.stop.is_none()
-            && (self.propose_part() || self.write_log() || self.read_log() || self.apply())
-        {
-        }
+            && (self.propose_part()
+                || self.write_log()
+                || self.read_log()
+                || self.apply()
+                || self.serve_subscribers())
+        {}
     }
 
     /// Stops the node at the end of this turn.
     pub(super) fn stop_for(&mut self, reason: StopReason) {
+        self.shared.published.close();
         self.stop.get_or_insert(reason);
     }
 
@@ -261,6 +310,7 @@ impl EventLoop {
 
     /// Publishes that this node neither leads nor knows a leader, because it no longer hears the group.
     fn resign(&self) {
+        self.shared.published.close();
         let before = *self.leadership.borrow();
         let last = Leadership {
             role: RoleName::Follower,

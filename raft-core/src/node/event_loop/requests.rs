@@ -25,6 +25,7 @@ use crate::node::requests::request::Request;
 use crate::node::results::{ReadMode, ReadPoint, ReadResult};
 use crate::node::status::{Counters, SessionMeter, Status};
 use crate::node::workers::disk_space::DiskSpace;
+use crate::node::workers::snapshot_worker::SnapshotJob;
 
 /// Proposals for one step.
 #[derive(Default)]
@@ -70,9 +71,18 @@ impl EventLoop {
                 Request::Restoration(part) => self.restoring.push(part),
                 Request::Read(mode, reply) => self.take_read(mode, reply, &mut reads),
                 Request::Status(reply) => {
+                    // A barrier relies on the status to show all earlier proposals.
+                    self.step_proposals(&mut proposals);
                     // Fails if the caller has gone.
                     let _ = reply.send(Box::new(self.status()));
                 }
+                Request::StatusAfter(steps, reply) => self.status_waiters.push((steps, reply)),
+                Request::Hold(hold) => self.retention.add(hold),
+                Request::ReadLog(read) => self.log_read_asked(read),
+                Request::StartReplay(start) => {
+                    self.give_snapshot_job(SnapshotJob::StartReplay(start));
+                }
+                Request::Bootstrap(membership, reply) => self.bootstrap_asked(*membership, reply),
                 Request::Snapshot(reply) => self.snapshot_asked(reply),
                 Request::Change(change, reply) => self.change_asked(change, reply),
                 Request::Transfer(to, reply) => self.transfer_asked(to, reply),
@@ -182,6 +192,18 @@ impl EventLoop {
         }
     }
 
+    /// Answers the callers that wait for a newer status, if there is one.
+    pub(super) fn answer_status_waiters(&mut self) {
+        for (steps, reply) in std::mem::take(&mut self.status_waiters) {
+            if steps < self.counters.steps {
+                // Fails if the caller has gone.
+                let _ = reply.send(Box::new(self.status()));
+            } else if !reply.is_closed() {
+                self.status_waiters.push((steps, reply));
+            }
+        }
+    }
+
     fn status(&self) -> Status {
         let raft = self.raft.status();
         let snapshot = self.snapshotting.newest();
@@ -281,6 +303,7 @@ impl EventLoop {
         self.pending.set_patience(&config);
         self.restoring.set_room(&config);
         self.stated_addresses.set_pause(config.election_timeout);
+        self.silence.set_election_timeout(config.election_timeout);
         let inbox = &self.sources.own_inbox;
         inbox.make_room_for(inbox_bytes_max(&config));
         if let Some(disk) = &self.workers.disk {

@@ -46,6 +46,11 @@ impl Timer {
         }
     }
 
+    /// Whether the timer runs in real time, whatever a test does to the runtime.
+    pub(in crate::node) fn is_of_system(&self) -> bool {
+        self.system.is_some()
+    }
+
     /// Makes the timer fire at `due` or earlier. `now` is the time of the last turn.
     pub(super) fn arm(&mut self, clock: &Clock, now: Timestamp, due: Option<Timestamp>) {
         let Some(due) = due else { return };

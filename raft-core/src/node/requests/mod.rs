@@ -10,6 +10,7 @@ pub(crate) mod pending_proposals;
 pub(crate) mod pending_snapshots;
 pub(super) mod reply_queue;
 pub(super) mod request;
+pub(super) mod retention;
 
 use std::time::Duration;
 

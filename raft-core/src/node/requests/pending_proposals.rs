@@ -147,6 +147,12 @@ impl PendingProposals {
         }
     }
 
+    /// No read can be served.
+    pub(crate) fn fail_reads(&mut self, reason: &Refusal) {
+        let reads: Vec<ReadId> = self.reads.keys().copied().collect();
+        self.reads_failed(&reads, reason);
+    }
+
     /// The earliest deadline.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         self.deadlines.first().map(|(deadline, _)| *deadline)

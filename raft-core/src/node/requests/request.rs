@@ -1,5 +1,6 @@
 //! The requests of handles to the event loop, and the limit on queued proposals.
 
+use std::sync::Weak;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::oneshot;
@@ -7,18 +8,22 @@ use tokio::sync::oneshot;
 use super::pending_changes::{ChangeResult, TransferResult};
 use super::pending_proposals::Responder;
 use super::reply_queue::ReplySender;
+use super::retention::Hold;
 use crate::change::MembershipChange;
 use crate::config::{Config, SettingChange};
 use crate::consensus::{Conditions, TransferTarget};
 use crate::entry::Proposal;
 use crate::id::Term;
+use crate::membership::Membership;
 use crate::node::check_config::SetConfigError;
 use crate::node::error::{
-    ChangeMembershipError, Outcome, ProposeError, ReadError, SnapshotError, StopReason,
+    ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, SnapshotError, StopReason,
     TransferLeadershipError,
 };
 use crate::node::results::{ReadMode, ReadResult};
 use crate::node::status::Status;
+use crate::node::workers::log_reader::LogRead;
+use crate::node::workers::replay_start::ReplayStart;
 use crate::snapshot::SnapshotMeta;
 
 /// One call on a handle.
@@ -29,6 +34,8 @@ pub(crate) enum Request {
     Restoration(RestorationPart),
     Read(ReadMode, ReplySender<ReadResult>),
     Status(oneshot::Sender<Box<Status>>),
+    /// Asks for the status after more than this number of steps.
+    StatusAfter(u64, oneshot::Sender<Box<Status>>),
     Snapshot(oneshot::Sender<Result<SnapshotMeta, SnapshotError>>),
     Change(MembershipChange, oneshot::Sender<ChangeResult>),
     Transfer(TransferTarget, oneshot::Sender<TransferResult>),
@@ -36,6 +43,10 @@ pub(crate) enum Request {
         Box<Config>,
         oneshot::Sender<Result<Vec<SettingChange>, SetConfigError>>,
     ),
+    Hold(Weak<Hold>),
+    ReadLog(LogRead),
+    StartReplay(ReplayStart),
+    Bootstrap(Box<Membership>, oneshot::Sender<Result<(), FoundError>>),
     Campaign,
     Found,
     Shutdown,
@@ -84,7 +95,15 @@ impl Request {
                 let _ = reply.send(Err(SetConfigError::Stopped(reason.clone())));
             }
             // These callers wait for the stop itself.
-            Self::Status(_) | Self::Campaign | Self::Found | Self::Shutdown => {}
+            Self::Status(_)
+            | Self::StatusAfter(..)
+            | Self::Hold(_)
+            | Self::ReadLog(_)
+            | Self::StartReplay(_)
+            | Self::Bootstrap(..)
+            | Self::Campaign
+            | Self::Found
+            | Self::Shutdown => {}
         }
     }
 }

@@ -20,6 +20,7 @@
 mod abort;
 mod checking;
 mod identifiers;
+mod import;
 mod initial_state;
 mod restorer;
 mod waiting;

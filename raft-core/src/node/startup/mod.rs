@@ -26,6 +26,7 @@ use super::event_loop::peers::peers_of;
 use super::event_loop::{EventLoop, Sources, Timer};
 use super::events::{EVENTS_MAX, NodeEvent};
 use super::handle::{Node, Shared};
+use super::published::Published;
 use super::requests::PendingRequests;
 use super::requests::pending_snapshots::Snapshotting;
 use super::requests::reply_queue::ReplyQueues;
@@ -203,7 +204,7 @@ fn assemble(
     let (identity, transport) = (recovered.identity, &surroundings.transport);
     let (inbox, inbound) = Inbox::new(inbox_bytes_max(&config), Arc::clone(&recovered.snapshots));
     start_transport(transport.as_ref(), identity, &inbox)?;
-    let clock = Clock::start();
+    let clock = Clock::start_for_reads(timer.is_of_system());
     let setup = setup(&recovered, &config);
     let raft = Raft::new(setup, recovered.recovery, recovered.applied, clock.now());
     transport.set_members(&peers_of(&raft.membership()));
@@ -229,6 +230,8 @@ fn assemble(
     let shared = Arc::new(Shared {
         identity,
         address: transport.local_address(),
+        published: Published::new(clock.clone()),
+        leader_heard: AtomicU64::new(0),
         clock,
         restore_check: recovered.restore_check,
         command_versions: recovered.command_versions,

@@ -2,14 +2,35 @@
 
 use std::sync::Arc;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::completion::Completion;
 use crate::consensus::{IndexRange, Reader};
+use crate::entry::Entry;
+use crate::id::LogIndex;
 use crate::node::error::StopReason;
 use crate::store::{LogReader, StoreError};
 
 /// One read.
+#[derive(Debug)]
+pub(crate) enum ReadJob {
+    Core(Fetch),
+    /// Reads at most through the index.
+    Subscriber(LogRead, LogIndex),
+}
+
+/// A read for a subscription.
+#[derive(Debug)]
+pub(crate) struct LogRead {
+    pub(crate) from: LogIndex,
+    /// Gets at least one entry, or the index through which the log is purged.
+    pub(crate) reply: oneshot::Sender<Result<Vec<Entry>, LogIndex>>,
+}
+
+/// A subscription reads this much at a time, so that followers do not wait long behind it.
+const SUBSCRIBER_BYTES_MAX: usize = 256 << 10;
+
+/// A read for the core.
 #[derive(Debug)]
 pub(crate) struct Fetch {
     pub(crate) reader: Reader,
@@ -19,8 +40,23 @@ pub(crate) struct Fetch {
     pub(crate) removals: u64,
 }
 
-/// Reads entries, and reports the outcome. If the log cannot be read, the node stops.
-pub(crate) fn fetch(log: &mut dyn LogReader, fetch: Fetch) -> Completion {
+/// Reads entries, and returns the report for the event loop, if there is one. If the log cannot be read, the node stops.
+pub(crate) fn perform(log: &mut dyn LogReader, job: ReadJob) -> Option<Completion> {
+    let (read, through) = match job {
+        ReadJob::Core(wanted) => return Some(fetch(log, wanted)),
+        ReadJob::Subscriber(read, through) => (read, through),
+    };
+    let answer = match log.read(read.from..through.next(), SUBSCRIBER_BYTES_MAX) {
+        Ok(entries) => Ok(entries),
+        Err(StoreError::Purged { purged, .. }) => Err(purged),
+        Err(error) => return Some(Completion::Failed(StopReason::Store(Arc::new(error)))),
+    };
+    // Fails if the subscriber has gone.
+    let _ = read.reply.send(answer);
+    None
+}
+
+fn fetch(log: &mut dyn LogReader, fetch: Fetch) -> Completion {
     let Fetch {
         reader,
         range,
@@ -47,12 +83,14 @@ pub(crate) fn fetch(log: &mut dyn LogReader, fetch: Fetch) -> Completion {
 /// The reader thread. It reports each read by itself, so that no caller waits for the reads of others.
 pub(crate) fn run(
     mut log: Box<dyn LogReader>,
-    mut queue: mpsc::UnboundedReceiver<Vec<Fetch>>,
+    mut queue: mpsc::UnboundedReceiver<Vec<ReadJob>>,
     completions: &mpsc::UnboundedSender<Completion>,
 ) {
     while let Some(batch) = queue.blocking_recv() {
-        for wanted in batch {
-            let completion = fetch(log.as_mut(), wanted);
+        for job in batch {
+            let Some(completion) = perform(log.as_mut(), job) else {
+                continue;
+            };
             let failed = matches!(completion, Completion::Failed(_));
             // If the event loop has ended, the queue ends as well.
             let _ = completions.send(completion);

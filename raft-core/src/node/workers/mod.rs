@@ -9,6 +9,7 @@ pub(crate) mod jobs;
 pub(super) mod log_reader;
 pub(crate) mod log_writer;
 mod replacing;
+pub(super) mod replay_start;
 pub(super) mod snapshot_worker;
 pub(super) mod threads;
 
@@ -23,7 +24,7 @@ use self::blocking_sync::RuntimeLoan;
 use self::completion::Completion;
 use self::disk_space::DiskSpace;
 use self::jobs::Job;
-use self::log_reader::Fetch;
+use self::log_reader::ReadJob;
 use self::log_writer::LogWriter;
 use self::snapshot_worker::{SnapshotJob, SnapshotWorker};
 use self::threads::Threads;
@@ -36,7 +37,7 @@ use crate::store::LogReader;
 /// block.
 pub(super) struct Workers {
     pub(super) log: Worker<LogWriter, Write>,
-    pub(super) reader: Worker<Box<dyn LogReader>, Fetch>,
+    pub(super) reader: Worker<Box<dyn LogReader>, ReadJob>,
     pub(super) applier: Worker<Box<Applier>, Job>,
     /// This is always a thread.
     pub(super) snapshots: mpsc::UnboundedSender<SnapshotJob>,

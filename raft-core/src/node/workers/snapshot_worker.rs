@@ -10,6 +10,7 @@ use tokio::sync::{broadcast, mpsc};
 use super::applier::Applier;
 use super::completion::Completion;
 use super::jobs::{Frozen, Job};
+use super::replay_start::ReplayStart;
 use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::membership::Peer;
 use crate::node::events::NodeEvent;
@@ -32,6 +33,8 @@ pub(crate) enum SnapshotJob {
     Perform(Box<Applier>, Job),
     /// Remove old snapshots, of those that end at `through` or before, except the newest `count`.
     Retain { count: usize, through: LogIndex },
+    /// Load the session table for a subscription.
+    StartReplay(ReplayStart),
 }
 
 /// The resources of the thread.
@@ -57,6 +60,10 @@ pub(crate) fn run(
             SnapshotJob::Perform(applier, job) => Some(perform(applier, job)),
             SnapshotJob::Retain { count, through } => {
                 worker.retain(count, through);
+                None
+            }
+            SnapshotJob::StartReplay(start) => {
+                start.perform(worker.snapshots.as_ref(), &worker.stopping);
                 None
             }
         };

@@ -31,6 +31,10 @@ mod forwarding;
 mod full_disk;
 #[cfg(test)]
 mod identifiers;
+#[cfg(test)]
+mod joining;
+#[cfg(test)]
+mod leading;
 mod limits;
 #[cfg(test)]
 mod membership;
@@ -38,6 +42,8 @@ mod membership;
 mod misuse;
 #[cfg(test)]
 mod on_disk;
+#[cfg(test)]
+mod published;
 #[cfg(test)]
 mod reading;
 #[cfg(test)]
@@ -62,6 +68,8 @@ mod snapshots;
 mod stalls;
 #[cfg(test)]
 mod start;
+#[cfg(test)]
+mod subscriptions;
 #[cfg(test)]
 mod support;
 #[cfg(test)]

@@ -1,0 +1,139 @@
+//! Finds the part of a change that a membership still lacks, so that a change can be repeated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{MembershipChange, Step};
+use crate::id::{LogId, NodeId};
+use crate::membership::{Member, Membership};
+
+/// The work that is left of a change.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Remaining {
+    /// The membership is as the change would leave it.
+    Nothing,
+    /// The change in progress leads there.
+    Wait,
+    /// This change is to be requested. It may be impossible.
+    Change(MembershipChange),
+}
+
+type Members = BTreeMap<NodeId, Member>;
+
+impl MembershipChange {
+    /// The work that is left if `current`, of the entry `at`, is in force.
+    pub(crate) fn remaining(&self, current: &Membership, at: LogId) -> Remaining {
+        if self.abort && current.goal().is_none() {
+            return Remaining::Nothing;
+        }
+        if self.steps.is_empty() {
+            return Remaining::Change(self.clone());
+        }
+        let now = self.steps_from(current.voters(), current.members());
+        let at_goal = current.goal().map_or_else(
+            || now.clone(),
+            |goal| self.steps_from(&goal.voters, &goal.members),
+        );
+        match (now, at_goal) {
+            (None, None) if !current.is_joint() => Remaining::Nothing,
+            (_, None) => Remaining::Wait,
+            (steps, Some(_)) => Remaining::Change(Self {
+                steps: steps.unwrap_or_else(|| self.steps.clone()),
+                unchanged_since: self.unchanged_since.or(Some(at)),
+                abort: false,
+            }),
+        }
+    }
+
+    /// The steps that have this change's result from these voters and members. `None` if that is the result already.
+    fn steps_from(&self, voters: &BTreeSet<NodeId>, members: &Members) -> Option<Vec<Step>> {
+        let (mut next_voters, mut next_members) = (voters.clone(), members.clone());
+        let (mut steps, mut is_possible) = (Vec::new(), true);
+        for step in &self.steps {
+            for step in step.adapted_to(&next_members) {
+                is_possible &= step.perform(&mut next_voters, &mut next_members).is_ok();
+                steps.push(step);
+            }
+        }
+        let is_same = next_voters == *voters && settings(&next_members).eq(settings(members));
+        (!is_possible || !is_same).then_some(steps)
+    }
+}
+
+impl Step {
+    /// The steps with the same aim that do not fail because a node is, or is not, a member.
+    fn adapted_to(&self, members: &Members) -> Vec<Self> {
+        match self {
+            Self::AddVoter(node, address) if members.contains_key(node) => {
+                let moved = Self::SetAddress(*node, address.clone());
+                vec![moved, Self::Promote(*node)]
+            }
+            Self::AddLearner(node, address) if members.contains_key(node) => {
+                vec![Self::SetAddress(*node, address.clone())]
+            }
+            Self::Remove(node) if !members.contains_key(node) => Vec::new(),
+            step => vec![step.clone()],
+        }
+    }
+}
+
+/// The members without their incarnations, which no caller chooses.
+fn settings(members: &Members) -> impl Iterator<Item = (NodeId, &str, u8)> {
+    let members = members.iter();
+    members.map(|(id, member)| (*id, member.address.as_str(), member.priority.get()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::change::ChangeError;
+
+    const AT: LogId = LogId::ORIGIN;
+
+    fn group() -> Membership {
+        Membership::new([(1, "a"), (2, "b")], [(3, "c")]).unwrap()
+    }
+
+    fn first_step(change: &MembershipChange, from: &Membership) -> Result<Membership, ChangeError> {
+        match change.remaining(from, AT) {
+            Remaining::Change(rest) => rest.first_step(from, AT),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn nothing_remains_of_a_change_whose_result_is_in_force() {
+        let new = MembershipChange::new;
+        for change in [
+            new().add_voter(1, "a").add_learner(3, "c").remove(9),
+            new().add_learner(2, "b"),
+            new().promote(1).demote(3).set_address(2, "b"),
+            new().remove(2).add_voter(2, "b"),
+            MembershipChange::abort(),
+        ] {
+            let remaining = change.remaining(&group(), AT);
+            assert_eq!(remaining, Remaining::Nothing, "{change:?}");
+        }
+    }
+
+    #[test]
+    fn a_member_that_is_added_again_is_moved_and_promoted() {
+        let change = MembershipChange::new().add_voter(3, "x").remove(9);
+        let step = first_step(&change, &group()).unwrap();
+        assert_eq!(change.remaining(&step, AT), Remaining::Wait);
+        let end = step.next_step(|_| None).unwrap();
+        assert_eq!(end.to_string(), "voters 1,2,3");
+        assert_eq!(end.members()[&NodeId::new(3)].address, "x");
+        assert_eq!(change.remaining(&end, AT), Remaining::Nothing);
+    }
+
+    #[test]
+    fn an_impossible_change_stays_an_error() {
+        let new = MembershipChange::new;
+        let unknown = ChangeError::UnknownNode(NodeId::new(9));
+        assert_eq!(first_step(&new().promote(9), &group()), Err(unknown));
+        assert_eq!(first_step(&new(), &group()), Err(ChangeError::Empty));
+        let leaving = first_step(&new().add_voter(4, "d").remove(2), &group()).unwrap();
+        let undone = first_step(&new().add_voter(2, "b"), &leaving);
+        assert!(matches!(undone, Err(ChangeError::InProgress { .. })));
+    }
+}

@@ -1,0 +1,101 @@
+//! Gives a running node with empty stores its initial membership.
+//!
+//! A core that has stored nothing has promised nothing. So it is replaced by the core that a restart with this membership
+//! would have. The new core takes its first entry for durable a moment early. That is safe, because every vote and
+//! acknowledgement needs a new term first, whose write comes later in the same ordered stream (rule 1).
+
+use tokio::sync::oneshot;
+
+use super::EventLoop;
+use crate::consensus::{Effect, Event, Raft, Recovery, Refusal, Setup, Write};
+use crate::entry::{Entry, Payload, Proposal};
+use crate::former_incarnations::FormerIncarnations;
+use crate::hard_state::HardState;
+use crate::id::{ChainLink, LogId, LogIndex, RecoveryEpoch, Term};
+use crate::membership::Membership;
+use crate::node::error::FoundError;
+use crate::store::rng::entropy;
+use crate::time::ClusterTime;
+
+impl EventLoop {
+    pub(super) fn bootstrap_asked(
+        &mut self,
+        membership: Membership,
+        reply: oneshot::Sender<Result<(), FoundError>>,
+    ) {
+        match self.bootstrap(membership) {
+            Ok(()) => self.bootstrapping = Some(reply),
+            // Fails if the caller has gone.
+            Err(error) => drop(reply.send(Err(error))),
+        }
+    }
+
+    fn bootstrap(&mut self, membership: Membership) -> Result<(), FoundError> {
+        let before = self.raft.status();
+        let is_empty = before.last == LogId::ORIGIN
+            && before.hard_state.term == Term::ZERO
+            && before.rebuilding.is_none();
+        // Nodes join a group that was recovered, and never bootstrap it again.
+        let is_recovered = self.shared.identity.epoch != RecoveryEpoch::default()
+            || self.shared.later_epoch.borrow().is_some();
+        if !is_empty || is_recovered {
+            return Err(FoundError::Exists);
+        }
+        let first = self.first_entry(membership);
+        let first = first.map_err(FoundError::InvalidMembership)?;
+        self.raft = self.core_with(first.clone());
+        self.pending.proposals.fail_reads(&Refusal::NotLeader(None));
+        let (at, membership) = (first.id(), self.raft.membership());
+        self.execute(Effect::Persist(Write {
+            append: [first].into(),
+            ..Write::default()
+        }));
+        self.execute(Effect::MembershipChanged { at, membership });
+        self.execute(Effect::StatusChanged(self.raft.leadership()));
+        let is_full = before.disk_is_full;
+        self.step(Event::DiskSpaceChanged { is_full });
+        Ok(())
+    }
+
+    fn first_entry(&self, membership: Membership) -> Result<Entry, String> {
+        let node = self.shared.identity.node;
+        if !membership.contains(node) {
+            return Err(format!("node {node} is not in it ({membership}): add it"));
+        }
+        if !membership.is_founding() || membership.founding().is_some() {
+            return Err("it is that of an existing group: use Membership::of_voters".into());
+        }
+        // No node dials a sole member, so it may have a placeholder such as port 0.
+        if membership.members().len() > 1 {
+            let form = self.transport.address_form();
+            let checked = form.check_members(&membership, None);
+            checked.map_err(|error| error.to_string())?;
+        }
+        let payload = Payload::membership(membership).map_err(|error| error.to_string())?;
+        let (term, proposal) = (Term::ZERO.next(), Proposal::new(payload));
+        Ok(Entry::new(
+            ChainLink::ORIGIN,
+            term,
+            ClusterTime::ZERO,
+            proposal,
+        ))
+    }
+
+    fn core_with(&self, first: Entry) -> Raft {
+        let (identity, config) = (self.shared.identity, self.shared.config.borrow().clone());
+        let empty = Recovery::new(&config, HardState::default(), None, ChainLink::ORIGIN);
+        let empty = empty.expect("nothing is purged");
+        let mut recovery = empty.after(Some(FormerIncarnations::of_empty_stores()));
+        let replayed = recovery.replay(first);
+        replayed.expect("the first entry follows the origin");
+        let setup = Setup {
+            id: identity.node,
+            incarnation: identity.incarnation,
+            group: identity.group,
+            config,
+            command_version: self.shared.command_versions.latest(),
+            seed: entropy(),
+        };
+        Raft::new(setup, recovery, LogIndex::ZERO, self.now)
+    }
+}

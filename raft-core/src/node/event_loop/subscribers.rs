@@ -1,0 +1,48 @@
+//! Serves subscriptions: reads the log for them, and does the removals that have waited for them.
+
+use super::EventLoop;
+use crate::consensus::Write;
+use crate::node::requests::retention::Removal;
+use crate::node::workers::log_reader::{LogRead, ReadJob};
+use crate::node::workers::snapshot_worker::SnapshotJob;
+
+impl EventLoop {
+    /// Keeps a read until its first entry is applied.
+    pub(super) fn log_read_asked(&mut self, read: LogRead) {
+        self.log_reads.retain(|read| !read.reply.is_closed());
+        self.log_reads.push(read);
+    }
+
+    /// Returns whether there was anything to do.
+    pub(super) fn serve_subscribers(&mut self) -> bool {
+        if let Some(removal) = self.retention.release() {
+            self.remove(removal);
+            return true;
+        }
+        let (applied, mut has_served) = (self.applied, false);
+        for read in self.log_reads.extract_if(.., |read| read.from <= applied) {
+            has_served = true;
+            if read.from <= self.installed {
+                // The log may still have uncommitted entries there. Fails if the subscriber has gone.
+                let _ = read.reply.send(Err(self.installed));
+            } else {
+                self.workers.reader.push(ReadJob::Subscriber(read, applied));
+            }
+        }
+        has_served
+    }
+
+    pub(super) fn remove(&mut self, removal: Removal) {
+        match removal {
+            // Reports of the log are cumulative, so this one repeats that of the core's last write.
+            Removal::Entries(through) => self.workers.log.push(Write {
+                sequence: self.last_write,
+                purge_through: Some(through),
+                ..Write::default()
+            }),
+            Removal::Snapshots { count, through } => {
+                self.give_snapshot_job(SnapshotJob::Retain { count, through });
+            }
+        }
+    }
+}

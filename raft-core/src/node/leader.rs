@@ -1,0 +1,100 @@
+//! The methods for work that only the leader may do.
+
+use super::error::{ReadError, StopReason};
+use super::handle::Node;
+use super::results::ReadMode;
+use crate::consensus::{Leadership, RoleName};
+use crate::id::{LogIndex, Term};
+
+impl Node {
+    /// Runs a task only while this node leads, and returns its output if it completes.
+    ///
+    /// Each time that this node becomes the leader, it first applies the entries of all earlier terms. Then `task` is
+    /// called with the term. Its future is dropped as soon as this node no longer leads that term, or stops.
+    ///
+    /// A leader that is paused or cut off learns late that it was replaced, so for a moment two tasks may run. The term
+    /// is the fencing token against that: every later leader has a greater one. Pass it to
+    /// [`ProposeOptions::expected_term`](super::ProposeOptions::expected_term), and let other systems reject a
+    /// lower term than the greatest that they have seen.
+    ///
+    /// # Errors
+    /// The reason why the node stopped, if it stops before a task has completed.
+    #[doc(alias("leader_task", "leaderLoop", "NotifyCh", "fencing"))]
+    pub async fn while_leader<F: Future>(
+        &self,
+        mut task: impl FnMut(Term) -> F,
+    ) -> Result<F::Output, StopReason> {
+        let mut leadership = self.watch();
+        let is_leader = |now: &Leadership| now.role == RoleName::Leader;
+        while leadership.wait_for(is_leader).await.is_ok() {
+            let Ok(term) = self.verify_leader().await else {
+                // An overloaded node would reject an immediate retry too.
+                let steps = self.status().await?.counters.steps;
+                self.status_after(steps).await?;
+                continue;
+            };
+            if let Some(output) = self.during(term, task(term)).await {
+                return Ok(output);
+            }
+        }
+        Err(self.stopped().await)
+    }
+
+    /// Succeeds only on the leader, and returns its term. A quorum confirms that this node still led after the call
+    /// began, whatever the clocks do. As after a [linearizable read](ReadMode::Linearizable), the state machine then has
+    /// every write that was acknowledged before.
+    ///
+    /// # Errors
+    /// [`ReadError::NotLeader`] on every other node, and the errors of [`Node::read_barrier`].
+    #[doc(alias("VerifyLeader", "ensure_leader"))]
+    pub async fn verify_leader(&self) -> Result<Term, ReadError> {
+        let term = self.leadership.borrow().term;
+        self.read_as_leader(term, ReadMode::Linearizable).await?;
+        Ok(term)
+    }
+
+    /// On the leader: waits until every command that was proposed here before is applied or rejected, including those
+    /// that are still queued or uncommitted. Returns the index through which the state machine has applied the log.
+    /// Includes [`Node::verify_leader`], and appends no entry.
+    ///
+    /// # Errors
+    /// As [`Node::verify_leader`]. [`ReadError::TimedOut`] if the commands take more than 20 election timeouts.
+    #[doc(alias = "flush")]
+    pub async fn barrier(&self) -> Result<LogIndex, ReadError> {
+        let (term, last) = match self.status().await {
+            Ok(status) => (status.raft.leadership.term, status.raft.last.index),
+            Err(reason) => return Err(ReadError::Stopped(reason)),
+        };
+        self.read_as_leader(term, ReadMode::Linearizable).await?;
+        self.read_as_leader(term, ReadMode::AtLeast(last)).await
+    }
+
+    /// A read barrier that fails unless this node leads `term` from its start to its end.
+    async fn read_as_leader(&self, term: Term, mode: ReadMode) -> Result<LogIndex, ReadError> {
+        let read = self.during(term, self.read_barrier(mode)).await;
+        let now = *self.leadership.borrow();
+        match read {
+            // A node that has stepped down meanwhile may have asked the next leader.
+            Some(read) if leads(&now, term) => read,
+            Some(_) | None => match self.status().await {
+                Ok(_) => Err(ReadError::NotLeader { leader: now.leader }),
+                Err(reason) => Err(ReadError::Stopped(reason)),
+            },
+        }
+    }
+
+    /// Runs `work` while this node leads `term`. `None` if that ends first.
+    async fn during<T>(&self, term: Term, work: impl Future<Output = T>) -> Option<T> {
+        let mut leadership = self.watch();
+        let lost = async { drop(leadership.wait_for(|now| !leads(now, term)).await) };
+        tokio::select! {
+            biased;
+            () = lost => None,
+            output = work => Some(output),
+        }
+    }
+}
+
+fn leads(now: &Leadership, term: Term) -> bool {
+    now.role == RoleName::Leader && now.term == term
+}

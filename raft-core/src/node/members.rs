@@ -1,0 +1,86 @@
+//! The methods by which a program that discovers its peers builds the membership.
+
+use tokio::sync::oneshot;
+
+use super::error::{ChangeMembershipError, FoundError, ReadError};
+use super::handle::Node;
+use super::requests::request::Request;
+use crate::change::{MembershipChange, Remaining};
+use crate::consensus::{ChangeRefusal, RoleName};
+use crate::id::LogId;
+use crate::membership::Membership;
+
+impl Node {
+    /// Gives a node that runs on empty stores its [initial membership](super::NodeBuilder::initial_membership), for a
+    /// program that discovers its peers after the start. Returns when the membership is durable.
+    ///
+    /// Call it on one or more of the initial members, always with the same membership. The group bootstraps when all
+    /// its voters run. A group of one voter also needs [`Node::found`]. Reads that wait on this node fail.
+    ///
+    /// # Errors
+    /// [`FoundError::Exists`] if the node has data, or has taken part in an election: a different member may have been
+    /// faster. [`FoundError::InvalidMembership`] if the membership lacks this node, or an address is malformed.
+    #[doc(alias("BootstrapCluster", "initialize"))]
+    pub async fn bootstrap(&self, membership: Membership) -> Result<(), FoundError> {
+        let (reply, answer) = oneshot::channel();
+        let request = Request::Bootstrap(Box::new(membership), reply);
+        self.ask(request, answer).await?
+    }
+
+    /// As [`Node::change_membership`], but idempotent, so it is safe to repeat after any error and on any later leader.
+    /// If the membership already is as `change` would leave it, nothing is written. If a change in progress leads there,
+    /// the call waits for that one.
+    ///
+    /// | step | if the node is a member | if it is not |
+    /// |---|---|---|
+    /// | `add_voter` | sets its address, and promotes it | adds it |
+    /// | `add_learner` | sets its address; a voter keeps its vote | adds it |
+    /// | `remove` | removes it | does nothing |
+    ///
+    /// Only the result counts, so a change that removes a member and adds it again as it was does nothing.
+    ///
+    /// # Errors
+    /// As [`Node::change_membership`].
+    #[doc(alias("idempotent", "AddVoter", "AddNonvoter", "RemoveServer"))]
+    pub async fn ensure_membership(
+        &self,
+        change: MembershipChange,
+    ) -> Result<LogId, ChangeMembershipError> {
+        use ChangeMembershipError::{Refused, Stopped};
+        // The membership of a leader that was replaced may be out of date.
+        self.verify_leader().await.map_err(|error| match error {
+            ReadError::Stopped(reason) => Stopped(reason),
+            ReadError::NotLeader { leader } => Refused(ChangeRefusal::NotLeader(leader)),
+            _ => Refused(ChangeRefusal::NotReady),
+        })?;
+        let mut status = self.status_after(0).await.map_err(Stopped)?;
+        loop {
+            let (raft, at) = (&status.raft, status.raft.membership_at);
+            if raft.leadership.role != RoleName::Leader {
+                return Err(Refused(ChangeRefusal::NotLeader(raft.leadership.leader)));
+            }
+            let remaining = match at.index <= raft.committed {
+                true => change.remaining(&raft.membership, at),
+                false => Remaining::Wait,
+            };
+            match remaining {
+                Remaining::Nothing => return Ok(at),
+                Remaining::Wait => {
+                    let steps = status.counters.steps;
+                    status = self.status_after(steps).await.map_err(Stopped)?;
+                }
+                Remaining::Change(rest) => {
+                    let result = self.change_membership(rest).await;
+                    if !matches!(result, Err(Refused(_))) {
+                        return result;
+                    }
+                    // A concurrent call may have been faster.
+                    status = self.status_after(0).await.map_err(Stopped)?;
+                    if status.raft.membership_at == at {
+                        return result;
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Answers the reads that need no message on the caller's thread, from state that the event loop publishes.
+//!
+//! The event loop publishes after each step of the core, before it executes any effect of that step. So a lease is
+//! withdrawn before the vote that gives it up leaves, and before a message tells a commit that this node has not applied.
+//! A lease also ends by the reader's own look at the clock, so an event loop that stands still does not extend it. Every
+//! read that the published state does not allow goes to the event loop.
+
+mod seqlock;
+
+use self::seqlock::SeqLock;
+use super::clock::Clock;
+use super::results::{ReadMode, ReadPoint};
+use crate::consensus::Raft;
+use crate::id::LogIndex;
+use crate::time::{ClusterTime, Timestamp};
+
+/// The facts that decide whether a read can be answered at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReadView {
+    /// The position of the state machine.
+    pub applied: ReadPoint,
+    /// Before this time no node knows of a commit after `applied`.
+    pub lease_end: Option<Timestamp>,
+    /// The state machine has everything that was committed at this time.
+    pub complete_as_of: Option<Timestamp>,
+}
+
+/// The published [`ReadView`]. It has cache lines of its own, which readers never write.
+#[repr(align(128))]
+pub(super) struct Published {
+    view: SeqLock<4>,
+    clock: Clock,
+}
+
+/// A write takes nanoseconds, so a reader that meets one tries again before it asks the event loop.
+const ATTEMPTS: usize = 64;
+
+impl ReadView {
+    /// The view of this core, whose state machine is at `applied`.
+    pub fn of(raft: &Raft, applied: ReadPoint) -> Self {
+        let (lease_end, complete_as_of) = raft.read_limits();
+        let (_, committed) = raft.term_and_commit();
+        Self {
+            applied,
+            lease_end: lease_end.filter(|_| applied.index >= committed),
+            complete_as_of,
+        }
+    }
+
+    /// The answer to a read, if it need not wait. `now` is called only if the answer depends on the time.
+    #[inline]
+    pub fn answer(&self, mode: ReadMode, now: impl FnOnce() -> Timestamp) -> Option<ReadPoint> {
+        let is_allowed = match mode {
+            ReadMode::Local => true,
+            ReadMode::AtLeast(index) => index <= self.applied.index,
+            ReadMode::Lease => self.lease_end.is_some_and(|end| now() < end),
+            ReadMode::Bounded { lag } => {
+                (self.complete_as_of).is_some_and(|as_of| now().since(as_of) <= lag)
+            }
+            ReadMode::Linearizable | ReadMode::Timed { .. } => false,
+        };
+        is_allowed.then_some(self.applied)
+    }
+}
+
+impl Published {
+    pub(super) fn new(clock: Clock) -> Self {
+        let view = SeqLock::new();
+        Self { view, clock }
+    }
+
+    /// Only the event loop calls this.
+    pub(super) fn set(&self, view: &ReadView) {
+        let word = |time: Option<Timestamp>| time.map_or(0, |it| it.as_nanos().saturating_add(1));
+        self.view.write([
+            view.applied.index.get(),
+            view.applied.time.as_micros(),
+            word(view.lease_end),
+            word(view.complete_as_of),
+        ]);
+    }
+
+    /// Permanently sends all reads to the event loop, which tells them why it has stopped.
+    pub(super) fn close(&self) {
+        self.view.close();
+    }
+
+    /// The answer to a read, if it need not wait.
+    #[inline]
+    pub(super) fn answer(&self, mode: ReadMode) -> Option<ReadPoint> {
+        let [index, time, lease_end, complete_as_of] =
+            (0..ATTEMPTS).find_map(|_| self.view.read())?;
+        let timestamp = |word: u64| word.checked_sub(1).map(Timestamp::from_nanos);
+        let view = ReadView {
+            applied: ReadPoint {
+                index: LogIndex::new(index),
+                time: ClusterTime::from_micros(time),
+            },
+            lease_end: timestamp(lease_end),
+            complete_as_of: timestamp(complete_as_of),
+        };
+        view.answer(mode, || self.clock.now_for_reads())
+    }
+}

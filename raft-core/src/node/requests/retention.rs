@@ -1,0 +1,224 @@
+//! Keeps the entries and snapshots that subscriptions still need, up to a limit in bytes.
+//!
+//! The core decides what may be removed, and knows no subscriptions. A removal that one of them needs is deferred here. The
+//! stores then have more than the core believes, which is also the case after a crash just before a removal.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use crate::entry::Entry;
+use crate::id::{ChainLink, LogIndex};
+
+/// The claim of one subscription. It ends when it is dropped.
+#[derive(Debug)]
+pub(crate) struct Hold {
+    /// The subscription needs the entries after this index.
+    position: AtomicU64,
+    /// Whether it also needs a snapshot at or before the position, and the entries after that.
+    needs_snapshot: bool,
+    /// The stores may grow by this many bytes while a removal waits for it.
+    pub(crate) bytes_max: u64,
+    is_overrun: AtomicBool,
+}
+
+/// A removal of data that the protocol no longer needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Removal {
+    /// Purges the log through this entry.
+    Entries(ChainLink),
+    /// Removes the snapshots that end at `through` or before, except the newest `count`.
+    Snapshots { count: usize, through: LogIndex },
+}
+
+/// The holds, and the removals that wait for them.
+#[derive(Debug)]
+pub(crate) struct Retention {
+    holds: Vec<Weak<Hold>>,
+    /// The last indexes of the stored snapshots, except older ones than that of the start. Zero stands for the empty state.
+    snapshots: BTreeSet<LogIndex>,
+    /// The removals that wait, each with the value of `written` when it was due.
+    deferred: Vec<(Removal, u64)>,
+    /// The bytes that were stored while a removal waited.
+    written: u64,
+    /// A full disk keeps nothing for subscriptions.
+    pub(crate) disk_is_full: bool,
+}
+
+impl Hold {
+    pub(crate) fn new(position: LogIndex, needs_snapshot: bool, bytes_max: u64) -> Arc<Self> {
+        Arc::new(Self {
+            position: AtomicU64::new(position.get()),
+            needs_snapshot,
+            bytes_max,
+            is_overrun: AtomicBool::new(false),
+        })
+    }
+
+    pub(crate) fn move_to(&self, position: LogIndex) {
+        self.position.store(position.get(), Ordering::Relaxed);
+    }
+
+    /// Whether the node has given up the hold.
+    pub(crate) fn is_overrun(&self) -> bool {
+        self.is_overrun.load(Ordering::Relaxed)
+    }
+}
+
+impl Retention {
+    /// `snapshot` is the last index of the snapshot that the node has started from, or zero.
+    pub(crate) fn new(snapshot: LogIndex) -> Self {
+        Self {
+            holds: Vec::new(),
+            snapshots: BTreeSet::from([snapshot]),
+            deferred: Vec::new(),
+            written: 0,
+            disk_is_full: false,
+        }
+    }
+
+    pub(crate) fn add(&mut self, hold: Weak<Hold>) {
+        self.holds.retain(|hold| hold.strong_count() > 0);
+        self.holds.push(hold);
+    }
+
+    pub(crate) fn appended(&mut self, entries: &[Entry]) {
+        if !self.deferred.is_empty() {
+            self.written += entries.iter().map(Entry::record_bytes).sum::<usize>() as u64;
+        }
+    }
+
+    pub(crate) fn snapshot_stored(&mut self, last: LogIndex, bytes: u64) {
+        if self.snapshots.insert(last) && !self.deferred.is_empty() {
+            self.written += bytes;
+        }
+    }
+
+    /// Whether the removal may be done now. Otherwise [`Retention::release`] returns it later.
+    pub(crate) fn permits(&mut self, removal: Removal) -> bool {
+        if !self.is_held(removal) {
+            self.forget_snapshots(removal);
+            return true;
+        }
+        if self.deferred.iter().all(|(other, _)| *other != removal) {
+            self.deferred.push((removal, self.written));
+        }
+        false
+    }
+
+    /// Gives up the holds that are past their limits, and returns a removal that need not wait any longer.
+    pub(crate) fn release(&mut self) -> Option<Removal> {
+        if self.deferred.is_empty() {
+            return None;
+        }
+        for hold in self.holds.iter().filter_map(Weak::upgrade) {
+            let mut deferred = self.deferred.iter();
+            if let Some((_, due)) = deferred.find(|(removal, _)| self.needs(&hold, *removal))
+                && (self.written - due > hold.bytes_max || self.disk_is_full)
+            {
+                hold.is_overrun.store(true, Ordering::Relaxed);
+            }
+        }
+        let mut deferred = self.deferred.iter();
+        let free = deferred.position(|(removal, _)| !self.is_held(*removal))?;
+        let (removal, _) = self.deferred.remove(free);
+        self.forget_snapshots(removal);
+        Some(removal)
+    }
+
+    fn is_held(&self, removal: Removal) -> bool {
+        let mut holds = self.holds.iter().filter_map(Weak::upgrade);
+        holds.any(|hold| self.needs(&hold, removal))
+    }
+
+    /// Whether the subscription needs data that the removal takes.
+    fn needs(&self, hold: &Hold, removal: Removal) -> bool {
+        let mut after = LogIndex::new(hold.position.load(Ordering::Relaxed));
+        if hold.needs_snapshot {
+            let snapshot = self.snapshots.range(..=after).next_back();
+            after = snapshot.copied().unwrap_or_default();
+        }
+        !hold.is_overrun()
+            && match removal {
+                Removal::Entries(through) => through.id.index > after,
+                Removal::Snapshots { .. } => {
+                    hold.needs_snapshot && self.oldest_kept(removal) > after
+                }
+            }
+    }
+
+    /// The oldest known snapshot that the removal leaves; zero if it removes no snapshots.
+    fn oldest_kept(&self, removal: Removal) -> LogIndex {
+        let Removal::Snapshots { count, through } = removal else {
+            return LogIndex::ZERO;
+        };
+        let kept = self.snapshots.range(..=through).rev().take(count);
+        kept.min().copied().unwrap_or_default()
+    }
+
+    fn forget_snapshots(&mut self, removal: Removal) {
+        self.snapshots = self.snapshots.split_off(&self.oldest_kept(removal));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::{LogId, Term};
+
+    fn index(index: u64) -> LogIndex {
+        LogIndex::new(index)
+    }
+
+    fn purge(through: u64) -> Removal {
+        let id = LogId::new(Term::new(1), index(through));
+        Removal::Entries(ChainLink { id, checksum: 0 })
+    }
+
+    fn held(position: u64, needs_snapshot: bool) -> (Retention, Arc<Hold>) {
+        let mut retention = Retention::new(index(10));
+        let hold = Hold::new(index(position), needs_snapshot, 100);
+        retention.add(Arc::downgrade(&hold));
+        (retention, hold)
+    }
+
+    #[test]
+    fn the_limit_counts_from_the_oldest_removal_that_still_waits() {
+        let (mut retention, hold) = held(15, false);
+        assert!(retention.permits(purge(15)) && !retention.permits(purge(20)));
+        retention.snapshot_stored(index(30), 100);
+        assert!(!retention.permits(purge(30)));
+        assert_eq!(retention.release(), None);
+        hold.move_to(index(20));
+        retention.snapshot_stored(index(40), 100);
+        assert_eq!(retention.release(), Some(purge(20)));
+        assert_eq!((retention.release(), hold.is_overrun()), (None, false));
+        retention.snapshot_stored(index(50), 1);
+        assert_eq!(retention.release(), Some(purge(30)));
+        assert!(hold.is_overrun());
+    }
+
+    #[test]
+    fn a_replay_keeps_the_last_snapshot_before_its_position_and_the_entries_after_that() {
+        let (mut retention, hold) = held(19, true);
+        retention.snapshot_stored(index(20), 0);
+        let (count, through) = (1, index(25));
+        let snapshots = Removal::Snapshots { count, through };
+        assert!(retention.permits(purge(10)));
+        assert!(!retention.permits(purge(11)) && !retention.permits(snapshots));
+        hold.move_to(index(20));
+        assert_eq!(retention.release(), Some(purge(11)));
+        assert_eq!(retention.release(), Some(snapshots));
+    }
+
+    #[test]
+    fn a_full_disk_ends_only_the_holds_that_keep_data() {
+        let (mut retention, behind) = held(15, false);
+        let ahead = Hold::new(index(20), false, 100);
+        retention.add(Arc::downgrade(&ahead));
+        assert!(!retention.permits(purge(20)));
+        retention.disk_is_full = true;
+        assert_eq!(retention.release(), Some(purge(20)));
+        assert!(behind.is_overrun() && !ahead.is_overrun());
+    }
+}

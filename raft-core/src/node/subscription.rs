@@ -1,0 +1,240 @@
+//! Subscriptions: the applied commands of the log, in order, from any index.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use super::error::SubscriptionError;
+use super::handle::Node;
+use super::requests::request::Request;
+use super::requests::retention::Hold;
+use super::workers::log_reader::LogRead;
+use super::workers::replay_start::ReplayStart;
+use crate::consensus::{Gathered, Gathering};
+use crate::entry::{Entry, Payload};
+use crate::id::LogIndex;
+use crate::restoration::Restoration;
+use crate::state_machine::{BeginReplay, Committed, Replay};
+
+/// The commands that the state machine has applied, in log order. See [`Node::subscribe`].
+///
+/// It contains a handle to its node.
+#[doc(alias("CDC", "change_data_capture", "outbox", "changefeed"))]
+pub struct Subscription {
+    /// The first entry that was neither returned nor skipped.
+    next: LogIndex,
+    /// After an error, the hold and the copy of the session table are gone.
+    cursor: Result<Cursor, SubscriptionError>,
+}
+
+/// Reads the log. It may have to begin before the first entry that the subscriber wants.
+struct Cursor {
+    node: Node,
+    hold: Arc<Hold>,
+    /// The cursor has begun after this entry.
+    start: LogIndex,
+    /// The last entry that was taken.
+    taken: LogIndex,
+    /// The entries after it that were read.
+    entries: VecDeque<Entry>,
+    gathering: Gathering,
+    sessions: Sessions,
+}
+
+enum Sessions {
+    /// The state machine has none.
+    Unused,
+    /// The table must be loaded, from a snapshot that ends at this index or later.
+    Needed(BeginReplay, LogIndex),
+    Replayed(BeginReplay, Box<dyn Replay>),
+}
+
+impl Node {
+    /// Subscribes to the commands at `from` and later. Works on every member, and every member returns the same
+    /// commands with the same indexes. A command is returned once this node has applied it.
+    ///
+    /// With [sessions](crate::sessions), the subscription has exactly the commands that the wrapped machine has got: no
+    /// retries, and none that the session layer has rejected. To know them, it replays a copy of the session table from
+    /// the last snapshot before `from`. So `from` must be after a stored snapshot that the log continues, unless the log
+    /// was never purged. A machine that wraps `Sessions` must return its
+    /// [`restore_check`](crate::state_machine::StateMachine::restore_check).
+    ///
+    /// The node defers the removal of entries and snapshots that the subscription needs. Once a removal is due, the stores
+    /// may grow by `held_bytes_max` bytes of entries and snapshots. Beyond that, or if the disk is nearly full, the
+    /// subscription ends with [`SubscriptionError::TooSlow`]. The node does not store subscriptions: subscribe again
+    /// right after a restart, before the next snapshot purges the log.
+    pub fn subscribe(&self, from: LogIndex, held_bytes_max: u64) -> Subscription {
+        let next = from.max(LogIndex::FIRST);
+        let check = self.shared.restore_check.as_ref();
+        let begin = check.and_then(|check| check.replay);
+        let hold = Hold::new(next.previous(), begin.is_some(), held_bytes_max);
+        // If the node has stopped, the first call of `next` says so.
+        let _ = self.requests.send(Request::Hold(Arc::downgrade(&hold)));
+        let cursor = Ok(Cursor {
+            node: self.clone(),
+            hold,
+            start: next.previous(),
+            taken: next.previous(),
+            entries: VecDeque::new(),
+            gathering: Gathering::default(),
+            sessions: begin.map_or(Sessions::Unused, |it| Sessions::Needed(it, LogIndex::ZERO)),
+        });
+        Subscription { next, cursor }
+    }
+}
+
+impl Subscription {
+    /// Waits for the next command. The indexes rise, with gaps. The node keeps the command until the following call.
+    /// If the future is dropped, no command is lost.
+    ///
+    /// # Errors
+    /// [`SubscriptionError`]. It is final: every later call returns it again.
+    pub async fn next(&mut self) -> Result<Committed, SubscriptionError> {
+        let cursor = self.cursor.as_mut().map_err(|error| error.clone())?;
+        let result = cursor.next(&mut self.next).await;
+        if let Err(error) = &result {
+            self.cursor = Err(error.clone());
+        }
+        result
+    }
+
+    /// The index from which a new subscription continues this one, on any member. It also advances over entries without
+    /// a command while [`Subscription::next`] waits. So store it now and then if commands are rare.
+    pub fn next_index(&self) -> LogIndex {
+        self.next
+    }
+}
+
+impl Cursor {
+    /// The first command at `next` or later. Advances `next`.
+    async fn next(&mut self, next: &mut LogIndex) -> Result<Committed, SubscriptionError> {
+        loop {
+            if let Sessions::Needed(begin, at_least) = self.sessions {
+                self.load_sessions(begin, at_least, *next).await?;
+            }
+            self.hold.move_to(self.taken);
+            let Some(entry) = self.entries.pop_front() else {
+                self.read(*next).await?;
+                continue;
+            };
+            let command = self.take(&entry, *next)?;
+            if self.taken == *next {
+                *next = next.next();
+                if let Some(command) = command {
+                    return Ok(command);
+                }
+            }
+        }
+    }
+
+    /// Takes the next entry, and returns its command if that was applied. May move the cursor back instead.
+    fn take(
+        &mut self,
+        entry: &Entry,
+        next: LogIndex,
+    ) -> Result<Option<Committed>, SubscriptionError> {
+        self.taken = entry.index();
+        let is_wanted = entry.index() >= next;
+        match (self.gathering.take(entry), entry.payload().as_restoration()) {
+            (Gathered::Whole(_), _) if is_wanted => {
+                return Err(SubscriptionError::Restored { at: entry.id() });
+            }
+            // The backup has replaced the session table too.
+            (Gathered::Whole(_), _) => self.sessions.reload(entry.index()),
+            // Only the entries from its begin on show whether a restore is complete. No snapshot ends within one.
+            (_, Some(Restoration::End { begin, .. }))
+                if is_wanted
+                    && begin.previous() < self.start
+                    && matches!(self.sessions, Sessions::Unused) =>
+            {
+                self.move_to(begin.previous());
+            }
+            _ => {}
+        }
+        let command = match (&mut self.sessions, entry.payload()) {
+            (Sessions::Replayed(_, replay), _) => {
+                replay.take(entry).map_err(SubscriptionError::Unreadable)?
+            }
+            (Sessions::Unused, Payload::Command(command)) => Some(command.clone()),
+            (Sessions::Unused | Sessions::Needed(..), _) => None,
+        };
+        let (id, time) = (entry.id(), entry.time());
+        Ok(command.map(|command| Committed { id, time, command }))
+    }
+
+    /// Waits for more entries.
+    async fn read(&mut self, next: LogIndex) -> Result<(), SubscriptionError> {
+        let (reply, answer) = oneshot::channel();
+        let from = self.taken.next();
+        let request = Request::ReadLog(LogRead { from, reply });
+        let read = self.node.ask(request, answer).await?;
+        self.check_hold(next)?;
+        match (read, &self.sessions) {
+            (Ok(entries), _) => self.entries = entries.into(),
+            (Err(purged), Sessions::Unused) => {
+                let first = purged.max(next).next();
+                return Err(SubscriptionError::Purged { next, first });
+            }
+            (Err(purged), _) => self.sessions.reload(purged),
+        }
+        Ok(())
+    }
+
+    /// Moves the cursor to the newest snapshot before `next`.
+    async fn load_sessions(
+        &mut self,
+        begin: BeginReplay,
+        at_least: LogIndex,
+        next: LogIndex,
+    ) -> Result<(), SubscriptionError> {
+        let (reply, answer) = oneshot::channel();
+        let request = Request::StartReplay(ReplayStart {
+            within: at_least..next,
+            begin,
+            reply,
+        });
+        let started = self.node.ask(request, answer).await?;
+        self.check_hold(next)?;
+        let (after, replay) = started?;
+        self.move_to(after);
+        self.sessions = Sessions::Replayed(begin, replay);
+        Ok(())
+    }
+
+    fn move_to(&mut self, after: LogIndex) {
+        (self.start, self.taken) = (after, after);
+        self.entries.clear();
+        self.gathering = Gathering::default();
+    }
+
+    fn check_hold(&self, next: LogIndex) -> Result<(), SubscriptionError> {
+        let held_bytes_max = self.hold.bytes_max;
+        match self.hold.is_overrun() {
+            true => Err(SubscriptionError::TooSlow {
+                next,
+                held_bytes_max,
+            }),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Sessions {
+    /// Gives up the table, for that of a snapshot which ends at `at_least` or later.
+    fn reload(&mut self, at_least: LogIndex) {
+        if let Self::Replayed(begin, _) = self {
+            *self = Self::Needed(*begin, at_least);
+        }
+    }
+}
+
+impl fmt::Debug for Subscription {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Subscription")
+            .field("next", &self.next)
+            .field("error", &self.cursor.as_ref().err())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,78 @@
+//! Finds the snapshot from which a subscription replays the session table. Runs on the snapshot thread, so that no snapshot
+//! is removed meanwhile.
+
+use std::io::{self, Read};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::sync::oneshot;
+
+use crate::id::LogIndex;
+use crate::node::error::SubscriptionError;
+use crate::snapshot::SnapshotMeta;
+use crate::state_machine::{BeginReplay, Replay};
+use crate::store::SnapshotStore;
+
+/// The request of a subscription.
+#[derive(Debug)]
+pub(crate) struct ReplayStart {
+    /// The snapshot must end at one of these indexes.
+    pub(crate) within: Range<LogIndex>,
+    pub(crate) begin: BeginReplay,
+    pub(crate) reply: oneshot::Sender<Started>,
+}
+
+/// The index after which the replay continues, and the replay.
+pub(crate) type Started = Result<(LogIndex, Box<dyn Replay>), SubscriptionError>;
+
+impl ReplayStart {
+    /// Answers the request, unless the node stops. Blocks.
+    pub(super) fn perform(self, snapshots: &dyn SnapshotStore, stopping: &AtomicBool) {
+        let started = self.start(snapshots, stopping);
+        if !stopping.load(Ordering::Relaxed) {
+            // Fails if the subscriber has gone.
+            let _ = self.reply.send(started);
+        }
+    }
+
+    fn start(&self, snapshots: &dyn SnapshotStore, stopping: &AtomicBool) -> Started {
+        let unreadable = SubscriptionError::Unreadable;
+        let newest_first = snapshots.list().map_err(|it| unreadable(it.to_string()))?;
+        let mut ids = newest_first.iter().map(SnapshotMeta::id);
+        let (after, data): (_, Box<dyn Read>) = match ids
+            .clone()
+            .find(|id| self.within.contains(&id.index))
+        {
+            Some(id) => {
+                let (_, data) = snapshots
+                    .open(id)
+                    .map_err(|it| unreadable(it.to_string()))?;
+                (id.index, Box::new(data))
+            }
+            None if self.within.start == LogIndex::ZERO => (LogIndex::ZERO, Box::new(io::empty())),
+            None => {
+                let oldest = ids.rfind(|id| id.index >= self.within.start);
+                let first = oldest.map_or(self.within.start, |id| id.index).next();
+                let next = self.within.end;
+                return Err(SubscriptionError::Purged { next, first });
+            }
+        };
+        let replay = (self.begin)(after, &mut UntilStop { data, stopping });
+        Ok((after, replay.map_err(unreadable)?))
+    }
+}
+
+/// Reads until the node stops.
+struct UntilStop<'a> {
+    data: Box<dyn Read>,
+    stopping: &'a AtomicBool,
+}
+
+impl Read for UntilStop<'_> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        match self.stopping.load(Ordering::Relaxed) {
+            true => Err(io::Error::other("the node is stopping")),
+            false => self.data.read(bytes),
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The bootstrap of running nodes, idempotent changes of the membership, and the import of a raw snapshot.
+
+use std::io::{Cursor, ErrorKind};
+use std::time::Duration;
+
+use raft_core::change::MembershipChange;
+use raft_core::consensus::ChangeRefusal;
+use raft_core::id::LogIndex;
+use raft_core::membership::Membership;
+use raft_core::node::{BackupDescription, ChangeMembershipError, FoundError, ReadError, ReadMode};
+use raft_core::sessions::Sessions;
+use tokio::time::sleep;
+
+use crate::node::support::{Book, Cluster, Member, found_if_new, id, members, soon};
+
+/// Starts a node without an initial membership.
+async fn join(cluster: &mut Cluster, id: u64) {
+    cluster.disks.entry(id).or_default();
+    let book = Book::new();
+    let node = cluster.builder_that_joins(id, book.clone()).start().await;
+    let node = node.unwrap();
+    cluster.members.insert(id, Member { node, book });
+}
+
+#[tokio::test(start_paused = true)]
+async fn running_nodes_bootstrap_when_one_or_all_are_told_their_members() {
+    for told in [1, 3] {
+        let mut cluster = Cluster::start(0).await;
+        for id in 1..=3 {
+            join(&mut cluster, id).await;
+        }
+        for id in 1..=told {
+            soon(cluster.node(id).bootstrap(members(3))).await.unwrap();
+        }
+        cluster.write(cluster.leader().await, 0..2).await;
+        for member in cluster.members.values() {
+            member.book.has(2).await;
+            let again = soon(member.node.bootstrap(members(3))).await;
+            assert!(matches!(again, Err(FoundError::Exists)), "{again:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bootstrap_is_checked_and_durable_and_leaves_no_read_waiting() {
+    let mut cluster = Cluster::start(0).await;
+    join(&mut cluster, 1).await;
+    let node = cluster.node(1);
+    let others = Membership::of_voters([(2, "b")]).unwrap();
+    for invalid in [others, members(1).with_incarnations([(1, 7)])] {
+        let error = soon(node.bootstrap(invalid)).await.unwrap_err();
+        assert!(matches!(error, FoundError::InvalidMembership(_)), "{error}");
+    }
+    let read = node.read_barrier(ReadMode::AtLeast(LogIndex::new(9)));
+    let bootstrap = async {
+        node.wait_for(|now| now.raft.reads_waiting == 1).await?;
+        node.bootstrap(members(1)).await
+    };
+    let (read, bootstrapped) = soon(async { tokio::join!(read, bootstrap) }).await;
+    bootstrapped.unwrap();
+    assert!(matches!(read, Err(ReadError::NotLeader { .. })), "{read:?}");
+    let again = soon(node.bootstrap(members(1))).await;
+    assert!(matches!(again, Err(FoundError::Exists)), "{again:?}");
+    cluster.stop_node(1).await;
+    cluster.disks[&1].crash();
+    join(&mut cluster, 1).await;
+    soon(cluster.node(1).found()).await.unwrap();
+    cluster.write(1, 0..1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_and_repeated_changes_have_the_effect_of_one() {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    join(&mut cluster, 4).await;
+    let node = cluster.node(leader);
+    let add = || node.ensure_membership(MembershipChange::new().add_voter(4, "memory:4"));
+    cluster.network.isolate(4);
+    let late = async {
+        sleep(Duration::from_secs(1)).await;
+        cluster.network.heal();
+        add().await
+    };
+    let (one, two, three) = soon(async { tokio::join!(add(), add(), late) }).await;
+    let status = node.status().await.unwrap().raft;
+    assert!(status.membership.is_voter(id(4)));
+    for at in [one, two, three, soon(add()).await] {
+        assert_eq!(at.unwrap(), status.membership_at);
+    }
+    assert_eq!(node.status().await.unwrap().raft.last, status.last);
+    let remove = || node.ensure_membership(MembershipChange::new().remove(4));
+    let removed = soon(remove()).await.unwrap();
+    assert_eq!(soon(remove()).await.unwrap(), removed);
+    // A leader that is cut off cannot know that the node is still no member.
+    cluster.network.isolate(leader);
+    let error = soon(remove()).await.unwrap_err();
+    let not_leader = ChangeRefusal::NotLeader(None);
+    assert!(matches!(error, ChangeMembershipError::Refused(it) if it == not_leader));
+}
+
+const RAW: &str = "one\ntwo";
+
+fn described(last_index: u64) -> BackupDescription {
+    let description = BackupDescription::of_raw(RAW.as_bytes(), LogIndex::new(last_index));
+    let json = serde_json::to_string(&description.unwrap()).unwrap();
+    serde_json::from_str(&json).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_group_imports_raw_bytes_and_continues_above_their_index() {
+    let cluster = Cluster::start(3).await;
+    let node = cluster.node(cluster.leader().await);
+    let restored = soon(node.restore_backup(described(100), Cursor::new(RAW))).await;
+    assert!(restored.unwrap().id.index > LogIndex::new(100));
+    for member in cluster.members.values() {
+        member.book.holds(&["one".into(), "two".into()]).await;
+    }
+    let error = BackupDescription::of_raw(RAW.as_bytes(), LogIndex::new(u64::MAX));
+    assert_eq!(error.unwrap_err().kind(), ErrorKind::InvalidInput);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_with_sessions_begins_with_raw_bytes_at_their_index() {
+    let mut cluster = Cluster::start(0).await;
+    cluster.disks.entry(1).or_default();
+    let machine = Sessions::new(Book::new());
+    let meta = described(1 << 40).into_meta_for(&machine).unwrap();
+    let builder = cluster.builder(1, machine);
+    let node = builder.initial_state(meta, Cursor::new(RAW)).start().await;
+    let node = node.unwrap();
+    found_if_new(&node).await;
+    let applied = soon(node.propose("three")).await.unwrap();
+    assert!(applied.id.index > LogIndex::new(1 << 40));
+    assert_eq!(applied.response, "3");
+}

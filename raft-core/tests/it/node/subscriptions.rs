@@ -1,0 +1,249 @@
+//! Subscriptions to the applied commands.
+
+use std::io::{Cursor, Read};
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::config::Config;
+use raft_core::id::LogIndex;
+use raft_core::internal::{Call, Request, Sequence};
+use raft_core::node::{Node, StopReason, Subscription, SubscriptionError};
+use raft_core::sessions::{SessionId, SessionLimits, Sessions, plain};
+use tokio::time::{sleep, timeout};
+
+use crate::node::support::{Book, Cluster, Member, found_if_new, snapshot_of, soon};
+
+const MUCH: u64 = 1 << 30;
+
+/// Each snapshot purges the whole log, and replaces the last one.
+fn forgetful() -> Config {
+    let mut config = Config::default();
+    (config.trailing_entries, config.snapshots_retained) = (0, 1);
+    config
+}
+
+async fn lines(subscription: &mut Subscription, count: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    for _ in 0..count {
+        let command = soon(subscription.next()).await.unwrap().command;
+        lines.push(String::from_utf8(command.to_vec()).unwrap());
+    }
+    lines
+}
+
+async fn has_no_more(subscription: &mut Subscription) {
+    let next = timeout(Duration::from_secs(1), subscription.next()).await;
+    assert!(next.is_err(), "{next:?}");
+}
+
+async fn end_of(mut subscription: Subscription) -> SubscriptionError {
+    let error = soon(subscription.next()).await.unwrap_err();
+    let again = soon(subscription.next()).await.unwrap_err();
+    assert_eq!(again.to_string(), error.to_string());
+    error
+}
+
+/// The first index that a subscription from the beginning is offered.
+async fn first_index(node: &Node) -> LogIndex {
+    match end_of(node.subscribe(LogIndex::ZERO, MUCH)).await {
+        SubscriptionError::Purged { first, .. } => first,
+        other => panic!("{other}"),
+    }
+}
+
+async fn start_with_sessions(cluster: &mut Cluster) -> Node {
+    cluster.disks.entry(1).or_default();
+    let book = Book::new();
+    let node = cluster.builder(1, Sessions::new(book.clone())).start();
+    let node = node.await.unwrap();
+    found_if_new(&node).await;
+    soon(node.while_leader(|_| async {})).await.unwrap();
+    let member = Member {
+        node: node.clone(),
+        book,
+    };
+    cluster.members.insert(1, member);
+    node
+}
+
+async fn propose(node: &Node, command: Bytes) -> LogIndex {
+    soon(node.propose(command)).await.unwrap().id.index
+}
+
+async fn open(node: &Node) -> SessionId {
+    let limits = SessionLimits {
+        window_max: 4,
+        ..SessionLimits::default()
+    };
+    SessionId::new(propose(node, Request::Open(limits).encode()).await)
+}
+
+async fn execute(node: &Node, session: SessionId, sequence: u64, line: &'static str) -> LogIndex {
+    let call = Call {
+        session,
+        sequence: Sequence(sequence),
+        acknowledged_below: Sequence(1),
+    };
+    let command = line.into();
+    propose(node, Request::Execute { call, command }.encode()).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_member_has_the_same_commands_from_the_past_and_as_they_come() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    cluster.write(leader, 0..1).await;
+    let from = propose(cluster.node(leader), "past".into()).await;
+    let members = cluster.members.values();
+    let mut all: Vec<_> = members.map(|it| it.node.subscribe(from, MUCH)).collect();
+    for subscription in &mut all {
+        assert_eq!(soon(subscription.next()).await.unwrap().id.index, from);
+        has_no_more(subscription).await;
+    }
+    let live = propose(cluster.node(leader), "live".into()).await;
+    for subscription in &mut all {
+        assert_eq!(lines(subscription, 1).await, ["live"]);
+        assert_eq!(subscription.next_index(), live.next());
+    }
+    let (waiting, node) = (all.remove(0), cluster.node(1));
+    let (error, _) = tokio::join!(end_of(waiting), soon(node.shutdown()));
+    assert!(matches!(
+        error,
+        SubscriptionError::Stopped(StopReason::Shutdown)
+    ));
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_and_rejected_commands_are_left_out_from_every_index_also_after_a_restart() {
+    let mut cluster = Cluster::start_with(0, forgetful(), Book::new).await;
+    let node = start_with_sessions(&mut cluster).await;
+    let session = open(&node).await;
+    execute(&node, session, 1, "before the snapshot").await;
+    let from = snapshot_of(&node).await.id().index.next();
+    execute(&node, session, 1, "retry across the snapshot").await;
+    let a = execute(&node, session, 2, "a").await;
+    execute(&node, session, 2, "retry").await;
+    execute(&node, session, 9, "beyond the window").await;
+    let b = propose(&node, plain("b")).await;
+    propose(&node, Request::Close(session).encode()).await;
+    execute(&node, session, 3, "expired").await;
+    let c = propose(&node, "c".into()).await;
+    drop(node);
+    let applied = cluster.stop_node(1).await;
+    assert_eq!(applied, ["before the snapshot", "a", "b", "c"]);
+    let node = start_with_sessions(&mut cluster).await;
+    assert_eq!(first_index(&node).await, from);
+    for from in (from.get()..=c.get()).map(LogIndex::new) {
+        let mut subscription = node.subscribe(from, MUCH);
+        for (index, line) in [(a, "a"), (b, "b"), (c, "c")] {
+            if index >= from {
+                let next = soon(subscription.next()).await.unwrap();
+                assert_eq!((next.id.index, next.command), (index, line.into()));
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_that_lags_resumes_after_a_restart_and_then_lets_go() {
+    let mut cluster = Cluster::start_with(0, forgetful(), Book::new).await;
+    let node = start_with_sessions(&mut cluster).await;
+    let session = open(&node).await;
+    let from = snapshot_of(&node).await.id().index.next();
+    let mut subscription = node.subscribe(from, MUCH);
+    for (sequence, line) in [(1, "a"), (1, "retry"), (2, "b"), (3, "c")] {
+        execute(&node, session, sequence, line).await;
+        if line == "a" {
+            execute(&node, session, 1, "retry").await;
+        }
+        snapshot_of(&node).await;
+    }
+    assert_eq!(lines(&mut subscription, 1).await, ["a"]);
+    cluster.stop_node(1).await;
+    let from = subscription.next_index();
+    drop((node, subscription));
+    let node = start_with_sessions(&mut cluster).await;
+    let mut subscription = node.subscribe(from, MUCH);
+    let newest = snapshot_of(&node).await.id().index;
+    assert_eq!(lines(&mut subscription, 2).await, ["b", "c"]);
+    has_no_more(&mut subscription).await;
+    assert_eq!(first_index(&node).await, newest.next());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_holds_back_the_purge_up_to_its_limit() {
+    let cluster = Cluster::start_with(1, forgetful(), Book::new).await;
+    let node = cluster.node(1);
+    let [mut within, beyond, dropped] =
+        [MUCH, 100, MUCH].map(|limit| node.subscribe(LogIndex::FIRST, limit));
+    cluster.write(1, 0..2).await;
+    let purged = snapshot_of(node).await.id().index;
+    propose(node, "x".repeat(101).into()).await;
+    let error = end_of(beyond).await;
+    assert!(
+        matches!(error, SubscriptionError::TooSlow { .. }),
+        "{error}"
+    );
+    assert_eq!(lines(&mut within, 3).await[..2], ["line 0", "line 1"]);
+    drop(dropped);
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(first_index(node).await, purged.next());
+    cluster.write(1, 2..3).await;
+    assert_eq!(lines(&mut within, 1).await, ["line 2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_installed_snapshot_ends_the_subscriptions_that_it_overtakes() {
+    let cluster = Cluster::start_with(3, forgetful(), Book::new).await;
+    let leader = cluster.leader().await;
+    let follower = cluster.other_than(leader);
+    let mut subscription = cluster.node(follower).subscribe(LogIndex::FIRST, MUCH);
+    cluster.write(leader, 0..1).await;
+    assert_eq!(lines(&mut subscription, 1).await, ["line 0"]);
+    cluster.network.isolate(follower);
+    sleep(Duration::from_secs(1)).await;
+    cluster.write(leader, 1..3).await;
+    let after = snapshot_of(cluster.node(leader)).await.id().index.next();
+    let mut later = cluster.node(follower).subscribe(after, MUCH);
+    cluster.write(leader, 3..4).await;
+    cluster.network.heal();
+    let error = end_of(subscription).await;
+    assert!(matches!(error, SubscriptionError::Purged { first, .. } if first == after));
+    assert_eq!(lines(&mut later, 1).await, ["line 3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_ends_the_subscriptions_from_before_it_and_from_within_it() {
+    for has_sessions in [false, true] {
+        let mut cluster = Cluster::start(u64::from(!has_sessions)).await;
+        let node = match has_sessions {
+            true => start_with_sessions(&mut cluster).await,
+            false => cluster.node(1).clone(),
+        };
+        let (backup, mut data) = soon(node.create_backup()).await.unwrap();
+        let mut bytes = Vec::new();
+        data.read_to_end(&mut bytes).unwrap();
+        let session = match has_sessions {
+            true => Some(open(&node).await),
+            false => None,
+        };
+        let lost = propose(&node, "lost".into()).await;
+        // The backup is empty, so the restore has only a begin and an end.
+        let end = lost.plus(2);
+        let mut early = node.subscribe(lost, MUCH);
+        let mut future = node.subscribe(end.next(), MUCH);
+        has_no_more(&mut future).await;
+        let restored = soon(node.restore_backup(backup, Cursor::new(bytes))).await;
+        assert_eq!(restored.unwrap().id.index, end);
+        if let Some(session) = session {
+            execute(&node, session, 1, "not in the backup").await;
+        }
+        cluster.write(1, 0..1).await;
+        assert_eq!(lines(&mut early, 1).await, ["lost"]);
+        for subscription in [node.subscribe(end, MUCH), early] {
+            let error = end_of(subscription).await;
+            assert!(matches!(error, SubscriptionError::Restored { at, .. } if at.index == end));
+        }
+        assert_eq!(lines(&mut future, 1).await, ["line 0"]);
+    }
+}
