@@ -157,15 +157,17 @@
 //!
 //! The module `cost` measures how much a store writes, and how much memory it uses (only on Linux).
 //!
-//! The suite for transports is in the module [`transport`].
+//! The suite for transports is in the module [`transport`], and the one for state machines in [`state_machine`].
 //!
 //! The suites themselves are tested, too: `tests/it/broken_stores` and `tests/it/broken_transports` contain a
 //! faulty backend for each property.
 
 mod deprecated;
+pub mod state_machine;
 mod store;
 pub mod transport;
 
+pub use state_machine::TestedMachine;
 #[cfg(target_os = "linux")]
 pub use store::cost;
 pub use store::crash::CrashBackend;

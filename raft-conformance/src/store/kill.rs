@@ -141,14 +141,14 @@ const VARIABLE: &str = "RAFT_CONFORMANCE_CHILD";
 const MARK: &str = "raft-conformance";
 
 /// The task of a child, and its directory.
-pub(super) struct Order {
-    pub(super) seed: u64,
-    pub(super) directory: PathBuf,
+pub(crate) struct Order {
+    pub(crate) seed: u64,
+    pub(crate) directory: PathBuf,
 }
 
 /// The moment at which a child is killed: at this report or shortly after it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Moment {
+pub(crate) struct Moment {
     report: Report,
     number: u64,
     /// The number of turns of an empty loop before the kill.
@@ -156,13 +156,13 @@ pub(super) struct Moment {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Report {
+pub(crate) enum Report {
     Begun,
     Done,
 }
 
 impl Moment {
-    pub(super) fn random(seed: u64) -> Self {
+    pub(crate) fn random(seed: u64) -> Self {
         let chance = &mut Pcg64::seed_from_u64(seed);
         let report = match below(chance, 2) {
             0 => Report::Begun,
@@ -206,7 +206,7 @@ impl Report {
 }
 
 impl Order {
-    pub(super) fn new(seed: u64, directory: &Path) -> Self {
+    pub(crate) fn new(seed: u64, directory: &Path) -> Self {
         Self {
             seed,
             directory: directory.to_path_buf(),
@@ -214,7 +214,7 @@ impl Order {
     }
 
     /// The order that this process was started with. `None` if it is not a child.
-    pub(super) fn given() -> Option<Self> {
+    pub(crate) fn given() -> Option<Self> {
         let text = env::var(VARIABLE).ok()?;
         let (seed, directory) = text.split_once(' ')?;
         Some(Self {
@@ -239,7 +239,7 @@ impl Order {
     }
 
     /// Starts a child, kills it at `moment`, and returns the number of steps that it reported as done.
-    pub(super) fn give(&self, test: &str, moment: Moment) -> u64 {
+    pub(crate) fn give(&self, test: &str, moment: Moment) -> u64 {
         let mut child = self
             .command(test)
             .stdout(Stdio::piped())
@@ -283,7 +283,7 @@ fn parse(line: &str) -> Option<(Report, u64)> {
 }
 
 /// Reports to the parent. Panics if the parent has gone, because there is no reason to continue.
-pub(super) fn report(report: Report, number: u64) {
+pub(crate) fn report(report: Report, number: u64) {
     let line = format!("\n{MARK} {} {number}\n", report.word());
     let mut output = io::stdout().lock();
     output

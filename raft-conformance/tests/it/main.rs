@@ -5,5 +5,6 @@ mod broken_transports;
 mod quiet;
 mod sampled;
 mod short_log;
+mod state_machines;
 mod stores;
 mod transports;
