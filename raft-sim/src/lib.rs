@@ -20,6 +20,7 @@
 //!
 //! | folder | contents |
 //! |---|---|
+//! | `durable` | runs with a state machine on disk |
 //! | `run` | the phases of a run, and the liveness checks after its faults |
 //! | `scenario` | the scenario tests, in which a script replaces the timeline |
 //! | `driven` | a cluster whose faults come from its caller, for the tests of `raft-admin` |
@@ -34,6 +35,7 @@ mod check;
 mod deprecated;
 #[doc(hidden)]
 pub mod driven;
+mod durable;
 mod faults;
 pub mod model;
 mod node;
@@ -52,6 +54,7 @@ mod world;
 pub mod simulate_your_own_machine {}
 
 pub use deprecated::*;
+pub use durable::{replay_durable, run_durable};
 pub use plan::Plan;
 pub use plan::adversary::Adversary;
 pub use plan::bandwidth::Bandwidth;

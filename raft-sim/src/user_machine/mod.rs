@@ -8,11 +8,13 @@
 //!  (applies every entry once; its twin is restored from a snapshot now and then)
 //! ```
 
+mod directories;
 mod reference;
 mod subject;
 mod trial;
 mod workload;
 
+pub(super) use directories::{Directories, Opener};
 pub(super) use subject::Subject;
 pub(super) use trial::Trial;
 pub(super) use workload::Asked;

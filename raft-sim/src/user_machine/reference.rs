@@ -177,17 +177,28 @@ impl<M: StateMachine> Reference<M> {
         machine: &mut M,
         workload: &W,
     ) -> Held {
-        let state = checksum(workload, machine)?;
-        match self.states.get(&at) {
-            Some(expected) if *expected != state => {
-                let detail = format!(
-                    "after entry {at}, {who} has another state than a fresh machine that was given \
-                     the whole log"
-                );
-                broken(who.property(), detail)
-            }
-            Some(_) | None => Ok(()),
+        if self.differs(at, machine, workload)? {
+            let detail = format!(
+                "after entry {at}, {who} has another state than a fresh machine that was given \
+                 the whole log"
+            );
+            return broken(who.property(), detail);
         }
+        Ok(())
+    }
+
+    /// Whether the state of a machine is known not to be the one after the entry `at`.
+    pub(super) fn differs<W: Workload<M>>(
+        &self,
+        at: LogIndex,
+        machine: &mut M,
+        workload: &W,
+    ) -> Result<bool, Broken> {
+        let state = checksum(workload, machine)?;
+        Ok(self
+            .states
+            .get(&at)
+            .is_some_and(|expected| *expected != state))
     }
 
     /// Checks the answer to a read of a replica that has applied everything through `at`.

@@ -18,6 +18,9 @@ pub(crate) trait Subject: fmt::Debug {
     /// Creates the state machine for a new process of a node.
     fn machine(&mut self, node: NodeId) -> Result<Box<dyn StateMachine>, Broken>;
 
+    /// The node's next state machine finds nothing on its disk.
+    fn lose_disk(&mut self, node: NodeId);
+
     /// A replica was restored from this snapshot. `None` if it starts without one.
     fn restored(&mut self, node: NodeId, from: Option<LogId>);
 

@@ -12,10 +12,11 @@ use raft_core::membership::Membership;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 
+use super::directories::Directories;
 use super::reference::{Reference, Who, judged};
 use super::subject::Subject;
 use super::workload::{Asked, Ending, Workload};
-use crate::check::{Broken, Held};
+use crate::check::{Broken, Held, broken};
 use crate::rng::Chance;
 
 /// One run of a user's state machine and workload.
@@ -27,6 +28,8 @@ pub(crate) struct Trial<M, F, W> {
     reference: Reference<M>,
     /// The queries of the clients that wait for a read.
     queries: BTreeMap<u64, Bytes>,
+    /// `None` for machines in memory.
+    directories: Option<Directories<M>>,
 }
 
 /// The state machine of one process of a node.
@@ -52,7 +55,38 @@ where
             chance: Chance::new(seed, 40),
             replicas: BTreeMap::new(),
             queries: BTreeMap::new(),
+            directories: None,
         }
+    }
+
+    /// The same trial with replicas that keep their state in these directories.
+    pub(crate) fn on(self, directories: Directories<M>) -> Self {
+        let directories = Some(directories);
+        Self {
+            directories,
+            ..self
+        }
+    }
+
+    /// Checks a machine that has found a state on its disk.
+    fn judge_reopened(&self, node: NodeId, kept: LogId, machine: &mut M) -> Held {
+        if self.directories.is_none() {
+            let detail = format!(
+                "a fresh machine says that it has applied through {kept}: simulate a machine on disk with \
+                 run_durable"
+            );
+            return broken("a machine starts empty", detail);
+        }
+        if self
+            .reference
+            .differs(kept.index, machine, &self.workload)?
+        {
+            let detail = format!(
+                "node {node} restarts with last_applied {kept}, and does not have the state after that entry"
+            );
+            return broken("state on disk", detail);
+        }
+        Ok(())
     }
 
     fn replica(&mut self, node: NodeId) -> Result<&mut Replica<M>, Broken> {
@@ -78,15 +112,12 @@ where
     }
 
     fn machine(&mut self, node: NodeId) -> Result<Box<dyn StateMachine>, Broken> {
-        let fresh = (self.make)();
+        let mut fresh = match &mut self.directories {
+            Some(directories) => directories.reopen(node, || drop(self.replicas.remove(&node))),
+            None => (self.make)(),
+        };
         if let Some(kept) = fresh.last_applied() {
-            return Err(Broken {
-                property: "a machine starts empty",
-                detail: format!(
-                    "a fresh machine says that it has applied through {kept}: the simulator keeps no \
-                     disk for machines, so give it one that keeps its state in memory"
-                ),
-            });
+            self.judge_reopened(node, kept, &mut fresh)?;
         }
         let machine = Shared(Arc::new(Mutex::new(fresh)));
         let replica = Replica {
@@ -98,10 +129,16 @@ where
         Ok(Box::new(machine))
     }
 
+    fn lose_disk(&mut self, node: NodeId) {
+        if let Some(directories) = &mut self.directories {
+            directories.lose(node);
+        }
+    }
+
     fn restored(&mut self, node: NodeId, from: Option<LogId>) {
         if let Some(replica) = self.replicas.get_mut(&node) {
             replica.since = from;
-            replica.at = from.map_or(LogIndex::ZERO, |from| from.index);
+            replica.move_to(from.map_or(LogIndex::ZERO, |from| from.index));
         }
     }
 
@@ -113,9 +150,12 @@ where
             self.reference
                 .extend(entry, &self.make, &mut self.workload)?;
         }
+        if let Some(directories) = &mut self.directories {
+            directories.committed(node);
+        }
         let replica = self.replica(node)?;
-        replica.at = last.index();
-        let (who, machine) = (replica.who(node), replica.machine.clone());
+        replica.move_to(last.index());
+        let (who, at, machine) = (replica.who(node), replica.at, replica.machine.clone());
         for (id, response) in responses {
             let entry = entries.iter().find(|entry| entry.id() == *id);
             if let Some(Payload::Command(command)) = entry.map(Entry::payload) {
@@ -125,7 +165,7 @@ where
         }
         let mut machine = machine.lock();
         self.reference
-            .judge_state(&who, last.index(), &mut machine, &self.workload)?;
+            .judge_state(&who, at, &mut machine, &self.workload)?;
         judged(self.workload.check_state(&machine))
     }
 
@@ -183,6 +223,14 @@ impl<M: StateMachine> StateMachine for Shared<M> {
         self.lock().restore(meta, from)
     }
 
+    fn last_applied(&self) -> Option<LogId> {
+        self.lock().last_applied()
+    }
+
+    fn advance_to(&mut self, through: LogId) -> Result<(), StateMachineError> {
+        self.lock().advance_to(through)
+    }
+
     fn membership_changed(&mut self, at: LogId, membership: &Membership) {
         self.lock().membership_changed(at, membership);
     }
@@ -192,7 +240,13 @@ impl<M: StateMachine> StateMachine for Shared<M> {
     }
 }
 
-impl<M> Replica<M> {
+impl<M: StateMachine> Replica<M> {
+    /// A machine on disk may be ahead of its node, after a restart or a repair.
+    fn move_to(&mut self, applied: LogIndex) {
+        let kept = self.machine.lock().last_applied();
+        self.at = kept.map_or(applied, |kept| kept.index.max(applied));
+    }
+
     fn who(&self, node: NodeId) -> Who {
         Who {
             node,

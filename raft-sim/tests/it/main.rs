@@ -1,5 +1,6 @@
 //! The integration tests of `raft-sim`. They are one program, because each program is compiled and linked separately.
 
+mod durable;
 mod faults;
 mod model;
 #[path = "../../../raft-conformance/tests/it/sampled.rs"]
