@@ -11,7 +11,8 @@ cd "$(dirname "$0")/.."
 # Every feature of a package that does not build RocksDB. Cargo refuses features of packages that are not selected.
 features_of() {
   case "$1" in
-    raft-examples | raft-kv | raft-service | raft-backends) echo "$1/redb,$1/quic," ;;
+    raft-examples) echo "$1/redb,$1/quic,$1/sqlite," ;;
+    raft-kv | raft-service | raft-backends) echo "$1/redb,$1/quic," ;;
     raft-admin) echo "$1/metrics," ;;
     raft-transport-stream) echo "$1/tls," ;;
   esac

@@ -52,5 +52,7 @@ mod sampled;
 mod service;
 #[path = "../../../raft-conformance/tests/it/short_log.rs"]
 mod short_log;
+#[cfg(all(feature = "sqlite", feature = "wal", feature = "tcp"))]
+mod sqlite;
 #[cfg(feature = "tcp")]
 mod two_builds;

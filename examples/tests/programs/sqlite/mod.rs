@@ -1,0 +1,12 @@
+//! The example `sqlite`: its state machine in this process, and clusters of its processes.
+
+mod cluster;
+mod machine;
+#[path = "../../../src/bin/sqlite.rs"]
+#[expect(dead_code, reason = "only the state machine is used here")]
+mod program;
+
+#[test]
+fn the_example_stays_short() {
+    assert!(include_str!("../../../src/bin/sqlite.rs").lines().count() <= 200);
+}
