@@ -81,7 +81,8 @@ async fn concurrent_and_repeated_changes_have_the_effect_of_one() {
         cluster.network.heal();
         add().await
     };
-    let (one, two, three) = soon(async { tokio::join!(add(), add(), late) }).await;
+    let all = Box::pin(async { tokio::join!(add(), add(), late) });
+    let (one, two, three) = soon(all).await;
     let status = node.status().await.unwrap().raft;
     assert!(status.membership.is_voter(id(4)));
     for at in [one, two, three, soon(add()).await] {
