@@ -24,6 +24,7 @@ mod lease;
 mod linearizability;
 mod log_matching;
 mod past;
+mod published_reads;
 mod rounds;
 mod send_gate;
 mod sends_once;

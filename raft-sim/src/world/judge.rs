@@ -20,6 +20,10 @@ impl Cluster {
         self.checks
             .follows_the_protocol(&step, watched, nodes, self.now)?;
         step.replaces_what_it_cannot_read(node)?;
+        let at = (self.now, self.report.steps);
+        let clocks_jump = self.plan.mishaps.clock_jump > 0;
+        self.checks
+            .publishes_safely(&step, &self.nodes, at, clocks_jump)?;
         if self.calm.contains(&id) {
             step.is_calm()?;
         }

@@ -1,0 +1,105 @@
+//! The state that a node publishes for its readers allows no stale read, and none that the core would not answer at once.
+//!
+//! The published state is a function of the core and the state machine, so this checker derives it as the node does. It
+//! changes nothing in the run.
+
+use std::collections::BTreeMap;
+
+use raft_core::consensus::{Effect, Effects, Event, Raft, Refusal};
+use raft_core::id::{LogIndex, NodeId};
+use raft_core::internal::ReadView;
+use raft_core::message::ReadId;
+use raft_core::node::{ReadMode, ReadPoint};
+use raft_core::time::{ClusterTime, Timestamp};
+
+use super::step::Step;
+use super::{Checks, Held, broken};
+use crate::node::SimNode;
+
+/// A copy of the core is costly, so it is asked after one in this many steps.
+const STEPS_A_PROBE: u64 = 509;
+
+impl Checks {
+    /// `steps` counts the steps of the run. A bound on staleness is measured by clocks, so it is not checked if they jump.
+    pub(crate) fn publishes_safely(
+        &self,
+        step: &Step<'_>,
+        nodes: &BTreeMap<NodeId, SimNode>,
+        (now, steps): (Timestamp, u64),
+        clocks_jump: bool,
+    ) -> Held {
+        // A commit can make the lease of any node stale, also that of a paused one.
+        let has_committed = step.after.committed > step.moment.before.committed;
+        for (id, node) in nodes {
+            if *id == step.node || (has_committed && step.config.lease_reads) {
+                self.is_fresh(*id, node, now, clocks_jump)?;
+            }
+        }
+        match steps.is_multiple_of(STEPS_A_PROBE) {
+            true => core_agrees(step),
+            false => Ok(()),
+        }
+    }
+
+    fn is_fresh(&self, id: NodeId, node: &SimNode, now: Timestamp, clocks_jump: bool) -> Held {
+        let Some(raft) = &node.raft else {
+            return Ok(());
+        };
+        let applied = node.machine.applied();
+        let view = view_of(raft, applied);
+        let mut due = LogIndex::ZERO;
+        if let Some(as_of) = view.complete_as_of.filter(|_| !clocks_jump) {
+            let then = node.clock.world(as_of);
+            let later = self.progress.partition_point(|(at, _)| *at < then);
+            let before = later.checked_sub(1).and_then(|at| self.progress.get(at));
+            due = before.map_or(due, |(_, committed)| *committed);
+        }
+        if view.answer(ReadMode::Lease, || node.local(now)).is_some() {
+            due = self.committed();
+        }
+        if applied < due {
+            let detail = format!("node {id} publishes {view:?}, which must reflect {due}");
+            return broken("published reads are not stale", detail);
+        }
+        Ok(())
+    }
+}
+
+/// Asks a copy of the core for the reads at the very limits of the view.
+fn core_agrees(step: &Step<'_>) -> Held {
+    let view = view_of(step.raft, step.raft.status().applied);
+    let (now, reads) = (step.moment.local, || vec![ReadId(u64::MAX)]);
+    let index = view.applied.index;
+    let mut probes = vec![(now, Event::AppliedAwaited(reads(), index))];
+    if let Some(end) = view.lease_end.filter(|end| now < *end) {
+        let last = Timestamp::from_nanos(end.as_nanos() - 1);
+        probes.push((last, Event::LeaseReadsRequested(reads())));
+    }
+    if let Some(as_of) = view.complete_as_of {
+        let lag = now.since(as_of);
+        probes.insert(0, (now, Event::BoundedReadsRequested(reads(), lag)));
+    }
+    let mut raft = step.raft.clone();
+    for (at, event) in probes {
+        let (asked, mut effects) = (format!("{event:?}"), Effects::new());
+        raft.step(at, event, &mut effects);
+        let is_answered = effects.drain().any(|effect| match effect {
+            Effect::ReadReady { index: ready, .. } => ready == index,
+            // The limit on waiting reads does not concern those that never wait.
+            Effect::ReadFailed { reason, .. } => reason == Refusal::Overloaded,
+            _ => false,
+        });
+        let is_halted = step.effects.iter().any(|it| matches!(it, Effect::Halt(_)));
+        if !is_answered && !is_halted {
+            let node = step.node;
+            let detail = format!("node {node} publishes {view:?}, and lets {asked} wait at {at}");
+            return broken("published reads are those of the core", detail);
+        }
+    }
+    Ok(())
+}
+
+fn view_of(raft: &Raft, index: LogIndex) -> ReadView {
+    let time = ClusterTime::ZERO;
+    ReadView::of(raft, ReadPoint { index, time })
+}
