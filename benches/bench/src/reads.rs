@@ -1,9 +1,14 @@
 //! Reads of every mode.
 
+use std::hint::black_box;
+use std::thread;
 use std::time::Duration;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::node::{Node, ReadMode};
+use tokio::runtime;
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
 
 use super::cluster::{Cluster, Shape, counts};
 use super::load::{CallError, Counts, Load, Operation, measure};
@@ -45,6 +50,12 @@ pub(super) async fn reads(
         [] => &READERS,
         readers => readers,
     };
+    let without_messages = at_leader
+        .iter()
+        .filter(|(_, mode)| !matches!(mode, ReadMode::Linearizable | ReadMode::Timed { .. }));
+    for &(name, mode) in without_messages {
+        read_on_threads(&leader, (name, mode), setting, options, report).await?;
+    }
     let places = [
         (leader, "leader", at_leader.as_slice()),
         (follower, "follower", at_follower),
@@ -74,6 +85,52 @@ pub(super) async fn reads(
         }
     }
     cluster.stop().await
+}
+
+/// Measures reads that need no message, on one thread and on every core. To time each of them would cost more than the
+/// read, so this divides the time of a loop.
+async fn read_on_threads(
+    node: &Node,
+    (name, mode): (&str, ReadMode),
+    setting: Setting,
+    options: &BenchOptions,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let time = options.time() / 10;
+    for threads in std::iter::once(1).chain((cores > 1).then_some(cores)) {
+        let mut runs = Vec::new();
+        for _ in 0..options.runs {
+            let reader = |node: Node| spawn_blocking(move || reads_a_second(&node, mode, time));
+            let readers: Vec<_> = vec![node.clone(); threads]
+                .into_iter()
+                .map(reader)
+                .collect();
+            let mut rate = 0.0;
+            for reader in readers {
+                rate += reader.await.or_fail(|| "a reader".into())??;
+            }
+            runs.push([1e9 * threads as f64 / rate, rate / 1e6]);
+        }
+        let about = format!("{name} reads in a loop at a leader, threads: {threads}");
+        let figures = [("one read", "ns"), ("all threads", "million reads/s")];
+        report.add_facts(&about, setting, figures, &runs);
+    }
+    Ok(())
+}
+
+/// Reads for about `time`, on a runtime of its own. Failed reads take time, and are not counted. Blocks.
+fn reads_a_second(node: &Node, mode: ReadMode, time: Duration) -> Result<f64, Failure> {
+    let runtime = runtime::Builder::new_current_thread().build();
+    runtime.or_fail(|| "a reader".into())?.block_on(async {
+        let (began, mut reads) = (Instant::now(), 0_u64);
+        while began.elapsed() < time {
+            for _ in 0..1_000 {
+                reads += u64::from(node.read_barrier(black_box(mode)).await.is_ok());
+            }
+        }
+        Ok(reads as f64 / began.elapsed().as_secs_f64())
+    })
 }
 
 impl Operation for Read {
