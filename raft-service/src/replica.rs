@@ -6,19 +6,21 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::TypedStateMachine;
 use raft_core::codec::{self, CodecError};
 use raft_core::node::{Applied, Node, Outcome, ProposeError, ReadError, ReadMode, ReadPoint};
 use raft_core::sessions::{Proposer, SessionError, SessionLimits, plain};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::session::{LIMITS, LazySession};
 
 /// The handle through which routes use the local node. A clone is a handle to the same node and session.
 ///
 /// Every call works on any member, and is retried through elections until the [timeout](Replica::timeout). Every error
-/// converts into a [`Problem`], so a handler can return it with `?`.
+/// converts into a [`Problem`], so a handler can return it with `?`. In a handler behind the [guard](Replica::guard), a
+/// client can shorten the retries with the header `Prefer: wait=SECONDS`.
 #[derive(Clone, Debug)]
 pub struct Replica {
     session: Arc<LazySession<Local>>,
@@ -35,7 +37,7 @@ impl Replica {
     pub(crate) fn with_limits(node: Node, limits: SessionLimits) -> Self {
         Self {
             session: Arc::new(LazySession::with_limits(Local(node), limits)),
-            timeout: TIMEOUT,
+            timeout: Retry::TIMEOUT,
         }
     }
 
@@ -54,7 +56,7 @@ impl Replica {
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             session: Arc::clone(&self.session),
-            timeout: timeout.min(TIMEOUT_MAX),
+            timeout: timeout.min(Retry::TIMEOUT_MAX),
         }
     }
 
@@ -86,7 +88,7 @@ impl Replica {
     /// Applies a command at least once, without a session.
     pub(crate) async fn execute_idempotent(&self, command: Bytes) -> Result<Bytes, SessionError> {
         let (node, command) = (self.session.proposer(), plain(command));
-        let deadline = Instant::now() + self.timeout;
+        let (retry, deadline) = (Retry::within(self.timeout), Instant::now() + self.timeout);
         let mut outcome = Outcome::NeverApplied;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -97,18 +99,25 @@ impl Replica {
             if cause.outcome() == Outcome::Unknown {
                 outcome = Outcome::Unknown;
             }
-            if !cause.is_retryable() || node.is_gone() || !pause_before(deadline).await {
+            if !cause.is_retryable() || node.is_gone() || !retry.pause().await {
                 return Err(SessionError::Unanswered { outcome, cause });
             }
         }
     }
 
-    /// Waits until the local state is as recent as `mode` requires. Read the state afterwards.
+    /// Waits until the local state is as recent as `mode` requires. Read the state afterwards. With a timeout of
+    /// zero it makes one attempt.
     ///
     /// # Errors
     /// [`ReadError`] if no leader has confirmed the read within the timeout. Overload is reported at once.
     pub async fn read_point(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
-        let deadline = Instant::now() + self.timeout;
+        let retry = Retry::within(self.timeout);
+        let limit = if self.timeout.is_zero() {
+            Retry::TIMEOUT
+        } else {
+            self.timeout
+        };
+        let deadline = Instant::now() + limit;
         let mut last = ReadError::TimedOut;
         while let Ok(read) = timeout_at(deadline, self.node().read_point(mode)).await {
             match read {
@@ -119,7 +128,7 @@ impl Replica {
                 ) => last = error,
                 settled => return settled,
             }
-            if !pause_before(deadline).await {
+            if !retry.pause().await {
                 break;
             }
         }
@@ -153,17 +162,10 @@ impl Proposer for Local {
     }
 
     fn is_gone(&self) -> bool {
-        self.0.is_gone() || IS_TOO_NEW.try_with(Cell::get).unwrap_or(false)
+        // A session retries until its proposer is gone, so this is how it learns what the client prefers.
+        let is_unwanted = Retry::within(Retry::TIMEOUT).left().is_zero();
+        self.0.is_gone() || is_unwanted || IS_TOO_NEW.try_with(Cell::get).unwrap_or(false)
     }
-}
-
-/// Pauses before a retry. `false` if no time is left for one.
-async fn pause_before(deadline: Instant) -> bool {
-    let has_time = Instant::now() + PAUSE < deadline;
-    if has_time {
-        sleep(PAUSE).await;
-    }
-    has_time
 }
 
 pub(crate) fn encode<T: serde::Serialize + serde::de::DeserializeOwned>(
@@ -191,7 +193,3 @@ pub(crate) const SESSION_LIMITS: SessionLimits = SessionLimits {
     response_bytes_max: 64 << 10,
     ..LIMITS
 };
-const TIMEOUT: Duration = Duration::from_secs(10);
-const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-/// An election takes several of these.
-const PAUSE: Duration = Duration::from_millis(25);

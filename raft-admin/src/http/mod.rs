@@ -36,6 +36,7 @@ mod buffers;
 mod client;
 mod limits;
 mod preconditions;
+mod retry;
 mod server;
 mod socket;
 mod streams;
@@ -48,6 +49,7 @@ pub use client::{HttpClient, RequestError};
 pub use limits::HttpLimits;
 pub use preconditions::without_entity_tags;
 pub use raft_transport_stream::tls::{ClientCertificate, Credentials, TlsConfig, TlsError};
+pub use retry::Retry;
 pub use server::{HttpServer, OpenConnections};
 pub use streams::{OpenStream, Streams, TooManyStreams};
 

@@ -26,7 +26,7 @@
 //! If a request was not carried out, the response is a [`Problem`]. If only the leader can carry it out, the node
 //! forwards it to the leader. This needs the URLs in [`AdminOptions`]; without them, the problem names the
 //! leader. `POST /snapshot` and `/settings` are for the node that gets the request, or for another one that the query
-//! names: `?node=3`.
+//! names: `?node=3`. A request that needs a leader is [retried](crate::http::Retry) through an election.
 
 mod access;
 mod directory;

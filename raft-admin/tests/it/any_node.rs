@@ -17,12 +17,13 @@ use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
+use futures_util::future::{join, join_all};
 use raft_admin::autopilot::{Autopilot, Mode};
 use raft_admin::certs::{make, section};
 use raft_admin::health::HealthState;
 use raft_admin::http::{Credentials, HttpClient, HttpServer};
 use raft_admin::server::{
-    Access, AdminOptions, Certificates, ClusterReport, Problem, Transferred, router,
+    Access, AdminOptions, Certificates, ClusterReport, Problem, Tokens, Transferred, router,
 };
 use raft_core::id::ClusterId;
 use raft_core::membership::Membership;
@@ -33,6 +34,7 @@ use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, timeout};
+use tower_service::Service as _;
 
 /// Nodes with certificates. Each knows only the URL of the node before it.
 struct Group {
@@ -239,9 +241,65 @@ async fn a_node_that_does_not_answer_has_a_reason() {
     let mut leadership = group.nodes[0].watch();
     let is_alone = leadership.wait_for(|now| now.leader.is_none());
     is_alone.await.unwrap();
-    let (status, problem) = group.ask::<Problem>(0, post("/transfer", "{}")).await;
+    let mut once = post("/transfer", "{}");
+    once.headers_mut()
+        .insert("prefer", "wait=0".parse().unwrap());
+    let (status, problem) = group.ask::<Problem>(0, once).await;
     assert_eq!(status, StatusCode::CONFLICT);
     assert_eq!(problem.code, "not_leader");
+}
+
+/// The group has no leader until it is bootstrapped. The clock of this runtime stands still until then, so no request
+/// times out.
+#[tokio::test(start_paused = true)]
+async fn every_request_that_needs_a_leader_waits_for_one() {
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    // A paused clock does not advance by itself while a blocking task runs.
+    tokio::task::spawn_blocking(move || released.recv());
+    let builder = Node::builder(
+        1,
+        MemoryStores::new().open(),
+        Network::new().transport(1),
+        Nothing,
+    );
+    let alone = Membership::of_voters([(1, "a:1")]).unwrap();
+    let node = builder.initial_membership(alone).start().await.unwrap();
+    let operate = "secret".to_owned();
+    let api = router(
+        node.clone(),
+        Access::Tokens(Tokens {
+            operate,
+            ..Tokens::default()
+        }),
+    );
+    let send = async |mut request: Request| {
+        request
+            .headers_mut()
+            .insert("authorization", "Bearer secret".parse().unwrap());
+        (
+            api.clone().call(request).await.unwrap().status().as_u16(),
+            node.watch().borrow().leader,
+        )
+    };
+    let requests = [
+        post("/members", r#"{"set_priority": [[1, 7]]}"#),
+        post("/transfer", r#"{"to": 1}"#),
+        Request::get("/backup").body(Body::empty()).unwrap(),
+        post("/restore", "not a backup"),
+    ];
+    let election = async {
+        // The first attempts were made before this one, and have failed too.
+        node.read_barrier(ReadMode::Linearizable).await.unwrap_err();
+        node.found().await.unwrap();
+        node.propose("the leader is ready").await.unwrap();
+        tokio::time::resume();
+    };
+    let (answers, ()) = join(join_all(requests.map(send)), election).await;
+    assert_eq!(
+        answers,
+        [200, 200, 200, 400].map(|status| (status, Some(1.into())))
+    );
+    drop(release);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,7 +3,6 @@
 mod changes;
 mod openapi;
 mod preconditions;
-mod reader;
 mod reads;
 mod routes;
 mod run;

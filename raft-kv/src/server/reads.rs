@@ -12,7 +12,6 @@ use raft_admin::server::Problem;
 use raft_core::node::ReadMode;
 
 use super::preconditions::{Preconditions, etag};
-use super::reader::Reader;
 use super::service::{Service, failed};
 use super::watch::{SharedLines, Watcher};
 use crate::api::{DigestReport, Page, PageEntry, ReadOptions};
@@ -23,9 +22,8 @@ pub(super) async fn get(
     Path(key): Path<String>,
     Query(options): Query<ReadOptions>,
     preconditions: Preconditions,
-    reader: Reader,
 ) -> Result<Response, Problem> {
-    reader.barrier(options.read.mode()).await?;
+    service.barrier(options.read.mode()).await?;
     let stored = service.state.read().get(&key).cloned();
     if let Some(stored) = stored {
         let headers = ([(ETAG, etag(stored.changed_by))], REVALIDATE);
@@ -46,15 +44,16 @@ pub(super) async fn list(
     State(service): State<Arc<Service>>,
     Query(options): Query<ReadOptions>,
     Extension(shared): Extension<Arc<SharedLines>>,
-    (reader, streams, buffers): (Reader, Streams, Buffers),
+    streams: Streams,
+    buffers: Buffers,
 ) -> Result<Response, Problem> {
     if let Some(after) = options.watch {
-        check_exists(&reader, after).await?;
+        check_exists(&service, after).await?;
         let output = (shared, buffers);
         let watcher = Watcher::new(&service.state, (after, options.prefix), &streams, output)?;
-        return Ok((REVALIDATE, watcher.respond(reader)).into_response());
+        return Ok((REVALIDATE, watcher.respond(&service.replica)).into_response());
     }
-    let applied = reader.barrier(options.read.mode()).await?;
+    let applied = service.barrier(options.read.mode()).await?;
     let page = page(&service.state.read(), applied, &options);
     let json = serde_json::to_vec(&page).map_err(|error| failed(&error))?;
     let kind = [(CONTENT_TYPE, "application/json")];
@@ -63,9 +62,8 @@ pub(super) async fn list(
 
 pub(super) async fn digest(
     State(service): State<Arc<Service>>,
-    reader: Reader,
 ) -> Result<Json<DigestReport>, Problem> {
-    reader.barrier(ReadMode::Linearizable).await?;
+    service.barrier(ReadMode::Linearizable).await?;
     let (id, state) = (service.node().id().get(), service.state.clone());
     let digest = tokio::task::spawn_blocking(move || {
         let state = state.read();
@@ -104,11 +102,11 @@ fn page(state: &KvState, applied: u64, options: &ReadOptions) -> Page {
 
 /// Refuses to send the changes after an entry that no node has. The client knows it from another cluster, or from
 /// before a backup was restored, and would miss changes.
-async fn check_exists(reader: &Reader, entry: u64) -> Result<(), Problem> {
-    let mut last = reader.barrier(ReadMode::Local).await?;
+async fn check_exists(service: &Service, entry: u64) -> Result<(), Problem> {
+    let mut last = service.barrier(ReadMode::Local).await?;
     if entry > last {
         // This node may only be late.
-        last = reader.barrier(ReadMode::Linearizable).await?;
+        last = service.barrier(ReadMode::Linearizable).await?;
     }
     if entry <= last {
         return Ok(());
@@ -118,6 +116,11 @@ async fn check_exists(reader: &Reader, entry: u64) -> Result<(), Problem> {
 }
 
 impl Service {
+    /// Waits until the state may be read in this mode, and returns the index of an entry that it includes.
+    async fn barrier(&self, mode: ReadMode) -> Result<u64, Problem> {
+        Ok(self.replica.read_point(mode).await?.index.get())
+    }
+
     /// Refuses a local read on a node that has started and has heard no leader yet. It does not know how much
     /// of its log is committed, so a missing key may exist.
     async fn check_complete(&self) -> Result<(), Problem> {

@@ -6,11 +6,13 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use bytes::Bytes;
-use raft_admin::http::without_entity_tags;
+use raft_admin::http::{Retry, without_entity_tags};
 use raft_admin::server::{Access, Problem};
 use raft_core::codec;
-use raft_core::node::{Applied, ProposeOptions};
+use raft_core::node::{Applied, ProposeError, ProposeOptions};
 use raft_core::sessions::machine_command;
+use raft_service::Replica;
+use tokio::time::Instant;
 
 use super::service::{Service, bad_request, failed, too_large};
 use super::watch::SharedLines;
@@ -52,14 +54,44 @@ async fn propose(State(service): State<Arc<Service>>, body: Bytes) -> Result<Vec
     if let Some(unknown) = commands.iter().find_map(|one| machine_command(one).err()) {
         return Err(bad_request(&format!("{unknown}: upgrade the servers")));
     }
-    let options = ProposeOptions::new()
-        .forward()
-        .deadline(service.replica.timeout());
-    let applied = service.node().propose_many_with(commands, options).await;
+    let applied = propose_through_election(&service.replica, &commands).await;
     let answers = applied.into_iter().map(|one| match one {
         Ok(Applied { id, response }) => Ok((id, response)),
         Err(error) => Err(error.into()),
     });
     let answers: Vec<CommandAnswer> = answers.collect();
     codec::encode("answers", &answers).map_err(|error| failed(&error))
+}
+
+/// Proposes each command until a leader takes it. One with an unknown outcome is not repeated here: its client must learn
+/// of that attempt, or it could take a later "session expired" for "never applied".
+async fn propose_through_election(
+    replica: &Replica,
+    commands: &[Bytes],
+) -> Vec<Result<Applied, ProposeError>> {
+    use ProposeError::{NotLeader, Overwritten, Transferring};
+    let is_open = |result: &Result<Applied, _>| {
+        matches!(
+            result,
+            Err(NotLeader { .. } | Transferring { .. } | Overwritten { .. })
+        )
+    };
+    let (retry, began) = (Retry::within(replica.timeout()), Instant::now());
+    let mut results = vec![Err(NotLeader { leader: None }); commands.len()];
+    loop {
+        let open = results
+            .iter_mut()
+            .zip(commands)
+            .filter(|(result, _)| is_open(result));
+        let (places, batch): (Vec<_>, _) = open.map(|(place, one)| (place, one.clone())).unzip();
+        let left = replica.timeout().saturating_sub(began.elapsed());
+        let options = ProposeOptions::new().forward().deadline(left);
+        let attempt = replica.node().propose_many_with(batch, options).await;
+        for (place, result) in places.into_iter().zip(attempt) {
+            *place = result;
+        }
+        if !(results.iter().any(is_open) && retry.pause().await) {
+            return results;
+        }
+    }
 }

@@ -8,11 +8,11 @@ use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, join3};
 use futures_util::{FutureExt as _, StreamExt as _};
 use raft_admin::server::{Access, CurrentAccess, Tokens};
 use raft_core::change::MembershipChange;
-use raft_core::codec::CONTROL_BYTES_MAX;
+use raft_core::codec::{self, CONTROL_BYTES_MAX};
 use raft_core::config::Config;
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
@@ -24,7 +24,8 @@ use tokio::time::timeout;
 use tower_service::Service as _;
 
 use super::service::Service;
-use crate::kv::KvMachine;
+use crate::api::{CommandAnswer, join_commands};
+use crate::kv::{Change, Command, KvMachine};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const JSON: &str = "content-type: application/json";
@@ -301,14 +302,35 @@ async fn every_request_rides_out_an_election() {
         "PUT /kv/b | idempotency-key: 1",
     ];
     let patient = join_all(heads.map(|head| server.send(head, ()).map(move |it| (head, it))));
+    let propose = async |head: &str| {
+        let command = Command(vec![Change::put("d", "1")]).encode().unwrap();
+        let response = server.send(head, join_commands([command].iter())).await;
+        let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        let mut answers: Vec<CommandAnswer> = codec::decode("answers", &body).unwrap();
+        answers
+            .remove(0)
+            .map_or_else(|problem| problem.code, |_| "applied".into())
+    };
     let impatient = async {
-        assert_eq!(server.ask("GET /kv/k | prefer: wait=1", ()).await.0, 503);
-        assert_eq!(server.ask("GET /kv/k | prefer: wait=0", ()).await.0, 503);
+        for head in [
+            "GET /kv/k | prefer: wait=1",
+            "GET /kv/k | prefer: wait=0",
+            "PUT /kv/c | prefer: wait=0",
+        ] {
+            assert_eq!(server.ask(head, ()).await.0, 503, "{head}");
+        }
+        assert_eq!(
+            propose("POST /commands | prefer: wait=0").await,
+            "unavailable"
+        );
         network.heal();
     };
-    for (head, response) in join(patient, impatient).await.0 {
+    let (responses, proposed, ()) = join3(patient, propose("POST /commands"), impatient).await;
+    for (head, response) in responses {
         assert_eq!(response.status(), 200, "{head}");
     }
+    // The next election may begin while the command is on its way.
+    assert!(matches!(&*proposed, "applied" | "unknown"), "{proposed}");
 }
 
 #[tokio::test]

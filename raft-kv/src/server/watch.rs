@@ -12,13 +12,13 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, unfold};
 use futures_util::{Stream, StreamExt as _};
-use raft_admin::http::{Buffers, OpenStream, Streams};
+use raft_admin::http::{Buffers, OpenStream, Retry, Streams};
 use raft_admin::server::Problem;
 use raft_core::node::ReadMode;
+use raft_service::Replica;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::reader::Reader;
 use crate::api::{Made, MadeChange, WatchLine};
 use crate::kv::{Change, Command, HistoryGone, PART_BYTES, SharedState};
 
@@ -73,12 +73,16 @@ impl Watcher {
 
     /// Sends lines for as long as a leader confirms that this node is up to date. A leader soon stops confirming a
     /// removed node.
-    pub(super) fn respond(self, reader: Reader) -> Response {
-        let confirmations = unfold(reader, async |reader| {
+    pub(super) fn respond(self, replica: &Replica) -> Response {
+        // The stream outlives the handler, and keeps the wait that its client prefers.
+        let replica = replica.with_timeout(Retry::within(replica.timeout()).left());
+        let confirmations = unfold(replica, async |replica| {
             sleep(PROGRESS_EVERY).await;
             // All watchers share one round of messages.
             let lag = PROGRESS_EVERY;
-            Some((reader.barrier(ReadMode::Bounded { lag }).await, reader))
+            let confirmed = replica.read_point(ReadMode::Bounded { lag }).await;
+            let confirmed = confirmed.map(|point| point.index.get());
+            Some((confirmed.map_err(Problem::from), replica))
         });
         let lines = self.lines(confirmations.boxed()).map(Ok::<_, Infallible>);
         let headers = [(CONTENT_TYPE, "application/x-ndjson")];

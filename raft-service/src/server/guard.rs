@@ -6,8 +6,9 @@ use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, StatusCode};
-use axum::middleware::{Next, from_fn_with_state, map_response_with_state};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response_with_state};
 use axum::response::{IntoResponse as _, Response};
+use raft_admin::http::Retry;
 use raft_admin::server::{Access, Fence, Problem};
 
 use crate::replica::Replica;
@@ -28,6 +29,7 @@ impl Replica {
         permission: Permission,
     ) -> Router {
         routes
+            .layer(from_fn(Retry::as_preferred))
             .layer(from_fn_with_state(self.clone(), refuse_if_removed))
             .layer(from_fn_with_state(self.clone(), limit))
             .layer(from_fn_with_state((access, permission), check))

@@ -512,6 +512,8 @@ impl Session<'_> {
             .map(ToString::to_string)
             .unwrap_or_default();
         let url = format!("{}{path}", node.trim_end_matches('/'));
+        // This client retries by itself, at all its nodes and within its own timeout.
+        let request = request.header("prefer", "wait=0");
         let mut request = match request.uri(url).body(body) {
             Ok(request) => request,
             Err(error) => return Answer::Refused(Failure::new(format!("{node}: {error}"))),

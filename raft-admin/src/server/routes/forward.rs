@@ -1,18 +1,21 @@
-//! Passes requests on to the leader, or to the node that a request names.
+//! Passes requests on to the leader, or to the node that a request names, and retries them through an election.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
-use axum::body::Body;
-use axum::extract::{FromRequestParts, Request, State};
+use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::{FromRequest as _, FromRequestParts, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use raft_core::id::NodeId;
+use raft_core::node::{ReadError, ReadMode};
 use serde::Serialize;
 
 use crate::api::Problem;
+use crate::http::Retry;
 use crate::server::state::Api;
 
 /// How many nodes have passed a request on, in a header.
@@ -22,6 +25,55 @@ pub(super) struct Hops(u8);
 const HEADER: HeaderName = HeaderName::from_static("raft-hops");
 /// To the leader, and to its successor if the leader has to hand over first.
 const HOPS_MAX: u8 = 2;
+const PROBLEM_BYTES_MAX: usize = 1 << 20;
+
+/// Repeats a request for as long as it has no effect for lack of a leader that is ready.
+pub(super) async fn retry(State(api): State<Api>, request: Request, next: Next) -> Response {
+    let retry = Hops::of(&request).retry();
+    let (head, body) = request.into_parts();
+    let body = match Bytes::from_request(Request::from_parts(head.clone(), body), &()).await {
+        Ok(body) => body,
+        Err(rejection) => return rejection.into_response(),
+    };
+    loop {
+        let attempt = Request::from_parts(head.clone(), body.clone().into());
+        let answer = next.clone().run(attempt).await;
+        if answer.status().is_success() {
+            return answer;
+        }
+        let (answer, text) = answer.into_parts();
+        let Ok(text) = to_bytes(text, PROBLEM_BYTES_MAX).await else {
+            let text = "the leader's response was interrupted: see `status`";
+            return Problem::new(StatusCode::BAD_GATEWAY, "unknown", &text).into_response();
+        };
+        let problem = serde_json::from_slice(&text);
+        if !(problem.is_ok_and(|it| may_succeed_later(&api, &it)) && retry.pause().await) {
+            return Response::from_parts(answer, text.into());
+        }
+    }
+}
+
+/// Holds a request back until a leader confirms a read. This takes the place of [`retry`] for an upload, which can be
+/// sent only once.
+pub(super) async fn await_leader(State(api): State<Api>, request: Request, next: Next) -> Response {
+    let retry = Hops::of(&request).retry();
+    while !retry.left().is_zero()
+        && let Err(ReadError::NotLeader { .. } | ReadError::TimedOut) =
+            api.node.read_barrier(ReadMode::Linearizable).await
+        && retry.pause().await
+    {}
+    next.run(request).await
+}
+
+/// Whether nothing was done, and the same request to this node may succeed soon.
+fn may_succeed_later(api: &Api, problem: &Problem) -> bool {
+    // Only the client can go to a leader whose URL is not known here.
+    let reaches = |leader| leader == api.node.id().get() || api.directory.url(leader).is_some();
+    match problem.code.as_str() {
+        "not_leader" => problem.leader.is_none_or(reaches),
+        code => code == "unavailable",
+    }
+}
 
 /// Passes the request on if another node leads.
 pub(super) async fn to_leader(State(api): State<Api>, request: Request, next: Next) -> Response {
@@ -85,6 +137,15 @@ impl Hops {
         let value = headers.get(HEADER).and_then(|value| value.to_str().ok());
         // A header that nobody can read ends the chain.
         Self(value.map_or(0, |value| value.parse().unwrap_or(HOPS_MAX)))
+    }
+
+    /// Only the client's own node retries, so that the times do not add up.
+    fn retry(self) -> Retry {
+        Retry::within(if self.0 == 0 {
+            Retry::TIMEOUT
+        } else {
+            Duration::ZERO
+        })
     }
 
     fn next(self) -> HeaderValue {

@@ -9,7 +9,7 @@ mod probes;
 mod reports;
 
 use axum::Router;
-use axum::middleware::{from_fn_with_state, map_response};
+use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{get, post};
 
 use super::access::{Access, Right};
@@ -17,7 +17,7 @@ use super::metrics::prometheus;
 use super::state::{Api, learn_server};
 use super::tasks::announce;
 use crate::api::Problem;
-use crate::http::without_entity_tags;
+use crate::http::{Retry, without_entity_tags};
 
 pub(super) fn all(api: Api, access: &Access) -> Router {
     let read = Router::new()
@@ -32,18 +32,26 @@ pub(super) fn all(api: Api, access: &Access) -> Router {
         .route("/history", get(reports::history))
         .route("/settings", get(reports::settings))
         .route_layer(to_named());
-    let of_leader = Router::new()
+    let to_leader = || from_fn_with_state(api.clone(), forward::to_leader);
+    let retried = Router::new()
         .route("/members", post(changes::members))
         .route("/transfer", post(changes::transfer))
+        .route_layer(to_leader())
+        .route("/backup", get(backup::backup))
+        .route_layer(from_fn_with_state(api.clone(), forward::retry));
+    let uploads = Router::new()
         .route("/restore", post(backup::restore))
-        .route_layer(from_fn_with_state(api.clone(), forward::to_leader));
+        .route_layer(to_leader())
+        .route_layer(from_fn_with_state(api.clone(), forward::await_leader));
+    let of_leader = retried
+        .merge(uploads)
+        .route_layer(from_fn(Retry::as_preferred));
     let of_any = Router::new()
         .route("/snapshot", post(backup::snapshot))
         .route("/settings", post(changes::settings))
         .route_layer(to_named());
     let operate = Router::new()
         .route("/found", post(changes::found))
-        .route("/backup", get(backup::backup))
         .route("/nodes", post(announce::answer));
     let open = Router::new()
         .route("/openapi.json", get(openapi::document))

@@ -258,7 +258,7 @@ fn a_group_without_a_quorum_is_unavailable(browser: &Browser, group: &Group) {
     browser.sees("#members:not(:has(.leader))", "");
     browser.sees("#health", "UNAVAILABLE");
     browser.change(5, "lead");
-    browser.sees_after_timeout("#result.failed", "leader");
+    browser.sees("#result.failed", "leader");
 }
 
 fn a_dead_server_points_to_the_other_nodes(browser: &Browser, group: &mut Group) {

@@ -1,9 +1,7 @@
 // Sends requests to the admin API of the node that serves the web UI.
 
-/** The time for a response to a poll, and for retries, in milliseconds. */
+/** The time for a response to a poll, in milliseconds. */
 export const TIMEOUT = 5000;
-/** With these codes nothing was done, and a later attempt may succeed. */
-const RETRYABLE = ["not_leader", "unavailable"];
 
 export const token = {
   get: () => sessionStorage.getItem("raft-token") ?? "",
@@ -15,12 +13,11 @@ export const token = {
 export class Problem extends Error {
   /**
    * @param {number} status
-   * @param {{code?: string, message?: string}} body
+   * @param {{message?: string}} body
    */
-  constructor(status, { code = "", message = `the node responds with ${status}` }) {
+  constructor(status, { message = `the node responds with ${status}` }) {
     super(message);
     this.status = status;
-    this.code = code;
   }
 }
 
@@ -54,18 +51,10 @@ export async function poll(path) {
 }
 
 /**
- * Returns the JSON of the response. Repeats the request for some seconds while the leadership moves.
+ * Returns the JSON of the response. The node retries the request through an election.
  * @param {string} path
  * @param {object} [body]
  */
 export async function call(path, body) {
-  const end = performance.now() + TIMEOUT;
-  for (;;) {
-    try {
-      return await (await send(path, body)).json();
-    } catch (failure) {
-      if (!(failure instanceof Problem && RETRYABLE.includes(failure.code)) || performance.now() > end) throw failure;
-      await sleep(100);
-    }
-  }
+  return (await send(path, body)).json();
 }
