@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use raft_admin::http::Retry;
-use raft_admin::server::Problem;
+use raft_admin::server::{Fence, Problem};
 use raft_core::TypedStateMachine;
 use raft_core::codec::{self, CodecError};
 use raft_core::node::{Applied, Node, Outcome, ProposeError, ReadError, ReadMode, ReadPoint};
@@ -25,6 +25,7 @@ use crate::session::{LIMITS, LazySession};
 pub struct Replica {
     session: Arc<LazySession<Local>>,
     timeout: Duration,
+    fence: Fence,
 }
 
 impl Replica {
@@ -38,12 +39,19 @@ impl Replica {
         Self {
             session: Arc::new(LazySession::with_limits(Local(node), limits)),
             timeout: Retry::TIMEOUT,
+            fence: Fence::default(),
         }
     }
 
     /// The node, for calls without retries.
     pub fn node(&self) -> &Node {
         &self.session.proposer().0
+    }
+
+    /// The fence that the [guard](Replica::guard) checks. In an HTTP server of your own, pass it to
+    /// [`AdminOptions::fence`](raft_admin::server::AdminOptions::fence).
+    pub fn fence(&self) -> Fence {
+        self.fence.clone()
     }
 
     /// The time limit of each call, including its retries. Default 10 s.
@@ -55,8 +63,8 @@ impl Replica {
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
-            session: Arc::clone(&self.session),
             timeout: timeout.min(Retry::TIMEOUT_MAX),
+            ..self.clone()
         }
     }
 

@@ -9,15 +9,16 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response_with_state};
 use axum::response::{IntoResponse as _, Response};
 use raft_admin::http::Retry;
-use raft_admin::server::{Access, Fence, Problem};
+use raft_admin::server::{Access, Fence, Problem, Right};
 
 use crate::replica::Replica;
 use crate::service::{Permission, permission_by_method};
 
 impl Replica {
     /// Adds the layers that a [`Service`](crate::Service) puts around its routes, for an HTTP server of your own. They
-    /// check the permission, limit the body, reject requests to a removed node, turn errors into a [`Problem`], and add
-    /// the headers `raft-epoch` and `raft-role`. Without `access`, anybody may use the routes.
+    /// check the permission, limit the body, reject requests to a removed node and writes to a [fenced](Replica::fence)
+    /// one, honour `Prefer: wait`, turn errors into a [`Problem`], and add the headers `raft-epoch` and `raft-role`.
+    /// Without `access`, anybody may use the routes.
     pub fn guard(&self, routes: Router, access: Option<Access>) -> Router {
         self.guard_with(routes, access, Arc::new(permission_by_method))
     }
@@ -28,8 +29,10 @@ impl Replica {
         access: Option<Access>,
         permission: Permission,
     ) -> Router {
+        let fenced = (self.fence(), Arc::clone(&permission));
         routes
             .layer(from_fn(Retry::as_preferred))
+            .layer(from_fn_with_state(fenced, refuse_writes_if_fenced))
             .layer(from_fn_with_state(self.clone(), refuse_if_removed))
             .layer(from_fn_with_state(self.clone(), limit))
             .layer(from_fn_with_state((access, permission), check))
@@ -89,12 +92,13 @@ async fn complete(State(replica): State<Replica>, answer: Response) -> Response 
 }
 
 /// Rejects writes on a node that a recovery has given up. Reads go on, since it may hold the only copy of some writes.
-pub(super) async fn refuse_writes_if_fenced(
-    State(fence): State<Fence>,
+async fn refuse_writes_if_fenced(
+    State((fence, permission)): State<(Fence, Permission)>,
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    if !request.method().is_safe() {
+    // Only its method tells whether a request that needs no permission writes.
+    if permission(&request).or_else(|| permission_by_method(&request)) > Some(Right::Read) {
         fence.check()?;
     }
     Ok(next.run(request).await)
@@ -123,3 +127,86 @@ async fn refuse_if_removed(
 }
 
 const BODY_BYTES_MIN: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use raft_admin::server::{AdminOptions, Tokens, router};
+    use raft_core::{EntryMeta, MemoryStores, Network, Node, TypedAdapter};
+    use serde_json::json;
+    use tower_service::Service as _;
+
+    use super::*;
+    use crate::replicated::{InMemory, Replicated};
+
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Nothing;
+
+    impl Replicated for Nothing {
+        type Command = ();
+        type Response = ();
+
+        fn apply(&mut self, _: EntryMeta, (): ()) {}
+    }
+
+    async fn status(routes: &Router, (method, path): (&str, &str), body: String) -> u16 {
+        let request = Request::builder().method(method).uri(path);
+        let request = request.header("authorization", "Bearer secret");
+        let request = request.header(CONTENT_TYPE, "application/json").body(body);
+        let answer = routes.clone().call(request.unwrap()).await;
+        answer.unwrap().status().as_u16()
+    }
+
+    #[tokio::test]
+    async fn a_node_that_was_given_up_rejects_what_needs_the_write_permission() {
+        let (stores, machine) = (
+            MemoryStores::new().open(),
+            TypedAdapter(InMemory::new(Nothing)),
+        );
+        let node = Node::builder(1, stores, Network::new().transport(1), machine);
+        let replica = Replica::new(node.start().await.unwrap());
+        let routes = Router::new().fallback(async || ());
+        let by_method = replica.guard(routes.clone(), None);
+        let needed = |request: &Request| match request.uri().path() {
+            "/query" => Some(Right::Read),
+            "/draw" => Some(Right::Write),
+            _ => None,
+        };
+        let by_path = replica.guard_with(routes, None, Arc::new(needed));
+        assert_eq!(status(&by_method, ("PUT", "/"), String::new()).await, 200);
+
+        let operate = "secret".to_owned();
+        let options = AdminOptions::new(Access::Tokens(Tokens {
+            operate,
+            ..Tokens::default()
+        }));
+        let admin = router(replica.node().clone(), options.fence(replica.fence()));
+        let cluster = replica.node().identity().cluster.to_string();
+        let news =
+            json!({"from": 2, "cluster": cluster, "group": 0, "known": {}, "recovery_epoch": 7});
+        assert_eq!(
+            status(&admin, ("POST", "/nodes"), news.to_string()).await,
+            200
+        );
+        let (began, mut looks) = (
+            tokio::time::Instant::now(),
+            tokio::time::interval(Duration::from_millis(20)),
+        );
+        while status(&by_method, ("PUT", "/"), String::new()).await != 503 {
+            assert!(looks.tick().await < began + Duration::from_secs(60));
+        }
+        for (request, expected) in [
+            (("POST", "/query"), 200),
+            (("GET", "/draw"), 503),
+            (("GET", "/public"), 200),
+            (("POST", "/public"), 503),
+        ] {
+            assert_eq!(
+                status(&by_path, request, String::new()).await,
+                expected,
+                "{request:?}"
+            );
+        }
+    }
+}

@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::middleware::from_fn_with_state;
 use raft_admin::http::{Credentials, HttpLimits, HttpServer};
-use raft_admin::server::{Access, AdminOptions, CurrentAccess, Fence, router};
+use raft_admin::server::{Access, AdminOptions, CurrentAccess, router};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::guard::refuse_writes_if_fenced;
 use super::process::{READY, STOPPING, connections_max, notify};
 use crate::config::ServiceConfig;
 use crate::replica::Replica;
@@ -69,10 +67,8 @@ pub(super) fn api(
     let admin = |url: String| format!("{url}/raft");
     let live = LiveSettings::of(parts, config);
     let access = Access::Current(live.access.clone());
-    let fence = Fence::default();
-    let routes = routes.layer(from_fn_with_state(fence.clone(), refuse_writes_if_fenced));
     let options = AdminOptions::new(access.clone())
-        .fence(fence)
+        .fence(replica.fence())
         .cluster_name(&config.cluster)
         .version(parts.version.unwrap_or(env!("CARGO_PKG_VERSION")))
         .others(config.other_urls().map(admin))
