@@ -7,7 +7,7 @@ use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN, REFERER};
-use axum::http::{Extensions, HeaderMap, StatusCode, Uri};
+use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
@@ -98,14 +98,15 @@ impl Access {
 
     /// Does what [`Access::guard`] does for one request, in a middleware that chooses the permission itself.
     pub async fn admit(&self, right: Right, request: Request, next: Next) -> Response {
-        if let Err(problem) = self.check(right, &request) {
+        let proof = Proof::of(&request);
+        if let Err(problem) = check_site(right, &request).and_then(|()| self.grant(right, &proof)) {
             return problem.into_response();
         }
+        let access = self.clone();
         let grant = Arc::new(Grant {
-            access: self.clone(),
+            access,
             right,
-            headers: request.headers().clone(),
-            extensions: request.extensions().clone(),
+            proof,
         });
         let response = next.run(request.map(|body| grant.limit(body))).await;
         response.map(|body| grant.limit(body))
@@ -116,23 +117,20 @@ impl Access {
     /// # Errors
     /// The [`Problem`] says how to authenticate. Send it as the response.
     pub fn check(&self, right: Right, request: &Request) -> Result<(), Problem> {
-        if right > Right::Read && is_of_another_site(request) {
-            let text = "cross-site requests are rejected";
-            return Err(Problem::new(StatusCode::FORBIDDEN, "other_site", &text));
-        }
-        self.grant(right, request)
+        check_site(right, request)?;
+        self.grant(right, &Proof::of(request))
     }
 
-    fn grant(&self, right: Right, request: &Request) -> Result<(), Problem> {
+    fn grant(&self, right: Right, proof: &Proof) -> Result<(), Problem> {
         match self {
-            Self::Loopback => check_loopback(request),
-            Self::Tokens(tokens) => tokens.check(right, request),
-            Self::Certificates(certificates) => certificates.check(right, request),
-            Self::Current(current) => current.0.borrow().grant(right, request),
+            Self::Loopback => check_loopback(proof),
+            Self::Tokens(tokens) => tokens.check(right, proof),
+            Self::Certificates(certificates) => certificates.check(right, proof),
+            Self::Current(current) => current.0.borrow().grant(right, proof),
             Self::Any(rules) => {
                 let mut refusals = Vec::new();
                 for rule in rules {
-                    match rule.grant(right, request) {
+                    match rule.grant(right, proof) {
                         Ok(()) => return Ok(()),
                         Err(refusal) => refusals.push(refusal),
                     }
@@ -192,8 +190,32 @@ async fn answer(
 struct Grant {
     access: Access,
     right: Right,
-    headers: HeaderMap,
-    extensions: Extensions,
+    proof: Proof,
+}
+
+/// The parts of a request that a rule judges.
+struct Proof {
+    from: Option<SocketAddr>,
+    host: Option<HeaderValue>,
+    is_proxied: bool,
+    authorization: Option<HeaderValue>,
+    certificate: Option<ClientCertificate>,
+}
+
+impl Proof {
+    fn of(request: &Request) -> Self {
+        let (headers, extensions) = (request.headers(), request.extensions());
+        let is_forwarding = |name: &str| {
+            matches!(name, "forwarded" | "via" | "x-real-ip") || name.starts_with("x-forwarded-")
+        };
+        Self {
+            from: extensions.get().map(|ConnectInfo(from)| *from),
+            host: headers.get(HOST).cloned(),
+            is_proxied: headers.keys().map(HeaderName::as_str).any(is_forwarding),
+            authorization: headers.get(AUTHORIZATION).cloned(),
+            certificate: extensions.get().cloned(),
+        }
+    }
 }
 
 impl Grant {
@@ -218,7 +240,7 @@ impl Grant {
     async fn end(self: Arc<Self>) -> Problem {
         loop {
             let mut parts = self.access.subscribe();
-            if let Err(refusal) = self.check() {
+            if let Err(refusal) = self.access.grant(self.right, &self.proof) {
                 return refusal;
             }
             if parts.is_empty() {
@@ -228,25 +250,18 @@ impl Grant {
             let _ = select_all(parts.iter_mut().map(|part| Box::pin(part.changed()))).await;
         }
     }
-
-    fn check(&self) -> Result<(), Problem> {
-        let mut request = Request::default();
-        request.headers_mut().clone_from(&self.headers);
-        request.extensions_mut().clone_from(&self.extensions);
-        self.access.grant(self.right, &request)
-    }
 }
 
-fn check_loopback(request: &Request) -> Result<(), Problem> {
-    let from = request.extensions().get::<ConnectInfo<SocketAddr>>();
-    let is_local = from.is_some_and(|ConnectInfo(from)| from.ip().to_canonical().is_loopback());
+fn check_loopback(proof: &Proof) -> Result<(), Problem> {
+    let is_local = proof
+        .from
+        .is_some_and(|from| from.ip().to_canonical().is_loopback());
     // A browser on this machine may have a page open whose site gives this machine's address as its own.
-    let host = host(request, &HOST).unwrap_or_default();
+    let host = url(proof.host.as_ref()).and_then(|url| url.host().map(str::to_lowercase));
+    let host = host.unwrap_or_default();
     let has_local_name = is_address(&host) || host == "localhost";
     let text = match (is_local, has_local_name) {
-        (true, _) if is_proxied(request) => {
-            "a request through a proxy needs a token or a certificate"
-        }
+        (true, _) if proof.is_proxied => "a request through a proxy needs a token or a certificate",
         (true, true) => return Ok(()),
         (true, false) => "without a token or a certificate, use the address 127.0.0.1 in the URL",
         (false, _) => "without authentication, this API accepts only requests from its own machine",
@@ -254,16 +269,17 @@ fn check_loopback(request: &Request) -> Result<(), Problem> {
     Err(Problem::new(StatusCode::FORBIDDEN, "not_local", &text))
 }
 
-fn is_proxied(request: &Request) -> bool {
-    let mut names = request.headers().keys().map(HeaderName::as_str);
-    names.any(|name| {
-        matches!(name, "forwarded" | "via" | "x-real-ip") || name.starts_with("x-forwarded-")
-    })
-}
-
 fn is_address(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']);
     address.parse::<std::net::IpAddr>().is_ok()
+}
+
+fn check_site(right: Right, request: &Request) -> Result<(), Problem> {
+    if right > Right::Read && is_of_another_site(request) {
+        let text = "cross-site requests are rejected";
+        return Err(Problem::new(StatusCode::FORBIDDEN, "other_site", &text));
+    }
+    Ok(())
 }
 
 /// Browsers send `Origin` with every request that changes something, but not with the `GET` of a link or an image. For
@@ -282,18 +298,21 @@ fn is_of_another_site(request: &Request) -> bool {
 
 /// HOST:PORT in a header.
 fn authority(request: &Request, header: &HeaderName) -> Option<String> {
-    let url: Uri = request.headers().get(header)?.to_str().ok()?.parse().ok()?;
-    Some(url.authority()?.as_str().to_lowercase())
+    Some(
+        url(request.headers().get(header))?
+            .authority()?
+            .as_str()
+            .to_lowercase(),
+    )
 }
 
-fn host(request: &Request, header: &HeaderName) -> Option<String> {
-    let url: Uri = request.headers().get(header)?.to_str().ok()?.parse().ok()?;
-    url.host().map(str::to_lowercase)
+fn url(header: Option<&HeaderValue>) -> Option<Uri> {
+    header?.to_str().ok()?.parse().ok()
 }
 
 impl Tokens {
-    fn check(&self, right: Right, request: &Request) -> Result<(), Problem> {
-        let header = request.headers().get(AUTHORIZATION);
+    fn check(&self, right: Right, proof: &Proof) -> Result<(), Problem> {
+        let header = proof.authorization.as_ref();
         let parts = header.and_then(|value| value.as_bytes().split_at_checked("Bearer ".len()));
         let bearer = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "));
         let given = bearer.map(|(_, token)| token.trim_ascii());
@@ -331,8 +350,8 @@ impl Right {
 }
 
 impl Certificates {
-    fn check(&self, right: Right, request: &Request) -> Result<(), Problem> {
-        let Some(shown) = request.extensions().get::<ClientCertificate>() else {
+    fn check(&self, right: Right, proof: &Proof) -> Result<(), Problem> {
+        let Some(shown) = &proof.certificate else {
             let text = "present a client certificate that the cluster's CA has signed";
             return Err(Problem::new(
                 StatusCode::UNAUTHORIZED,
@@ -438,7 +457,6 @@ impl std::fmt::Debug for AccessConfig {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderValue;
     use axum::routing::any;
     use futures_util::FutureExt as _;
     use futures_util::stream::{pending, repeat};
