@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::access::Access;
 use super::directory::{Directory, Location};
@@ -41,6 +41,8 @@ pub(crate) struct Shared {
     pub(super) version: String,
     /// The last known description of each other node.
     abouts: std::sync::Mutex<BTreeMap<u64, About>>,
+    /// The views of the other nodes in the last survey, and its time.
+    pub(super) last_survey: std::sync::Mutex<Option<(Instant, Vec<NodeView>)>>,
     pub(super) history: History,
     /// The URLs of the other nodes' APIs.
     pub(super) directory: Directory,
@@ -124,6 +126,7 @@ impl Api {
             cluster_name: options.cluster_name,
             version: options.version,
             abouts: std::sync::Mutex::default(),
+            last_survey: std::sync::Mutex::default(),
             history: History::default(),
             measuring: Arc::default(),
             connections: OnceLock::new(),

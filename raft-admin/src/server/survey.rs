@@ -1,9 +1,11 @@
 //! Collects the reports of all nodes.
 
 use std::collections::BTreeSet;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::time::Instant;
 
 use super::directory::Location;
 use super::state::Shared;
@@ -12,6 +14,8 @@ use crate::health::ClusterReport;
 
 /// The time that each node has to answer.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
+/// The age up to which a survey counts as recent.
+const RECENT: Duration = Duration::from_secs(30);
 
 pub(super) async fn own_view(api: &Shared) -> NodeView {
     let id = api.node.id().get();
@@ -37,8 +41,27 @@ pub(super) async fn survey(api: &Shared) -> ClusterReport {
     ids.extend(api.directory.nodes());
     ids.remove(&own.id);
     let others = join_all(ids.into_iter().map(|id| view_of(api, id))).await;
-    let nodes = others.into_iter().chain([own]).collect();
-    ClusterReport::new(nodes)
+    let last = Some((Instant::now(), others.clone()));
+    *api.last_survey
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner) = last;
+    ClusterReport::new(others.into_iter().chain([own]).collect())
+}
+
+/// As [`survey`], but takes the views of the other nodes from a recent survey, if there is one. The view of this node is
+/// current, so a leader still notices a silent follower at once.
+pub(super) async fn recent_survey(api: &Shared) -> ClusterReport {
+    let last = api
+        .last_survey
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .clone();
+    match last.filter(|(at, _)| at.elapsed() < RECENT) {
+        Some((_, others)) => {
+            ClusterReport::new(others.into_iter().chain([own_view(api).await]).collect())
+        }
+        None => survey(api).await,
+    }
 }
 
 async fn view_of(api: &Shared, id: u64) -> NodeView {
@@ -50,19 +73,41 @@ async fn view_of(api: &Shared, id: u64) -> NodeView {
         }
         None => Err("this node has not announced the URL of its admin API".into()),
     };
-    match asked {
-        Ok(view) if view.id == id => view,
-        Ok(view) => NodeView {
-            error: Some(format!("node {} answers at its URL", view.id)),
-            id,
-            url,
-            ..NodeView::default()
-        },
-        Err(error) => NodeView {
-            error: Some(error),
-            id,
-            url,
-            ..NodeView::default()
-        },
+    let error = match asked {
+        Ok(view) if view.id == id => return view,
+        Ok(view) => format!("node {} answers at its URL", view.id),
+        Err(error) => error,
+    };
+    NodeView {
+        error: Some(error),
+        id,
+        url,
+        ..NodeView::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::memory::{MemoryStores, Network};
+    use raft_core::node::Node;
+
+    use super::*;
+    use crate::server::access::Access;
+    use crate::server::state::Api;
+    use crate::server::tasks::autopilot::tests::Nothing;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_survey_is_reused_while_it_is_recent() {
+        let (stores, network) = (MemoryStores::new().open(), Network::new());
+        let node = Node::builder(1, stores, network.transport(1), Nothing).start();
+        let api = Api::new(node.await.unwrap(), Access::Loopback.into());
+        let surveyed_at = || api.last_survey.lock().unwrap().as_ref().unwrap().0;
+        survey(&api).await;
+        for (passes, is_reused) in [(RECENT / 2, true), (RECENT / 2, false), (RECENT / 2, true)] {
+            let before = surveyed_at();
+            tokio::time::advance(passes).await;
+            assert_eq!(recent_survey(&api).await.nodes.len(), 1);
+            assert_eq!(surveyed_at() == before, is_reused);
+        }
     }
 }

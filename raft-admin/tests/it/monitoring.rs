@@ -136,11 +136,13 @@ fn the_page_has_every_alert_and_no_other_with_its_severity_and_advice() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_tolerance_counts_the_faults_that_the_status_counts() {
     let mut group = crate::group::Group::start(3, 0, &Access::Loopback).await;
-    let url = format!("{}/metrics", group.urls[0]);
+    let [url, cluster] = ["metrics", "cluster"].map(|path| format!("{}/{path}", group.urls[0]));
     let reaches = async |voters: u64| {
         let line = format!("raft_failure_tolerance{{node=\"1\",group=\"0\"}} {voters}\n");
         let began = tokio::time::Instant::now();
         loop {
+            // The metrics use this survey.
+            scrape(&cluster).await;
             let metrics = scrape(&url).await;
             if metrics.contains(&line) {
                 return;

@@ -8,7 +8,7 @@ use crate::api::{NodeReport, ProgressReport};
 use crate::backup::meter::BackupMeter;
 use crate::health::days_of_old_certificate;
 use crate::server::state::Shared;
-use crate::server::survey::survey;
+use crate::server::survey::recent_survey;
 
 /// A metric of a node.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ pub(super) async fn measure(api: &Shared) -> Result<Vec<Metric>, StopReason> {
     let report = api.report_of(&status);
     // Only the other nodes know whether their disks are full or stalled.
     let group = match report.role == "leader" {
-        true => api.while_running(survey(api)).await,
+        true => api.while_running(recent_survey(api)).await,
         false => None,
     };
     let measured = Measured {

@@ -65,7 +65,7 @@ fn tell(api: &Shared, text: Option<String>) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use bytes::Bytes;
     use raft_core::membership::Membership;
     use raft_core::memory::{MemoryStores, Network};
@@ -74,7 +74,7 @@ mod tests {
 
     use super::*;
 
-    struct Nothing;
+    pub(crate) struct Nothing;
 
     impl StateMachine for Nothing {
         fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
