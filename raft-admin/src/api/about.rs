@@ -12,6 +12,27 @@ pub(crate) struct About {
     pub(crate) cluster_name: Option<String>,
     /// The version of the node's program.
     pub(crate) version: Option<String>,
+    /// How far the node's clock is ahead of that of the node that has asked it, in milliseconds. `None` if no difference
+    /// was found.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) clock_ahead: Option<i64>,
+}
+
+/// The clock of a node at the time of its response.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Clock {
+    /// In milliseconds since 1970. `None` for a node of an older release.
+    pub(crate) now: Option<u64>,
+}
+
+impl Clock {
+    /// How far this clock is ahead of the one by which the request was `sent` and the response `received`. Only what the
+    /// round trip cannot explain counts, so clocks that agree give `None`.
+    pub(crate) fn ahead(self, sent: u64, received: u64) -> Option<i64> {
+        let now = self.now?;
+        let ahead = i128::from(now) - i128::from(now.max(sent).min(received));
+        i64::try_from(ahead).ok().filter(|ahead| *ahead != 0)
+    }
 }
 
 /// One JSON object with the fields of both parts. The released report types are exhaustive, so only their JSON can grow.
@@ -42,12 +63,20 @@ mod tests {
     use crate::api::NodeReport;
 
     #[test]
+    fn a_clock_differs_by_what_the_round_trip_does_not_explain() {
+        let ahead = [None, Some(40), Some(105), Some(170), Some(u64::MAX)]
+            .map(|now| Clock { now }.ahead(100, 110));
+        assert_eq!(ahead, [None, Some(-60), None, Some(60), None]);
+    }
+
+    #[test]
     fn old_and_new_programs_read_each_others_reports() {
         let mut base = NodeReport::default();
         base.latencies.round_trips.entry(2.into()).or_default();
         let more = About {
             cluster_name: Some("orders".into()),
             version: Some("1.2.3".into()),
+            clock_ahead: Some(-7),
         };
         let report = Extended { base, more };
         let (old, new) = (to_string(&report.base), to_string(&report));

@@ -6,7 +6,7 @@ mod node;
 mod problem;
 mod settings;
 
-pub(crate) use about::{About, Extended};
+pub(crate) use about::{About, Clock, Extended};
 pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferred};
 pub(crate) use node::now;
 pub use node::{EventReport, MemberReport, NodeReport, NodeView, ProgressReport};

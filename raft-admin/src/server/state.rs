@@ -24,7 +24,7 @@ use super::events::RecentEvents;
 use super::fence::Fence;
 use super::history::{self, History};
 use super::options::AdminOptions;
-use crate::api::{About, Extended, NodeReport, NodeView, Problem};
+use crate::api::{About, Clock, Extended, NodeReport, NodeView, Problem, now};
 use crate::backup::meter::BackupMeter;
 use crate::http::watchdog::while_alive;
 use crate::http::{ConnectTo, HttpClient, OpenConnections};
@@ -153,6 +153,7 @@ impl Shared {
         About {
             cluster_name: self.cluster_name.clone(),
             version: Some(self.version.clone()),
+            clock_ahead: None,
         }
     }
 
@@ -167,7 +168,7 @@ impl Shared {
         self.abouts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks node `id` for its view, and remembers its version.
+    /// Asks node `id` for its view, and remembers its version and its clock.
     ///
     /// The error is a text for people.
     pub(super) async fn ask_for_view(
@@ -176,10 +177,16 @@ impl Shared {
         node: &Location,
         within: Duration,
     ) -> Result<NodeView, String> {
-        let view = self.ask::<Extended<NodeView>>(node, (Method::GET, "/node"), &(), within);
-        let Extended { base, more } = view.await?;
+        let sent = now();
+        let view = self.ask(node, (Method::GET, "/node"), &(), within);
+        let Extended::<NodeView, Extended<About, Clock>> { base, more } = view.await?;
         if base.id == id {
-            self.abouts_of_others().insert(id, more);
+            let clock_ahead = more.more.ahead(sent, now());
+            let about = About {
+                clock_ahead,
+                ..more.base
+            };
+            self.abouts_of_others().insert(id, about);
         }
         Ok(base)
     }

@@ -31,6 +31,7 @@ use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, ReadMode};
 use raft_core::units::HumanDuration;
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, timeout};
@@ -179,9 +180,7 @@ async fn every_node_answers_for_all() {
     }
     group.start(4, None).await;
     let joins = r#"{"add": [{"id": 4, "address": "d:1"}], "remove": [1]}"#;
-    let (status, _) = group
-        .ask::<serde_json::Value>(2, post("/members", joins))
-        .await;
+    let (status, _) = group.ask::<Value>(2, post("/members", joins)).await;
     assert_eq!(status, StatusCode::OK);
     // The others may have committed the change without node 2.
     group.nodes[1]
@@ -342,6 +341,36 @@ async fn a_joiner_that_cannot_be_reached_blocks_no_other_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clock_that_differs_is_reported_with_its_node() {
+    let group = Group::of_three().await;
+    let get = |path| Request::get(path).body(Body::empty()).unwrap();
+    let (_, mut view) = group.ask::<Value>(0, get("/node")).await;
+    let hour = 3_600_000;
+    (view["id"], view["report"]["id"]) = (9.into(), 9.into());
+    view["now"] = (view["now"].as_u64().unwrap() + hour).into();
+    let ahead = Router::new().route("/node", axum::routing::get(async move || axum::Json(view)));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(HttpServer::new(listener).serve(ahead, std::future::pending()));
+    let known = json!({"9": {"url": url, "since": 1}});
+    let news = json!({"from": 9, "cluster": CLUSTER.to_string(), "group": 0, "known": known});
+    group
+        .ask::<Value>(0, post("/nodes", &news.to_string()))
+        .await;
+    group
+        .cluster(0, |report| report.nodes.iter().any(|node| node.id == 9))
+        .await;
+    let nodes = loop {
+        let (_, cluster) = group.ask::<Value>(0, get("/cluster")).await;
+        if cluster["nodes"][3]["id"] == 9 {
+            break cluster["nodes"].clone();
+        }
+    };
+    assert!(nodes[3]["clock_ahead"].as_u64().unwrap().abs_diff(hour) < hour / 2);
+    assert_eq!(nodes[0]["clock_ahead"], Value::Null);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_joiner_that_stops_gives_up_its_request() {
     use axum::routing::{get, post};
     let group = Group::of_three().await;
@@ -353,7 +382,7 @@ async fn a_joiner_that_stops_gives_up_its_request() {
         asked.send(ended).unwrap();
         std::future::pending::<()>().await;
     };
-    let nodes = async |axum::Json(mut news): axum::Json<serde_json::Value>| {
+    let nodes = async |axum::Json(mut news): axum::Json<Value>| {
         news["from"] = 1.into();
         axum::Json(news)
     };
@@ -393,7 +422,7 @@ async fn the_autopilot_puts_a_spare_in_the_place_of_a_dead_voter() {
     // From then on every node can pass requests on.
     group.cluster(0, |report| reports(report) == 4).await;
     let spare = r#"{"add_learners": [{"id": 4, "address": "d:1"}]}"#;
-    let added = group.ask::<serde_json::Value>(0, post("/members", spare));
+    let added = group.ask::<Value>(0, post("/members", spare));
     assert_eq!(added.await.0, StatusCode::OK);
     group.nodes[2].shutdown().await.unwrap();
     let voters = |report: &ClusterReport| {

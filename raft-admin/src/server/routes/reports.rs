@@ -10,7 +10,9 @@ use futures_util::stream::poll_fn;
 use raft_core::node::Node;
 
 use super::forward::named_node;
-use crate::api::{Extended, NodeReport, NodeView, Problem, SettingReport, SettingsReport};
+use crate::api::{
+    About, Clock, Extended, NodeReport, NodeView, Problem, SettingReport, SettingsReport, now,
+};
 use crate::health::StopVerdict;
 use crate::health::overview::Overview;
 use crate::http::Streams;
@@ -54,8 +56,14 @@ pub(super) async fn events(
 }
 
 /// Reports this node alone.
-pub(super) async fn own(State(api): State<Api>) -> Json<Extended<NodeView>> {
-    let (base, more) = (own_view(&api).await, api.about());
+pub(super) async fn own(
+    State(api): State<Api>,
+) -> Json<Extended<NodeView, Extended<About, Clock>>> {
+    let base = own_view(&api).await;
+    let more = Extended {
+        base: api.about(),
+        more: Clock { now: Some(now()) },
+    };
     Json(Extended { base, more })
 }
 

@@ -78,14 +78,15 @@ fn events_have_the_time_of_their_first_report(browser: &Browser) {
         (1, 1_000, "leadership_changed", "none"),
         (1, 1_000, "leadership_changed", "leads"),
         (1, 3_000, "leadership_changed", "none"),
-        (2, 2_000, "leadership_changed", "leads"),
+        (2, -58_000, "leadership_changed", "leads"),
         (2, 86_400_000, "membership_changed", "voters"),
     ];
     let events = events.map(|(node, after, kind, text)| {
         json!({ "node": node, "at": midnight + after, "kind": kind, "text": text })
     });
     let script = "
-        (await import('./ui/events.js')).showEvents([{ events: [...arguments] }]);
+        const of = (node) => [...arguments].filter((event) => event.node === node);
+        (await import('./ui/events.js')).showEvents([{ events: of(1) }, { events: of(2), clock_ahead: -60000 }]);
         return [...events.children].map((line) => [...line.children].map((part) => part.textContent).join(' '))";
     let lines = json!([
         "1970-01-02 00:00:03 node 1 none",

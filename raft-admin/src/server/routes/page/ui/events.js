@@ -34,7 +34,7 @@ function merged(events) {
 }
 
 /**
- * The date and the time in the browser's time zone. The tooltip has UTC, as the logs do.
+ * The date and the time in the browser's time zone. The tooltip has UTC.
  * @param {number} at
  */
 function time(at) {
@@ -43,12 +43,14 @@ function time(at) {
   return make("time", { dateTime: date.toJSON(), title: date.toJSON() }, `${day} ${timeOfDay(at)}`);
 }
 
-$("zone").textContent = `Times in ${new Intl.DateTimeFormat().resolvedOptions().timeZone}, by each node's clock`;
+$("zone").textContent = `Times in ${new Intl.DateTimeFormat().resolvedOptions().timeZone}, by the clock of the node that serves this page`;
 
-/** @param {Pick<NodeView, "events">[]} nodes */
+/** @param {Pick<NodeView, "events" | "clock_ahead">[]} nodes */
 export function showEvents(nodes) {
   const wanted = KINDS[/** @type {HTMLInputElement} */ ($("filter").querySelector(":checked")).value];
-  const lines = merged(nodes.flatMap((node) => node.events).filter((event) => !wanted || wanted.test(event.kind)));
+  // With one clock for all, a cause comes before its effect, and reports of one event share a line.
+  const all = nodes.flatMap(({ events, clock_ahead = 0 }) => events.map((event) => ({ ...event, at: event.at - clock_ahead })));
+  const lines = merged(all.filter((event) => !wanted || wanted.test(event.kind)));
   const items = lines.slice(0, LINES_MAX).map((line) =>
     make(
       "li",

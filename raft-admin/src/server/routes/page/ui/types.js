@@ -33,6 +33,7 @@
  * @property {string} address
  * @property {string | null} url
  * @property {string | null} version
+ * @property {number} [clock_ahead]
  * @property {Report | null} report
  * @property {NodeEvent[]} events
  * @property {"up" | "faulty" | "down" | "unknown"} condition
