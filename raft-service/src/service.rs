@@ -68,7 +68,8 @@ impl<A> Service<A> {
     ///
     /// `open` gets the configuration and its section `[app]`; a missing section counts as an empty one. It must make a
     /// new machine at each call, and may block. It is called after the stores are open, so the data directory exists and
-    /// no other node uses it. A machine on disk may keep its files there.
+    /// no other node uses it. A machine on disk may keep its files there. If a start in an empty directory fails, they
+    /// are removed with the stores.
     ///
     /// ```no_run
     /// # use raft_core::sessions::DurableSessions;

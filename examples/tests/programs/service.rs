@@ -10,12 +10,14 @@ use axum::extract::Request;
 use axum::routing::get;
 use futures_util::FutureExt as _;
 use raft_admin::server::Tokens;
+use raft_backends::{StoreConfig, StoreKind};
 use raft_core::id::ClusterId;
 use raft_core::sessions::Sessions;
 use raft_core::{Membership, MemoryStores, Network, Node, StateMachine, TypedAdapter};
 use raft_examples::local::free_ports;
 use raft_service::{
-    Access, App, EntryMeta, InMemory, ReadMode, Replica, Replicated, Right, Service, TypedReplica,
+    Access, App, EntryMeta, Failure, InMemory, ReadMode, Replica, Replicated, Right, Service,
+    TypedReplica,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, mpsc};
@@ -188,6 +190,31 @@ async fn a_service_has_its_own_settings_stores_and_permissions() {
     };
     serve(&file, Network::new(), test).await;
     assert!(!place.path().join("data").exists());
+}
+
+#[tokio::test]
+async fn a_failed_first_start_leaves_the_disk_untouched_and_a_later_one_keeps_it() {
+    let place = tempfile::tempdir().unwrap();
+    let ((file, _), data) = (configure(place.path(), "'a:1'"), place.path().join("data"));
+    let service = Service::open("test", |config, _: &Settings| {
+        std::fs::write(config.raft.directory.join("app.db"), "").unwrap();
+        Err(Failure::new("no licence"))
+    });
+    let service = service.transport(|_| Ok(Box::new(Network::new().transport(1))));
+    let fails = async || {
+        let failure = service
+            .serve(&file, std::future::pending())
+            .await
+            .unwrap_err();
+        assert_eq!(failure.to_string(), "no licence");
+        std::fs::read_dir(&data).map(Iterator::count).ok()
+    };
+    assert_eq!(fails().await, None);
+    std::fs::create_dir_all(data.join("lost+found")).unwrap();
+    assert_eq!(fails().await, Some(1));
+    drop(StoreConfig::new(StoreKind::Wal, &data).open().unwrap());
+    fails().await;
+    assert!(StoreConfig::detect(&data).is_some() && data.join("app.db").exists());
 }
 
 #[test]

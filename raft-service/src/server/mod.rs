@@ -1,5 +1,6 @@
 //! Runs one node of a service, and serves its clients.
 
+mod first_start;
 mod guard;
 mod known_addresses;
 mod listen;

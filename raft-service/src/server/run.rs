@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
+use super::first_start::UnusedDirectory;
 use super::known_addresses::difference;
 use super::listen::api;
 use super::process::Hangups;
@@ -176,6 +177,7 @@ impl<A: DeserializeOwned> Service<A> {
                 .bind_transport()
                 .map_err(|error| Failure::of(&error))?,
         };
+        let unused = UnusedDirectory::at(&config.raft.directory).filter(|_| parts.stores.is_none());
         let stores = match &parts.stores {
             Some(open) => open(config)?,
             None => match config.raft.open_stores() {
@@ -188,26 +190,32 @@ impl<A: DeserializeOwned> Service<A> {
                 }
             },
         };
-        let app = (self.open)(config, settings)?;
-        let mut builder = Node::builder_boxed(config.id, stores, transport, app.machine)
-            .session_meter(app.meter)
-            .cluster(ClusterId::from_name(&config.cluster))
-            .config(config.raft.tuning.clone())
-            .recovery_epoch(epoch.max(RecoveryEpoch::new(config.recovery_epoch)));
-        if let Some(founders) = founders {
-            builder = builder.initial_membership(founders);
-        }
-        match builder.start().await {
-            Ok(node) => {
-                let replica = Replica::with_limits(node, parts.sessions);
-                Ok(Ok((replica.clone(), (app.routes)(replica))))
+        let started = async {
+            let app = (self.open)(config, settings)?;
+            let mut builder = Node::builder_boxed(config.id, stores, transport, app.machine)
+                .session_meter(app.meter)
+                .cluster(ClusterId::from_name(&config.cluster))
+                .config(config.raft.tuning.clone())
+                .recovery_epoch(epoch.max(RecoveryEpoch::new(config.recovery_epoch)));
+            if let Some(founders) = founders {
+                builder = builder.initial_membership(founders);
             }
-            Err(error) => {
-                let failure = Failure::of(&error);
-                let failure = Failure::new(format!("node {} cannot start: {failure}", config.id));
-                damage_or(parts, config, error.is_damage(), failure).map(Err)
+            match builder.start().await {
+                Ok(node) => {
+                    let replica = Replica::with_limits(node, parts.sessions);
+                    Ok(Ok((replica.clone(), (app.routes)(replica))))
+                }
+                Err(error) => {
+                    let failure = Failure::of(&error);
+                    let failure =
+                        Failure::new(format!("node {} cannot start: {failure}", config.id));
+                    damage_or(parts, config, error.is_damage(), failure).map(Err)
+                }
             }
-        }
+        };
+        started
+            .await
+            .inspect_err(|_| unused.map_or((), UnusedDirectory::restore))
     }
 }
 
