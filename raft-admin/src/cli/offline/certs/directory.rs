@@ -92,8 +92,7 @@ impl<'a> Directory<'a> {
                 .or_fail(|| format!("cannot issue a certificate for {}", holder.file))?;
             let path = self.file_of(holder, "pem");
             self.verify(&path, &pem, &self.trusted, holder.is_server).or_fail(|| {
-                "nothing was written. If the CA's name repeats an attribute, such as DC, or the CA restricts names, \
-                 issue certificates with its own tools"
+                "nothing was written. If the CA restricts names, issue certificates with its own tools"
                     .into()
             })?;
             files.push(New::public(path, pem));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,
     DnType, Error, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
-    RevokedCertParams, SerialNumber, date_time_ymd,
+    RevokedCertParams, SerialNumber, SigningKey as _, date_time_ymd,
 };
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::ParsedExtension;
@@ -116,7 +116,8 @@ impl Authority {
         set_validity(&mut params, now, days);
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
-        Ok((certificate.pem(), key.serialize_pem()))
+        let certificate = self.in_own_name("CERTIFICATE", certificate.der(), 3)?;
+        Ok((certificate, key.serialize_pem()))
     }
 
     /// Replaces this CA's revocation lists among `sections` by one list that also has `certificates`.
@@ -165,8 +166,36 @@ impl Authority {
             revoked_certs: revoked.into_iter().map(entry).collect(),
             key_identifier_method: key_id.map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified),
         };
-        sections.push(Section::new(list.signed_by(&self.issuer)?.pem()?));
+        let list = list.signed_by(&self.issuer)?;
+        sections.push(Section::new(self.in_own_name("X509 CRL", list.der(), 2)?));
         Ok(())
+    }
+
+    /// Puts this CA's exact name into the field `issuer_at` of a signed structure (RFC 5280), and signs it again. Returns
+    /// PEM with this label. rcgen keeps one value for each attribute, so it shortens a name such as `DC=com, DC=example`.
+    fn in_own_name(&self, label: &str, signed: &[u8], issuer_at: usize) -> Result<String, Error> {
+        #[expect(
+            clippy::redundant_closure_for_method_calls,
+            reason = "the method is not general enough in its lifetimes"
+        )]
+        let fields = |der: &[u8]| {
+            let all = yasna::parse_der(der, |all| all.collect_sequence_of(|one| one.read_der()));
+            all.map_err(|_| Error::CouldNotParseCertificate)
+        };
+        let signed = <[_; 3]>::try_from(fields(signed)?);
+        let [content, algorithm, _] = signed.map_err(|_| Error::CouldNotParseCertificate)?;
+        let mut content = fields(&content)?;
+        let issuer = content
+            .get_mut(issuer_at)
+            .ok_or(Error::CouldNotParseCertificate)?;
+        *issuer = self.parsed().subject().as_raw().to_vec();
+        let content = sequence(&content);
+        let signature = self.issuer.key().sign(&content)?;
+        let signature =
+            yasna::construct_der(|der| der.write_bitvec_bytes(&signature, signature.len() * 8));
+        let signed = pem::Pem::new(label, sequence(&[content, algorithm, signature]));
+        let lines = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+        Ok(pem::encode_config(&signed, lines))
     }
 
     /// Whether `section` is a certificate with this CA's key, or a revocation list of this CA.
@@ -190,6 +219,13 @@ impl Authority {
         let parsed = self.certificate.certificate();
         parsed.expect("the certificate was parsed or generated when this CA was made")
     }
+}
+
+/// A DER sequence of fields that are encoded already.
+fn sequence(fields: &[Vec<u8>]) -> Vec<u8> {
+    yasna::construct_der(|der| {
+        der.write_sequence(|all| fields.iter().for_each(|field| all.next().write_der(field)));
+    })
 }
 
 fn set_validity(params: &mut CertificateParams, now: Duration, days: u16) {

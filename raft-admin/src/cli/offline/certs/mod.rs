@@ -243,7 +243,10 @@ mod tests {
 
     use clap::Parser;
     use raft_transport_stream::tls::Credentials;
-    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd};
+    use rcgen::{
+        BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, KeyPair,
+        NameConstraints, date_time_ymd,
+    };
 
     use super::*;
 
@@ -371,6 +374,10 @@ mod tests {
             std::fs::write(at.join(AUTHORITY_KEY), key.serialize_pem()).unwrap();
             let outcome = certs(at, "--node 1");
             assert_eq!(at.join("node-1.pem").exists(), outcome.is_ok());
+            if outcome.is_ok() {
+                certs(at, "--node 1 --revoke").unwrap();
+                assert!(rejection(at, &read(at, "node-1.pem")).contains("it is revoked"));
+            }
             format!("{outcome:?}")
         };
         // The object identifier of a common name, so that the name has that attribute twice.
@@ -379,11 +386,18 @@ mod tests {
                 .distinguished_name
                 .push(DnType::CustomDnType(vec![2, 5, 4, 3]), "again");
         };
+        let restricted = |params: &mut CertificateParams| {
+            params.name_constraints = Some(NameConstraints {
+                permitted_subtrees: vec![GeneralSubtree::DnsName("example.com".into())],
+                excluded_subtrees: Vec::new(),
+            });
+        };
         let expired = |params: &mut CertificateParams| params.not_after = date_time_ymd(2002, 1, 1);
         for (outcome, expected) in [
             (outcome(|_| {}, true), "Ok(2)"),
             (outcome(|_| {}, false), "is not the key of"),
-            (outcome(twice, true), "nodes would reject"),
+            (outcome(twice, true), "Ok(2)"),
+            (outcome(restricted, true), "nodes would reject"),
             (outcome(expired, true), "has expired"),
             (
                 outcome(|params| params.is_ca = IsCa::ExplicitNoCa, true),
