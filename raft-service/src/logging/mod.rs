@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use raft_admin::failure::Failure;
-use raft_admin::terminal::complain;
+use raft_admin::terminal::{complain, escaped};
 use tokio::time::Instant;
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -92,9 +92,10 @@ impl Log {
             match self.format {
                 LogFormat::Text => {
                     // The text may quote a file or a peer, which must not control the terminal.
-                    let is_control = |char: char| char.is_control() && char != '\n';
-                    let text = failure.to_string().replace(is_control, "\u{fffd}");
-                    self.queue.push(format!("{program}: {text}\n").into());
+                    let text = failure.to_string();
+                    let lines: Vec<String> = text.split('\n').map(escaped).collect();
+                    self.queue
+                        .push(format!("{program}: {}\n", lines.join("\n")).into());
                 }
                 LogFormat::Json => tracing::error!("{failure}"),
             }
