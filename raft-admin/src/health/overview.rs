@@ -41,7 +41,7 @@ enum Condition {
     Faulty,
     /// Neither the leader nor the node that was asked reaches it.
     Down,
-    /// There is no leader's report, and no URL at which to ask the node.
+    /// No leader has answered, and the URL of the node's admin API is not known.
     Unknown,
 }
 
