@@ -4,64 +4,60 @@ use axum::body::Body;
 use axum::extract::Request;
 use futures_util::StreamExt as _;
 use raft_admin::http::HttpClient;
-use raft_examples::local::LocalCluster;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, timeout};
 
-use super::common::{PATIENCE, await_status, http, running, unhurried};
+use crate::cluster::Cluster;
+use crate::common::{PATIENCE, await_status, fails, http, mentions, succeeds, unhurried};
 
 /// The leader of a group of three and one follower, as soon as the group is healthy.
-async fn roles(cluster: &LocalCluster) -> (u64, u64) {
+async fn roles(cluster: &Cluster) -> (u64, u64) {
     await_status(&cluster.config_path(1), "healthy");
-    let leader = cluster.client().leader(PATIENCE).await.unwrap();
-    let leader = cluster.id_at(&leader).unwrap();
+    let leader = cluster.leader().await;
     (leader, leader % 3 + 1)
 }
 
-fn signal(cluster: &LocalCluster, id: u64, signal: Signal) {
+fn signal(cluster: &Cluster, id: u64, signal: Signal) {
     let (_, process) = cluster.processes().find(|(node, _)| *node == id).unwrap();
     kill_process(Pid::from_raw(process.cast_signed()).unwrap(), signal).unwrap();
 }
 
 #[tokio::test]
 async fn a_server_tells_operators_and_monitoring_how_it_is() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, unhurried).await;
-    let client = cluster.client();
-    client.put("city", b"Delft", PATIENCE).await.unwrap();
-    let leader = client.leader(PATIENCE).await.unwrap();
-    let get = |path: &str| http(("GET", &format!("{leader}/raft/{path}")), &[], "").2;
+    let mut cluster = Cluster::running(3, unhurried).await;
+    cluster.put("city", "Delft").await;
+    let leader = cluster.leader().await;
+    let get = |path: &str| {
+        cluster
+            .http(leader, &format!("GET /raft/{path}"), &[], "")
+            .2
+    };
     assert_eq!(get("readyz"), "ready");
     assert!(get("status").contains("\"role\":\"leader\""));
-    let metrics = get("metrics");
-    for metric in [
+    let metrics = [
         "raft_has_leader{",
         "raft_peer_connections{",
         "raft_failure_tolerance{",
         "raft_member_lag_entries{",
-    ] {
-        assert!(metrics.contains(metric), "{metric} is not in\n{metrics}");
-    }
+    ];
+    mentions(&get("metrics"), &metrics);
     cluster.stop_all().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_node_without_a_leader_is_alive_and_not_ready() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, |_| {}).await;
+    let mut cluster = Cluster::running(3, |_| {}).await;
     cluster.kill(2);
     cluster.kill(3);
     await_status(&cluster.config_path(1), "UNAVAILABLE");
-    let get = |path: &str| http(("GET", &format!("{}/raft/{path}", cluster.url(1))), &[], "");
-    assert_eq!(get("healthz").0, 200);
-    let (status, _, reason) = get("readyz");
+    assert_eq!(cluster.http(1, "GET /raft/healthz", &[], "").0, 200);
+    let (status, _, reason) = cluster.http(1, "GET /raft/readyz", &[], "");
     assert_eq!((status, reason.as_str()), (503, "no leader is known"));
 }
 
 #[tokio::test]
 async fn a_leader_hands_over_at_sigterm_and_the_stream_of_events_tells() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, unhurried).await;
+    let mut cluster = Cluster::running(3, unhurried).await;
     let (leader, follower) = roles(&cluster).await;
     let mut streams = Vec::new();
     for id in [follower, 6 - leader - follower] {
@@ -84,8 +80,7 @@ async fn a_leader_hands_over_at_sigterm_and_the_stream_of_events_tells() {
 
 #[tokio::test]
 async fn a_request_that_is_passed_on_to_a_frozen_node_ends_as_unknown() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = running(directory.path(), 3, unhurried).await;
+    let cluster = Cluster::running(3, unhurried).await;
     let (leader, follower) = roles(&cluster).await;
     let url = format!("{}/raft/snapshot?node={follower}", cluster.url(leader));
     // The leader may not know the URL of the follower yet.
@@ -104,42 +99,28 @@ async fn a_request_that_is_passed_on_to_a_frozen_node_ends_as_unknown() {
 #[cfg(feature = "wal")]
 #[tokio::test]
 async fn full_disks_count_as_lost_nodes_until_they_have_room_again() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, unhurried).await;
+    let mut cluster = Cluster::running(3, unhurried).await;
     let (leader, follower) = roles(&cluster).await;
     let followers = [follower, 6 - leader - follower];
     // No disk has as much free space as the first reserve.
     let (full, room) = ("1000000GiB", "1MiB");
     let reserve = |id: u64, size: &str| {
-        let url = format!("{}/raft/settings", cluster.url(id));
-        let (status, _, said) = http(
-            ("POST", &url),
-            &[],
-            &format!(r#"{{"disk_reserve": "{size}"}}"#),
-        );
+        let change = format!(r#"{{"disk_reserve": "{size}"}}"#);
+        let (status, _, said) = cluster.http(id, "POST /raft/settings", &[], &change);
         assert_eq!(status, 200, "{said}");
     };
     let config = cluster.config_path(leader);
     reserve(followers[0], full);
-    assert!(
-        await_status(&config, "works, cannot lose another node")
-            .status
-            .success()
-    );
+    succeeds(&await_status(&config, "works, cannot lose another node"));
     reserve(followers[1], full);
-    assert!(
-        !await_status(&config, "UNAVAILABLE\n  the disk of node")
-            .status
-            .success()
+    fails(
+        &await_status(&config, "UNAVAILABLE\n  the disk of node"),
+        &[],
     );
     for id in followers {
         reserve(id, room);
     }
     await_status(&config, "healthy, can lose 1 more node");
-    cluster
-        .client()
-        .put("city", b"Delft", PATIENCE)
-        .await
-        .unwrap();
+    cluster.put("city", "Delft").await;
     cluster.stop_all().await.unwrap();
 }

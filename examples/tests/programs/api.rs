@@ -2,13 +2,13 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
-use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::common::{KV, PATIENCE, http, kv, running, texts, unhurried};
+use crate::cluster::Cluster;
+use crate::common::{KV, PATIENCE, http, kv, succeeds, texts, unhurried};
 
 fn json_of(body: &str) -> Value {
     serde_json::from_str(body).expect(body)
@@ -16,8 +16,7 @@ fn json_of(body: &str) -> Value {
 
 #[tokio::test]
 async fn any_node_changes_and_reads_keys() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, unhurried).await;
+    let mut cluster = Cluster::running(3, unhurried).await;
     for id in 1..=3 {
         let at = |path: &str| format!("{}/kv/{path}", cluster.url(id));
         let (status, _, body) = http(("PUT", &at("a/b%20c")), &[], "Utrecht");
@@ -38,8 +37,7 @@ async fn any_node_changes_and_reads_keys() {
 
 #[tokio::test]
 async fn a_change_with_a_condition_is_made_only_if_it_is_met() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 1, |_| {}).await;
+    let mut cluster = Cluster::running(1, |_| {}).await;
     let key = format!("{}/kv/city", cluster.url(1));
     let put = |condition: &str, value: &str| http(("PUT", &key), &[condition], value);
     let (status, _, body) = put("If-None-Match: *", "Utrecht");
@@ -52,15 +50,13 @@ async fn a_change_with_a_condition_is_made_only_if_it_is_met() {
     assert_eq!(json_of(&body)["code"], "condition_failed", "{body}");
     assert_eq!(put("If-Match: Utrecht", "Leiden").0, 400);
     assert_eq!(http(("GET", &key), &[], "").2, "Delft");
-    let admin = format!("{}/raft/snapshot", cluster.url(1));
-    assert_eq!(http(("POST", &admin), &[&first], "").0, 412);
+    assert_eq!(cluster.http(1, "POST /raft/snapshot", &[&first], "").0, 412);
     cluster.stop_all().await.unwrap();
 }
 
 #[tokio::test]
 async fn several_changes_are_made_together_and_keys_are_listed_in_pages() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 1, |_| {}).await;
+    let mut cluster = Cluster::running(1, |_| {}).await;
     let all = format!("{}/kv", cluster.url(1));
     let post = |changes: &Value| http(("POST", &all), &[], &changes.to_string());
     let keys = ["a", "b/1", "b/2", "b/3"];
@@ -90,27 +86,22 @@ async fn several_changes_are_made_together_and_keys_are_listed_in_pages() {
 
 #[tokio::test]
 async fn a_request_with_an_idempotency_key_may_be_sent_again_to_any_node() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, unhurried).await;
+    let mut cluster = Cluster::running(3, unhurried).await;
     let named = ["Idempotency-Key: order 17"];
     let put = |id: u64, headers: &[&str], value: &str| {
-        let key = format!("{}/kv/city", cluster.url(id));
-        let (status, _, body) = http(("PUT", &key), headers, value);
+        let (status, _, body) = cluster.http(id, "PUT /kv/city", headers, value);
         assert_eq!(status, 200, "{body}");
         json_of(&body)
     };
     let first = put(1, &named, "Utrecht");
     put(2, &[], "Delft");
     assert_eq!(put(3, &named, "Utrecht"), first);
-    let key = format!("{}/kv/city", cluster.url(1));
-    let (status, _, body) = http(("PUT", &key), &named, "Leiden");
+    let (status, _, body) = cluster.http(1, "PUT /kv/city", &named, "Leiden");
     assert_eq!(status, 422, "{body}");
-    assert_eq!(http(("GET", &key), &[], "").2, "Delft");
-    let different_key = format!("{}/kv/town", cluster.url(1));
-    assert_eq!(http(("PUT", &different_key), &named, "Leiden").0, 200);
-    assert_eq!(http(("GET", &different_key), &[], "").2, "Leiden");
-    let metrics = format!("{}/raft/metrics", cluster.url(1));
-    let metrics = http(("GET", &metrics), &[], "").2;
+    assert_eq!(cluster.get(1, "city").await, "Delft");
+    assert_eq!(cluster.http(1, "PUT /kv/town", &named, "Leiden").0, 200);
+    assert_eq!(cluster.get(1, "town").await, "Leiden");
+    let metrics = cluster.http(1, "GET /raft/metrics", &[], "").2;
     let mut lines = metrics.lines();
     let remembered = lines.find(|line| line.starts_with("raft_named_requests{"));
     assert!(remembered.unwrap().ends_with(" 4"), "{metrics}");
@@ -119,14 +110,12 @@ async fn a_request_with_an_idempotency_key_may_be_sent_again_to_any_node() {
 
 #[tokio::test]
 async fn changes_are_watched_from_an_entry_on() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, unhurried).await;
-    let client = cluster.client();
-    client.put("a/1", b"one", PATIENCE).await.unwrap();
+    let mut cluster = Cluster::running(3, unhurried).await;
+    cluster.put("a/1", "one").await;
     let url = format!("{}/kv", cluster.url(2));
     let page = json_of(&http(("GET", &url), &[], "").2);
-    let first = client.put("a/2", b"two", PATIENCE).await.unwrap();
-    client.put("b", b"other", PATIENCE).await.unwrap();
+    let first = cluster.put("a/2", "two").await;
+    cluster.put("b", "other").await;
 
     let (address, _) = url.trim_start_matches("http://").split_once('/').unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
@@ -144,7 +133,7 @@ async fn changes_are_watched_from_an_entry_on() {
     let mut next = || json_of(&lines.find(|line| line.contains("\"key\"")).unwrap());
     let expected = json!({"key": "a/2", "value": "two", "exists": true});
     assert_eq!(next(), json!({"index": first.index, "changes": [expected]}));
-    let second = client.delete("a/1", PATIENCE).await.unwrap();
+    let second = cluster.client.delete("a/1", PATIENCE).await.unwrap();
     let expected = json!({"key": "a/1", "value": null, "exists": false});
     assert_eq!(
         next(),
@@ -165,25 +154,17 @@ async fn changes_are_watched_from_an_entry_on() {
 #[cfg(feature = "wal")]
 #[tokio::test]
 async fn clients_that_do_nothing_stop_nobody() {
-    let directory = tempfile::tempdir().unwrap();
-    let limited = directory.path().join("kv-limited");
-    let program = format!("#!/bin/sh\nulimit -n 300\nexec {KV} \"$@\"\n");
-    std::fs::write(&limited, program).unwrap();
-    std::fs::set_permissions(&limited, PermissionsExt::from_mode(0o755)).unwrap();
-    let mut cluster = running(directory.path(), 3, unhurried).await;
+    let mut cluster = Cluster::running(3, unhurried).await;
     cluster.stop(1).await.unwrap();
-    cluster.set_program(1, &limited);
+    cluster.wrap(&format!("ulimit -n 300\nexec {KV} \"$@\""));
     cluster.start(1).unwrap();
-    let client = cluster.client();
-    let is_up = cluster.wait_for(1, &client, PATIENCE, |_| true);
-    is_up.await.unwrap();
+    cluster.until(1, |_| true).await;
     let url = cluster.url(1);
     let address = url.trim_start_matches("http://");
     let idle: Vec<TcpStream> = (0..400)
         .map(|_| TcpStream::connect(address).unwrap())
         .collect();
-    let key = format!("{url}/kv/city");
-    let (status, _, body) = http(("PUT", &key), &[], "Utrecht");
+    let (status, _, body) = cluster.http(1, "PUT /kv/city", &[], "Utrecht");
     assert_eq!(status, 200, "{body}");
     drop(idle);
     cluster.stop_all().await.unwrap();
@@ -192,19 +173,17 @@ async fn clients_that_do_nothing_stop_nobody() {
 #[cfg(feature = "tls")]
 #[tokio::test]
 async fn over_https_a_client_needs_a_certificate_or_a_token() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, |config| {
+    let mut cluster = Cluster::running(3, |config| {
         unhurried(config);
         config.https = true;
         config.access.operators = vec!["ann".into()];
         config.access.read_token = "look".into();
     })
     .await;
-    let certificates = directory.path().join("certificates");
+    let certificates = cluster.file("certificates");
     let file = |name: &str| certificates.join(name).display().to_string();
     let certs = ["certs", "--cluster", "test", "--operator", "ann,bob"];
-    let made = kv(&[&certs[..], &["--directory", &file("")]].concat());
-    assert!(made.status.success(), "{:?}", texts(&made));
+    succeeds(&kv(&[&certs[..], &["--directory", &file("")]].concat()));
 
     let url = cluster.url(2);
     assert!(url.starts_with("https://"), "{url}");

@@ -8,7 +8,8 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::common::{PATIENCE, running, unhurried};
+use crate::cluster::Cluster;
+use crate::common::{PATIENCE, unhurried};
 
 /// A relay between a client and a server. After the first request with a certain word it holds back the
 /// answers, until it is told to go on.
@@ -36,12 +37,8 @@ impl Between {
                 let (requests, to_client) = client.into_split();
                 let server = TcpStream::connect(&server).await.unwrap();
                 let (answers, to_server) = server.into_split();
-                tokio::spawn(pass_requests(
-                    requests,
-                    to_server,
-                    word.clone(),
-                    told.clone(),
-                ));
+                let requests = pass_requests(requests, to_server, word.clone(), told.clone());
+                tokio::spawn(requests);
                 tokio::spawn(pass_answers(answers, to_client, told.subscribe()));
             }
         });
@@ -105,8 +102,7 @@ async fn pass_answers(
 /// first change of a client brings its own session, and the others share one.
 #[tokio::test]
 async fn a_repeated_put_does_not_undo_what_another_client_wrote_meanwhile() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, unhurried).await;
+    let mut cluster = Cluster::running(3, unhurried).await;
     let second = cluster.client();
     for changes_before in [0, 2] {
         let key = format!("city {changes_before}");
@@ -138,21 +134,15 @@ async fn a_repeated_put_does_not_undo_what_another_client_wrote_meanwhile() {
 #[cfg(feature = "wal")]
 #[tokio::test]
 async fn data_from_before_there_were_sessions_is_served() {
-    use std::path::Path;
-
     use raft_core::id::ClusterId;
     use raft_core::memory::Network;
     use raft_core::node::{Node, ProposeOptions};
-    use raft_examples::config::ServerConfig;
     use raft_examples::kv::{Change, Command, KvMachine};
-    use raft_examples::local::LocalCluster;
 
-    let directory = tempfile::tempdir().unwrap();
-    let program = Path::new(crate::common::KV);
-    let created = LocalCluster::create(program, directory.path(), "test", 3, |_| {});
-    let (mut cluster, network, mut nodes) = (created.unwrap(), Network::new(), Vec::new());
+    let (mut cluster, network, mut nodes) =
+        (Cluster::create(3, |_| {}), Network::new(), Vec::new());
     for id in 1..=3 {
-        let config = ServerConfig::read(&cluster.config_path(id)).unwrap();
+        let config = cluster.config(id);
         let stores = config.raft.open_stores().unwrap();
         let (machine, _) = KvMachine::new();
         let node = Node::builder(id, stores, network.transport(id), machine)
@@ -178,16 +168,12 @@ async fn data_from_before_there_were_sessions_is_served() {
     }
 
     cluster.start_all().unwrap();
-    let client = cluster.client();
-    let changed = client.put("key 7", b"after", PATIENCE).await.unwrap();
-    assert!(changed.existed);
+    assert!(cluster.put("key 7", "after").await.existed);
     for id in 1..=3 {
-        let address = cluster.url(id);
         for number in 0..20 {
             let key = format!("key {number}");
-            let read = client.get_from(&address, &key, PATIENCE).await.unwrap();
             let expected = if number == 7 { "after" } else { "before" };
-            assert_eq!(read.as_deref(), Some(expected.as_bytes()), "{key}");
+            assert_eq!(cluster.get(id, &key).await, expected, "{key}");
         }
     }
     cluster.stop_all().await.unwrap();

@@ -3,43 +3,32 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
-use serde_json::json;
-
-use crate::common::{KV, PATIENCE, await_status, http, kv, running, texts, unhurried};
 use raft_examples::config::StoreKind;
 use raft_examples::local::free_ports;
+use serde_json::json;
+
+use crate::cluster::Cluster;
+use crate::common::{KV, Killed, PATIENCE, await_status, fails, kv, succeeds, texts, unhurried};
 
 #[tokio::test]
 async fn what_is_put_is_read_at_every_node_until_it_is_removed() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, |_| {}).await;
-    let config = cluster.config_path(2);
-    let config = config.to_str().unwrap();
-    let put = kv(&["put", "city", "Utrecht", "--config", config]);
-    assert!(put.status.success(), "{:?}", texts(&put));
+    let mut cluster = Cluster::running(3, |_| {}).await;
+    succeeds(&cluster.kv("put city Utrecht"));
     for id in 1..=3 {
         let one = cluster.url(id);
         let get = kv(&["get", "city", "--servers", &one]);
         assert_eq!(texts(&get).0, "Utrecht\n", "node {id}");
         // The change reaches the leader through any server.
-        let put = kv(&["put", "city", "Utrecht", "--servers", &one]);
-        assert!(put.status.success(), "{:?}", texts(&put));
+        succeeds(&kv(&["put", "city", "Utrecht", "--servers", &one]));
     }
-    assert!(
-        texts(&kv(&["del", "city", "--config", config]))
-            .0
-            .starts_with("removed")
-    );
-    let get = kv(&["get", "city", "--config", config]);
-    assert_eq!(get.status.code(), Some(1));
-    assert!(texts(&get).1.contains("there is no key \"city\""));
+    assert!(succeeds(&cluster.kv("del city")).starts_with("removed"));
+    fails(&cluster.kv("get city"), &["there is no key \"city\""]);
     cluster.stop_all().await.unwrap();
 }
 
 #[tokio::test]
 async fn keys_are_compared_and_set_listed_and_watched_across_servers() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, unhurried).await;
+    let mut cluster = Cluster::running(3, unhurried).await;
     let servers = [1, 2, 3].map(|id| cluster.url(id)).join(",");
     let command = |words: &str| {
         let mut command = Command::new(KV);
@@ -53,11 +42,9 @@ async fn keys_are_compared_and_set_listed_and_watched_across_servers() {
         let entry = stored.trim().rsplit_once(" as entry ").expect(&errors).1;
         entry.to_owned()
     };
-    let mut watch = command("watch a --after 0")
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
+    let watch = command("watch a --after 0").stdout(Stdio::piped()).spawn();
+    let mut watch = Killed(watch.unwrap());
+    let mut lines = BufReader::new(watch.0.stdout.take().unwrap()).lines();
     let mut next = || lines.next().unwrap().unwrap();
 
     let first = entry("cas a 1 --if-absent");
@@ -69,18 +56,19 @@ async fn keys_are_compared_and_set_listed_and_watched_across_servers() {
         "--if-value 1",
         &format!("--if-version {first}"),
     ] {
-        let failed = run(&format!("cas a 3 {unmet}"));
-        assert_eq!(failed.status.code(), Some(1), "{unmet}");
-        assert!(
-            texts(&failed).1.contains("condition was not met"),
-            "{failed:?}"
+        fails(
+            &run(&format!("cas a 3 {unmet}")),
+            &["condition was not met"],
         );
     }
     let pages: Vec<_> = (0..1001)
         .map(|at| json!({"key": format!("b{at}"), "value": ""}))
         .collect();
-    let post = ("POST", &*format!("{}/kv", cluster.url(2)));
-    while http(post, &[], &json!(pages).to_string()).0 == 503 {}
+    while cluster
+        .http(2, "POST /kv", &[], &json!(pages).to_string())
+        .0
+        == 503
+    {}
     assert_eq!(
         texts(&run("list a")).0,
         format!("a\t{second}\t2\\u{{1b}}\n")
@@ -89,35 +77,22 @@ async fn keys_are_compared_and_set_listed_and_watched_across_servers() {
     let third = entry("cas a --delete --if-value 2\x1b");
     assert_eq!(next(), format!("{second}\tput\ta\t2\\u{{1b}}"));
     assert_eq!(next(), format!("{third}\tdel\ta"));
-    watch.kill().unwrap();
-    watch.wait().unwrap();
     let mut beyond = Command::new(KV);
-    beyond.args([
-        "watch",
-        "--after",
-        "99999",
-        "--within",
-        "60s",
-        "--servers",
-        &cluster.url(2),
-    ]);
-    let gone = texts(&beyond.output().unwrap()).1;
-    assert!(gone.contains("read the keys again"), "{gone}");
+    beyond.args("watch --after 99999 --within 60s --servers".split(' '));
+    let gone = beyond.arg(cluster.url(2)).output().unwrap();
+    fails(&gone, &["read the keys again"]);
     cluster.stop_all().await.unwrap();
 }
 
 #[tokio::test]
 async fn nodes_in_memory_form_a_cluster_too() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, |config| {
+    let mut cluster = Cluster::running(3, |config| {
         config.raft.store = StoreKind::Memory;
     })
     .await;
-    let client = cluster.client();
-    client.put("city", b"Utrecht", PATIENCE).await.unwrap();
+    cluster.put("city", "Utrecht").await;
     for id in 1..=3 {
-        let read = client.get_from(&cluster.url(id), "city", PATIENCE).await;
-        assert_eq!(read.unwrap().as_deref(), Some(b"Utrecht".as_slice()));
+        assert_eq!(cluster.get(id, "city").await, "Utrecht");
         assert!(!cluster.data_directory(id).exists(), "nothing is written");
     }
     cluster.stop_all().await.unwrap();
@@ -125,14 +100,12 @@ async fn nodes_in_memory_form_a_cluster_too() {
 
 #[tokio::test]
 async fn the_status_is_a_table_for_people_and_json_for_programs() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, unhurried).await;
+    let mut cluster = Cluster::running(3, unhurried).await;
     let config = cluster.config_path(1);
     let (table, _) = texts(&await_status(&config, "healthy, can lose 1 more node"));
-    let config = config.to_str().unwrap();
     assert_eq!(table.matches("follower").count(), 2, "{table}");
     cluster.kill(3);
-    let (json, _) = texts(&kv(&["status", "--json", "--config", config]));
+    let (json, _) = texts(&cluster.kv("status --json"));
     let status: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert_eq!(status["nodes"][0]["report"]["id"], 1, "{json}");
     assert!(status["nodes"][2]["error"].is_string(), "{json}");
@@ -141,30 +114,20 @@ async fn the_status_is_a_table_for_people_and_json_for_programs() {
 
 #[tokio::test]
 async fn a_change_without_a_majority_ends_as_unknown_or_as_not_done_and_says_which() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, |_| {}).await;
-    let leader = cluster.client().leader(PATIENCE).await.unwrap();
-    let leader = cluster.id_at(&leader).unwrap();
+    let mut cluster = Cluster::running(3, |_| {}).await;
+    let leader = cluster.leader().await;
     for id in (1..=3).filter(|id| *id != leader) {
         cluster.kill(id);
     }
-    let config = cluster.config_path(1);
-    let config = config.to_str().unwrap();
-    let put = kv(&[
-        "put", "city", "Utrecht", "--within", "2s", "--config", config,
-    ]);
+    let put = cluster.kv("put city Utrecht --within 2s");
     let (_, said) = texts(&put);
     match put.status.code() {
         Some(3) => assert!(said.contains("the outcome is unknown"), "{said}"),
         Some(1) => assert!(said.contains("nothing was done"), "{said}"),
         other => panic!("exit code {other:?}: {said}"),
     }
-    let get = kv(&["get", "city", "--within", "1s", "--config", config]);
-    assert_eq!(
-        get.status.code(),
-        Some(1),
-        "a read without a majority is refused"
-    );
+    // A read needs a majority too.
+    fails(&cluster.kv("get city --within 1s"), &[]);
     cluster.kill(leader);
 }
 
@@ -173,12 +136,7 @@ fn servers_that_are_not_there_are_reported_with_their_address() {
     let port = free_ports(1).unwrap()[0];
     let nobody = format!("127.0.0.1:{port}");
     let get = kv(&["get", "city", "--within", "2s", "--servers", &nobody]);
-    assert_eq!(get.status.code(), Some(1));
-    let (_, said) = texts(&get);
-    assert!(
-        said.contains(&nobody) && said.contains("cannot be reached"),
-        "{said}"
-    );
+    fails(&get, &[&nobody, "cannot be reached"]);
     let status = kv(&["status", "--servers", &nobody]);
     assert_eq!(status.status.code(), Some(1));
     assert!(texts(&status).0.contains("no node answers"));
@@ -188,56 +146,34 @@ fn servers_that_are_not_there_are_reported_with_their_address() {
 fn a_command_without_servers_or_with_a_bad_address_is_refused() {
     assert_eq!(kv(&["get", "city"]).status.code(), Some(2));
     let bad = kv(&["get", "city", "--servers", "localhost"]);
-    assert_eq!(bad.status.code(), Some(1));
-    assert!(texts(&bad).1.contains("write HOST:PORT"));
+    fails(&bad, &["write HOST:PORT"]);
 }
 
 #[tokio::test]
 async fn the_leadership_is_handed_over() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, unhurried).await;
-    let client = cluster.client();
-    client.put("city", b"Utrecht", PATIENCE).await.unwrap();
-    let config = cluster.config_path(1);
-    let config = config.to_str().unwrap();
-    let leader = cluster
-        .id_at(&client.leader(PATIENCE).await.unwrap())
-        .unwrap();
-    let successor = 1 + leader % 3;
-    let (told, said) = texts(&kv(&[
-        "transfer",
-        &successor.to_string(),
-        "--config",
-        config,
-    ]));
-    assert_eq!(told, format!("node {successor} leads\n"), "{said}");
-    let refused = kv(&["transfer", "9", "--config", config]);
-    assert_eq!(refused.status.code(), Some(1));
-    let (_, said) = texts(&refused);
-    assert!(said.contains('9'), "{said}");
-    let best = kv(&["transfer", "--config", config]);
-    assert!(best.status.success(), "{:?}", texts(&best));
+    let mut cluster = Cluster::running(3, unhurried).await;
+    cluster.put("city", "Utrecht").await;
+    let successor = 1 + cluster.leader().await % 3;
+    let told = succeeds(&cluster.kv(&format!("transfer {successor}")));
+    assert_eq!(told, format!("node {successor} leads\n"));
+    fails(&cluster.kv("transfer 9"), &["9"]);
+    succeeds(&cluster.kv("transfer"));
     cluster.stop_all().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_value_is_read_as_fresh_as_is_asked_for() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, |config| {
+    let mut cluster = Cluster::running(3, |config| {
         config.raft.tuning.lease_reads = true;
     })
     .await;
-    let client = cluster.client();
-    client.put("city", b"Utrecht", PATIENCE).await.unwrap();
-    let config = cluster.config_path(1);
-    let config = config.to_str().unwrap();
+    cluster.put("city", "Utrecht").await;
     for freshness in ["linearizable", "lease", "bounded=1us"] {
-        let get = kv(&["get", "city", "--read", freshness, "--config", config]);
+        let get = cluster.kv(&format!("get city --read {freshness}"));
         assert_eq!(texts(&get).0, "Utrecht\n", "{freshness}");
     }
     // Without the others, only the node's own data is left.
-    let last = cluster.id_at(&client.leader(PATIENCE).await.unwrap());
-    let last = last.unwrap();
+    let last = cluster.leader().await;
     for id in (1..=3).filter(|id| *id != last) {
         cluster.kill(id);
     }
@@ -260,29 +196,21 @@ async fn a_value_is_read_as_fresh_as_is_asked_for() {
 #[cfg(feature = "wal")]
 #[tokio::test]
 async fn a_service_manager_can_start_a_server_from_anywhere() {
-    use std::os::unix::fs::PermissionsExt;
     use std::os::unix::net::UnixDatagram;
 
-    let directory = tempfile::tempdir().unwrap();
-    let place = directory.path();
-    let mut cluster = running(place, 1, |_| {}).await;
+    let mut cluster = Cluster::running(1, |_| {}).await;
     cluster.stop(1).await.unwrap();
     let config = cluster.config_path(1);
     let text = std::fs::read_to_string(&config).unwrap();
-    let text = text.replace(&format!("{}/", place.display()), "");
+    let text = text.replace(cluster.file("").to_str().unwrap(), "");
     assert!(text.contains("directory = \"node-1\""), "{text}");
     std::fs::write(&config, text).unwrap();
 
-    let manager = UnixDatagram::bind(place.join("notify")).unwrap();
+    let socket = cluster.file("notify");
+    let manager = UnixDatagram::bind(&socket).unwrap();
     manager.set_read_timeout(Some(PATIENCE)).unwrap();
-    let program = place.join("unit");
-    let unit = format!(
-        "#!/bin/sh\ncd /\nNOTIFY_SOCKET={}/notify exec {KV} \"$@\"\n",
-        place.display()
-    );
-    std::fs::write(&program, unit).unwrap();
-    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
-    cluster.set_program(1, &program);
+    let socket = socket.display();
+    cluster.wrap(&format!("cd /\nNOTIFY_SOCKET={socket} exec {KV} \"$@\""));
     cluster.start(1).unwrap();
     let heard = || {
         let mut buffer = [0; 64];

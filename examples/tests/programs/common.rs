@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Child, Command, Output};
 use std::time::Duration;
 
 use raft_examples::config::ServerConfig;
@@ -76,14 +76,49 @@ pub(crate) fn await_status(config: &Path, words: &str) -> Output {
     }
 }
 
-/// Starts a server that must fail, and returns its exit code and its output.
-pub(crate) async fn refused(config: &Path) -> (Option<i32>, String) {
+/// Starts a server that must fail with these words, and returns its output.
+pub(crate) async fn refused(config: &Path, words: &[&str]) -> String {
     let log = config.with_extension("refused.log");
     let mut server = NodeProcess::start(Path::new(KV), config, log.clone()).unwrap();
     let status = server.wait(PATIENCE).await;
     let said = fs::read_to_string(&log).unwrap();
     let status = status.expect("a server that is refused ends by itself");
-    (status.code(), said)
+    assert_eq!(status.code(), Some(1), "{said}");
+    mentions(&said, words);
+    said
+}
+
+#[track_caller]
+pub(crate) fn mentions(text: &str, words: &[&str]) {
+    for words in words {
+        assert!(text.contains(words), "{words:?} is not in\n{text}");
+    }
+}
+
+/// The standard output of a command that must have succeeded.
+#[track_caller]
+pub(crate) fn succeeds(output: &Output) -> String {
+    let (told, said) = texts(output);
+    assert!(output.status.success(), "{told}\n{said}");
+    told
+}
+
+/// Checks that a command has ended with the code 1, and with these words in its error.
+#[track_caller]
+pub(crate) fn fails(output: &Output, words: &[&str]) {
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    mentions(&texts(output).1, words);
+}
+
+/// A process that ends with the test.
+pub(crate) struct Killed(pub(crate) Child);
+
+impl Drop for Killed {
+    fn drop(&mut self) {
+        // Fails if the process has ended already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
 }
 
 /// Sends a request to an URL with these headers (`Name: value`). Returns the status, the headers and the body.
@@ -122,6 +157,23 @@ pub(crate) fn texts(output: &Output) -> (String, String) {
 
 /// Much longer than any test takes, even on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Prepares a script that finds the programs of this build.
+pub(crate) fn bash(place: &Path, script: &str) -> Command {
+    let programs = Path::new(KV).parent().unwrap().display();
+    let path = format!("{programs}:{}", std::env::var("PATH").unwrap());
+    let mut command = Command::new("bash");
+    command.args(["-euc", script]).current_dir(place);
+    command.env("PATH", path).env("no_proxy", "127.0.0.1");
+    command
+}
+
+/// The commands of a page, with free ports in the place of 7001 to 7006 and 8001 to 8006.
+pub(crate) fn on_free_ports(commands: &str) -> String {
+    let (nodes, clients) = free_decades();
+    let commands = commands.replace("127.0.0.1:700", &format!("127.0.0.1:{nodes}"));
+    commands.replace("127.0.0.1:800", &format!("127.0.0.1:{clients}"))
+}
 
 /// The leading digits of two ranges of ten ports. The ports that end with 1 to 6 are free, and given to no
 /// other test.

@@ -2,12 +2,12 @@
 //! with the same settings, names of their own and empty volumes, and come back with their data. More can join.
 
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 
 use raft_examples::config::ServerConfig;
 use tokio::time::Instant;
 
-use super::common::{KV, PATIENCE, await_status, kv};
+use crate::common::{Killed, PATIENCE, await_status, bash, succeeds};
 
 const SCRIPT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -17,57 +17,29 @@ const SCRIPT: &str = concat!(
 const NODES: [&str; 3] = ["127.0.71.1", "127.0.71.2", "127.0.71.3"];
 const FOURTH: &str = "127.0.71.4";
 
-/// A container, which is killed with the test.
-struct Container(Child);
-
-impl Container {
-    fn start(place: &Path, name: &str) -> Self {
-        let programs = Path::new(KV).parent().unwrap().display();
-        let path = std::env::var("PATH").unwrap();
-        let mut command = Command::new("sh");
-        command
-            .arg(SCRIPT)
-            .env("PATH", format!("{programs}:{path}"))
-            .envs([("CLUSTER", "orders"), ("OPERATORS", "\"ann\"")])
-            .env("NODES", NODES.join(" "))
-            .envs([("NAME", name), ("LISTEN", name)])
-            .env("CERTS", place.join("certs"))
-            .env("DATA", place.join(name));
-        Self(command.spawn().unwrap())
-    }
-}
-
-impl Drop for Container {
-    fn drop(&mut self) {
-        // Fails if it has ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Starts a container.
+fn start(place: &Path, name: &str) -> Killed {
+    let mut command = bash(place, &format!("exec sh '{SCRIPT}'"));
+    command
+        .envs([("CLUSTER", "orders"), ("OPERATORS", "\"ann\"")])
+        .env("NODES", NODES.join(" "))
+        .envs([("NAME", name), ("LISTEN", name)])
+        .env("CERTS", place.join("certs"))
+        .env("DATA", place.join(name));
+    Killed(command.spawn().unwrap())
 }
 
 /// Runs a command of `kv` as the operator ann, and returns its output. Repeats it until it succeeds.
-fn operate(place: &Path, arguments: &[&str]) -> String {
-    let file = |name: &str| place.join("certs").join(name).display().to_string();
-    let (authority, certificate, key) = (file("authority.pem"), file("ann.pem"), file("ann.key"));
+fn operate(place: &Path, words: &str) -> String {
     let servers = NODES.map(|node| format!("https://{node}:8001")).join(",");
-    let options = [
-        "--servers",
-        &servers,
-        "--ca",
-        &authority,
-        "--cert",
-        &certificate,
-        "--key",
-        &key,
-    ];
+    let proof = "--ca certs/authority.pem --cert certs/ann.pem --key certs/ann.key";
+    let mut command = bash(place, &format!("kv {words} --servers {servers} {proof}"));
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let output = kv(&[arguments, &options].concat());
-        if output.status.success() {
-            return String::from_utf8(output.stdout).unwrap();
+        let output = command.output().unwrap();
+        if output.status.success() || Instant::now() > deadline {
+            return succeeds(&output);
         }
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(Instant::now() < deadline, "{said}");
     }
 }
 
@@ -75,21 +47,10 @@ fn operate(place: &Path, arguments: &[&str]) -> String {
 fn containers_form_a_cluster_and_come_back_without_their_disk() {
     let place = tempfile::tempdir().unwrap();
     let place = place.path();
-    let certs = place.join("certs").display().to_string();
-    let made = [
-        "certs",
-        "--cluster",
-        "orders",
-        "--node",
-        "1,2,3,4",
-        "--operator",
-        "ann",
-        "--directory",
-        &certs,
-    ];
-    assert!(kv(&made).status.success());
-    let mut containers: Vec<Container> = NODES.map(|name| Container::start(place, name)).into();
-    operate(place, &["put", "color", "green"]);
+    let certs = "kv certs --cluster orders --node 1,2,3,4 --operator ann --directory certs";
+    succeeds(&bash(place, certs).output().unwrap());
+    let mut containers: Vec<Killed> = NODES.map(|name| start(place, name)).into();
+    operate(place, "put color green");
     // One container after the other is replaced, and the first one has lost its volume.
     for name in NODES {
         await_status(&place.join(name).join("node.toml"), "healthy");
@@ -97,13 +58,13 @@ fn containers_form_a_cluster_and_come_back_without_their_disk() {
         if name == NODES[0] {
             std::fs::remove_dir_all(place.join(name)).unwrap();
         }
-        containers.push(Container::start(place, name));
-        assert_eq!(operate(place, &["get", "color"]).trim(), "green");
-        operate(place, &["put", "round", name]);
+        containers.push(start(place, name));
+        assert_eq!(operate(place, "get color").trim(), "green");
+        operate(place, &format!("put round {name}"));
     }
-    containers.push(Container::start(place, FOURTH));
+    containers.push(start(place, FOURTH));
     let deadline = Instant::now() + PATIENCE;
-    while !operate(place, &["status"]).contains(&format!("4       {FOURTH}:7001  yes")) {
+    while !operate(place, "status").contains(&format!("4       {FOURTH}:7001  yes")) {
         assert!(Instant::now() < deadline, "the fourth node has joined");
     }
 }

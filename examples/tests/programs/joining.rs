@@ -6,22 +6,23 @@ use std::path::Path;
 use raft_admin::server::NodeReport;
 use raft_examples::client::Client;
 use raft_examples::config::{Address, ServerConfig};
-use raft_examples::local::{LocalCluster, NodeProcess, certified, free_ports};
+use raft_examples::local::{NodeProcess, certified, free_ports};
 
-use crate::common::{KV, PATIENCE, running, unhurried};
+use crate::cluster::Cluster;
+use crate::common::{KV, PATIENCE, unhurried};
 
 /// The configuration of a node that knows one member by name, and nothing else of the cluster.
-fn newcomer(cluster: &LocalCluster, directory: &Path, id: u64, file: &str) -> ServerConfig {
-    let mut config = ServerConfig::read(&cluster.config_path(2)).unwrap();
+fn newcomer(cluster: &Cluster, id: u64, file: &str) -> ServerConfig {
+    let mut config = cluster.config(2);
     config.raft.tls = match ServerConfig::read(&cluster.config_path(id)) {
         Ok(copied) => copied.raft.tls,
-        Err(_) => certified("test", id, config.raft.transport, directory).unwrap(),
+        Err(_) => certified("test", id, config.raft.transport, &cluster.file("")).unwrap(),
     };
     let member = config.http.to_string().replace("127.0.0.1", "localhost");
     config.join = vec![member.parse().unwrap()];
     config.peers.clear();
     config.id = id;
-    config.raft.directory = directory.join(file);
+    config.raft.directory = cluster.file(file);
     (config.raft.listen, config.http) = (free_address(), free_address());
     config
 }
@@ -39,12 +40,10 @@ fn start(config: &ServerConfig) -> NodeProcess {
 
 #[tokio::test]
 async fn a_node_joins_by_the_name_of_any_member_and_comes_back_without_its_data() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, unhurried).await;
-    let client = cluster.client();
-    client.put("city", b"Delft", PATIENCE).await.unwrap();
+    let mut cluster = Cluster::running(3, unhurried).await;
+    cluster.put("city", "Delft").await;
 
-    let mut config = newcomer(&cluster, directory.path(), 4, "new");
+    let mut config = newcomer(&cluster, 4, "new");
     let votes_at = |address: Address| {
         move |report: &NodeReport| {
             let mut members = report.members.iter();
@@ -56,11 +55,9 @@ async fn a_node_joins_by_the_name_of_any_member_and_comes_back_without_its_data(
         }
     };
     let mut process = start(&config);
-    let leader = client.leader(PATIENCE).await.unwrap();
-    let leader = cluster.id_at(&leader).unwrap();
+    let leader = cluster.leader().await;
     let wanted = votes_at(config.raft.listen.clone());
-    let voted = cluster.wait_for(leader, &client, PATIENCE, wanted);
-    voted.await.unwrap();
+    cluster.until(leader, wanted).await;
     let own = Client::with_proof([config.own_url()], &config.client_proof()).unwrap();
     assert_eq!(own.get("city", PATIENCE).await.unwrap().unwrap(), "Delft");
 
@@ -70,29 +67,25 @@ async fn a_node_joins_by_the_name_of_any_member_and_comes_back_without_its_data(
     config.raft.listen = free_address();
     let process = start(&config);
     let wanted = votes_at(config.raft.listen.clone());
-    let voted = cluster.wait_for(leader, &client, PATIENCE, wanted);
-    voted.await.unwrap();
+    cluster.until(leader, wanted).await;
     drop(process);
     cluster.stop_all().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_copied_file_takes_no_running_members_place() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, |_| {}).await;
-    let client = cluster.client();
-    let copied = newcomer(&cluster, directory.path(), 1, "copied");
+    let mut cluster = Cluster::running(3, |_| {}).await;
+    let copied = newcomer(&cluster, 1, "copied");
     let _process = start(&copied);
-    let log = directory.path().join("copied.log");
+    let log = cluster.file("copied.log");
     let remedy = "already: give this node an id of its own";
     while !fs::read_to_string(&log).unwrap().contains(remedy) {
-        client.put("city", b"Delft", PATIENCE).await.unwrap();
+        cluster.put("city", "Delft").await;
     }
     let at_home = |report: &NodeReport| {
         let mut members = report.members.iter();
         members.all(|member| member.address != copied.raft.listen.as_str())
     };
-    let report = cluster.wait_for(1, &client, PATIENCE, at_home).await;
-    assert_eq!(report.unwrap().members.len(), 3);
+    assert_eq!(cluster.until(1, at_home).await.members.len(), 3);
     cluster.stop_all().await.unwrap();
 }

@@ -1,15 +1,14 @@
 //! A follower behind a slow or a long link.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use raft_examples::client::Client;
+use futures_util::{StreamExt as _, stream::iter};
 use raft_examples::config::TransportKind;
-use raft_examples::local::{LocalCluster, RemoteServer};
-use tokio::task::JoinSet;
+use raft_examples::local::RemoteServer;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use crate::common::{PATIENCE, running, unhurried};
+use crate::cluster::Cluster;
+use crate::common::{PATIENCE, unhurried};
 
 const MB: u64 = 1_000_000;
 const VALUE: &[u8] = &[7; 100_000];
@@ -29,22 +28,22 @@ async fn a_follower_catches_up_over_a_link_with_150_milliseconds_each_way() {
 /// A follower lacks 40 MB, and writes take half of the link to it. It catches up, and most of the data that
 /// is sent to it is new.
 async fn catches_up(bytes_per_second: u64, delay: Duration) {
-    let directory = tempfile::tempdir().unwrap();
     let link = RemoteServer::new(REMOTE, 3, bytes_per_second, delay).await;
     let link = link.unwrap();
-    let mut cluster = running(directory.path(), 3, |config| {
+    let mut cluster = Cluster::running(3, |config| {
         unhurried(config);
         config.raft.transport = TransportKind::Tcp;
         link.lead_to(config);
     })
     .await;
-    let client = Arc::new(cluster.client());
     // If the founder were lost before the others had heard of the founding, the group would wait for it.
-    put(&client, 0).await;
+    put(&cluster, 0).await;
     // Refused if node 1 leads already.
     let _ = cluster.transfer(Some(1));
     cluster.kill(REMOTE);
-    let mut written = put_many(&client, 40 * MB / VALUE_BYTES).await;
+    let mut written = 40 * MB / VALUE_BYTES;
+    let backlog = iter(0..written).for_each_concurrent(8, |number| put(&cluster, number));
+    backlog.await;
 
     let (before, began) = (link.bytes_sent(), Instant::now());
     cluster.start(REMOTE).unwrap();
@@ -52,10 +51,10 @@ async fn catches_up(bytes_per_second: u64, delay: Duration) {
     let mut ticks = interval(each);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let catching_up = async {
-        while !is_near(&cluster, &client).await {
+        while !is_near(&cluster).await {
             for _ in 0..10 {
                 ticks.tick().await;
-                put(&client, written).await;
+                put(&cluster, written).await;
                 written += 1;
             }
         }
@@ -73,7 +72,8 @@ async fn catches_up(bytes_per_second: u64, delay: Duration) {
 }
 
 /// Whether the follower lacks less than the writes of the last moment.
-async fn is_near(cluster: &LocalCluster, client: &Client) -> bool {
+async fn is_near(cluster: &Cluster) -> bool {
+    let client = &cluster.client;
     let leader = client.leader(PATIENCE).await.unwrap();
     let (leader, follower) = (
         client.status_of(&leader, PATIENCE).await,
@@ -85,23 +85,6 @@ async fn is_near(cluster: &LocalCluster, client: &Client) -> bool {
     }
 }
 
-/// Writes several values at a time. Returns their number.
-async fn put_many(client: &Arc<Client>, count: u64) -> u64 {
-    const AT_ONCE: usize = 8;
-    let mut tasks = JoinSet::new();
-    for first in (0..count).take(AT_ONCE) {
-        let client = Arc::clone(client);
-        tasks.spawn(async move {
-            for number in (first..count).step_by(AT_ONCE) {
-                put(&client, number).await;
-            }
-        });
-    }
-    tasks.join_all().await;
-    count
-}
-
-async fn put(client: &Client, number: u64) {
-    let key = format!("key {number}");
-    client.put(&key, VALUE, PATIENCE).await.unwrap();
+async fn put(cluster: &Cluster, number: u64) {
+    cluster.put(&format!("key {number}"), VALUE).await;
 }

@@ -1,9 +1,8 @@
 //! The lock service runs as three processes, started by the commands of `docs/getting-started.md`, and loses its leader.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
 
 use raft_backends::{StoreKind, TransportKind};
 use raft_examples::local::free_ports;
@@ -11,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::common::{KV, PATIENCE, free_decades, texts};
+use crate::common::{Killed, PATIENCE, bash, http, on_free_ports, succeeds, texts};
 
 const GUIDE: &str = include_str!("../../../docs/getting-started.md");
 
@@ -19,7 +18,7 @@ const GUIDE: &str = include_str!("../../../docs/getting-started.md");
 struct Server {
     id: u64,
     http: String,
-    process: Child,
+    process: Killed,
 }
 
 impl Server {
@@ -42,39 +41,20 @@ impl Server {
         output.read_line(&mut said).unwrap();
         assert!(said.contains("is up"), "node {id}: {said:?}");
         let http = config["http"].as_str().unwrap().to_owned();
+        let process = Killed(process);
         Self { id, http, process }
     }
 
     /// Sends a request, and repeats it while the group has no leader. Returns the status and the body.
     fn ask(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
-        let deadline = Instant::now() + PATIENCE;
+        let (url, deadline) = (format!("{}{path}", self.http), Instant::now() + PATIENCE);
         loop {
             // The server waits for a leader before it reports that there is none.
-            let (status, body) = self.ask_once(method, path, body);
+            let (status, _, body) = http((method, &url), &[], &body.to_string());
             if status != 503 || Instant::now() > deadline {
-                return (status, body);
+                return (status, serde_json::from_str(&body).unwrap_or(body.into()));
             }
         }
-    }
-
-    fn ask_once(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
-        let body = body.to_string();
-        let mut stream = TcpStream::connect(&self.http).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        write!(
-            stream,
-            "{method} {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n\
-             content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
-            self.http,
-            body.len()
-        )
-        .unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        let body = serde_json::from_str(body).unwrap_or_else(|_| Value::from(body));
-        (status, body)
     }
 
     fn acquire(&self, owner: &str) -> (u16, Value) {
@@ -114,14 +94,6 @@ impl Server {
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        // Fails if the process was killed already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 /// The text of the guide's first fenced block that contains `words`.
 fn block(words: &str) -> &'static str {
     let mut blocks = GUIDE.split("\n```").skip(1).step_by(2);
@@ -129,25 +101,9 @@ fn block(words: &str) -> &'static str {
     block.split_once('\n').unwrap().1
 }
 
-/// Runs a script with the programs of this build.
-fn bash(place: &Path, script: &str) -> Command {
-    let programs = Path::new(KV).parent().unwrap().to_owned();
-    let path = std::env::var_os("PATH").unwrap();
-    let path = [programs].into_iter().chain(std::env::split_paths(&path));
-    let path = std::env::join_paths::<_, PathBuf>(path).unwrap();
-    let mut command = Command::new("bash");
-    command.args(["-euc", script]).current_dir(place);
-    command.env("PATH", path).env("no_proxy", "127.0.0.1");
-    command
-}
-
 /// Runs commands of the guide with free ports, and returns their output. They must succeed.
 fn run(place: &Path, commands: &[&str]) -> String {
-    let (nodes, clients) = free_decades();
-    let commands = commands
-        .join("\n")
-        .replace("127.0.0.1:700", &format!("127.0.0.1:{nodes}"))
-        .replace("127.0.0.1:800", &format!("127.0.0.1:{clients}"));
+    let commands = on_free_ports(&commands.join("\n"));
     // The guide's loops wait without limit, so `sleep` enforces one.
     let script = format!(
         "trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT
@@ -155,17 +111,10 @@ fn run(place: &Path, commands: &[&str]) -> String {
         sleep() {{ [ $((waited += $1)) -le 120 ] || exit 1; command sleep $1; }}
         {commands}"
     );
-    let output = bash(place, &script)
-        .env("RAFT", concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
-        .env(
-            "CARGO_TARGET_DIR",
-            concat!(env!("CARGO_TARGET_TMPDIR"), "/guide"),
-        )
-        .output()
-        .unwrap();
-    let (said, errors) = texts(&output);
-    assert!(output.status.success(), "{said}\n{errors}");
-    said
+    let mut bash = bash(place, &script);
+    let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/guide");
+    bash.env("RAFT", concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    succeeds(&bash.env("CARGO_TARGET_DIR", target).output().unwrap())
 }
 
 /// Creates the guide's certificates and configuration files, with these backends.
@@ -275,8 +224,7 @@ fn a_token_after_a_restore_is_greater_than_every_earlier_one() {
     let servers = [1, 2, 3].map(|id| Server::start(place.path(), id));
     let raftctl = |words: &str| {
         let command = format!("raftctl {words} --nodes http://{}/raft", servers[0].http);
-        let output = bash(place.path(), &command).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        succeeds(&bash(place.path(), &command).output().unwrap());
     };
     assert_eq!(servers[0].owner(), Value::Null);
     raftctl("backup empty");
@@ -354,7 +302,7 @@ fn a_token_of_the_lock_service_is_revoked_without_a_restart() {
     }
     assert!(admits("old") && !admits("new"));
     grant("new");
-    kill_process(Pid::from_child(&server.process), Signal::HUP).unwrap();
+    kill_process(Pid::from_child(&server.process.0), Signal::HUP).unwrap();
     let deadline = Instant::now() + PATIENCE;
     while !admits("new") {
         assert!(Instant::now() < deadline, "the new token is not valid");

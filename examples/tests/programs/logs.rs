@@ -6,10 +6,10 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use raft_examples::local::LocalCluster;
 use serde_json::Value;
 
-use crate::common::{KV, PATIENCE};
+use crate::cluster::Cluster;
+use crate::common::{KV, PATIENCE, mentions};
 
 fn start(config: &Path) -> Child {
     let mut command = Command::new(KV);
@@ -29,8 +29,7 @@ fn read(line: &str) -> (String, String) {
 
 #[test]
 fn every_line_of_the_log_can_be_a_json_object() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = LocalCluster::create(Path::new(KV), directory.path(), "test", 1, |_| {}).unwrap();
+    let cluster = Cluster::create(1, |_| {});
     let config = cluster.config_path(1);
     let mut server = start(&config);
     let mut lines = BufReader::new(server.stderr.take().unwrap()).lines();
@@ -56,11 +55,7 @@ fn every_line_of_the_log_can_be_a_json_object() {
 
 #[tokio::test]
 async fn a_server_runs_while_nobody_reads_its_log() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = LocalCluster::create(Path::new(KV), directory.path(), "test", 1, |it| {
-        it.https = true;
-    })
-    .unwrap();
+    let mut cluster = Cluster::create(1, |config| config.https = true);
     let (unread, mut log) = UnixStream::pair().unwrap();
     log.set_nonblocking(true).unwrap();
     while log.write(b".").is_ok() {}
@@ -80,9 +75,6 @@ async fn a_server_runs_while_nobody_reads_its_log() {
     let said = std::io::read_to_string(unread).unwrap();
     assert!(server.wait().unwrap().success());
     answered.unwrap();
-    assert!(
-        said.contains("is up") && said.contains("node 1 stops"),
-        "{said}"
-    );
+    mentions(&said, &["is up", "node 1 stops"]);
     assert!(!said.contains("s3cr3t") && !said.contains('\x1b'), "{said}");
 }

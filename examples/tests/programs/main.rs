@@ -16,6 +16,7 @@ mod bad_input;
 #[cfg(all(feature = "wal", feature = "tcp"))]
 mod bench;
 mod changes;
+mod cluster;
 mod commands;
 mod common;
 mod demo;

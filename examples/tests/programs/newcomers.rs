@@ -6,41 +6,37 @@ use std::fs;
 use std::path::Path;
 
 use raft_admin::server::NodeReport;
-use raft_examples::config::{NodeName, ServerConfig};
+use raft_examples::config::NodeName;
 use raft_examples::local::{NodeProcess, free_ports};
 
-use crate::common::{KV, PATIENCE, http, image, kv, running, texts};
+use crate::cluster::Cluster;
+use crate::common::{KV, image, kv, succeeds};
 
 #[tokio::test]
 async fn a_copy_of_a_running_node_is_reported_and_does_not_take_its_place() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 2, |_| {}).await;
-    let client = cluster.client();
-    client.put("city", b"Delft", PATIENCE).await.unwrap();
+    let mut cluster = Cluster::running(2, |_| {}).await;
+    cluster.put("city", "Delft").await;
     cluster.stop(2).await.unwrap();
-    let mut config = ServerConfig::read(&cluster.config_path(2)).unwrap();
+    let mut config = cluster.config(2);
     let original = config.own().raft.to_string();
-    config.raft.directory = directory.path().join("copy");
+    config.raft.directory = cluster.file("copy");
     for (path, bytes) in image(&cluster.data_directory(2)) {
-        let path = config
-            .raft
-            .directory
-            .join(path.strip_prefix(cluster.data_directory(2)).unwrap());
+        let name = path.strip_prefix(cluster.data_directory(2)).unwrap();
+        let path = config.raft.directory.join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, bytes).unwrap();
     }
     cluster.start(2).unwrap();
-    client.put("city", b"Leiden", PATIENCE).await.unwrap();
+    cluster.put("city", "Leiden").await;
 
     let ports = free_ports(2).unwrap();
     let own = config.peers.get_mut(&NodeName(2)).unwrap();
     [own.raft, own.http] = [0, 1].map(|at| format!("127.0.0.1:{}", ports[at]).parse().unwrap());
     (config.raft.listen, config.http) = (own.raft.clone(), own.http.clone());
-    let path = directory.path().join("copy.toml");
+    let path = cluster.file("copy.toml");
     fs::write(&path, config.to_string()).unwrap();
-    let _copy =
-        NodeProcess::start(Path::new(KV), &path, directory.path().join("copy.log")).unwrap();
-    let log = directory.path().join("node-1.log");
+    let _copy = NodeProcess::start(Path::new(KV), &path, cluster.file("copy.log")).unwrap();
+    let log = cluster.file("node-1.log");
     let copy = config.raft.listen.to_string();
     let is_reported = |report: &NodeReport| {
         assert_eq!(report.members[1].address, original);
@@ -50,57 +46,30 @@ async fn a_copy_of_a_running_node_is_reported_and_does_not_take_its_place() {
             .filter(|line| line.contains("two processes claim"));
         lines.any(|line| line.contains(&original) && line.contains(&copy))
     };
-    cluster
-        .wait_for(1, &client, PATIENCE, is_reported)
-        .await
-        .unwrap();
-    let index = client
-        .put("city", b"Utrecht", PATIENCE)
-        .await
-        .unwrap()
-        .index;
+    cluster.until(1, is_reported).await;
+    let index = cluster.put("city", "Utrecht").await.index;
     let has_it =
         |report: &NodeReport| report.applied >= index && report.members[1].address == original;
-    cluster
-        .wait_for(2, &client, PATIENCE, has_it)
-        .await
-        .unwrap();
+    cluster.until(2, has_it).await;
     cluster.stop_all().await.unwrap();
 }
 
 #[tokio::test]
 async fn an_empty_disk_joins_a_cluster_that_was_recovered() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 2, |_| {}).await;
-    let index = cluster
-        .client()
-        .put("city", b"Delft", PATIENCE)
-        .await
-        .unwrap()
-        .index;
+    let mut cluster = Cluster::running(2, |_| {}).await;
+    let index = cluster.put("city", "Delft").await.index;
     cluster.stop_all().await.unwrap();
     fs::remove_dir_all(cluster.data_directory(2)).unwrap();
     let data = cluster.data_directory(1);
-    let done = kv(&["recover", data.to_str().unwrap(), "--yes"]);
-    assert!(done.status.success(), "{:?}", texts(&done));
+    succeeds(&kv(&["recover", data.to_str().unwrap(), "--yes"]));
     cluster.start_all().unwrap();
-    let client = cluster.client();
-    client.put("city", b"Leiden", PATIENCE).await.unwrap();
-    let address = ServerConfig::read(&cluster.config_path(2))
-        .unwrap()
-        .own()
-        .raft;
+    cluster.client = cluster.client();
+    cluster.put("city", "Leiden").await;
+    let address = cluster.config(2).own().raft;
     let change = format!(r#"{{"add_learners": [{{"id": 2, "address": "{address}"}}]}}"#);
-    let (status, _, body) = http(
-        ("POST", &format!("{}/raft/members", cluster.url(1))),
-        &[],
-        &change,
-    );
+    let (status, _, body) = cluster.http(1, "POST /raft/members", &[], &change);
     assert_eq!(status, 200, "{body}");
     let has_joined = |report: &NodeReport| report.recovery_epoch > 0 && report.applied > index;
-    cluster
-        .wait_for(2, &client, PATIENCE, has_joined)
-        .await
-        .unwrap();
+    cluster.until(2, has_joined).await;
     cluster.stop_all().await.unwrap();
 }

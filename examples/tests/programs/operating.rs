@@ -10,10 +10,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use raft_examples::local::LocalCluster;
-
 use self::text::{page, section, shell_blocks};
-use super::common::{KV, PATIENCE, free_decades, running, texts};
+use crate::cluster::Cluster;
+use crate::common::{KV, PATIENCE, bash, on_free_ports, succeeds};
 
 /// Whatever the examples start ends with them. Their loops poll faster, and give up.
 const PRELUDE: &str = r#"
@@ -21,35 +20,22 @@ trap 'kill -9 $(jobs -p) 2>/dev/null' EXIT
 sleep() { [ "$SECONDS" -lt 400 ] || exit 1; command sleep 0.2; }
 "#;
 
-/// The directory of the programs, with `raftctl`.
-fn programs() -> PathBuf {
-    let programs = Path::new(KV).parent().unwrap().to_owned();
+fn raftctl_program() -> PathBuf {
+    let program = Path::new(KV).with_file_name("raftctl");
     assert!(
-        programs.join("raftctl").exists(),
+        program.exists(),
         "build it first: cargo build -p raft-admin --all-features"
     );
-    programs
+    program
 }
 
 /// Runs the shell examples of these texts in one shell, on free ports. Returns their output.
 fn run_examples(parts: &[&str]) -> String {
-    let (nodes, clients) = free_decades();
+    raftctl_program(); // Fails with advice if it is not built.
     let commands: String = parts.iter().map(|part| shell_blocks(part)).collect();
-    let commands = commands
-        .replace("127.0.0.1:700", &format!("127.0.0.1:{nodes}"))
-        .replace("127.0.0.1:800", &format!("127.0.0.1:{clients}"));
+    let script = format!("set -x\n{PRELUDE}{}", on_free_ports(&commands));
     let place = tempfile::tempdir().unwrap();
-    let path = std::env::var_os("PATH").unwrap();
-    let path = [programs()].into_iter().chain(std::env::split_paths(&path));
-    let output = Command::new("bash")
-        .args(["-exuc", &format!("{PRELUDE}{commands}")])
-        .current_dir(place.path())
-        .env("PATH", std::env::join_paths::<_, PathBuf>(path).unwrap())
-        .output()
-        .unwrap();
-    let (said, steps) = texts(&output);
-    assert!(output.status.success(), "{said}\n{steps}");
-    said
+    succeeds(&bash(place.path(), &script).output().unwrap())
 }
 
 #[test]
@@ -75,42 +61,26 @@ fn the_examples_of_requests_restore_and_recovery_run() {
 }
 
 /// Runs `raftctl` on the cluster. It must succeed.
-fn raftctl(cluster: &LocalCluster, arguments: &[&str]) {
+fn raftctl(cluster: &Cluster, arguments: &[&str]) {
     let nodes = cluster.ids().map(|id| format!("{}/raft", cluster.url(id)));
-    let output = Command::new(programs().join("raftctl"))
+    let output = Command::new(raftctl_program())
         .args(arguments)
         .env("RAFT_NODES", nodes.collect::<Vec<_>>().join(","))
         .output();
-    let output = output.unwrap();
-    assert!(output.status.success(), "{output:?}");
-}
-
-/// The digest of the state that every node has.
-async fn digest(cluster: &LocalCluster) -> String {
-    let client = cluster.client();
-    let mut digests = Vec::new();
-    for id in cluster.ids() {
-        let node = client.digest_of(&cluster.url(id), PATIENCE).await;
-        digests.push(node.unwrap().digest);
-    }
-    digests.dedup();
-    assert_eq!(digests.len(), 1, "{digests:?}");
-    digests.remove(0)
+    succeeds(&output.unwrap());
 }
 
 #[tokio::test]
 async fn two_commands_bring_the_same_state_back_on_new_machines() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, |_| {}).await;
-    let client = cluster.client();
+    let mut cluster = Cluster::running(3, |_| {}).await;
     for number in 0..50 {
         let key = format!("key {}", number % 40);
         let value = format!("value {number}");
-        client.put(&key, value.as_bytes(), PATIENCE).await.unwrap();
+        cluster.put(&key, value).await;
     }
-    client.delete("key 7", PATIENCE).await.unwrap();
-    let before = digest(&cluster).await;
-    let file = directory.path().join("orders.backup");
+    cluster.client.delete("key 7", PATIENCE).await.unwrap();
+    let before = cluster.digest().await;
+    let file = cluster.file("orders.backup");
     let file = file.to_str().unwrap();
     raftctl(&cluster, &["backup", file]);
     let backup = fs::read(file).unwrap();
@@ -121,10 +91,10 @@ async fn two_commands_bring_the_same_state_back_on_new_machines() {
         fs::remove_dir_all(cluster.data_directory(id)).unwrap();
     }
     cluster.start_all().unwrap();
-    let client = cluster.client();
-    client.put("another", b"value", PATIENCE).await.unwrap();
-    assert_ne!(digest(&cluster).await, before);
+    cluster.client = cluster.client();
+    cluster.put("another", "value").await;
+    assert_ne!(cluster.digest().await, before);
     raftctl(&cluster, &["restore", file, "--yes"]);
-    assert_eq!(digest(&cluster).await, before);
+    assert_eq!(cluster.digest().await, before);
     cluster.stop_all().await.unwrap();
 }

@@ -4,86 +4,58 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
-use axum::extract::Request;
-use raft_admin::http::HttpClient;
 use raft_core::store::{ProtectiveStop, StableRecord as _};
 use raft_examples::client::Client;
-use raft_examples::config::{NodeName, ServerConfig};
-use raft_examples::local::LocalCluster;
+use raft_examples::config::NodeName;
 
-use crate::common::{KV, PATIENCE, image, kv, refused, running, texts, unhurried};
+use crate::cluster::Cluster;
+use crate::common::{PATIENCE, fails, image, kv, mentions, refused, succeeds, texts, unhurried};
 
 #[tokio::test]
 async fn a_cluster_that_lost_two_of_three_nodes_goes_on_with_the_last() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, |_| {}).await;
-    let client = cluster.client();
-    client.put("city", b"Utrecht", PATIENCE).await.unwrap();
-    let last = client.leader(PATIENCE).await.unwrap();
-    let last = cluster.id_at(&last).unwrap();
+    let mut cluster = Cluster::running(3, |_| {}).await;
+    cluster.put("city", "Utrecht").await;
+    let last = cluster.leader().await;
     let data = cluster.data_directory(last);
     let path = data.to_str().unwrap();
-    let in_use = kv(&["recover", path]);
-    assert_eq!(in_use.status.code(), Some(1));
-    assert!(texts(&in_use).1.contains("in use"), "{:?}", texts(&in_use));
+    fails(&kv(&["recover", path]), &["in use"]);
     cluster.stop_all().await.unwrap();
 
     let before = image(&data);
     let (plan, _) = texts(&kv(&["recover", path]));
     assert!(before == image(&data), "a dry run changed something");
-    for part in [
-        "voters given up",
-        "the recovered group rejects it",
-        "elect a leader without node",
-        "nothing was changed",
-    ] {
-        assert!(plan.contains(part), "{part:?} is not in\n{plan}");
-    }
-    let nobody = directory.path().join("nobody.json");
-    fs::write(&nobody, "[]").unwrap();
-    let refused = kv(&[
-        "recover",
-        path,
-        "--membership",
-        nobody.to_str().unwrap(),
-        "--yes",
-    ]);
-    assert_eq!(refused.status.code(), Some(1));
-    assert!(
-        texts(&refused).1.contains("at least one voter"),
-        "{:?}",
-        texts(&refused)
+    mentions(
+        &plan,
+        &["voters given up", "the recovered group rejects it"],
     );
-    let done = kv(&["recover", path, "--yes"]);
-    assert!(done.status.success(), "{:?}", texts(&done));
-    let next = "Next:\n  keep node";
-    assert!(texts(&done).0.contains(next), "{:?}", texts(&done));
+    mentions(
+        &plan,
+        &["elect a leader without node", "nothing was changed"],
+    );
+    let nobody = cluster.file("nobody.json");
+    fs::write(&nobody, "[]").unwrap();
+    let nobody = nobody.to_str().unwrap();
+    let refused = kv(&["recover", path, "--membership", nobody, "--yes"]);
+    fails(&refused, &["at least one voter"]);
+    mentions(&recover(&cluster, last, &[]), &["Next:\n  keep node"]);
 
     cluster.start(last).unwrap();
     let address = cluster.url(last);
     let get = kv(&["get", "city", "--servers", &address]);
     assert_eq!(texts(&get).0, "Utrecht\n", "{:?}", texts(&get));
-    let put = kv(&["put", "city", "Delft", "--servers", &address]);
-    assert!(put.status.success(), "{:?}", texts(&put));
+    succeeds(&kv(&["put", "city", "Delft", "--servers", &address]));
     cluster.stop_all().await.unwrap();
 }
 
 /// A supervisor may start such a node again and again. Only an operator can let it run.
 #[tokio::test]
 async fn a_node_that_stopped_to_protect_its_data_starts_when_an_operator_says_so() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = LocalCluster::create(Path::new(KV), directory.path(), "test", 3, |_| {}).unwrap();
-    let path = cluster.config_path(1);
-    let config = ServerConfig::read(&path).unwrap();
+    let cluster = Cluster::create(3, |_| {});
+    let config = cluster.config(1);
     let open = || config.raft.open_stores();
     let stop = ProtectiveStop::new("entry 4 differs");
     stop.save(open().unwrap().stable.as_mut()).unwrap();
-    let (_, said) = refused(&path).await;
-    assert!(
-        said.contains("entry 4 differs") && said.contains("--resume"),
-        "{said}"
-    );
+    refused(&cluster.config_path(1), &["entry 4 differs", "--resume"]).await;
 
     let data = cluster.data_directory(1);
     let resume = ["recover", data.to_str().unwrap(), "--resume"];
@@ -99,23 +71,21 @@ async fn a_node_that_stopped_to_protect_its_data_starts_when_an_operator_says_so
 }
 
 /// Runs `kv recover` on the directory of a node, and checks that it succeeds.
-fn recover(cluster: &LocalCluster, id: u64, more: &[&str]) -> String {
+fn recover(cluster: &Cluster, id: u64, more: &[&str]) -> String {
     let data = cluster.data_directory(id);
     let mut arguments = vec!["recover", data.to_str().unwrap(), "--yes"];
     arguments.extend(more);
-    let done = kv(&arguments);
-    assert!(done.status.success(), "{:?}", texts(&done));
-    texts(&done).0
+    succeeds(&kv(&arguments))
 }
 
 /// A file that names these nodes as the new members.
-fn members_file(cluster: &LocalCluster, directory: &Path, ids: &[u64]) -> PathBuf {
-    let config = ServerConfig::read(&cluster.config_path(1)).unwrap();
+fn members_file(cluster: &Cluster, ids: &[u64]) -> PathBuf {
+    let config = cluster.config(1);
     let members = ids.iter().map(|id| {
         let address = &config.peers[&NodeName(*id)].raft;
         format!(r#"{{ "id": {id}, "address": "{address}" }}"#)
     });
-    let file = directory.join("members.json");
+    let file = cluster.file("members.json");
     let text = format!("[{}]", members.collect::<Vec<_>>().join(", "));
     fs::write(&file, text).unwrap();
     file
@@ -125,28 +95,15 @@ fn members_file(cluster: &LocalCluster, directory: &Path, ids: &[u64]) -> PathBu
 fn plan_file(directory: &Path) -> PathBuf {
     let files = fs::read_dir(directory).unwrap();
     let mut paths = files.map(|file| file.unwrap().path());
-    let is_plan = |path: &PathBuf| {
-        path.file_name()
-            .unwrap()
-            .to_str()
-            .unwrap()
-            .starts_with("recovery-")
-    };
+    let is_plan = |path: &PathBuf| path.to_string_lossy().contains("/recovery-");
     paths.find(is_plan).unwrap()
 }
 
-/// The number of times that the log of node `of` warns of these two nodes, the old one first.
-fn warnings(directory: &Path, of: u64, (old, new): (u64, u64)) -> usize {
-    let log = fs::read_to_string(directory.join(format!("node-{of}.log"))).unwrap();
-    let warning = format!("node {old} is of recovery epoch 0, node {new} of epoch");
-    log.lines().filter(|line| line.contains(&warning)).count()
-}
-
 /// Recovers node `first`, lets node `second` follow it, and starts both.
-fn go_on_with(cluster: &mut LocalCluster, directory: &Path, (first, second): (u64, u64)) {
-    let members = members_file(cluster, directory, &[first, second]);
+fn go_on_with(cluster: &mut Cluster, (first, second): (u64, u64)) {
+    let members = members_file(cluster, &[first, second]);
     let said = recover(cluster, first, &["--membership", members.to_str().unwrap()]);
-    let plan = plan_file(directory);
+    let plan = plan_file(&cluster.file(""));
     let follow = format!("--follow {} --yes", plan.display());
     assert!(said.contains(&follow), "{said}");
     recover(cluster, second, &["--follow", plan.to_str().unwrap()]);
@@ -154,13 +111,10 @@ fn go_on_with(cluster: &mut LocalCluster, directory: &Path, (first, second): (u6
     cluster.start(second).unwrap();
 }
 
-async fn until_it_rejects_writes(server: &str) {
-    let (client, began) = (HttpClient::new(), tokio::time::Instant::now());
+fn until_it_rejects_writes(cluster: &Cluster, id: u64) {
+    let began = tokio::time::Instant::now();
     loop {
-        let request = Request::put(format!("{server}/kv/city")).body(Body::from("Astray"));
-        let answer = client.send(request.unwrap()).await.unwrap();
-        let text = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
-        let text = String::from_utf8_lossy(&text);
+        let (_, _, text) = cluster.http(id, "PUT /kv/city", &[], "Astray");
         if text.contains("was given up by a recovery") {
             return;
         }
@@ -174,25 +128,20 @@ async fn until_it_rejects_writes(server: &str) {
 #[tokio::test]
 async fn a_lost_majority_that_comes_back_acknowledges_nothing_to_clients_of_the_recovered_cluster()
 {
-    let directory = tempfile::tempdir().unwrap();
-    let directory = directory.path();
-    let mut cluster = running(directory, 5, unhurried).await;
-    let client = cluster.client();
-    let changed = client.put("city", b"Utrecht", PATIENCE).await.unwrap();
-    let first = client.leader(PATIENCE).await.unwrap();
-    let first = cluster.id_at(&first).unwrap();
+    let mut cluster = Cluster::running(5, unhurried).await;
+    let changed = cluster.put("city", "Utrecht").await;
+    let first = cluster.leader().await;
     let replaced = (1..=5).find(|id| *id != first).unwrap();
     cluster.kill(replaced);
     fs::remove_dir_all(cluster.data_directory(replaced)).unwrap();
     cluster.start(replaced).unwrap();
-    let has_it = cluster.wait_for(replaced, &client, PATIENCE, |node| {
-        node.applied >= changed.index
-    });
-    has_it.await.unwrap();
+    cluster
+        .until(replaced, |node| node.applied >= changed.index)
+        .await;
     (1..=5).for_each(|id| cluster.kill(id));
 
-    go_on_with(&mut cluster, directory, (first, replaced));
-    client.put("city", b"Delft", PATIENCE).await.unwrap();
+    go_on_with(&mut cluster, (first, replaced));
+    cluster.put("city", "Delft").await;
 
     let lost: Vec<u64> = (1..=5)
         .filter(|id| ![first, replaced].contains(id))
@@ -207,23 +156,19 @@ async fn a_lost_majority_that_comes_back_acknowledges_nothing_to_clients_of_the_
     // Once they hear of the recovery, they take no more writes.
     cluster.start(first).unwrap();
     cluster.start(replaced).unwrap();
-    for server in &servers {
-        until_it_rejects_writes(server).await;
+    for id in &lost {
+        until_it_rejects_writes(&cluster, *id);
     }
 
     // A client that has seen the recovered cluster refuses every answer of the lost nodes.
     for round in 0..10 {
         let value = format!("Delft {round}");
-        client
-            .put("city", value.as_bytes(), PATIENCE)
-            .await
-            .unwrap();
-        let own = client.get_from(&cluster.url(first), "city", PATIENCE).await;
-        assert_eq!(own.unwrap().as_deref(), Some(value.as_bytes()));
+        cluster.put("city", &value).await;
+        assert_eq!(cluster.get(first, "city").await, value);
     }
-    let read = client.get("city", PATIENCE).await.unwrap();
+    let read = cluster.client.get("city", PATIENCE).await.unwrap();
     assert_eq!(read.as_deref(), Some(b"Delft 9".as_slice()));
-    let astray = client.get_from(&servers[0], "city", PATIENCE).await;
+    let astray = cluster.client.get_from(&servers[0], "city", PATIENCE).await;
     let astray = astray.unwrap_err().to_string();
     assert!(astray.contains("is of recovery epoch 0"), "{astray}");
 
@@ -234,14 +179,15 @@ async fn a_lost_majority_that_comes_back_acknowledges_nothing_to_clients_of_the_
     assert!(table.contains(&given_up), "{table}");
     let old = of_the_lost.leader(PATIENCE).await.unwrap();
     let old = cluster.id_at(&old).unwrap();
+    let warning = format!("node {old} is of recovery epoch 0, node {first} of epoch");
     for of in [first, old] {
-        assert_eq!(warnings(directory, of, (old, first)), 1, "node {of}");
+        assert_eq!(cluster.log(of).matches(&warning).count(), 1, "node {of}");
     }
 
     // This is also so when the recovered nodes are gone.
     cluster.kill(first);
     cluster.kill(replaced);
-    let refused = client.put("city", b"Gouda", BRIEFLY).await;
+    let refused = cluster.client.put("city", b"Gouda", BRIEFLY).await;
     assert!(refused.is_err(), "{refused:?}");
     cluster.stop_all().await.unwrap();
 }

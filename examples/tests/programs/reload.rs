@@ -2,21 +2,17 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use raft_core::units::ByteSize;
-use raft_examples::config::ServerConfig;
-use raft_examples::local::LocalCluster;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::common::{KV, kv, texts};
+use crate::cluster::Cluster;
+use crate::common::{KV, kv, succeeds, texts};
 
 #[test]
 fn a_server_takes_what_may_change_and_names_the_rest() {
-    let directory = tempfile::tempdir().unwrap();
-    let https = |config: &mut ServerConfig| config.https = true;
-    let cluster = LocalCluster::create(Path::new(KV), directory.path(), "test", 1, https).unwrap();
+    let cluster = Cluster::create(1, |config| config.https = true);
     let (path, url) = (cluster.config_path(1), cluster.url(1));
     let mut server = Command::new(KV)
         .args(["serve", "--stop-with-parent", "--config"])
@@ -39,7 +35,7 @@ fn a_server_takes_what_may_change_and_names_the_rest() {
             }
         }
     };
-    let mut config = ServerConfig::read(&cluster.config_path(1)).unwrap();
+    let mut config = cluster.config(1);
     config.raft.tuning.reads_max = 7;
     config.raft.tuning.lease_reads = true;
     config.access.read_token = "secret".into();
@@ -74,16 +70,9 @@ fn a_server_takes_what_may_change_and_names_the_rest() {
 
 #[test]
 fn a_signal_during_the_start_does_not_end_the_server() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = LocalCluster::create(Path::new(KV), directory.path(), "test", 1, |_| {}).unwrap();
-    let (file, path) = (cluster.config_path(1), directory.path().join("slow.toml"));
-    assert!(
-        Command::new("mkfifo")
-            .arg(&path)
-            .status()
-            .unwrap()
-            .success()
-    );
+    let cluster = Cluster::create(1, |_| {});
+    let (file, path) = (cluster.config_path(1), cluster.file("slow.toml"));
+    succeeds(&Command::new("mkfifo").arg(&path).output().unwrap());
     let mut server = Command::new(KV)
         .args(["serve", "--config"])
         .arg(&path)

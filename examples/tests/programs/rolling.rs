@@ -4,15 +4,15 @@ use std::cell::Cell;
 use std::fs;
 use std::time::Duration;
 
-use raft_examples::local::LocalCluster;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{interval, timeout};
 
-use crate::common::{PATIENCE, running, unhurried};
+use crate::cluster::Cluster;
+use crate::common::{PATIENCE, unhurried};
 
 /// Whether a node answers its readiness probe with 200.
-async fn is_ready(cluster: &LocalCluster, id: u64) -> bool {
+async fn is_ready(cluster: &Cluster, id: u64) -> bool {
     let url = cluster.url(id);
     let address = url.trim_start_matches("http://");
     let Ok(mut stream) = TcpStream::connect(address).await else {
@@ -26,7 +26,7 @@ async fn is_ready(cluster: &LocalCluster, id: u64) -> bool {
         && answer.starts_with("HTTP/1.1 200")
 }
 
-async fn await_readiness(cluster: &LocalCluster, id: u64) {
+async fn await_readiness(cluster: &Cluster, id: u64) {
     let probing = async {
         let mut probes = interval(Duration::from_millis(10));
         while !is_ready(cluster, id).await {
@@ -40,8 +40,7 @@ async fn await_readiness(cluster: &LocalCluster, id: u64) {
 #[tokio::test]
 #[ignore = "takes long; scripts/long.sh runs it"]
 async fn replacing_every_disk_gated_on_readiness_loses_no_write_and_causes_no_outage() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = running(directory.path(), 3, |config| {
+    let mut cluster = Cluster::running(3, |config| {
         unhurried(config);
         // An empty node needs a snapshot.
         let tuning = &mut config.raft.tuning;
@@ -77,11 +76,10 @@ async fn replacing_every_disk_gated_on_readiness_loses_no_write_and_causes_no_ou
     };
     tokio::join!(load, replacements);
     for number in 0..written.get() {
-        let read = client
-            .get(&format!("key-{number}"), PATIENCE)
-            .await
-            .unwrap();
-        assert_eq!(read.as_deref(), Some(value(number).as_bytes()), "{number}");
+        assert_eq!(
+            cluster.get(1, &format!("key-{number}")).await,
+            value(number)
+        );
     }
     cluster.stop_all().await.unwrap();
 }

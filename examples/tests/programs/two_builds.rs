@@ -5,9 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::common::{KV, PATIENCE, unhurried};
-use raft_examples::client::Client;
-use raft_examples::local::LocalCluster;
+use crate::cluster::Cluster;
+use crate::common::{KV, unhurried};
 
 /// A snapshot is taken after this many entries, and the log behind it is purged.
 const SNAPSHOT_ENTRIES: u64 = 50;
@@ -16,75 +15,57 @@ const SNAPSHOT_ENTRIES: u64 = 50;
 #[ignore = "starts cargo; scripts/long.sh runs it"]
 async fn a_group_is_upgraded_node_by_node_and_serves_meanwhile() {
     let released = released();
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = LocalCluster::create(&released, directory.path(), "test", 3, |config| {
+    let mut cluster = Cluster::create(3, |config| {
         unhurried(config);
         // Otherwise a node that cannot read its old data would get them from the others.
         config.self_repair = false;
         config.raft.tuning.snapshot_entries = SNAPSHOT_ENTRIES;
         config.raft.tuning.trailing_entries = 5;
-    })
-    .unwrap();
+    });
+    (1..=3).for_each(|id| cluster.set_program(id, &released));
     cluster.start_all().unwrap();
-    let client = cluster.client();
     let mut written = 0;
-    write(&client, &mut written, 10).await;
+    write(&cluster, &mut written, 10).await;
 
     // Leaders of each build have followers of the other, which receive their snapshots.
-    change_program(&mut cluster, &client, 1, Path::new(KV), &mut written).await;
+    change_program(&mut cluster, 1, Path::new(KV), &mut written).await;
     for leader in [1, 2] {
-        lead(&cluster, &client, leader).await;
-        write(&client, &mut written, 10).await;
+        lead(&cluster, leader).await;
+        write(&cluster, &mut written, 10).await;
         let away = if leader == 1 { 3 } else { 1 };
         let program = if away == 1 { Path::new(KV) } else { &released };
-        change_program(&mut cluster, &client, away, program, &mut written).await;
+        change_program(&mut cluster, away, program, &mut written).await;
     }
     for id in [2, 3] {
-        change_program(&mut cluster, &client, id, Path::new(KV), &mut written).await;
+        change_program(&mut cluster, id, Path::new(KV), &mut written).await;
     }
-    write(&client, &mut written, 10).await;
-    let mut digests = Vec::new();
-    for id in 1..=3 {
-        let report = client.digest_of(&cluster.url(id), PATIENCE).await;
-        digests.push(report.unwrap().digest);
-    }
-    assert!(digests.iter().all(|one| *one == digests[0]), "{digests:?}");
+    write(&cluster, &mut written, 10).await;
+    cluster.digest().await;
     cluster.stop_all().await.unwrap();
 }
 
 /// Keeps a node away until it needs a snapshot, and starts it with this program.
-async fn change_program(
-    cluster: &mut LocalCluster,
-    client: &Client,
-    id: u64,
-    program: &Path,
-    written: &mut u64,
-) {
+async fn change_program(cluster: &mut Cluster, id: u64, program: &Path, written: &mut u64) {
     cluster.kill(id);
-    write(client, written, 2 * SNAPSHOT_ENTRIES).await;
+    write(cluster, written, 2 * SNAPSHOT_ENTRIES).await;
     cluster.set_program(id, program);
     cluster.start(id).unwrap();
-    let address = cluster.url(id);
     let last = format!("key {}", *written - 1);
-    let read = client.get_from(&address, &last, PATIENCE).await.unwrap();
-    assert_eq!(read.as_deref(), Some(last.as_bytes()), "node {id}");
-    let snapshot = cluster
-        .wait_for(id, client, PATIENCE, |status| status.snapshot.is_some())
-        .await;
-    assert!(snapshot.is_ok(), "{snapshot:?}");
+    assert_eq!(cluster.get(id, &last).await, last, "node {id}");
+    cluster.until(id, |node| node.snapshot.is_some()).await;
 }
 
 /// Transfers the leadership to this node, unless it leads already.
-async fn lead(cluster: &LocalCluster, client: &Client, id: u64) {
-    if client.leader(PATIENCE).await.unwrap() != cluster.url(id) {
+async fn lead(cluster: &Cluster, id: u64) {
+    if cluster.leader().await != id {
         cluster.transfer(Some(id)).unwrap();
     }
 }
 
-async fn write(client: &Client, written: &mut u64, count: u64) {
+async fn write(cluster: &Cluster, written: &mut u64, count: u64) {
     for _ in 0..count {
         let key = format!("key {written}");
-        client.put(&key, key.as_bytes(), PATIENCE).await.unwrap();
+        cluster.put(&key, &key).await;
         *written += 1;
     }
 }

@@ -15,7 +15,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::common::{KV, texts};
+use crate::common::{KV, succeeds};
 
 /// The items that the programs of this build offer.
 #[derive(Default)]
@@ -82,7 +82,5 @@ fn command(line: &str) -> Command {
 
 /// The standard output of a command that must succeed.
 fn output(command: &mut Command) -> String {
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{command:?}: {output:?}");
-    texts(&output).0
+    succeeds(&command.output().unwrap())
 }

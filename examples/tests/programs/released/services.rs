@@ -3,18 +3,19 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 use axum::body::Body;
 use axum::extract::Request;
 use raft_admin::server::{Access, Certificates, Problem, Right, Tokens};
 use raft_core::id::ClusterId;
 use raft_core::node::{ReadError, RestoreError, StopReason};
-use raft_examples::local::{LocalCluster, free_ports};
+use raft_examples::local::free_ports;
 use serde_json::Value;
 
 use super::{Offered, command, output};
-use crate::common::{PATIENCE, running, unhurried};
+use crate::cluster::Cluster;
+use crate::common::{Killed, PATIENCE, unhurried};
 
 /// Requests to the leader of `kv`, in their order: method, path, and perhaps a header and a body. Bodies have every
 /// field, and unknown fields are refused.
@@ -65,8 +66,7 @@ DELETE /locks/printer/1"#;
 
 #[tokio::test]
 async fn kv_and_raftctl_have_every_released_route_field_and_metric() {
-    let place = tempfile::tempdir().unwrap();
-    let mut cluster = running(place.path(), 3, unhurried).await;
+    let mut cluster = Cluster::running(3, unhurried).await;
     let leader = cluster.client().leader(PATIENCE).await.unwrap();
     let mut offered = Offered::default();
     note_answers(&mut offered, &leader, KV_REQUESTS);
@@ -77,7 +77,7 @@ async fn kv_and_raftctl_have_every_released_route_field_and_metric() {
         &exchange(&leader, "GET /raft/metrics", "", "").1,
     );
     let stopped = cluster.data_directory(cluster.id_at(&leader).unwrap());
-    note_online_commands(&mut offered, &cluster, &leader, place.path());
+    note_online_commands(&mut offered, &cluster, &leader);
     cluster.stop_all().await.unwrap();
     note_offline_commands(&mut offered, &stopped);
     offered.includes("kv.txt");
@@ -142,17 +142,6 @@ fn problems_have_their_released_codes() {
     }
 }
 
-/// A process that ends with the test.
-struct Killed(Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        // Fails if the process has ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 fn note_answers(offered: &mut Offered, url: &str, requests: &str) {
     for request in requests.lines() {
         let mut parts = request.split('|').map(str::trim);
@@ -214,7 +203,7 @@ fn note_metrics(offered: &mut Offered, text: &str) {
     }
 }
 
-fn note_online_commands(offered: &mut Offered, cluster: &LocalCluster, leader: &str, place: &Path) {
+fn note_online_commands(offered: &mut Offered, cluster: &Cluster, leader: &str) {
     let mut status = command("kv status --json --config");
     offered.note_json("kv status", &output(status.arg(cluster.config_path(1))));
     for words in [
@@ -231,7 +220,7 @@ fn note_online_commands(offered: &mut Offered, cluster: &LocalCluster, leader: &
         let source = format!("raftctl {words}");
         let mut raftctl = command(&format!("{source} --json"));
         raftctl.env("RAFT_NODES", format!("{leader}/raft"));
-        offered.note_json(&source, &output(raftctl.current_dir(place)));
+        offered.note_json(&source, &output(raftctl.current_dir(cluster.file(""))));
     }
 }
 

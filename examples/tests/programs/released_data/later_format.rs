@@ -124,8 +124,7 @@ async fn a_server_with_an_old_file_warns_once_and_does_not_repair_later_data() {
             &format!("[peers.{id}]\nraft = '127.0.0.1:{raft}'\nclients = '127.0.0.1:{clients}'\n");
     }
     fs::write(fixture.path("1.toml"), text).unwrap();
-    let (code, said) = refused(&fixture.path("1.toml")).await;
-    assert_eq!(code, Some(1), "{said}");
+    let said = refused(&fixture.path("1.toml"), &[]).await;
     assert_eq!(
         said.matches("rename `clients` to `http`").count(),
         1,
