@@ -1,19 +1,12 @@
 //! A group whose nodes have told each other the URLs of their admin APIs: each answers for all.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "helpers of tests fail by panicking"
-)]
-#![cfg(all(feature = "server", feature = "certs"))]
+#![cfg(feature = "certs")]
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::Nothing;
-use crate::settings::unhurried;
 use axum::Router;
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
@@ -26,16 +19,19 @@ use raft_admin::server::{
     Access, AdminOptions, Certificates, ClusterReport, Problem, Tokens, Transferred, router,
 };
 use raft_core::id::ClusterId;
-use raft_core::membership::Membership;
-use raft_core::memory::{MemoryStores, Network};
+use raft_core::memory::Network;
 use raft_core::node::{Node, ReadMode};
 use raft_core::units::HumanDuration;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tower_service::Service as _;
+
+use crate::common::{
+    Last, get_request, in_memory, leader_of, output_of, raftctl, says, serve, text_of, until,
+};
 
 /// Nodes with certificates. Each knows only the URL of the node before it.
 struct Group {
@@ -63,34 +59,17 @@ impl Group {
             nodes: Vec::new(),
             urls: Vec::new(),
         };
-        let founders = Membership::of_voters([(1, "a:1"), (2, "b:1"), (3, "c:1")]).unwrap();
         for id in 1..=3 {
-            group.start_with(id, Some(founders.clone()), &more).await;
+            group.start(id, &more).await;
         }
-        let mut leadership = group.nodes[0].watch();
-        let has_leader = leadership.wait_for(|now| now.leader.is_some());
-        has_leader.await.unwrap();
+        leader_of(&group.nodes).await;
         group
     }
 
-    async fn start(&mut self, id: u64, founders: Option<Membership>) {
-        self.start_with(id, founders, |options| options).await;
-    }
-
-    async fn start_with(
-        &mut self,
-        id: u64,
-        founders: Option<Membership>,
-        more: impl FnOnce(AdminOptions) -> AdminOptions,
-    ) {
-        let (stores, transport) = (MemoryStores::new().open(), self.network.transport(id));
-        let mut builder = Node::builder(id, stores, transport, Nothing)
-            .config(unhurried())
-            .cluster(CLUSTER);
-        if let Some(founders) = founders {
-            builder = builder.initial_membership(founders);
-        }
-        let node = builder.start().await.unwrap();
+    /// Starts one of the three voters, or a node that waits to be added.
+    async fn start(&mut self, id: u64, more: impl FnOnce(AdminOptions) -> AdminOptions) {
+        let builder = in_memory(&self.network, id, 3, Last::default());
+        let node = builder.cluster(CLUSTER).start().await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}/raft", listener.local_addr().unwrap());
         let credentials = self.credentials(id);
@@ -119,11 +98,8 @@ impl Group {
         let (mut parts, body) = request.into_parts();
         parts.uri = format!("{}{}", self.urls[at], parts.uri).parse().unwrap();
         let answer = client.send(Request::from_parts(parts, body)).await.unwrap();
-        let status = answer.status();
-        let body = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
-        let value = serde_json::from_slice(&body);
-        let text = String::from_utf8_lossy(&body);
-        (status, value.expect(&text))
+        let (status, text) = (answer.status(), text_of(answer).await);
+        (status, serde_json::from_str(&text).expect(&text))
     }
 
     /// The answer of `at` as soon as it knows enough.
@@ -132,15 +108,8 @@ impl Group {
         at: usize,
         is_complete: impl Fn(&ClusterReport) -> bool,
     ) -> ClusterReport {
-        let began = Instant::now();
-        loop {
-            let request = Request::get("/cluster").body(Body::empty()).unwrap();
-            let (_, report) = self.ask::<ClusterReport>(at, request).await;
-            if is_complete(&report) {
-                return report;
-            }
-            assert!(began.elapsed() < 6 * SOON, "{report:?}");
-        }
+        let look = async || self.ask(at, get_request("/cluster")).await.1;
+        until(look, is_complete).await
     }
 }
 
@@ -178,7 +147,7 @@ async fn every_node_answers_for_all() {
         let (status, done) = group.ask::<Transferred>(0, request).await;
         assert_eq!((status, done.leader), (StatusCode::OK, leader));
     }
-    group.start(4, None).await;
+    group.start(4, |options| options).await;
     let joins = r#"{"add": [{"id": 4, "address": "d:1"}], "remove": [1]}"#;
     let (status, _) = group.ask::<Value>(2, post("/members", joins)).await;
     assert_eq!(status, StatusCode::OK);
@@ -189,42 +158,28 @@ async fn every_node_answers_for_all() {
         .unwrap();
     let report = group.cluster(1, |report| reports(report) == 4).await;
     assert_eq!(report.nodes[3].address, "d:1");
-    let members = &report.nodes[1].report.as_ref().unwrap().members;
-    assert_eq!(
-        members.iter().map(|member| member.id).collect::<Vec<_>>(),
-        [2, 3, 4]
-    );
+    let members = report.nodes[1].report.as_ref().unwrap().members.iter();
+    assert_eq!(Vec::from_iter(members.map(|it| it.id)), [2, 3, 4]);
 }
 
-#[cfg(feature = "client")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_line_proves_its_rights_by_a_certificate() {
     let group = Group::of_three().await;
     group.cluster(1, three_are_healthy).await;
     let files = group.certificates.path();
-    let raftctl = async |arguments: &[&str]| {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_raftctl"));
+    let run = async |words: &str| {
+        let mut command = raftctl(words);
         // One node is enough.
-        command.args(arguments).env("RAFT_NODES", &group.urls[1]);
-        command.env("RAFT_CA", files.join("authority.pem"));
-        let output = tokio::task::spawn_blocking(move || command.output().unwrap());
-        let output = output.await.unwrap();
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+        command.env("RAFT_NODES", &group.urls[1]);
+        command.env("RAFT_CA", "authority.pem").current_dir(files);
+        output_of(command).await
     };
-    let refused = raftctl(&["status"]).await;
-    assert!(
-        refused.contains("present a client certificate"),
-        "{refused}"
-    );
-    let file = |name: &str| files.join(name).to_str().unwrap().to_owned();
-    let (place, cert, key) = (file(""), file("alice.pem"), file("alice.key"));
-    let of_alice = ["certs", "--cluster", "orders", "--operator", "alice"];
-    raftctl(&[&of_alice[..], &["--directory", &place]].concat()).await;
-    let own = ["--cert", &cert, "--key", &key];
-    let seen = raftctl(&[&["status"][..], &own].concat()).await;
-    assert!(seen.contains("healthy, can lose 1 more node"), "{seen}");
-    let done = raftctl(&[&["drain", "1"][..], &own].concat()).await;
-    assert!(done.contains("node 1 leads only if"), "{done}");
+    says(&run("status").await, 1, "present a client certificate");
+    run("certs --cluster orders --operator alice --directory .").await;
+    let status = run("status --cert alice.pem --key alice.key").await;
+    says(&status, 0, "healthy, can lose 1 more node");
+    let drained = run("drain 1 --cert alice.pem --key alice.key").await;
+    says(&drained, 0, "node 1 leads only if");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -255,14 +210,8 @@ async fn every_request_that_needs_a_leader_waits_for_one() {
     let (release, released) = std::sync::mpsc::channel::<()>();
     // A paused clock does not advance by itself while a blocking task runs.
     tokio::task::spawn_blocking(move || released.recv());
-    let builder = Node::builder(
-        1,
-        MemoryStores::new().open(),
-        Network::new().transport(1),
-        Nothing,
-    );
-    let alone = Membership::of_voters([(1, "a:1")]).unwrap();
-    let node = builder.initial_membership(alone).start().await.unwrap();
+    let node = in_memory(&Network::new(), 1, 1, Last::default()).start();
+    let node = node.await.unwrap();
     let operate = "secret".to_owned();
     let api = router(
         node.clone(),
@@ -283,7 +232,7 @@ async fn every_request_that_needs_a_leader_waits_for_one() {
     let requests = [
         post("/members", r#"{"set_priority": [[1, 7]]}"#),
         post("/transfer", r#"{"to": 1}"#),
-        Request::get("/backup").body(Body::empty()).unwrap(),
+        get_request("/backup"),
         post("/restore", "not a backup"),
     ];
     let election = async {
@@ -304,9 +253,7 @@ async fn every_request_that_needs_a_leader_waits_for_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_node_joins_by_itself() {
     let mut group = Group::of_three().await;
-    group
-        .start_with(4, None, |options| options.join("d:1"))
-        .await;
+    group.start(4, |options| options.join("d:1")).await;
     let votes = |report: &ClusterReport| {
         let reports = report.nodes.iter().filter_map(|node| node.report.as_ref());
         let mut members = reports.flat_map(|report| &report.members);
@@ -324,9 +271,7 @@ async fn a_joiner_that_cannot_be_reached_blocks_no_other_change() {
     let mut group = Group::of_three().await;
     group.cluster(0, three_are_healthy).await;
     let _network = std::mem::replace(&mut group.network, Network::new());
-    group
-        .start_with(4, None, |options| options.join("d:1"))
-        .await;
+    group.start(4, |options| options.join("d:1")).await;
     let is_added = |report: &ClusterReport| {
         report
             .leader()
@@ -343,29 +288,19 @@ async fn a_joiner_that_cannot_be_reached_blocks_no_other_change() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clock_that_differs_is_reported_with_its_node() {
     let group = Group::of_three().await;
-    let get = |path| Request::get(path).body(Body::empty()).unwrap();
-    let (_, mut view) = group.ask::<Value>(0, get("/node")).await;
+    let (_, mut view) = group.ask::<Value>(0, get_request("/node")).await;
     let hour = 3_600_000;
     (view["id"], view["report"]["id"]) = (9.into(), 9.into());
     view["now"] = (view["now"].as_u64().unwrap() + hour).into();
     let ahead = Router::new().route("/node", axum::routing::get(async move || axum::Json(view)));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(HttpServer::new(listener).serve(ahead, std::future::pending()));
+    let url = serve(ahead).await;
     let known = json!({"9": {"url": url, "since": 1}});
     let news = json!({"from": 9, "cluster": CLUSTER.to_string(), "group": 0, "known": known});
     group
         .ask::<Value>(0, post("/nodes", &news.to_string()))
         .await;
-    group
-        .cluster(0, |report| report.nodes.iter().any(|node| node.id == 9))
-        .await;
-    let nodes = loop {
-        let (_, cluster) = group.ask::<Value>(0, get("/cluster")).await;
-        if cluster["nodes"][3]["id"] == 9 {
-            break cluster["nodes"].clone();
-        }
-    };
+    let look = async || group.ask::<Value>(0, get_request("/cluster")).await.1;
+    let nodes = &until(look, |cluster| cluster["nodes"][3]["id"] == 9).await["nodes"];
     assert!(nodes[3]["clock_ahead"].as_u64().unwrap().abs_diff(hour) < hour / 2);
     assert_eq!(nodes[0]["clock_ahead"], Value::Null);
 }
@@ -390,21 +325,12 @@ async fn a_joiner_that_stops_gives_up_its_request() {
         .route("/nodes", post(nodes))
         .route("/cluster", get(async move || report))
         .route("/members", post(members));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(HttpServer::new(listener).serve(leader, std::future::pending()));
+    let url = serve(leader).await;
 
-    let (stores, network) = (MemoryStores::new().open(), Network::new());
-    let node = Node::builder(4, stores, network.transport(4), Nothing)
-        .start()
-        .await
-        .unwrap();
-    let _api = router(
-        node.clone(),
-        AdminOptions::new(Access::Loopback)
-            .others([url])
-            .join("d:1"),
-    );
+    let node = in_memory(&Network::new(), 4, 3, Last::default()).start();
+    let node = node.await.unwrap();
+    let options = AdminOptions::new(Access::Loopback).others([url]);
+    let _api = router(node.clone(), options.join("d:1"));
     let request = requests.recv().await.unwrap();
     node.shutdown().await.unwrap();
     assert!(timeout(SOON, request).await.is_ok(), "it still waits");
@@ -418,7 +344,7 @@ async fn the_autopilot_puts_a_spare_in_the_place_of_a_dead_voter() {
         ..Autopilot::default()
     };
     let mut group = Group::of_three_with(|options| options.autopilot(acts_soon.clone())).await;
-    group.start(4, None).await;
+    group.start(4, |options| options).await;
     // From then on every node can pass requests on.
     group.cluster(0, |report| reports(report) == 4).await;
     let spare = r#"{"add_learners": [{"id": 4, "address": "d:1"}]}"#;

@@ -1,52 +1,24 @@
 //! `raftctl backup`, `inspect` and `restore`, also with backups that must not become the state.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
-#![cfg(feature = "client")]
-
 use std::fs;
-use std::io::{Read, Write as _};
+use std::io::Write as _;
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
-use bytes::Bytes;
 use raft_admin::server::{Access, AdminOptions, ClusterReport, router};
 use raft_core::change::MembershipChange;
 use raft_core::id::ClusterId;
-use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, NodeBuilder, NodeEvent};
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_core::store::{FileSnapshotStore, Stores};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
-/// A machine of this kind, with a state of this size.
-struct Zeros(&'static str, usize);
-
-impl StateMachine for Zeros {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        Ok(vec![Bytes::new(); batch.len()])
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        Ok(SnapshotView::of_bytes(vec![0; self.1]))
-    }
-
-    fn restore(&mut self, _: &SnapshotMeta, _: &mut dyn Read) -> Result<(), StateMachineError> {
-        Ok(())
-    }
-
-    fn backup_kind(&self) -> String {
-        self.0.into()
-    }
-}
+use crate::common::{Last, in_memory, raftctl, until};
 
 /// A group of one with its admin API, and a backup of it.
 struct Service {
@@ -57,7 +29,7 @@ struct Service {
     backup: Vec<u8>,
 }
 
-async fn serve(builder: NodeBuilder, cluster: &str, others: &[&str]) -> (Node, String) {
+async fn start_node(builder: NodeBuilder, cluster: &str, others: &[&str]) -> (Node, String) {
     let builder = builder.cluster(ClusterId::from_name(cluster));
     let node = builder.start().await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -71,11 +43,9 @@ async fn serve(builder: NodeBuilder, cluster: &str, others: &[&str]) -> (Node, S
 }
 
 impl Service {
-    async fn start(cluster: &str, machine: Zeros) -> Self {
+    async fn start(cluster: &str, machine: Last) -> Self {
         let network = Network::new();
-        let builder = Node::builder(1, MemoryStores::new().open(), network.transport(1), machine);
-        let builder = builder.initial_membership(Membership::of_voters([(1, "a:1")]).unwrap());
-        let (node, url) = serve(builder, cluster, &[]).await;
+        let (node, url) = start_node(in_memory(&network, 1, 1, machine), cluster, &[]).await;
         node.found().await.unwrap();
         let mut service = Self {
             network,
@@ -84,18 +54,15 @@ impl Service {
             directory: tempfile::tempdir().unwrap(),
             backup: Vec::new(),
         };
-        service
-            .raftctl(&["backup", "own"], Vec::new())
-            .await
-            .unwrap();
+        service.raftctl("backup own", Vec::new()).await.unwrap();
         service.backup = fs::read(service.directory.path().join("own")).unwrap();
         service
     }
 
     /// The output of `raftctl`, or its error.
-    async fn raftctl(&self, arguments: &[&str], input: Vec<u8>) -> Result<String, String> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_raftctl"));
-        command.args(arguments).env("RAFT_NODES", &self.url);
+    async fn raftctl(&self, words: &str, input: Vec<u8>) -> Result<String, String> {
+        let mut command = raftctl(words);
+        command.env("RAFT_NODES", &self.url);
         command.current_dir(&self.directory).stdin(Stdio::piped());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let run = move || {
@@ -110,14 +77,14 @@ impl Service {
         }
     }
 
-    async fn restore(&self, backup: &[u8], options: &[&str]) -> Result<String, String> {
+    async fn restore(&self, backup: &[u8], options: &str) -> Result<String, String> {
         fs::write(self.directory.path().join("file"), backup).unwrap();
-        let arguments = [&["restore", "file"], options].concat();
-        self.raftctl(&arguments, Vec::new()).await
+        let words = format!("restore file {options}");
+        self.raftctl(words.trim_end(), Vec::new()).await
     }
 
     /// The restore must fail with these words, before anything is in the log.
-    async fn rejects(&self, backup: &[u8], options: &[&str], words: &str) {
+    async fn rejects(&self, backup: &[u8], options: &str, words: &str) {
         let last = async || self.node.status().await.unwrap().raft.last;
         let before = last().await;
         let said = self.restore(backup, options).await.unwrap_err();
@@ -128,35 +95,35 @@ impl Service {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_of_a_different_cluster_or_kind_needs_the_option_that_the_error_names() {
-    let backup = Service::start("prod", Zeros("locks", 9)).await.backup;
-    let service = Service::start("staging", Zeros("orders", 9)).await;
-    let described = service.restore(&backup, &[]).await.unwrap();
+    let backup = Service::start("prod", Last::of("locks", 9)).await.backup;
+    let service = Service::start("staging", Last::of("orders", 9)).await;
+    let described = service.restore(&backup, "").await.unwrap();
     for part in ["cluster \"prod\" from 2", "kind \"locks\"", "version 0"] {
         assert!(described.contains(part), "{described}");
     }
-    let mut options = vec!["--yes"];
+    let mut options = "--yes".to_owned();
     for option in ["--any-cluster", "--any-kind"] {
         service.rejects(&backup, &options, option).await;
-        options.push(option);
+        options = format!("{options} {option}");
     }
     service.restore(&backup, &options).await.unwrap();
-    let misplaced = service.raftctl(&["status", "--any-kind"], Vec::new()).await;
+    let misplaced = service.raftctl("status --any-kind", Vec::new()).await;
     assert!(misplaced.unwrap_err().contains("unexpected argument"));
 }
 
 /// The leader answers while the client still has most of the file to send.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_reason_for_rejecting_a_large_backup_reaches_the_operator() {
-    let backup = Service::start("prod", Zeros("locks", 24 << 20))
+    let backup = Service::start("prod", Last::of("locks", 24 << 20))
         .await
         .backup;
-    let service = Service::start("prod", Zeros("orders", 9)).await;
-    service.rejects(&backup, &["--yes"], "--any-kind").await;
+    let service = Service::start("prod", Last::of("orders", 9)).await;
+    service.rejects(&backup, "--yes", "--any-kind").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_corrupt_file_is_rejected_with_and_without_confirmation() {
-    let service = Service::start("prod", Zeros("orders", 9)).await;
+    let service = Service::start("prod", Last::of("orders", 9)).await;
     let cut = &service.backup[..service.backup.len() - 1];
     let renamed = String::from_utf8_lossy(&service.backup).replace("prod", "prud");
     for (file, words) in [
@@ -166,25 +133,25 @@ async fn a_corrupt_file_is_rejected_with_and_without_confirmation() {
         (&[cut, b"\0\0"].concat(), "continues after"),
         (b"cluster = \"prod\"\n", "not a backup"),
     ] {
-        service.rejects(file, &[], words).await;
-        service.rejects(file, &["--yes"], words).await;
+        service.rejects(file, "", words).await;
+        service.rejects(file, "--yes", words).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_is_piped_into_a_different_cluster_and_only_an_intact_one_changes_its_state() {
-    let prod = Service::start("prod", Zeros("orders", 9)).await;
-    let backup = prod.raftctl(&["backup", "-", "--json"], Vec::new()).await;
+    let prod = Service::start("prod", Last::of("orders", 9)).await;
+    let backup = prod.raftctl("backup - --json", Vec::new()).await;
     let backup = backup.unwrap().into_bytes();
-    let staging = Service::start("staging", Zeros("orders", 9)).await;
+    let staging = Service::start("staging", Last::of("orders", 9)).await;
     let mut events = staging.node.events();
-    let restore = ["restore", "-", "--yes", "--any-cluster"];
+    let restore = "restore - --yes --any-cluster";
     let cut = &backup[..backup.len() - 1];
     for corrupt in [cut.to_vec(), [cut, b"x"].concat()] {
-        staging.raftctl(&restore, corrupt).await.unwrap_err();
+        staging.raftctl(restore, corrupt).await.unwrap_err();
     }
     let failed = staging.node.status().await.unwrap().raft.last.index;
-    staging.raftctl(&restore, backup).await.unwrap();
+    staging.raftctl(restore, backup).await.unwrap();
     loop {
         if let NodeEvent::BackupRestored { at } = events.next().await.unwrap() {
             return assert!(at.index > failed, "{at}");
@@ -194,18 +161,14 @@ async fn a_backup_is_piped_into_a_different_cluster_and_only_an_intact_one_chang
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inspect_describes_and_verifies_a_backup_without_a_cluster() {
-    let service = Service::start("prod", Zeros("orders", 9)).await;
+    let service = Service::start("prod", Last::of("orders", 9)).await;
     service.node.shutdown().await.unwrap();
-    let text = service.raftctl(&["inspect", "own"], Vec::new()).await;
+    let text = service.raftctl("inspect own", Vec::new()).await;
     let text = text.unwrap();
     for part in ["prod", "orders", "9 bytes", "intact"] {
         assert!(text.contains(part), "{text}");
     }
-    let piped = async |file: &[u8]| {
-        service
-            .raftctl(&["inspect", "-", "--json"], file.into())
-            .await
-    };
+    let piped = async |file: &[u8]| service.raftctl("inspect - --json", file.into()).await;
     let json: Value = serde_json::from_str(&piped(&service.backup).await.unwrap()).unwrap();
     assert_eq!(json["cluster_name"], "prod");
     assert_eq!(json["recovery_epoch"], 0);
@@ -216,52 +179,54 @@ async fn inspect_describes_and_verifies_a_backup_without_a_cluster() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_without_kind_name_and_date_is_restored_also_from_a_pipe() {
-    let service = Service::start("prod", Zeros("orders", 9)).await;
+    let service = Service::start("prod", Last::of("orders", 9)).await;
     let (line, state) = service.backup.split_at(service.backup.len() - 10);
     let mut line: Value = serde_json::from_slice(line).unwrap();
     let fields = line.as_object_mut().unwrap();
     fields.retain(|name, _| name == "cluster" || name == "snapshot");
     let backup = [line.to_string().as_bytes(), state].concat();
-    service.restore(&backup, &["--yes"]).await.unwrap();
-    let piped = service.raftctl(&["restore", "/dev/stdin", "--yes"], backup);
+    service.restore(&backup, "--yes").await.unwrap();
+    let piped = service.raftctl("restore /dev/stdin --yes", backup);
     piped.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_is_rejected_if_a_different_member_has_no_space_for_it() {
-    let service = Service::start("prod", Zeros("orders", 9)).await;
+    let service = Service::start("prod", Last::of("orders", 9)).await;
     let snapshots = FileSnapshotStore::open(service.directory.path().join("snapshots"));
     let stores = Stores {
         snapshots: Arc::new(snapshots.unwrap()),
         ..MemoryStores::new().open()
     };
-    let builder = Node::builder(2, stores, service.network.transport(2), Zeros("orders", 9));
-    let (learner, _) = serve(builder, "prod", &[&service.url]).await;
+    let builder = Node::builder(
+        2,
+        stores,
+        service.network.transport(2),
+        Last::of("orders", 9),
+    );
+    let (learner, _) = start_node(builder, "prod", &[&service.url]).await;
     let add = MembershipChange::new().add_learner(2, "b:1");
     service.node.change_membership(add).await.unwrap();
     let is_known = async || {
-        let status = service.raftctl(&["status", "--json"], Vec::new()).await;
+        let status = service.raftctl("status --json", Vec::new()).await;
         let cluster: ClusterReport = serde_json::from_str(&status.unwrap()).unwrap();
         let report = cluster.nodes[1].report.as_ref();
         let has_measured = report.is_some_and(|report| report.disk_free.is_some());
         let membership = service.node.status().await.unwrap().raft.membership;
         has_measured && membership.goal().is_none()
     };
-    let known = timeout(Duration::from_secs(60), async {
-        while !is_known().await {}
-    });
-    known.await.unwrap();
+    until(is_known, |is_known| *is_known).await;
     let with_reserve = async |bytes| {
         let mut config = learner.config();
         config.disk_reserve = bytes;
         learner.set_config(config).await.unwrap();
     };
     with_reserve(1 << 60).await;
-    let said = service.restore(&service.backup, &["--yes"]).await;
+    let said = service.restore(&service.backup, "--yes").await;
     assert!(
         said.as_ref().unwrap_err().contains("node 2 has"),
         "{said:?}"
     );
     with_reserve(1).await;
-    service.restore(&service.backup, &["--yes"]).await.unwrap();
+    service.restore(&service.backup, "--yes").await.unwrap();
 }

@@ -1,11 +1,9 @@
 //! Revocation, expiry and a rotation of the CA while servers run, with the files of `raftctl certs`.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
-#![cfg(all(feature = "client", feature = "certs"))]
+#![cfg(feature = "certs")]
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,10 +29,8 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::common::Nothing;
-use crate::settings::unhurried;
+use crate::common::{Last, PATIENCE, get_request, raftctl, says, unhurried};
 
-const PATIENCE: Duration = Duration::from_secs(60);
 const CLUSTER: ClusterId = ClusterId::from_name("orders");
 
 /// The operator's machine, with the directory `certs`.
@@ -64,10 +60,8 @@ impl Desk {
     }
 
     fn run(&self, line: &str) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_raftctl"));
-        let command = command.args(line.split(' ').skip(1)).current_dir(&self.0);
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{line}: {output:?}");
+        let mut command = raftctl(line.trim_start_matches("raftctl "));
+        says(&command.current_dir(&self.0).output().unwrap(), 0, "");
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -134,8 +128,7 @@ impl Server {
     }
 
     fn get(&self, path: &str) -> Request {
-        let request = Request::get(format!("{}{path}", self.url));
-        request.body(Body::empty()).unwrap()
+        get_request(format!("{}{path}", self.url))
     }
 
     /// An endless response that has begun.
@@ -280,7 +273,12 @@ async fn the_ca_of_a_running_group_is_rotated_by_the_documented_steps() {
     let addresses = transports.iter().map(|it| it.listen_address().to_string());
     let members = Membership::of_voters((1_u64..).zip(addresses)).unwrap();
     for (id, transport) in (1..).zip(&transports) {
-        let builder = Node::builder(id, MemoryStores::new().open(), transport.clone(), Nothing);
+        let builder = Node::builder(
+            id,
+            MemoryStores::new().open(),
+            transport.clone(),
+            Last::default(),
+        );
         let builder = builder.config(unhurried()).cluster(CLUSTER);
         nodes.push(
             builder

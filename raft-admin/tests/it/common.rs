@@ -1,24 +1,173 @@
 //! Helpers for several test files.
 
+use std::fmt::Debug;
 use std::io::Read;
+use std::process::{Command, Output};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::response::Response;
 use bytes::Bytes;
+use raft_admin::http::{HttpClient, HttpServer};
+use raft_core::config::Config;
+use raft_core::membership::Membership;
+use raft_core::memory::{MemoryStores, Network};
+use raft_core::node::{Node, NodeBuilder};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use tokio::net::TcpListener;
+use tokio::time::{Instant, interval};
 
-/// A machine without any state.
-pub(crate) struct Nothing;
+/// Much longer than anything takes, even on a busy machine.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-impl StateMachine for Nothing {
+/// A machine whose state is its last command. A clone shares the state.
+#[derive(Clone, Default)]
+pub(crate) struct Last {
+    kind: &'static str,
+    state: Arc<Mutex<Vec<u8>>>,
+}
+
+impl Last {
+    /// A machine of this kind, with a state of this size.
+    pub(crate) fn of(kind: &'static str, bytes: usize) -> Self {
+        let mut state = Vec::from_iter(0..251).repeat(bytes.div_ceil(251));
+        state.truncate(bytes);
+        let state = Arc::new(Mutex::new(state));
+        Self { kind, state }
+    }
+
+    pub(crate) fn state(&self) -> Bytes {
+        self.state.lock().unwrap().clone().into()
+    }
+}
+
+impl StateMachine for Last {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        if let Some(last) = batch.last() {
+            *self.state.lock().unwrap() = last.command.to_vec();
+        }
         Ok(vec![Bytes::new(); batch.len()])
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        Ok(SnapshotView::of_bytes(Vec::new()))
+        Ok(SnapshotView::of_bytes(self.state()))
     }
 
-    fn restore(&mut self, _: &SnapshotMeta, _: &mut dyn Read) -> Result<(), StateMachineError> {
+    fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
+        let mut state = Vec::new();
+        from.read_to_end(&mut state)?;
+        *self.state.lock().unwrap() = state;
         Ok(())
     }
+
+    fn backup_kind(&self) -> String {
+        self.kind.into()
+    }
+}
+
+/// Settings with which a stall of the test machine changes no leader.
+pub(crate) fn unhurried() -> Config {
+    let mut config = Config::default();
+    config.election_timeout = Duration::from_secs(2);
+    config.disk_stall_timeout = Duration::from_secs(20);
+    config
+}
+
+/// The voters from 1 on, at `a:1`, `b:1` and so on.
+pub(crate) fn voters(count: u64) -> Membership {
+    let addresses = ('a'..).map(|host| format!("{host}:1"));
+    Membership::of_voters((1..=count).zip(addresses)).unwrap()
+}
+
+/// An unhurried node with stores in memory. It waits to be added unless it is among the `founders` first nodes.
+pub(crate) fn in_memory(network: &Network, id: u64, founders: u64, machine: Last) -> NodeBuilder {
+    let builder = Node::builder(
+        id,
+        MemoryStores::new().open(),
+        network.transport(id),
+        machine,
+    );
+    match id <= founders {
+        true => builder.initial_membership(voters(founders)),
+        false => builder,
+    }
+    .config(unhurried())
+}
+
+/// Waits until the first node knows a leader.
+pub(crate) async fn leader_of(nodes: &[Node]) -> &Node {
+    let mut leadership = nodes[0].watch();
+    let known = leadership.wait_for(|now| now.leader.is_some()).await;
+    let leader = known.unwrap().leader.unwrap();
+    nodes.iter().find(|node| node.id() == leader).unwrap()
+}
+
+/// Looks again and again until it sees what is `wanted`, and returns that.
+pub(crate) async fn until<T: Debug>(
+    mut look: impl AsyncFnMut() -> T,
+    wanted: impl Fn(&T) -> bool,
+) -> T {
+    let (began, mut ticks) = (Instant::now(), interval(Duration::from_millis(20)));
+    loop {
+        ticks.tick().await;
+        let seen = look().await;
+        if wanted(&seen) {
+            return seen;
+        }
+        assert!(began.elapsed() < 2 * PATIENCE, "{seen:?}");
+    }
+}
+
+/// Serves the routes over HTTP, and returns their URL.
+pub(crate) async fn serve(routes: Router) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(HttpServer::new(listener).serve(routes, std::future::pending()));
+    url
+}
+
+pub(crate) fn get_request(url: impl AsRef<str>) -> Request {
+    Request::get(url.as_ref()).body(Body::empty()).unwrap()
+}
+
+pub(crate) async fn text_of(answer: Response) -> String {
+    let body = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
+    String::from_utf8(body.into()).unwrap()
+}
+
+/// The status and the body of the response to a `GET`.
+pub(crate) async fn fetch(client: &HttpClient, url: &str) -> (u16, String) {
+    let answer = client.send(get_request(url)).await.unwrap();
+    (answer.status().as_u16(), text_of(answer).await)
+}
+
+/// `raftctl` with these arguments, which are separated by spaces.
+pub(crate) fn raftctl(words: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_raftctl"));
+    command.args(words.split(' '));
+    command
+}
+
+/// Runs a command to its end, while this runtime serves it.
+pub(crate) async fn output_of(mut command: Command) -> Output {
+    let output = tokio::task::spawn_blocking(move || command.output());
+    output.await.unwrap().unwrap()
+}
+
+/// The standard output and the standard error together.
+pub(crate) fn said(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
+}
+
+/// Checks the exit code of a command, and that it has printed these words. Returns all that it has printed.
+#[track_caller]
+pub(crate) fn says(output: &Output, code: i32, words: &str) -> String {
+    let said = said(output);
+    assert_eq!(output.status.code(), Some(code), "{said}");
+    assert!(said.contains(words), "{words:?} is not in\n{said}");
+    said
 }

@@ -1,12 +1,5 @@
 //! A group in this process whose leader changes only on request, however slow the machine is.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "helpers of tests fail by panicking"
-)]
-#![cfg(feature = "client")]
-
 use std::time::Duration;
 
 use axum::Router;
@@ -15,16 +8,15 @@ use raft_admin::server::{Access, AdminOptions, router};
 use raft_core::config::Config;
 use raft_core::consensus::TransferTarget;
 use raft_core::id::ClusterId;
-use raft_core::membership::Membership;
-use raft_core::memory::{MemoryStores, Network};
+use raft_core::memory::Network;
 use raft_core::node::Node;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::common::Nothing;
+use crate::common::{Last, in_memory};
 
-/// Nodes of the cluster `orders`, with ids from 1. Node 2 has the version `v2` and the address `2:1`.
+/// Nodes of the cluster `orders`, with ids from 1. Node 2 has the version `v2` and the address `b:1`.
 pub(crate) struct Group {
     nodes: Vec<Node>,
     /// The URLs of the admin APIs.
@@ -44,18 +36,12 @@ impl Group {
         for id in 1..=voters + spares {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             urls.push(format!("http://{}/raft", listener.local_addr().unwrap()));
-            prepared.push((id, listener, network.transport(id)));
+            prepared.push((id, listener));
         }
         let (mut nodes, mut servers) = (Vec::new(), Vec::new());
-        for ((id, listener, transport), url) in prepared.into_iter().zip(&urls) {
-            let mut builder = Node::builder(id, MemoryStores::new().open(), transport, Nothing)
-                .cluster(ClusterId::from_name("orders"))
-                .config(config.clone());
-            if id <= voters {
-                let membership =
-                    Membership::of_voters((1..=voters).map(|id| (id, format!("{id}:1"))));
-                builder = builder.initial_membership(membership.unwrap());
-            }
+        for ((id, listener), url) in prepared.into_iter().zip(&urls) {
+            let builder = in_memory(&network, id, voters, Last::default()).config(config.clone());
+            let builder = builder.cluster(ClusterId::from_name("orders"));
             let node = builder.start().await.unwrap();
             let options = AdminOptions::new(access.clone())
                 .cluster_name("orders")

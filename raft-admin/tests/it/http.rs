@@ -1,7 +1,6 @@
 //! The HTTP server with real clients, good and bad ones.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
-#![cfg(all(feature = "server", feature = "certs"))]
+#![cfg(feature = "certs")]
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -24,6 +23,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use crate::common::{PATIENCE, fetch, get_request, text_of};
+
 /// Serves until the sender is dropped or sends.
 async fn start(
     router: Router,
@@ -43,14 +44,6 @@ fn limits(change: impl FnOnce(&mut HttpLimits)) -> impl FnOnce(HttpServer) -> Ht
     let mut limits = HttpLimits::default();
     change(&mut limits);
     |server| server.limits(limits)
-}
-
-async fn ask(client: &HttpClient, url: &str) -> (StatusCode, String) {
-    let request = Request::get(url).body(Body::empty()).unwrap();
-    let answer = client.send(request).await.unwrap();
-    let status = answer.status();
-    let body = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
-    (status, String::from_utf8(body.into()).unwrap())
 }
 
 /// Everything that the server sends until it closes the connection.
@@ -83,18 +76,18 @@ async fn a_client_may_prove_its_name_and_need_not() {
 
     let cluster = ClusterId::from_name("orders");
     let node = HttpClient::of_node(load(files, 2), cluster);
-    assert_eq!(ask(&node, &url).await.1, "127.0.0.1 Some(2)");
+    assert_eq!(fetch(&node, &url).await.1, "127.0.0.1 Some(2)");
     let person = HttpClient::trusting(&files.join("authority.pem"), None).unwrap();
-    assert_eq!(ask(&person, &url).await.1, "127.0.0.1 None");
+    assert_eq!(fetch(&person, &url).await.1, "127.0.0.1 None");
 
-    let request = || Request::get(&url).body(Body::empty()).unwrap();
+    let request = || get_request(&url);
     let elsewhere = HttpClient::of_node(load(files, 2), ClusterId::from_name("others"));
     let error = elsewhere.send(request()).await.unwrap_err();
     assert!(error.is_unsent, "a node of another cluster: {error}");
     let stranger = HttpClient::trusting(&files.join("others/authority.pem"), None).unwrap();
     let error = stranger.send(request()).await.unwrap_err();
     assert!(error.is_unsent, "another authority: {error}");
-    let (status, text) = ask(&HttpClient::new(), &format!("http://{address}/")).await;
+    let (status, text) = fetch(&HttpClient::new(), &format!("http://{address}/")).await;
     assert_eq!(status, StatusCode::BAD_REQUEST);
     assert!(text.contains("use https://"), "{text}");
 }
@@ -113,7 +106,7 @@ async fn idle_clients_make_room_for_new_ones() {
         stream.read_u8().await.unwrap();
         idle.push(stream);
     }
-    let (status, _) = ask(&HttpClient::new(), &format!("http://{address}/")).await;
+    let (status, _) = fetch(&HttpClient::new(), &format!("http://{address}/")).await;
     assert_eq!(status, StatusCode::OK);
     for stream in idle {
         assert!(rest(stream).await.contains("127.0.0.1"), "one whole answer");
@@ -132,7 +125,7 @@ async fn clients_that_never_finish_their_handshake_make_room_for_new_ones() {
     let (address, _stop, _) = start(Router::new(), |server| one(server).tls(credentials)).await;
     let silent = TcpStream::connect(address).await.unwrap();
     let _waiting = TcpStream::connect(address).await.unwrap();
-    let closed = tokio::time::timeout(std::time::Duration::from_secs(60), rest(silent));
+    let closed = tokio::time::timeout(PATIENCE, rest(silent));
     assert_eq!(closed.await.unwrap(), "");
 }
 
@@ -180,13 +173,11 @@ async fn an_answer_without_an_end_ends_with_the_server() {
     let router = Router::new().route("/", endless);
     let patient = limits(|limits| limits.stop_timeout = HumanDuration::from_millis(3_600_000));
     let (address, stop, served) = start(router, patient).await;
-    let request = Request::get(format!("http://{address}/"));
-    let request = request.body(Body::empty()).unwrap();
+    let request = get_request(format!("http://{address}/"));
     let answer = HttpClient::new().send(request).await.unwrap();
     stop.send(()).unwrap();
     served.await.unwrap();
-    let body = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
-    assert_eq!(body, "last words");
+    assert_eq!(text_of(answer).await, "last words");
 }
 
 #[tokio::test]
@@ -205,8 +196,7 @@ async fn streams_leave_connections_for_other_requests() {
     let router = router.route("/", get(|| async { "alive" }));
     let (address, _stop, _) = start(router, limits(|limits| limits.connections_max = 4)).await;
     let stream = async || {
-        let request = Request::get(format!("http://{address}/stream"));
-        let request = request.body(Body::empty()).unwrap();
+        let request = get_request(format!("http://{address}/stream"));
         HttpClient::new().send(request).await.unwrap()
     };
     let mut open = Vec::new();
@@ -216,7 +206,7 @@ async fn streams_leave_connections_for_other_requests() {
     assert!(open.iter().all(|answer| answer.status() == StatusCode::OK));
     assert_eq!(stream().await.status(), StatusCode::SERVICE_UNAVAILABLE);
     let url = format!("http://{address}/");
-    assert_eq!(ask(&HttpClient::new(), &url).await.1, "alive");
+    assert_eq!(fetch(&HttpClient::new(), &url).await.1, "alive");
     // A client that goes makes room for the next one.
     open.pop();
     while stream().await.status() != StatusCode::OK {}
@@ -235,7 +225,7 @@ async fn a_server_that_stops_finishes_its_requests() {
     });
     let (address, stop, served) = start(Router::new().route("/", slow), |server| server).await;
     let url = format!("http://{address}/");
-    let asked = tokio::spawn(async move { ask(&HttpClient::new(), &url).await });
+    let asked = tokio::spawn(async move { fetch(&HttpClient::new(), &url).await });
     has_begun.await.unwrap();
     stop.send(()).unwrap();
     // Refused as soon as the listener is closed.
@@ -294,13 +284,13 @@ async fn a_question_on_a_connection_that_the_server_has_just_closed_is_repeated(
         let url = format!("http://{}/", listener.local_addr().unwrap());
         tokio::spawn(forgetful(listener, 1, ""));
         let client = HttpClient::new();
-        assert_eq!(ask(&client, &url).await.1, "0");
+        assert_eq!(fetch(&client, &url).await.1, "0");
         let request = Request::builder().method(&method).uri(&url);
         let answer = client.send(request.body(Body::empty()).unwrap()).await;
         match answer {
             Ok(answer) => {
                 assert_eq!(method, Method::GET);
-                assert_eq!(to_bytes(answer.into_body(), 9).await.unwrap(), "1");
+                assert_eq!(text_of(answer).await, "1");
             }
             Err(error) => {
                 assert_eq!(method, Method::POST);
@@ -316,18 +306,13 @@ async fn a_connection_is_not_used_again_when_its_server_may_close_it() {
     let url = format!("http://{}/", listener.local_addr().unwrap());
     tokio::spawn(forgetful(listener, 1, "Keep-Alive: timeout=0, max=9\r\n"));
     let client = HttpClient::new();
-    assert_eq!(ask(&client, &url).await.1, "0");
+    assert_eq!(fetch(&client, &url).await.1, "0");
     let request = Request::post(&url).body(Body::empty()).unwrap();
     let answer = client.send(request).await.unwrap();
-    assert_eq!(to_bytes(answer.into_body(), 9).await.unwrap(), "1");
+    assert_eq!(text_of(answer).await, "1");
 
-    let soon = HumanDuration::from_millis(9_000);
-    let (address, _stop, _) = start(
-        Router::new().route("/", get(caller)),
-        limits(|limits| limits.idle_timeout = soon),
-    )
-    .await;
-    let request = Request::get(format!("http://{address}/"));
-    let answer = client.send(request.body(Body::empty()).unwrap()).await;
+    let soon = limits(|limits| limits.idle_timeout = HumanDuration::from_millis(9_000));
+    let (address, _stop, _) = start(Router::new().route("/", get(caller)), soon).await;
+    let answer = client.send(get_request(format!("http://{address}/"))).await;
     assert_eq!(answer.unwrap().headers()["keep-alive"], "timeout=9");
 }

@@ -1,5 +1,12 @@
 //! The integration tests of `raft-admin`. They are one program, because each program is compiled and linked separately.
 
+#![cfg(feature = "client")]
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "helpers of tests fail by panicking"
+)]
+
 mod any_node;
 mod backups;
 mod certificates;
@@ -13,5 +20,4 @@ mod online;
 mod raftctl;
 mod salvage;
 mod scheduled_backups;
-mod settings;
 mod watching;

@@ -1,29 +1,22 @@
 //! The metrics of a node in a recorder of the crate `metrics`.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 #![cfg(feature = "metrics")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::Nothing;
-use crate::settings::unhurried;
-use axum::Router;
-use axum::body::{Body, to_bytes};
-use axum::extract::Request;
 use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
 };
-use raft_admin::http::{HttpClient, HttpServer};
+use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions, router};
 use raft_core::consensus::TransferTarget;
-use raft_core::membership::Membership;
-use raft_core::memory::{MemoryStores, Network};
-use raft_core::node::Node;
-use tokio::net::TcpListener;
+use raft_core::memory::Network;
 use tokio::sync::watch;
+
+use crate::common::{Last, fetch, in_memory, leader_of, serve};
 
 /// The values by name and labels.
 type Values = BTreeMap<String, f64>;
@@ -124,19 +117,9 @@ impl HistogramFn for Place {
     }
 }
 
-async fn started(network: &Network, id: u64) -> Node {
-    let founders = Membership::of_voters([(1, "a:1"), (2, "b:1"), (3, "c:1")]).unwrap();
-    let stores = MemoryStores::new().open();
-    let builder = Node::builder(id, stores, network.transport(id), Nothing).config(unhurried());
-    builder.initial_membership(founders).start().await.unwrap()
-}
-
 /// The names in the answer of `/metrics`.
 async fn names_on_page(client: &HttpClient, url: &str) -> BTreeSet<String> {
-    let request = Request::get(url).body(Body::empty()).unwrap();
-    let answer = client.send(request).await.unwrap();
-    let text = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
-    let text = String::from_utf8(text.into()).unwrap();
+    let (_, text) = fetch(client, url).await;
     let heads = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let names = heads.map(|head| head.split(' ').next().unwrap().to_owned());
     names.collect()
@@ -149,23 +132,18 @@ async fn a_recorder_gets_the_metrics_of_the_page() {
     let network = Network::new();
     let mut nodes = Vec::new();
     for id in 1..=3 {
-        nodes.push(started(&network, id).await);
+        let node = in_memory(&network, id, 3, Last::default()).start();
+        nodes.push(node.await.unwrap());
     }
-    let mut leadership = nodes.first().unwrap().watch();
-    let known = leadership.wait_for(|now| now.leader.is_some()).await;
-    let leader = known.unwrap().leader.unwrap();
-    let node = nodes.iter().find(|node| node.id() == leader).unwrap();
+    let node = leader_of(&nodes).await;
     for _ in 0..3 {
         node.propose("a command").await.unwrap();
     }
     let options = AdminOptions::new(Access::Loopback).publish_metrics(Duration::from_millis(10));
-    let api = Router::new().nest("/raft", router(node.clone(), options));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/raft/metrics", listener.local_addr().unwrap());
-    tokio::spawn(HttpServer::new(listener).serve(api, std::future::pending()));
+    let url = serve(router(node.clone(), options)).await + "/metrics";
 
     let client = HttpClient::new();
-    let own = format!("node={leader},group={}", node.identity().group);
+    let own = format!("node={},group={}", node.id(), node.identity().group);
     let value = |values: &Values, name: &str| values.get(&format!("{name}{{{own}}}")).copied();
     let mut values = memory.values.subscribe();
     // The connection is counted from the first request on, and the recorder gets it the next time.

@@ -1,24 +1,18 @@
 //! The dashboard, the alerts and their documentation name the metrics that a node really has.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
-#![cfg(all(feature = "server", feature = "certs", feature = "wal"))]
+#![cfg(all(feature = "certs", feature = "wal"))]
 
 use std::collections::BTreeSet;
 
-use crate::common::Nothing;
-use crate::settings::unhurried;
-use axum::Router;
-use axum::body::{Body, to_bytes};
-use axum::extract::Request;
 use raft_admin::backup::BackupConfig;
 use raft_admin::certs::{make, section};
-use raft_admin::http::{Credentials, HttpClient, HttpServer};
+use raft_admin::http::{Credentials, HttpClient};
 use raft_admin::server::{Access, AdminOptions, router};
 use raft_backends::{StoreConfig, StoreKind};
-use raft_core::membership::Membership;
 use raft_core::memory::Network;
 use raft_core::node::{Node, ReadMode};
-use tokio::net::TcpListener;
+
+use crate::common::{Last, fetch, leader_of, serve, unhurried, until, voters};
 
 const ALERTS: &str = include_str!("../../alerts.yml");
 const DASHBOARD: &str = include_str!("../../grafana/raft.json");
@@ -28,19 +22,17 @@ const PAGE: &str = include_str!("../../../docs/metrics.md");
 async fn metrics() -> String {
     let place = tempfile::tempdir().unwrap();
     let network = Network::new();
-    let founders = Membership::of_voters([(1, "a:1"), (2, "b:1"), (3, "c:1")]).unwrap();
+    let founders = voters(3);
     let mut nodes: Vec<Node> = Vec::new();
     for id in 1..=3_u64 {
         let directory = place.path().join(id.to_string());
         let stores = StoreConfig::new(StoreKind::Wal, directory).open().unwrap();
-        let builder = Node::builder(id, stores, network.transport(id), Nothing).config(unhurried());
+        let builder =
+            Node::builder(id, stores, network.transport(id), Last::default()).config(unhurried());
         let started = builder.initial_membership(founders.clone()).start().await;
         nodes.push(started.unwrap());
     }
-    let mut leadership = nodes.first().unwrap().watch();
-    let known = leadership.wait_for(|now| now.leader.is_some()).await;
-    let leader = known.unwrap().leader.unwrap();
-    let leader = nodes.iter().find(|node| node.id() == leader).unwrap();
+    let leader = leader_of(&nodes).await;
     leader.propose("a command").await.unwrap();
     leader.snapshot().await.unwrap();
     leader.read_barrier(ReadMode::Linearizable).await.unwrap();
@@ -51,18 +43,12 @@ async fn metrics() -> String {
     let mut backups = BackupConfig::default();
     backups.directory = Some(place.path().join("backups"));
     let options = options.backups(backups).cluster_name("or\"ders\\\n");
-    let api = Router::new().nest("/raft", router(leader.clone(), options));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/raft/metrics", listener.local_addr().unwrap());
-    tokio::spawn(HttpServer::new(listener).serve(api, std::future::pending()));
+    let url = serve(router(leader.clone(), options)).await + "/metrics";
     scrape(&url).await
 }
 
 async fn scrape(url: &str) -> String {
-    let request = Request::get(url).body(Body::empty()).unwrap();
-    let answer = HttpClient::new().send(request).await.unwrap();
-    let text = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
-    String::from_utf8(text.into()).unwrap()
+    fetch(&HttpClient::new(), url).await.1
 }
 
 /// The names of metrics in a text.
@@ -132,23 +118,18 @@ fn the_page_has_every_alert_and_no_other_with_its_severity_and_advice() {
 }
 
 /// The leader's own report lacks this fault, as it lacks a full or stalled disk of a follower.
-#[cfg(feature = "client")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_tolerance_counts_the_faults_that_the_status_counts() {
     let mut group = crate::group::Group::start(3, 0, &Access::Loopback).await;
     let [url, cluster] = ["metrics", "cluster"].map(|path| format!("{}/{path}", group.urls[0]));
     let reaches = async |voters: u64| {
         let line = format!("raft_failure_tolerance{{node=\"1\",group=\"0\"}} {voters}\n");
-        let began = tokio::time::Instant::now();
-        loop {
+        let look = async || {
             // The metrics use this survey.
             scrape(&cluster).await;
-            let metrics = scrape(&url).await;
-            if metrics.contains(&line) {
-                return;
-            }
-            assert!(began.elapsed().as_secs() < 60, "{metrics}");
-        }
+            scrape(&url).await
+        };
+        until(look, |metrics| metrics.contains(&line)).await;
     };
     reaches(1).await;
     group.close_api(3);

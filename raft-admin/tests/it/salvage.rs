@@ -1,12 +1,10 @@
 //! `inspect` and `recover` on directories whose logs are corrupt.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 #![cfg(all(feature = "redb", feature = "wal", feature = "certs"))]
 
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::Output;
 use std::sync::Arc;
 
 use raft_backends::{StoreConfig, StoreKind};
@@ -22,8 +20,7 @@ use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
 use tempfile::TempDir;
 
-use crate::common::Nothing;
-use crate::raftctl::{raftctl, says};
+use crate::common::{Last, leader_of, raftctl, says};
 
 /// The directories of three stopped nodes with the same twenty entries.
 struct Group {
@@ -118,12 +115,11 @@ impl Group {
         sink.finish().unwrap();
     }
 
-    /// Runs `raftctl`. A word that begins with `@` is a path in the group's directory.
-    fn run(&self, line: &str) -> Output {
-        let path = |name| self.path(name).to_str().unwrap().to_owned();
-        let word = |word| str::strip_prefix(word, '@').map_or(word.to_owned(), path);
-        let words: Vec<String> = line.split(' ').map(word).collect();
-        raftctl(&words.iter().map(String::as_str).collect::<Vec<_>>())
+    /// Runs `raftctl` in the group's directory. It must end with this code, and print these words.
+    #[track_caller]
+    fn run(&self, command: &str, code: i32, words: &str) {
+        let output = raftctl(command).current_dir(&self.place).output();
+        says(&output.unwrap(), code, words);
     }
 
     /// The entries of a node, without the membership that a recovery has appended.
@@ -156,29 +152,26 @@ async fn three_logs_with_a_different_corrupt_entry_each_lose_nothing() {
         let members = (1..=3).map(|id| format!(r#"{{"id": {id}, "address": "node-{id}:7000"}}"#));
         let members = members.collect::<Vec<_>>().join(",");
         fs::write(group.path("members"), format!("[{members}]")).unwrap();
-        let recover = "recover @1 --from @2 --from @3 --membership @members";
+        let recover = "recover 1 --from 2 --from 3 --membership members";
         let before = files(group.place.path());
-        says(&group.run(recover), 0, "missing          nothing");
+        group.run(recover, 0, "missing          nothing");
         assert!(before == files(group.place.path()), "a dry run wrote");
-        says(&group.run(&format!("{recover} --yes")), 0, "done: node 1");
+        group.run(&format!("{recover} --yes"), 0, "done: node 1");
         assert_eq!(group.recovered(1), group.entries);
         for node in [2, 3] {
-            let follow = format!("recover @{node} --follow @{} --yes", group.plan());
-            says(&group.run(&follow), 0, "follows node 1");
+            let follow = format!("recover {node} --follow {} --yes", group.plan());
+            group.run(&follow, 0, "follows node 1");
         }
 
         let (network, mut nodes) = (Network::new(), Vec::new());
         for id in 1..=3 {
             assert!(group.path(id).join("damaged-1").exists());
             let stores = group.store(id).open().unwrap();
-            let builder = Node::builder(id, stores, network.transport(id), Nothing);
+            let builder = Node::builder(id, stores, network.transport(id), Last::default());
             nodes.push(builder.cluster(identity(id).cluster).start().await.unwrap());
         }
-        let first = nodes.first().unwrap();
-        let mut leadership = first.watch();
-        let leads = leadership.wait_for(|now| now.leader.is_some());
-        leads.await.unwrap();
-        first.propose("after the recovery").await.unwrap();
+        leader_of(&nodes).await;
+        nodes[0].propose("after the recovery").await.unwrap();
         for node in nodes {
             node.shutdown().await.unwrap();
         }
@@ -191,21 +184,16 @@ fn a_log_that_was_set_aside_is_shown_around_its_gap() {
     group.flip(1, "command 09");
     group.flip(1, "command 10");
     drop(group.store(1).rebuild("a flipped bit").unwrap());
-    let report = group.run("inspect @1/damaged-1");
     for words in [
         "entries 9 to 10: no intact copy",
         "20 of term 2",
         "1 of group 0",
         "places: 2",
     ] {
-        says(&report, 1, words);
+        group.run("inspect 1/damaged-1", 1, words);
     }
-    says(&group.run("inspect @1/damaged-1 --entries 11..21"), 0, "20");
-    says(
-        &group.run("recover @1/damaged-1"),
-        1,
-        "the node's directory",
-    );
+    group.run("inspect 1/damaged-1 --entries 11..21", 0, "20");
+    group.run("recover 1/damaged-1", 1, "the node's directory");
 }
 
 #[test]
@@ -215,15 +203,11 @@ fn an_entry_that_is_intact_nowhere_is_named_and_given_up_only_on_request() {
         group.flip(node, "command 15");
     }
     let before = files(group.place.path());
-    says(
-        &group.run("recover @1 --from @2"),
-        0,
-        "MISSING          entry 15",
-    );
-    says(&group.run("recover @1 --json"), 0, "\"start\": 15");
-    says(&group.run("recover @1 --from @2 --yes"), 1, "--accept-loss");
+    group.run("recover 1 --from 2", 0, "MISSING          entry 15");
+    group.run("recover 1 --json", 0, "\"start\": 15");
+    group.run("recover 1 --from 2 --yes", 1, "--accept-loss");
     assert!(before == files(group.place.path()));
-    says(&group.run("recover @1 --yes --accept-loss"), 0, "5 intact");
+    group.run("recover 1 --yes --accept-loss", 0, "5 intact");
     assert_eq!(Some(&group.recovered(1)[..]), group.entries.get(..14));
 }
 
@@ -236,17 +220,9 @@ fn the_newest_intact_snapshot_of_any_node_replaces_the_entries_before_it() {
     for node in [1, 2] {
         group.flip(node, "command 05");
     }
-    says(
-        &group.run("recover @1 --from @2 --yes"),
-        0,
-        "entry 12.2, from",
-    );
+    group.run("recover 1 --from 2 --yes", 0, "entry 12.2, from");
     assert_eq!(Some(&group.recovered(1)[..]), group.entries.get(12..));
-    says(
-        &group.run("inspect @1 --verify"),
-        0,
-        "every checksum matches",
-    );
+    group.run("inspect 1 --verify", 0, "every checksum matches");
 }
 
 #[test]
@@ -255,7 +231,7 @@ fn a_corrupt_newest_snapshot_gives_way_to_the_one_before_it() {
     group.snapshot(1, 12);
     group.snapshot(1, 18);
     group.flip(1, "state 18");
-    says(&group.run("recover @1 --yes"), 0, "through entry 12.2");
+    group.run("recover 1 --yes", 0, "through entry 12.2");
     assert_eq!(group.recovered(1), group.entries);
 }
 
@@ -268,19 +244,11 @@ fn directories_of_a_different_cluster_or_an_earlier_epoch_are_not_joined() {
     };
     let mut stores = group.store(3).open().unwrap();
     stranger.save(stores.stable.as_mut()).unwrap();
-    says(&group.run("recover @1 --from @3"), 1, "in use");
+    group.run("recover 1 --from 3", 1, "in use");
     drop(stores);
-    says(&group.run("recover @1 --from @3"), 1, "does not fit");
-    says(
-        &group.run("recover @1 --from @nowhere"),
-        1,
-        "holds no store",
-    );
-    says(&group.run("recover @2 --yes"), 0, "done");
-    says(&group.run("recover @2 --from @1"), 0, "left out");
-    says(
-        &group.run("recover @1 --from @2"),
-        1,
-        "has given up its data",
-    );
+    group.run("recover 1 --from 3", 1, "does not fit");
+    group.run("recover 1 --from nowhere", 1, "holds no store");
+    group.run("recover 2 --yes", 0, "done");
+    group.run("recover 2 --from 1", 0, "left out");
+    group.run("recover 1 --from 2", 1, "has given up its data");
 }

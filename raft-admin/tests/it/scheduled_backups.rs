@@ -1,100 +1,52 @@
 //! Running nodes take scheduled backups. The unit tests of `backup::archive` cover the rules in detail.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
-#![cfg(feature = "client")]
-
-use std::io::Read;
 use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
 use axum::extract::Request;
-use bytes::Bytes;
 use raft_admin::backup::BackupConfig;
-use raft_admin::http::{HttpClient, HttpServer};
+use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions, router};
 use raft_core::change::MembershipChange;
-use raft_core::membership::Membership;
-use raft_core::memory::{MemoryStores, Network};
+use raft_core::memory::Network;
 use raft_core::node::ChangeMembershipError::Refused;
 use raft_core::node::Node;
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
-use tokio::time::{interval, timeout};
+use tokio::time::timeout;
 
-use crate::settings::unhurried;
+use crate::common::{Last, PATIENCE, fetch, in_memory, raftctl, serve, unhurried, until};
 
 const NEWEST: &str = "raft_backup_last_success_timestamp_seconds{";
 /// No test sees the end of this interval.
 const ONCE: &str = "1000years";
 
-/// A machine with a state of this size.
-struct Filler(usize);
-
-impl StateMachine for Filler {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        Ok(vec![Bytes::new(); batch.len()])
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        let bytes: Vec<u8> = (0..251).cycle().take(self.0).collect();
-        Ok(SnapshotView::of_bytes(bytes))
-    }
-
-    fn restore(&mut self, _: &SnapshotMeta, _: &mut dyn Read) -> Result<(), StateMachineError> {
-        Ok(())
-    }
-}
-
 /// Node 1 is a group of one, and any other node waits to be added.
 async fn start(network: &Network, id: u64, state_bytes: usize) -> Node {
-    let stores = MemoryStores::new().open();
-    let builder = Node::builder(id, stores, network.transport(id), Filler(state_bytes));
     let mut config = unhurried();
     config.disk_reserve = 1;
-    let builder = builder.config(config);
-    if id != 1 {
-        return builder.start().await.unwrap();
+    let builder = in_memory(network, id, 1, Last::of("orders", state_bytes));
+    let node = builder.config(config).start().await.unwrap();
+    if id == 1 {
+        node.found().await.unwrap();
     }
-    let members = Membership::of_voters([(1, "a:1")]).unwrap();
-    let node = builder.initial_membership(members).start().await.unwrap();
-    node.found().await.unwrap();
     node
 }
 
 /// Starts an admin API with this `[backup]` section, as a start of the process does. Returns its URL.
-async fn serve(node: &Node, section: Value) -> String {
+async fn serve_admin(node: &Node, section: Value) -> String {
     let backups: BackupConfig = serde_json::from_value(section).unwrap();
     let options = AdminOptions::new(Access::Loopback).cluster_name("orders");
-    let api = router(node.clone(), options.backups(backups));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(HttpServer::new(listener).serve(api, std::future::pending()));
-    url
+    serve(router(node.clone(), options.backups(backups))).await
 }
 
 /// Waits until the page at `url` satisfies `is_done`, and returns it.
-async fn until(url: &str, is_done: impl Fn(&str) -> bool) -> String {
-    let (client, mut ticks) = (HttpClient::new(), interval(Duration::from_millis(20)));
-    let mut text = String::new();
-    let done = timeout(Duration::from_secs(60), async {
-        while !is_done(&text) {
-            ticks.tick().await;
-            let request = Request::get(url).body(Body::empty()).unwrap();
-            let body = client.send(request).await.unwrap().into_body();
-            text = String::from_utf8(to_bytes(body, 1 << 20).await.unwrap().into()).unwrap();
-        }
-    });
-    assert!(done.await.is_ok(), "{text}");
-    text
+async fn page(url: &str, is_done: impl Fn(&str) -> bool) -> String {
+    let client = HttpClient::new();
+    until(async || fetch(&client, url).await.1, |text| is_done(text)).await
 }
 
 /// Waits until the node knows a backup, and returns its time.
 async fn newest(api: &str) -> u64 {
-    let metrics = until(&format!("{api}/metrics"), |text| text.contains(NEWEST)).await;
+    let metrics = page(&format!("{api}/metrics"), |text| text.contains(NEWEST)).await;
     let line = metrics.lines().find(|line| line.starts_with(NEWEST));
     line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
 }
@@ -102,13 +54,11 @@ async fn newest(api: &str) -> u64 {
 /// Waits until the node has reported this many events of a kind, and returns all its events.
 async fn events(api: &str, kind: &str, count: usize) -> String {
     let url = format!("{api}/node");
-    until(&url, |text| text.matches(kind).count() >= count).await
+    page(&url, |text| text.matches(kind).count() >= count).await
 }
 
 fn inspect(file: &Path) -> Value {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_raftctl"));
-    let output = command.args(["inspect", "--json"]).arg(file).output();
-    let output = output.unwrap();
+    let output = raftctl("inspect --json").arg(file).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     serde_json::from_slice(&output.stdout).unwrap()
 }
@@ -120,11 +70,11 @@ async fn the_leader_takes_one_backup_that_a_restart_finds_and_a_successor_contin
     let (first, second) = (start(&network, 1, 9).await, start(&network, 2, 9).await);
     let add = MembershipChange::new().add_learner(2, "b:1");
     first.change_membership(add).await.unwrap();
-    let successor = serve(&second, section("2")).await;
+    let successor = serve_admin(&second, section("2")).await;
     let written = first.propose("a command").await.unwrap().id.index.get();
 
-    let time = newest(&serve(&first, section("1")).await).await;
-    assert_eq!(newest(&serve(&first, section("1")).await).await, time);
+    let time = newest(&serve_admin(&first, section("1")).await).await;
+    assert_eq!(newest(&serve_admin(&first, section("1")).await).await, time);
     let files: Vec<_> = place.path().join("1").read_dir().unwrap().collect();
     let [Ok(file)] = files.as_slice() else {
         unreachable!("{files:?}");
@@ -137,7 +87,7 @@ async fn the_leader_takes_one_backup_that_a_restart_finds_and_a_successor_contin
 
     let replace = MembershipChange::new().promote(2).remove(1);
     // The leader rejects the change while node 2 seems silent. Once it has begun, any leader completes it.
-    let begun = timeout(Duration::from_secs(60), async {
+    let begun = timeout(PATIENCE, async {
         while let Err(Refused(_)) = first.change_membership(replace.clone()).await {}
     });
     begun.await.unwrap();
@@ -150,10 +100,10 @@ async fn a_failure_is_reported_and_counted_and_the_backup_is_retried() {
     let directory = place.path().join("backups");
     std::fs::write(&directory, "a file is in the way").unwrap();
     let node = start(&network, 1, 9).await;
-    let api = serve(&node, json!({ "directory": directory, "every": "1s" })).await;
+    let api = serve_admin(&node, json!({ "directory": directory, "every": "1s" })).await;
     assert!(events(&api, "backup_failed", 1).await.contains("cannot "));
     let url = format!("{api}/metrics");
-    let metrics = until(&url, |text| {
+    let metrics = page(&url, |text| {
         let mut lines = text.lines();
         lines.any(|line| line.starts_with("raft_backups_failed_total") && !line.ends_with(" 0"))
     });
@@ -166,7 +116,7 @@ async fn a_failure_is_reported_and_counted_and_the_backup_is_retried() {
 async fn a_node_that_a_recovery_has_given_up_stops_its_backups() {
     let (place, network) = (tempfile::tempdir().unwrap(), Network::new());
     let node = start(&network, 1, 9).await;
-    let api = serve(&node, json!({ "directory": place.path(), "every": "1s" })).await;
+    let api = serve_admin(&node, json!({ "directory": place.path(), "every": "1s" })).await;
     let cluster = node.identity().cluster.to_string();
     let news =
         json!({ "from": 2, "cluster": cluster, "group": 0, "known": {}, "recovery_epoch": 7 });
@@ -179,6 +129,8 @@ async fn a_node_that_a_recovery_has_given_up_stops_its_backups() {
 /// These tests need the server of `scripts/with-s3.sh`.
 #[cfg(feature = "s3")]
 mod s3_server {
+    use std::process::Command;
+
     use super::*;
 
     fn variable(name: &str) -> String {
@@ -218,8 +170,8 @@ mod s3_server {
     async fn a_backup_of_several_parts_arrives_intact_and_a_restart_finds_it() {
         let (place, network) = (tempfile::tempdir().unwrap(), Network::new());
         let node = start(&network, 1, 20 << 20).await;
-        let time = newest(&serve(&node, section("large/a", ONCE)).await).await;
-        let restarted = serve(&node, section("large/a", ONCE)).await;
+        let time = newest(&serve_admin(&node, section("large/a", ONCE)).await).await;
+        let restarted = serve_admin(&node, section("large/a", ONCE)).await;
         assert_eq!(newest(&restarted).await, time);
         let keys = keys("large");
         let [key] = keys.as_slice() else {
@@ -240,7 +192,7 @@ mod s3_server {
         );
         let network = Network::new();
         let node = start(&network, 1, 9).await;
-        let api = serve(&node, section("small", "1s")).await;
+        let api = serve_admin(&node, section("small", "1s")).await;
         let events = events(&api, "backup_written", 6).await;
         assert!(!events.contains("backup_failed"), "{events}");
         node.shutdown().await.unwrap();
@@ -258,7 +210,7 @@ mod s3_server {
         section["s3"]["secret_access_key"] = "hunter2".into();
         let network = Network::new();
         let node = start(&network, 1, 9).await;
-        let events = events(&serve(&node, section).await, "backup_failed", 1).await;
+        let events = events(&serve_admin(&node, section).await, "backup_failed", 1).await;
         assert!(events.contains("s3://backups/denied"), "{events}");
         assert!(
             events.contains("403") && !events.contains("hunter2"),

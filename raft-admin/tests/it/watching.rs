@@ -1,22 +1,15 @@
 //! The output of `raftctl` about a running group.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
-#![cfg(all(
-    feature = "client",
-    feature = "redb",
-    feature = "wal",
-    feature = "certs"
-))]
+#![cfg(all(feature = "redb", feature = "wal", feature = "certs"))]
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Output, Stdio};
 
 use raft_admin::server::{Access, Tokens};
 use serde_json::{Value, json};
-use tokio::time::{Duration, Instant};
 
+use crate::common::{output_of, raftctl, said, says, until};
 use crate::group::Group;
-use crate::raftctl::says;
 
 const TOKEN: &str = "s3cr3t";
 
@@ -29,44 +22,38 @@ async fn group(voters: u64, spares: u64) -> Group {
     Group::start(voters, spares, &access).await
 }
 
-fn raftctl(url: &str, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_raftctl"));
-    command.args(arguments).env("RAFT_NODES", url);
-    command.env("RAFT_TOKEN", TOKEN);
+fn command(url: &str, words: &str) -> Command {
+    let mut command = raftctl(words);
+    command.env("RAFT_NODES", url).env("RAFT_TOKEN", TOKEN);
     command
 }
 
 /// Runs `raftctl` until it prints these words: on a busy machine, a look at a node may time out.
-#[track_caller]
-fn until(url: &str, arguments: &[&str], words: &str) -> Output {
-    let began = Instant::now();
-    loop {
-        let output = raftctl(url, arguments).output().unwrap();
-        let said =
-            String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
-        if said.contains(words) {
-            return output;
-        }
-        assert!(began.elapsed() < Duration::from_secs(60), "{said}");
-    }
+async fn prints(url: &str, arguments: &str, words: &str) -> Output {
+    let run = async || output_of(command(url, arguments)).await;
+    until(run, |output| said(output).contains(words)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn status_names_the_cluster_and_the_version_of_each_node() {
     let group = group(2, 0).await;
     let url = &group.urls[0];
-    let wait = ["wait", "--node", "2", "--within", "60s"];
-    says(&raftctl(url, &wait).output().unwrap(), 0, "healthy");
-    let status = until(url, &["status"], &format!("v2       {}", group.urls[1]));
+    let wait = "wait --node 2 --within 60s";
+    says(&command(url, wait).output().unwrap(), 0, "healthy");
+    let status = prints(url, "status", &format!("v2       {}", group.urls[1])).await;
     says(&status, 0, "\ncluster orders (");
-    let wait = ["wait", "available", "--tolerance", "1", "--within", "0s"];
-    says(&until(url, &wait, "cannot lose another"), 1, "waited for");
+    let wait = "wait available --tolerance 1 --within 0s";
+    says(
+        &prints(url, wait, "cannot lose another").await,
+        1,
+        "waited for",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_watch_follows_the_group_until_its_output_is_closed() {
     let group = group(1, 0).await;
-    let mut watch = raftctl(&group.urls[0], &["status", "--watch", "--json"]);
+    let mut watch = command(&group.urls[0], "status --watch --json");
     let mut watch = watch.stdout(Stdio::piped()).spawn().unwrap();
     let lines = BufReader::new(watch.stdout.take().unwrap()).lines();
     let mut looks = lines.take(60).map(|line| {
@@ -83,30 +70,30 @@ async fn a_watch_follows_the_group_until_its_output_is_closed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_bundle_has_every_node_and_no_secret_and_needs_no_leader() {
     let group = group(1, 1).await;
-    let (url, began) = (&group.urls[0], Instant::now());
-    loop {
-        let output = until(url, &["debug", "-"], "raftctl_version");
-        assert!(!String::from_utf8_lossy(&output.stdout).contains(TOKEN));
-        let bundle: Value = serde_json::from_slice(&output.stdout).unwrap();
-        let is_whole = |node: &Value| {
-            let parts = [
-                &node["settings"]["settings"],
-                &node["history"]["samples"],
-                &node["metrics"],
-            ];
-            parts.iter().all(|part| part.is_array())
-        };
-        if is_whole(&bundle["nodes"][0]) && is_whole(&bundle["nodes"][1]) {
-            assert_eq!(bundle["status"]["cluster_name"], "orders");
-            break;
-        }
-        assert!(began.elapsed() < Duration::from_secs(60), "{bundle}");
-    }
+    let url = &group.urls[0];
+    let bundle = async || {
+        let output = prints(url, "debug -", "raftctl_version").await;
+        assert!(!said(&output).contains(TOKEN));
+        serde_json::from_slice::<Value>(&output.stdout).unwrap()
+    };
+    let is_whole = |node: &Value| {
+        let parts = [
+            &node["settings"]["settings"],
+            &node["history"]["samples"],
+            &node["metrics"],
+        ];
+        parts.iter().all(|part| part.is_array())
+    };
+    let bundle = until(bundle, |it| {
+        is_whole(&it["nodes"][0]) && is_whole(&it["nodes"][1])
+    })
+    .await;
+    assert_eq!(bundle["status"]["cluster_name"], "orders");
     let place = tempfile::tempdir().unwrap();
     let file = place.path().join("bundle.json");
-    let debug = ["debug", file.to_str().unwrap()];
-    says(&until(url, &debug, "wrote"), 0, "no secrets");
-    says(&until(url, &debug, "cannot write"), 1, "bundle.json");
+    let debug = format!("debug {}", file.display());
+    says(&prints(url, &debug, "wrote").await, 0, "no secrets");
+    says(&prints(url, &debug, "cannot write").await, 1, "bundle.json");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -120,7 +107,7 @@ async fn a_url_of_no_member_says_nothing_about_the_group() {
         (&group.urls[0], "belong to no group"),
         (&mistyped, "no node answers"),
     ] {
-        let status = until(url, &["status"], words);
+        let status = prints(url, "status", words).await;
         assert!(status.stdout.starts_with(b"UNKNOWN\n"));
         says(&status, 1, "the state of the group is not known");
     }
@@ -130,7 +117,7 @@ async fn a_url_of_no_member_says_nothing_about_the_group() {
 async fn a_change_that_waits_says_so() {
     let group = group(2, 0).await;
     // Nobody runs node 9, so it never catches up.
-    let mut add = raftctl(&group.urls[0], &["add", "9", "9:1", "--within", "60s"]);
+    let mut add = command(&group.urls[0], "add 9 9:1 --within 60s");
     add.env("RAFT_TOKEN", format!("other-{TOKEN}"));
     let mut add = add.stderr(Stdio::piped()).spawn().unwrap();
     let said = BufReader::new(add.stderr.take().unwrap()).lines().next();

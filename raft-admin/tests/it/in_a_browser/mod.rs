@@ -5,13 +5,6 @@
 //!
 //! Starting a browser costs more than all checks together, so they are the steps of one test.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "helpers of tests fail by panicking"
-)]
-#![cfg(feature = "client")]
-
 mod browser;
 
 use raft_admin::server::{Access, Tokens};
@@ -207,7 +200,7 @@ fn a_change_by_an_old_view_is_rejected(browser: &Browser, group: &Group) {
     let other = MembershipChange::new().set_priority(5, Priority::new(80));
     wait(group.node(5).change_membership(other)).unwrap();
     wait(group.transfer(5, 1));
-    browser.sees("#members tr:has(.leader)", "1:1");
+    browser.sees("#members tr:has(.leader)", "a:1");
     browser.answer(&[]);
     browser.sees("#result.failed", "read it again and retry");
 }
