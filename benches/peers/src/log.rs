@@ -1,22 +1,35 @@
-//! A log in memory, for every version of openraft.
+//! A store in memory, for every version of openraft.
 
 use std::collections::VecDeque;
 use std::ops::{Bound, RangeBounds};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The log and the vote of one node. A clone is a handle to the same store.
+#[derive(Clone)]
+pub(crate) struct MemoryStore<E, Id, Vote>(Arc<Mutex<Stored<E, Id, Vote>>>);
+
+pub(crate) struct Stored<E, Id, Vote> {
+    pub(crate) log: MemoryLog<E>,
+    pub(crate) purged: Option<Id>,
+    pub(crate) vote: Option<Vote>,
+}
 
 /// Entries with consecutive indexes.
-#[derive(Debug)]
 pub(crate) struct MemoryLog<E> {
     /// The index of the first entry.
     first: u64,
     entries: VecDeque<E>,
 }
 
-impl<E> Default for MemoryLog<E> {
-    fn default() -> Self {
-        Self {
-            first: 0,
-            entries: VecDeque::new(),
-        }
+impl<E, Id, Vote> MemoryStore<E, Id, Vote> {
+    pub(crate) fn new() -> Self {
+        let (first, entries) = (0, VecDeque::new());
+        let (log, purged, vote) = (MemoryLog { first, entries }, None, None);
+        Self(Arc::new(Mutex::new(Stored { log, purged, vote })))
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Stored<E, Id, Vote>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,10 +2,10 @@
 //! number of runtime threads, in memory and without a network. `bench --peers` builds and runs this program,
 //! once for each measurement, and reads the JSON that it prints.
 
+mod group;
 mod log;
 mod openraft_0_10;
 mod openraft_0_9;
-mod settings;
 mod shared;
 
 use std::io::Write as _;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::{Parser, ValueEnum};
 
-use self::settings::NODES_MAX;
+use self::group::NODES_MAX;
 use self::shared::load::{Load, Measured, measure};
 use self::shared::thread::RuntimeThread;
 
@@ -78,12 +78,12 @@ fn run(options: &Options) -> Result<Measured, String> {
     let measured = runtime.block_on(async {
         match options.peer {
             Peer::Openraft09 => {
-                let write = spawned(thread.as_ref(), openraft_0_9::start(options.nodes)).await?;
-                measure(write.of(payload), options.load, time).await
+                let start = openraft_0_9::start(options.nodes, payload);
+                measure(spawned(thread.as_ref(), start).await?, options.load, time).await
             }
             Peer::Openraft010 => {
-                let write = spawned(thread.as_ref(), openraft_0_10::start(options.nodes)).await?;
-                measure(write.of(payload), options.load, time).await
+                let start = openraft_0_10::start(options.nodes, payload);
+                measure(spawned(thread.as_ref(), start).await?, options.load, time).await
             }
         }
     });

@@ -1,11 +1,8 @@
 //! A pre-release of openraft 0.10.
 
-use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
 use std::io;
 use std::ops::RangeBounds;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
@@ -22,13 +19,12 @@ use openraft::type_config::alias::{
 };
 use openraft::{
     EmptyNode, EntryPayload, LogState, OptionalSend, Raft, RaftLogReader, RaftNetworkFactory,
-    RaftNetworkV2, RaftSnapshotBuilder, RaftTypeConfig, Snapshot, SnapshotMeta, SnapshotPolicy,
-    StoredMembership,
+    RaftNetworkV2, RaftSnapshotBuilder, RaftTypeConfig, Snapshot, SnapshotMeta, StoredMembership,
 };
 use openraft_0_10 as openraft;
 
-use crate::log::MemoryLog;
-use crate::settings::{BATCH_ENTRIES_MAX, KEPT_ENTRIES, NODES_MAX, SNAPSHOT_ENTRIES};
+use crate::group::{Link, Network, start_and_write};
+use crate::log::MemoryStore;
 use crate::shared::load::{CallError, Operation};
 
 openraft::declare_raft_types!(
@@ -38,6 +34,7 @@ openraft::declare_raft_types!(
         Node = EmptyNode,
 );
 
+type Store = MemoryStore<Entry, LogIdOf<Types>, VoteOf<Types>>;
 type Node = Raft<Types, Machine>;
 type Entry = <Types as RaftTypeConfig>::Entry;
 
@@ -51,92 +48,11 @@ impl fmt::Display for Command {
     }
 }
 
-/// Starts the nodes on this runtime, and returns the leader.
-pub(crate) async fn start(nodes: u64) -> Result<Write, String> {
-    let config = openraft::Config {
-        // Longer than the defaults: a busy machine must not cause elections.
-        heartbeat_interval: 500,
-        election_timeout_min: 2_000,
-        election_timeout_max: 4_000,
-        max_payload_entries: BATCH_ENTRIES_MAX,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
-        max_in_snapshot_log_to_keep: KEPT_ENTRIES,
-        ..Default::default()
-    };
-    let config = Arc::new(config.validate().map_err(|error| error.to_string())?);
-    let network = Network::default();
-    let mut members = BTreeMap::new();
-    for id in 0..nodes {
-        let (store, machine) = (Store::default(), Machine::default());
-        let started = Raft::new(id, Arc::clone(&config), network.clone(), store, machine).await;
-        let node = started.map_err(|error| error.to_string())?;
-        network.attach(id, node);
-        members.insert(id, EmptyNode {});
-    }
-    let first = network.node(0).ok_or("no node")?;
-    let begun = first.initialize(members).await;
-    begun.map_err(|error| error.to_string())?;
-    let elected = first.wait(Some(Duration::from_secs(20)));
-    let elected = elected.current_leader(0, "the first node leads").await;
-    elected.map_err(|error| error.to_string())?;
-    let payload = Bytes::new();
-    Ok(Write {
-        leader: first.clone(),
-        payload,
-    })
-}
+start_and_write!(Command);
 
-/// One write at the leader.
-pub(crate) struct Write {
-    leader: Node,
-    payload: Bytes,
-}
-
-impl Write {
-    pub(crate) fn of(self, payload: Bytes) -> Self {
-        Self { payload, ..self }
-    }
-}
-
-impl Operation for Write {
-    async fn call(&self) -> Result<(), CallError> {
-        let command = Command(self.payload.clone());
-        match self.leader.client_write(command).await {
-            Ok(_) => Ok(()),
-            Err(RaftError::APIError(error)) => Err(CallError::Retryable(error.to_string())),
-            Err(RaftError::Fatal(error)) => Err(CallError::Final(error.to_string())),
-        }
-    }
-}
-
-/// Finds every node by its id.
-#[derive(Clone, Default)]
-struct Network(Arc<[OnceLock<Node>; NODES_MAX]>);
-
-impl Network {
-    fn attach(&self, id: u64, node: Node) {
-        if let Some(place) = self.0.get(id as usize) {
-            // Every node is attached once.
-            let _ = place.set(node);
-        }
-    }
-
-    fn node(&self, id: u64) -> Option<&Node> {
-        self.0.get(id as usize)?.get()
-    }
-}
-
-/// The way to one node.
-struct Link {
-    network: Network,
-    target: u64,
-}
-
-impl Link {
+impl Link<Node> {
     fn target(&self) -> Result<&Node, Unreachable<Types>> {
-        let absent = || io::Error::other("this node has not started");
-        let node = self.network.node(self.target);
-        node.ok_or_else(|| Unreachable::new(&absent()))
+        self.node().map_err(|absent| Unreachable::new(&absent))
     }
 }
 
@@ -145,16 +61,15 @@ fn stopped(error: impl std::error::Error + 'static) -> RPCError<Types> {
     RPCError::Unreachable(Unreachable::new(&error))
 }
 
-impl RaftNetworkFactory<Types> for Network {
-    type Network = Link;
+impl RaftNetworkFactory<Types> for Network<Node> {
+    type Network = Link<Node>;
 
-    async fn new_client(&mut self, target: u64, _: &EmptyNode) -> Link {
-        let network = self.clone();
-        Link { network, target }
+    async fn new_client(&mut self, target: u64, _: &EmptyNode) -> Link<Node> {
+        self.link(target)
     }
 }
 
-impl RaftNetworkV2<Types> for Link {
+impl RaftNetworkV2<Types> for Link<Node> {
     type SnapshotData = ();
 
     async fn append_entries(
@@ -207,23 +122,6 @@ impl RaftNetworkV2<Types> for Link {
     }
 }
 
-/// The log and the vote of one node, in memory.
-#[derive(Clone, Default)]
-struct Store(Arc<Mutex<Stored>>);
-
-#[derive(Default)]
-struct Stored {
-    log: MemoryLog<Entry>,
-    purged: Option<LogIdOf<Types>>,
-    vote: Option<VoteOf<Types>>,
-}
-
-impl Store {
-    fn lock(&self) -> MutexGuard<'_, Stored> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl RaftLogReader<Types> for Store {
     async fn try_get_log_entries<R>(&mut self, range: R) -> Result<Vec<Entry>, io::Error>
     where
@@ -242,13 +140,10 @@ impl RaftLogStorage<Types> for Store {
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
         let stored = self.lock();
+        let last = stored.log.last().map(|entry| entry.log_id);
         Ok(LogState {
             last_purged_log_id: stored.purged,
-            last_log_id: stored
-                .log
-                .last()
-                .map(|entry| entry.log_id)
-                .or(stored.purged),
+            last_log_id: last.or(stored.purged),
         })
     }
 

@@ -1,11 +1,8 @@
 //! openraft 0.9: the newest stable release.
 
-use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io::Cursor;
 use std::ops::RangeBounds;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::error::{InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError};
@@ -17,13 +14,13 @@ use openraft::raft::{
 use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::{
     EmptyNode, Entry, EntryPayload, LogId, LogState, OptionalSend, Raft, RaftLogReader,
-    RaftNetwork, RaftNetworkFactory, RaftSnapshotBuilder, Snapshot, SnapshotMeta, SnapshotPolicy,
-    StorageError, StoredMembership, Vote,
+    RaftNetwork, RaftNetworkFactory, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError,
+    StoredMembership, Vote,
 };
 use openraft_0_9 as openraft;
 
-use crate::log::MemoryLog;
-use crate::settings::{BATCH_ENTRIES_MAX, KEPT_ENTRIES, NODES_MAX, SNAPSHOT_ENTRIES};
+use crate::group::{Link, Network, start_and_write};
+use crate::log::MemoryStore;
 use crate::shared::load::{CallError, Operation};
 
 openraft::declare_raft_types!(
@@ -33,95 +30,17 @@ openraft::declare_raft_types!(
         Node = EmptyNode,
 );
 
+type Store = MemoryStore<Entry<Types>, LogId<u64>, Vote<u64>>;
 type Node = Raft<Types>;
 type Failed = StorageError<u64>;
 
-/// Starts the nodes on this runtime, and returns the leader.
-pub(crate) async fn start(nodes: u64) -> Result<Write, String> {
-    let config = openraft::Config {
-        // Longer than the defaults: a busy machine must not cause elections.
-        heartbeat_interval: 500,
-        election_timeout_min: 2_000,
-        election_timeout_max: 4_000,
-        max_payload_entries: BATCH_ENTRIES_MAX,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
-        max_in_snapshot_log_to_keep: KEPT_ENTRIES,
-        ..Default::default()
-    };
-    let config = Arc::new(config.validate().map_err(|error| error.to_string())?);
-    let network = Network::default();
-    let mut members = BTreeMap::new();
-    for id in 0..nodes {
-        let (store, machine) = (Store::default(), Machine::default());
-        let started = Raft::new(id, Arc::clone(&config), network.clone(), store, machine).await;
-        let node = started.map_err(|error| error.to_string())?;
-        network.attach(id, node);
-        members.insert(id, EmptyNode {});
-    }
-    let first = network.node(0).ok_or("no node")?;
-    let begun = first.initialize(members).await;
-    begun.map_err(|error| error.to_string())?;
-    let elected = first.wait(Some(Duration::from_secs(20)));
-    let elected = elected.current_leader(0, "the first node leads").await;
-    elected.map_err(|error| error.to_string())?;
-    let payload = Bytes::new();
-    Ok(Write {
-        leader: first.clone(),
-        payload,
-    })
-}
+start_and_write!(std::convert::identity);
 
-/// One write at the leader.
-pub(crate) struct Write {
-    leader: Node,
-    payload: Bytes,
-}
-
-impl Write {
-    pub(crate) fn of(self, payload: Bytes) -> Self {
-        Self { payload, ..self }
-    }
-}
-
-impl Operation for Write {
-    async fn call(&self) -> Result<(), CallError> {
-        let written = self.leader.client_write(self.payload.clone()).await;
-        match written {
-            Ok(_) => Ok(()),
-            Err(RaftError::APIError(error)) => Err(CallError::Retryable(error.to_string())),
-            Err(RaftError::Fatal(error)) => Err(CallError::Final(error.to_string())),
-        }
-    }
-}
-
-/// Finds every node by its id.
-#[derive(Clone, Default)]
-struct Network(Arc<[OnceLock<Node>; NODES_MAX]>);
-
-impl Network {
-    fn attach(&self, id: u64, node: Node) {
-        if let Some(place) = self.0.get(id as usize) {
-            // Every node is attached once.
-            let _ = place.set(node);
-        }
-    }
-
-    fn node(&self, id: u64) -> Option<&Node> {
-        self.0.get(id as usize)?.get()
-    }
-}
-
-/// The way to one node.
-struct Link {
-    network: Network,
-    target: u64,
-}
-
-impl Link {
+impl Link<Node> {
+    #[expect(clippy::result_large_err, reason = "openraft chooses the error")]
     fn target<E: std::error::Error>(&self) -> Result<&Node, RPCError<u64, EmptyNode, E>> {
-        let absent = || std::io::Error::other("this node has not started");
-        let node = self.network.node(self.target);
-        node.ok_or_else(|| RPCError::Network(NetworkError::new(&absent())))
+        self.node()
+            .map_err(|absent| RPCError::Network(NetworkError::new(&absent)))
     }
 
     fn refused<E: std::error::Error>(&self, error: E) -> RPCError<u64, EmptyNode, E> {
@@ -129,16 +48,15 @@ impl Link {
     }
 }
 
-impl RaftNetworkFactory<Types> for Network {
-    type Network = Link;
+impl RaftNetworkFactory<Types> for Network<Node> {
+    type Network = Link<Node>;
 
-    async fn new_client(&mut self, target: u64, _: &EmptyNode) -> Link {
-        let network = self.clone();
-        Link { network, target }
+    async fn new_client(&mut self, target: u64, _: &EmptyNode) -> Link<Node> {
+        self.link(target)
     }
 }
 
-impl RaftNetwork<Types> for Link {
+impl RaftNetwork<Types> for Link<Node> {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
@@ -170,23 +88,6 @@ impl RaftNetwork<Types> for Link {
     }
 }
 
-/// The log and the vote of one node, in memory.
-#[derive(Clone, Default)]
-struct Store(Arc<Mutex<Stored>>);
-
-#[derive(Default)]
-struct Stored {
-    log: MemoryLog<Entry<Types>>,
-    purged: Option<LogId<u64>>,
-    vote: Option<Vote<u64>>,
-}
-
-impl Store {
-    fn lock(&self) -> MutexGuard<'_, Stored> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl RaftLogReader<Types> for Store {
     async fn try_get_log_entries<R>(&mut self, range: R) -> Result<Vec<Entry<Types>>, Failed>
     where
@@ -201,13 +102,10 @@ impl RaftLogStorage<Types> for Store {
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, Failed> {
         let stored = self.lock();
+        let last = stored.log.last().map(|entry| entry.log_id);
         Ok(LogState {
             last_purged_log_id: stored.purged,
-            last_log_id: stored
-                .log
-                .last()
-                .map(|entry| entry.log_id)
-                .or(stored.purged),
+            last_log_id: last.or(stored.purged),
         })
     }
 
