@@ -67,6 +67,31 @@ impl BackupInput {
         Ok(())
     }
 
+    /// Makes the first line of a backup for a file that has only the state machine's bytes, and goes back to its
+    /// beginning.
+    #[cfg(feature = "client")]
+    pub(super) fn describe_raw(
+        &mut self,
+        last_index: u64,
+    ) -> io::Result<crate::backup::file::Header> {
+        let (Some(size), Self::File(file)) = (self.size(), self) else {
+            let text =
+                "a raw snapshot is read twice, so it cannot come from a pipe: name a regular file";
+            return Err(io::Error::other(text));
+        };
+        let bar = progress_of_bytes("reading the snapshot", size);
+        let data = BufReader::with_capacity(BUFFER_BYTES, bar.wrap_read(&*file));
+        let last_index = raft_core::id::LogIndex::new(last_index);
+        let backup = raft_core::node::BackupDescription::of_raw(data, last_index);
+        bar.finish_and_clear();
+        io::Seek::rewind(file)?;
+        Ok(crate::backup::file::Header {
+            backup: backup?,
+            recovery_epoch: None,
+            scheduled_as: None,
+        })
+    }
+
     /// The size in bytes. `None` unless the input is a regular file.
     fn size(&self) -> Option<u64> {
         let Self::File(file) = self else { return None };

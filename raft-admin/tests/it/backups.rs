@@ -160,6 +160,34 @@ async fn a_backup_is_piped_into_a_different_cluster_and_only_an_intact_one_chang
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_raw_snapshot_becomes_the_state_and_the_log_continues_above_its_index() {
+    let service = Service::start("prod", Last::of("orders", 9)).await;
+    let raw = b"{\"of\": \"another library\"}\n";
+    for (options, words) in [
+        ("--yes", "not a backup"),
+        ("--yes --raw", "--above"),
+        ("--yes --above 500", "--raw"),
+        ("--yes --raw --above 18446744073709551615", "no log reaches"),
+    ] {
+        service.rejects(raw, options, words).await;
+    }
+    let piped = service.raftctl("restore - --raw --above 500 --yes", Vec::new());
+    assert!(piped.await.unwrap_err().contains("name a regular file"));
+    let described = service.restore(raw, "--raw --above 500").await.unwrap();
+    assert!(described.contains("has 26 bytes"), "{described}");
+    let last = async || service.node.status().await.unwrap().raft.last.index.get();
+    assert!(last().await < 500);
+
+    service
+        .restore(raw, "--raw --above 500 --yes")
+        .await
+        .unwrap();
+    assert!(last().await > 500);
+    let backup = service.raftctl("backup -", Vec::new()).await.unwrap();
+    assert_eq!(backup.split_once('\n').unwrap().1.as_bytes(), raw);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inspect_describes_and_verifies_a_backup_without_a_cluster() {
     let service = Service::start("prod", Last::of("orders", 9)).await;
     service.node.shutdown().await.unwrap();

@@ -98,18 +98,33 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     let name = BackupInput::name(file);
     let cannot = || format!("cannot restore {name}, so the group is unchanged");
     let mut input = BackupInput::open(file).or_fail(cannot)?;
+    let raw_above = session.overrides().raw_above;
     if !yes {
-        let Header { backup, .. } = input.verify().or_fail(cannot)?;
+        let described = match raw_above {
+            Some(above) => input.describe_raw(above).map(|header| {
+                let bytes = thousands(header.backup.snapshot.size);
+                format!("has {bytes} bytes, which only the state machine can verify")
+            }),
+            None => input
+                .verify()
+                .map(|it| format!("is an intact {}", it.backup)),
+        };
+        let described = described.or_fail(cannot)?;
         say_text(&format_args!(
-            "{name} is an intact {backup}\nnothing was changed: with --yes, the state of the group becomes that of {name}, and what was written since is lost"
+            "{name} {described}\nnothing was changed: with --yes, the state of the group becomes that of {name}, and what was written since is lost"
         ));
         return Ok(());
     }
-    // A corrupt file need not enter the log. A pipe can be read only once, so only the leader verifies it, which it
-    // does before the state changes.
-    input.verify_if_rewindable().or_fail(cannot)?;
-    let mut data = BufReader::new(input);
-    let mut header = Header::read(&mut data).or_fail(cannot)?;
+    let raw = match raw_above {
+        Some(above) => input.describe_raw(above).map(Some),
+        // A corrupt file need not enter the log. A pipe can be read only once, so only the leader verifies it, which it
+        // does before the state changes.
+        None => input.verify_if_rewindable().map(|()| None),
+    };
+    let (raw, mut data) = (raw.or_fail(cannot)?, BufReader::new(input));
+    let mut header = raw
+        .map_or_else(|| Header::read(&mut data), Ok)
+        .or_fail(cannot)?;
     header.backup = session.overrides().apply(header.backup);
     let stream = BackupStream::new(&header, data).or_fail(cannot)?;
     let bar = progress_of_bytes("sending the backup", stream.length);

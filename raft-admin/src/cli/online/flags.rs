@@ -1,6 +1,6 @@
 //! The flags for which the variants of [`OnlineCommand`](super::OnlineCommand) have no fields.
 
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use raft_core::node::BackupDescription;
 
 /// `OnlineCommand` is exhaustive, so its variants cannot get more fields. A variant declares the arguments, and its
@@ -9,16 +9,20 @@ use raft_core::node::BackupDescription;
 pub(super) struct ExtraFlags {
     any_cluster: bool,
     any_kind: bool,
+    /// The index above which a raw snapshot continues. `None` for a backup.
+    pub(super) raw_above: Option<u64>,
     pub(super) watch: bool,
 }
 
 const ANY_CLUSTER: &str = "any-cluster";
 const ANY_KIND: &str = "any-kind";
+const RAW: &str = "raw";
+const ABOVE: &str = "above";
 const WATCH: &str = "watch";
 
 impl ExtraFlags {
-    /// The options of `restore` that skip a check.
-    pub(super) fn of_restore() -> [Arg; 2] {
+    /// The options of `restore` that skip a check, or import a raw snapshot.
+    pub(super) fn of_restore() -> [Arg; 4] {
         [
             flag(ANY_CLUSTER)
                 .help("Accept a backup of a different cluster, for instance in a disaster recovery drill"),
@@ -26,6 +30,17 @@ impl ExtraFlags {
                 "Accept a backup of a different kind of state machine. Only for a machine that was renamed: \
                  a state that the machine cannot read can stop every node permanently",
             ),
+            flag(RAW).requires(ABOVE).help(
+                "The file has only the bytes that the state machine restores, such as a snapshot of hashicorp/raft or \
+                 openraft. Only the machine's restore_check verifies them: without one, wrong bytes can stop every \
+                 node permanently",
+            ),
+            Arg::new(ABOVE)
+                .long(ABOVE)
+                .value_name("INDEX")
+                .value_parser(value_parser!(u64))
+                .requires(RAW)
+                .help("The last log index of the raw snapshot. The group's log continues above it"),
         ]
     }
 
@@ -57,6 +72,7 @@ impl FromArgMatches for ExtraFlags {
         Ok(Self {
             any_cluster: is_set(ANY_CLUSTER),
             any_kind: is_set(ANY_KIND),
+            raw_above: matches.try_get_one(ABOVE).ok().flatten().copied(),
             watch: is_set(WATCH),
         })
     }
