@@ -208,6 +208,8 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
         ),
         SettingsChanged(changes) => ("settings_changed", changed(changes)),
         PeerUnreachable(node) => ("peer_unreachable", format!("node {node} cannot be reached")),
+        NodeEvent::PeerSilent(node) => ("peer_silent", format!("node {node} is silent")),
+        NodeEvent::PeerResumed(node) => ("peer_resumed", format!("node {node} is heard again")),
         NodeEvent::DuplicateNode {
             node,
             address,

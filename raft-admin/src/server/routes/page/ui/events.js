@@ -7,7 +7,7 @@ import { $, fill, make, timeOfDay } from "./dom.js";
 const KINDS = {
   leader: /^leader/,
   member: /^(member|removed|rebuil)/,
-  fault: /(full|lost|loss|superseded|failed|unreadable|unreachable|obstructed|stopped|leaderless|not_sent|invalid|duplicate)/,
+  fault: /(full|lost|loss|superseded|failed|unreadable|unreachable|silent|obstructed|stopped|leaderless|not_sent|invalid|duplicate)/,
 };
 /** Reports that are closer than this many milliseconds are about the same event. */
 const SAME_WITHIN = 5000;
