@@ -117,6 +117,18 @@ fn the_page_has_every_alert_and_no_other_with_its_severity_and_advice() {
     assert_eq!(PAGE.matches("| `Raft").count(), rules.len());
 }
 
+#[tokio::test]
+async fn the_commit_latency_includes_forwarded_proposals() {
+    let group = crate::group::Group::start(2, 0, &Access::Loopback).await;
+    let forward = async || {
+        let options = raft_core::node::ProposeOptions::new().forward();
+        group.node(2).propose_with("a command", options).await
+    };
+    until(forward, Result::is_ok).await.unwrap();
+    let metrics = scrape(&format!("{}/metrics", group.urls[0])).await;
+    assert!(value(&metrics, "raft_commit_seconds_count") >= 1.0);
+}
+
 /// The leader's own report lacks this fault, as it lacks a full or stalled disk of a follower.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_tolerance_counts_the_faults_that_the_status_counts() {
