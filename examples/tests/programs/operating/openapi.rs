@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::routes::documented;
+use super::routes::documented_for_kv;
 use super::text::page;
 use crate::common::{http, running, unhurried};
 
@@ -54,8 +54,7 @@ async fn the_openapi_document_matches_the_routes_and_their_responses() {
         }
     }
     let page = page("http-api.md");
-    let routes = documented(&page).into_iter();
-    let routes = routes.filter(|(_, path, _)| !path.starts_with("/locks"));
+    let routes = documented_for_kv(&page).into_iter();
     let routes = routes.map(|(method, path, permission)| format!("{method} {path} {permission}"));
     let routes = BTreeSet::from_iter(routes);
     let differences: Vec<_> = routes.symmetric_difference(&described).collect();

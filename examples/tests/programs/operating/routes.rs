@@ -15,13 +15,18 @@ const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "PATCH"];
 const PERMISSIONS: [&str; 4] = ["none", "read", "write", "operate"];
 
 /// The method, the path and the second cell of each request in a table.
-pub(super) fn documented(page: &str) -> BTreeSet<(&str, &str, &str)> {
+fn documented(page: &str) -> BTreeSet<(&str, &str, &str)> {
     let requests = rows(page).flat_map(|row| {
         let requests = quoted(row[0]).filter_map(|request| request.split_once(' '));
         requests.map(move |(method, path)| (method, path, row[1]))
     });
     let requests = requests.filter(|(method, ..)| METHODS.contains(method));
     requests.collect()
+}
+
+/// As [`documented`], without the routes of the examples, which end the page.
+pub(super) fn documented_for_kv(page: &str) -> BTreeSet<(&str, &str, &str)> {
+    documented(page.split_once("## The API of").unwrap().0)
 }
 
 /// An axum router cannot list its routes, so they are read from the sources.
@@ -62,8 +67,7 @@ async fn the_methods_and_permissions_of_kv_match() {
     };
 
     let page = page("http-api.md");
-    let mut documented = documented(&page);
-    documented.retain(|(_, path, _)| !path.starts_with("/locks"));
+    let documented = documented_for_kv(&page);
     let paths: BTreeSet<&str> = documented.iter().map(|(_, path, _)| *path).collect();
     let mut served = BTreeSet::new();
     for (path, method) in paths.iter().flat_map(|path| METHODS.map(|it| (*path, it))) {
