@@ -4,15 +4,14 @@ use std::io::{Cursor, ErrorKind};
 
 use quinn::{ConnectionError, VarInt};
 use raft_core::id::{GroupId, NodeId};
-use raft_core::membership::Peer;
 use raft_core::snapshot::ContentDigest;
 use raft_core::transport::Transport;
 use raft_core::wire::Lane;
-use raft_transport_stream::tls::Credentials;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 use super::authority::{Authority, name};
+use super::end::two_at;
 use super::identity::{node, proper};
 use super::kind::{Listener, connect, connect_with};
 use super::restart::patient;
@@ -25,10 +24,7 @@ use super::{End, PATIENCE, Setup, identity};
 async fn all_lanes_to_a_peer_share_one_connection() {
     let mut listener = Listener::bind(identity(2, "test", 0)).await;
     let one = End::start(1);
-    let peer = Peer {
-        id: NodeId::new(2),
-        address: listener.address().to_string(),
-    };
+    let peer = two_at(listener.address());
     one.beat(&peer, 1);
     one.append(&peer, 10);
     let _streams = [listener.accept().await, listener.accept().await];
@@ -40,10 +36,7 @@ async fn a_connection_outlives_a_change_of_its_callers_address() {
     let one = End::start(1);
     let mut two = End::start(2);
     let router = Router::to(two.transport.listen_address()).await;
-    let peer = Peer {
-        id: NodeId::new(2),
-        address: router.address.to_string(),
-    };
+    let peer = two_at(router.address);
     let mut round = 0;
     for _ in 0..5 {
         for _ in 0..20 {
@@ -66,10 +59,7 @@ async fn a_connection_that_is_not_answered_gets_a_successor() {
     let one = End::start_with(1, patient);
     let mut two = End::start_with(2, patient);
     let router = Router::to(two.transport.listen_address()).await;
-    let peer = Peer {
-        id: NodeId::new(2),
-        address: router.address.to_string(),
-    };
+    let peer = two_at(router.address);
     one.beat(&peer, 1);
     assert_eq!(two.round().await, 1);
     router.hold_back_answers();
@@ -101,10 +91,7 @@ async fn a_node_that_stops_says_so() {
 async fn a_connection_without_streams_is_given_back() {
     let mut listener = Listener::bind(identity(2, "test", 0)).await;
     let one = End::start(1);
-    let peer = Peer {
-        id: NodeId::new(2),
-        address: listener.address().to_string(),
-    };
+    let peer = two_at(listener.address());
     one.beat(&peer, 1);
     // The only stream breaks, and with it the connection.
     drop(listener.accept().await);
@@ -118,10 +105,7 @@ async fn a_connection_without_streams_is_given_back() {
 async fn a_snapshot_that_is_given_up_is_reset() {
     let mut listener = Listener::bind(identity(2, "test", 0)).await;
     let one = End::start(1);
-    let peer = Peer {
-        id: NodeId::new(2),
-        address: listener.address().to_string(),
-    };
+    let peer = two_at(listener.address());
     // Another stream keeps the connection open.
     one.beat(&peer, 1);
     let _control = listener.accept().await;
@@ -155,8 +139,7 @@ async fn a_connection_that_rests_on_former_certificates_is_closed_whatever_its_c
     let authority = Authority::new("ours");
     let (files, second) = (proper(&authority, 1), proper(&authority, 2));
     let two = node(2, &second);
-    let credentials = Credentials::load(files.config()).unwrap();
-    let client = rustls::ClientConfig::clone(&credentials.current().client);
+    let client = files.client();
     let address = two.transport.listen_address();
     let connection = connect_with(address, client, &name(2)).await.unwrap();
     two.transport.reload().unwrap();

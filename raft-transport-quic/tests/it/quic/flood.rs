@@ -1,9 +1,9 @@
 //! Many handshakes that are never completed.
 
 use raft_core::id::NodeId;
-use raft_core::membership::Peer;
 use raft_core::units::HumanDuration;
 
+use super::end::two_at;
 use super::router::Router;
 use super::{End, identity, kind};
 
@@ -25,10 +25,7 @@ async fn under_many_unfinished_handshakes_callers_prove_their_address_and_are_he
     flood.address_was_asked_for().await;
     let one = End::start(1);
     let honest = Router::to(address).await;
-    let peer = Peer {
-        id: NodeId::new(2),
-        address: honest.address.to_string(),
-    };
+    let peer = two_at(honest.address);
     one.beat(&peer, 1);
     assert_eq!(two.round().await, 1);
     honest.address_was_asked_for().await;
@@ -50,8 +47,7 @@ async fn connections_over_the_bound_are_refused_and_the_others_work() {
         kept.push(kind::connect(address, caller, NodeId::new(2)).await);
     }
     let one = End::start(1);
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
     let mut three = End::start(3);
     three.beat(&two.peer(), 1);
     three.told_unreachable(2).await;

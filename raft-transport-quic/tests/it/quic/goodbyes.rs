@@ -36,8 +36,7 @@ async fn congested() -> (End, End, Router) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_stops_says_so_whatever_waits() {
     let (one, two, _router) = congested().await;
-    one.transport.stop();
-    one.transport.ended().await;
+    one.stop().await;
     two.counts(|stats| stats.inbound_open == 0).await;
 }
 

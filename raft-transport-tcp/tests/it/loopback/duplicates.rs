@@ -32,14 +32,8 @@ async fn a_copy_is_rejected_while_the_member_answers_and_both_are_named() {
             duplicate(&mut two).await,
             (member.peer().address, "copy:1".into())
         );
-        copy.counts(|stats| {
-            stats
-                .refused_by_peers
-                .contains_key(&RefusalReason::DuplicateNode)
-        })
-        .await;
-        member.beat(&two.peer(), 8);
-        assert_eq!(two.round().await, 8);
+        copy.is_rejected(RefusalReason::DuplicateNode).await;
+        member.reaches(&mut two, 8).await;
     }
 }
 
@@ -55,13 +49,7 @@ async fn a_copy_does_not_take_the_place_of_a_member_that_restarts() {
     drop((member, copy));
     let again = stating("copy:1");
     again.beat(&two.peer(), 8);
-    again
-        .counts(|stats| {
-            stats
-                .refused_by_peers
-                .contains_key(&RefusalReason::DuplicateNode)
-        })
-        .await;
+    again.is_rejected(RefusalReason::DuplicateNode).await;
     assert_eq!(two.transport.stats().messages_received, 0);
 }
 
@@ -69,8 +57,7 @@ async fn a_copy_does_not_take_the_place_of_a_member_that_restarts() {
 async fn one_process_with_two_addresses_is_not_a_copy() {
     let (member, mut two) = (stating("outer:1"), End::start(2));
     two.transport.set_members(&[member.peer()]);
-    member.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    member.reaches(&mut two, 7).await;
 }
 
 #[tokio::test]
@@ -81,6 +68,5 @@ async fn a_member_whose_address_a_different_node_has_taken_has_moved() {
         address,
         ..moved.peer()
     }]);
-    moved.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    moved.reaches(&mut two, 7).await;
 }

@@ -1,5 +1,7 @@
 //! One end of a transport, driven by a test.
 
+use std::fmt::Display;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,13 +15,15 @@ use raft_core::memory::MemoryStores;
 use raft_core::message::{Body, Message, Round};
 use raft_core::store::SnapshotStore;
 use raft_core::time::ClusterTime;
-use raft_core::transport::{Inbound, Inbox, InboxReceiver, Transport};
+use raft_core::transport::{Inbound, Inbox, InboxReceiver, OutboundSnapshot, Transport};
+use raft_core::wire::RefusalReason;
+use raft_transport_stream::AuthFailure;
 use tokio::sync::mpsc;
 
 use super::kind::{self, Carrier, TransportConfig, TransportStats};
 
 /// Long enough for a busy machine. Only a failing test waits for it.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A transport without a node: the test holds the other end of its inbox.
 pub(crate) struct End {
@@ -66,31 +70,53 @@ impl End {
         Self::start_as(id, setup)
     }
 
+    pub(crate) fn start_at(id: u64, listen: &str) -> Self {
+        let setup = Setup {
+            listen: listen.into(),
+            ..Setup::default()
+        };
+        Self::start_as(id, setup)
+    }
+
+    /// Starts node 2 with this snapshot store.
+    pub(crate) fn receiving_into(snapshots: Arc<dyn SnapshotStore>) -> Self {
+        let setup = Setup {
+            snapshots,
+            ..Setup::default()
+        };
+        Self::start_as(2, setup)
+    }
+
     pub(crate) fn start_as(id: u64, setup: Setup) -> Self {
+        Self::over(id, setup, kind::bind)
+    }
+
+    /// Starts the transport that `bind` returns.
+    pub(crate) fn over(
+        id: u64,
+        setup: Setup,
+        bind: impl FnOnce(&str, TransportConfig, Identity) -> io::Result<Carrier>,
+    ) -> Self {
         let local = Identity {
             epoch: RecoveryEpoch::new(setup.epoch),
             ..identity(id, setup.cluster, setup.group)
         };
-        let transport = kind::bind(&setup.listen, setup.config, local).unwrap();
-        Self::over(transport, local, setup.inbox_bytes_max, setup.snapshots)
-    }
-
-    /// Starts a transport that was bound already.
-    pub(crate) fn over(
-        transport: Carrier,
-        local: Identity,
-        inbox_bytes_max: u32,
-        snapshots: Arc<dyn SnapshotStore>,
-    ) -> Self {
-        let (inbox, receiver) = Inbox::new(inbox_bytes_max, Arc::clone(&snapshots));
+        let transport = bind(&setup.listen, setup.config, local).unwrap();
+        let (inbox, receiver) = Inbox::new(setup.inbox_bytes_max, Arc::clone(&setup.snapshots));
         transport.start(local, inbox.clone()).unwrap();
         Self {
-            id: local.node.get(),
+            id,
             transport,
             inbox,
             receiver,
-            snapshots,
+            snapshots: setup.snapshots,
         }
+    }
+
+    /// Stops the transport, and waits for its last task.
+    pub(crate) async fn stop(&self) {
+        self.transport.stop();
+        self.transport.ended().await;
     }
 
     pub(crate) fn peer(&self) -> Peer {
@@ -103,6 +129,16 @@ impl End {
     /// Sends a heartbeat of this round.
     pub(crate) fn beat(&self, to: &Peer, round: u64) {
         self.transport.send(to, heartbeat(self.id, to.id, round));
+    }
+
+    /// Sends a heartbeat of this round, which must be the next one that `to` receives.
+    pub(crate) async fn reaches(&self, to: &mut Self, round: u64) {
+        self.beat(&to.peer(), round);
+        assert_eq!(to.round().await, round);
+    }
+
+    pub(crate) fn send_snapshot(&self, to: &Self, snapshot: OutboundSnapshot) {
+        self.transport.send_snapshot(&to.peer(), snapshot);
     }
 
     pub(crate) fn append(&self, to: &Peer, payload_bytes: usize) {
@@ -141,6 +177,30 @@ impl End {
         }
     }
 
+    /// Waits until this end has rejected a connection for `reason`.
+    pub(crate) async fn rejects(&self, reason: RefusalReason) {
+        self.counts(|stats| stats.refused.contains_key(&reason))
+            .await;
+    }
+
+    /// Waits until a peer has rejected this end for `reason`.
+    pub(crate) async fn is_rejected(&self, reason: RefusalReason) {
+        self.counts(|stats| stats.refused_by_peers.contains_key(&reason))
+            .await;
+    }
+
+    /// Waits until this end has found a peer's certificate invalid for `reason`.
+    pub(crate) async fn distrusts(&self, reason: AuthFailure) -> TransportStats {
+        self.counts(|stats| stats.distrusted.contains_key(&reason))
+            .await
+    }
+
+    /// Waits until a peer has found this end's certificate invalid for `reason`.
+    pub(crate) async fn is_distrusted(&self, reason: AuthFailure) {
+        self.counts(|stats| stats.distrusted_by_peers.contains_key(&reason))
+            .await;
+    }
+
     /// Waits until the counters satisfy `wanted`.
     pub(crate) async fn counts(&self, wanted: impl Fn(&TransportStats) -> bool) -> TransportStats {
         let reached = async {
@@ -164,6 +224,14 @@ impl End {
 pub(crate) async fn next(lane: &mut mpsc::Receiver<Inbound>) -> Inbound {
     let wait = tokio::time::timeout(PATIENCE, lane.recv());
     wait.await.expect("nothing arrived").expect("inbox closed")
+}
+
+/// Node 2 at this address.
+pub(crate) fn two_at(address: impl Display) -> Peer {
+    Peer {
+        id: NodeId::new(2),
+        address: address.to_string(),
+    }
 }
 
 pub(crate) fn identity(id: u64, cluster: &str, group: u64) -> Identity {

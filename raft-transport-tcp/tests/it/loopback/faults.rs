@@ -2,16 +2,16 @@
 
 use std::io;
 
-use bytes::Buf;
 use raft_core::id::NodeId;
 use raft_core::memory::MemoryStores;
 use raft_core::transport::{Inbox, Transport};
 use raft_core::units::HumanDuration;
-use raft_core::wire::{Hello, Lane, OutBuffer};
-use tokio::io::AsyncWriteExt;
+use raft_core::wire::{Hello, Lane};
 
+use super::end::two_at;
 use super::kind::{self, Listener, TransportConfig};
-use super::{End, Setup, identity};
+use super::strangers::{Raw, hello};
+use super::{End, identity};
 
 /// Long enough for one turn of the runtime.
 const SOON: HumanDuration = HumanDuration::from_millis(1);
@@ -31,8 +31,7 @@ async fn stop_ends_every_task_and_closes_every_connection() {
         one.append(&peer, 10_000);
     }
     assert_eq!(two.round().await, 1);
-    one.transport.stop();
-    one.transport.ended().await;
+    one.stop().await;
     assert_eq!(one.transport.stats().outbound_open, 0);
     two.counts(|stats| stats.inbound_open == 0).await;
     one.beat(&peer, 501);
@@ -44,11 +43,7 @@ async fn stop_ends_every_task_and_closes_every_connection() {
 async fn the_port_is_free_as_soon_as_stop_returns() {
     let mut listen = "127.0.0.1:0".to_owned();
     for _ in 0..20 {
-        let setup = Setup {
-            listen,
-            ..Setup::default()
-        };
-        let end = End::start_as(1, setup);
+        let end = End::start_at(1, &listen);
         listen = end.peer().address;
         end.transport.stop();
         if !kind::PORT_IS_FREE_AT_ONCE {
@@ -90,8 +85,7 @@ fn starting_outside_a_runtime_is_an_error() {
 async fn a_connection_at_rest_shows_that_it_is_alive() {
     let one = End::start_with(1, quick);
     let mut two = End::start_with(2, quick);
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
     let before = two.transport.stats().bytes_received;
     // So many signs of life take twice as long as the longest permitted silence.
     two.counts(|stats| stats.bytes_received >= before + 40 * 28)
@@ -108,18 +102,8 @@ async fn a_connection_at_rest_shows_that_it_is_alive() {
 #[tokio::test]
 async fn a_caller_that_falls_silent_is_let_go() {
     let two = End::start_with(2, quick);
-    let address = two.transport.listen_address();
-    let mut silent = kind::call(address, identity(1, "test", 0), NodeId::new(2)).await;
-    let mut out = OutBuffer::new();
-    out.put_hello(&Hello::new(
-        identity(1, "test", 0),
-        NodeId::new(2),
-        Lane::Control,
-    ));
-    silent
-        .write_all(&out.copy_to_bytes(out.remaining()))
-        .await
-        .unwrap();
+    let mut silent = Raw::dial(&two).await;
+    silent.say(|out| out.put_hello(&hello(Lane::Control))).await;
     two.counts(|stats| stats.accepted == 1).await;
     two.counts(|stats| stats.inbound_open == 0).await;
 }
@@ -128,22 +112,11 @@ async fn a_caller_that_falls_silent_is_let_go() {
 async fn a_called_node_that_falls_silent_is_given_up() {
     let mut listener = Listener::bind(identity(2, "test", 0)).await;
     let mut one = End::start_with(1, quick);
-    let peer = raft_core::membership::Peer {
-        id: NodeId::new(2),
-        address: listener.address().to_string(),
-    };
+    let peer = two_at(listener.address());
     one.beat(&peer, 1);
-    let mut silent = listener.accept().await;
-    let mut out = OutBuffer::new();
-    out.put_hello(&Hello::new(
-        identity(2, "test", 0),
-        NodeId::new(1),
-        Lane::Control,
-    ));
-    silent
-        .write_all(&out.copy_to_bytes(out.remaining()))
-        .await
-        .unwrap();
+    let mut silent = Raw::over(listener.accept().await);
+    let answer = Hello::new(identity(2, "test", 0), NodeId::new(1), Lane::Control);
+    silent.say(|out| out.put_hello(&answer)).await;
     one.counts(|stats| stats.dialed == 1).await;
     one.told_unreachable(2).await;
 }
@@ -152,12 +125,10 @@ async fn a_called_node_that_falls_silent_is_given_up() {
 async fn the_newest_connection_of_a_peer_takes_the_place_of_the_older() {
     let mut two = End::start(2);
     let first = End::start(1);
-    first.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    first.reaches(&mut two, 1).await;
     // The same node again, as after its machine was disconnected and came back.
     let second = End::start(1);
-    second.beat(&two.peer(), 2);
-    assert_eq!(two.round().await, 2);
+    second.reaches(&mut two, 2).await;
     two.counts(|stats| stats.inbound_open == 1).await;
 }
 
@@ -165,8 +136,7 @@ async fn the_newest_connection_of_a_peer_takes_the_place_of_the_older() {
 async fn a_node_that_is_gone_ends_its_connections() {
     let one = End::start(1);
     let mut two = End::start(2);
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
     let (_, gone) = Inbox::new(1, MemoryStores::new().open().snapshots);
     two.receiver = gone;
     one.beat(&two.peer(), 2);
@@ -179,10 +149,7 @@ async fn hundreds_of_reconnects_leave_nothing_open() {
         (config.backoff_min, config.backoff_max) = (SOON, SOON);
     });
     let mut listener = Listener::bind(identity(2, "test", 0)).await;
-    let peer = raft_core::membership::Peer {
-        id: NodeId::new(2),
-        address: listener.address().to_string(),
-    };
+    let peer = two_at(listener.address());
     for _ in 0..200 {
         // Waiting messages are dropped when a connection fails, so the message is repeated until it
         // arrives.

@@ -29,24 +29,16 @@ fn unknown(id: u64) -> Peer {
 async fn a_caller_is_answered_where_it_says_that_it_is_reached() {
     let mut one = End::start(1);
     let mut two = End::start(2);
-    one.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    one.reaches(&mut two, 7).await;
     two.beat(&unknown(1), 8);
     assert_eq!(one.round().await, 8);
 }
 
 #[tokio::test]
 async fn a_caller_that_listens_everywhere_is_answered_where_it_called_from() {
-    let mut one = End::start_as(
-        1,
-        Setup {
-            listen: "0.0.0.0:0".into(),
-            ..Setup::default()
-        },
-    );
+    let mut one = End::start_at(1, "0.0.0.0:0");
     let mut two = End::start(2);
-    one.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    one.reaches(&mut two, 7).await;
     two.beat(&unknown(1), 8);
     assert_eq!(one.round().await, 8);
 }
@@ -57,8 +49,7 @@ async fn what_is_advertised_counts_more_than_where_a_node_listens() {
     let advertise = elsewhere.peer().address;
     let one = End::start_with(1, |config| config.advertise = advertise);
     let mut two = End::start(2);
-    one.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    one.reaches(&mut two, 7).await;
     two.beat(&unknown(1), 8);
     assert_eq!(elsewhere.round().await, 8);
 }

@@ -1,10 +1,10 @@
 //! The delivery of messages, and the independence of lanes.
 
 use raft_core::id::NodeId;
-use raft_core::membership::Peer;
 use raft_core::transport::Transport;
 use raft_core::units::ByteSize;
 
+use super::end::two_at;
 use super::{End, Setup, append, heartbeat};
 
 #[tokio::test]
@@ -95,11 +95,9 @@ async fn a_message_over_the_frame_limit_is_dropped_and_does_no_harm() {
 async fn a_changed_address_is_dialed_and_the_old_connection_ends() {
     let one = End::start(1);
     let mut old = End::start(2);
-    one.beat(&old.peer(), 1);
-    assert_eq!(old.round().await, 1);
+    one.reaches(&mut old, 1).await;
     let mut new = End::start(2);
-    one.beat(&new.peer(), 2);
-    assert_eq!(new.round().await, 2);
+    one.reaches(&mut new, 2).await;
     old.counts(|stats| stats.inbound_open == 0).await;
 }
 
@@ -110,17 +108,10 @@ async fn a_restarted_peer_is_reached_again_and_its_loss_is_told() {
     let peer = two.peer();
     one.beat(&peer, 1);
     assert_eq!(two.round().await, 1);
-    two.transport.stop();
-    two.transport.ended().await;
+    two.stop().await;
     one.told_unreachable(2).await;
     let listen = peer.address.clone();
-    let mut two = End::start_as(
-        2,
-        Setup {
-            listen,
-            ..Setup::default()
-        },
-    );
+    let mut two = End::start_at(2, &listen);
     one.beat(&peer, 2);
     assert_eq!(two.round().await, 2);
     assert_eq!(one.transport.stats().dialed, 2);
@@ -131,25 +122,15 @@ async fn an_absent_peer_is_told_and_found_when_it_appears() {
     let mut one = End::start(1);
     let listen = {
         let placeholder = End::start(2);
-        placeholder.transport.stop();
-        placeholder.transport.ended().await;
+        placeholder.stop().await;
         placeholder.peer().address
     };
-    let peer = Peer {
-        id: NodeId::new(2),
-        address: listen.clone(),
-    };
+    let peer = two_at(&listen);
     one.beat(&peer, 1);
     one.told_unreachable(2).await;
     assert!(one.transport.stats().dials_failed > 0);
     assert!(one.transport.stats().dropped_unreachable > 0);
-    let mut two = End::start_as(
-        2,
-        Setup {
-            listen,
-            ..Setup::default()
-        },
-    );
+    let mut two = End::start_at(2, &listen);
     one.beat(&peer, 2);
     assert_eq!(two.round().await, 2);
 }
@@ -157,10 +138,7 @@ async fn an_absent_peer_is_told_and_found_when_it_appears() {
 #[tokio::test]
 async fn a_message_for_nobody_is_no_harm() {
     let mut one = End::start(1);
-    let nowhere = Peer {
-        id: NodeId::new(2),
-        address: "not an address".into(),
-    };
+    let nowhere = two_at("not an address");
     one.transport.send(&nowhere, heartbeat(1, nowhere.id, 1));
     one.told_unreachable(2).await;
 }

@@ -27,8 +27,7 @@ fn deserted() -> String {
 async fn a_peer_that_has_moved_is_answered_where_it_says_that_it_is() {
     let mut one = End::start(1);
     let mut two = End::start(2);
-    one.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    one.reaches(&mut two, 7).await;
     let former = formerly_at(&one, deserted());
     two.beat(&former, 8);
     assert_eq!(one.round().await, 8);
@@ -41,8 +40,7 @@ async fn a_peer_whose_place_another_node_has_taken_is_found() {
     let mut one = End::start(1);
     let mut two = End::start(2);
     let three = End::start(3);
-    one.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    one.reaches(&mut two, 7).await;
     two.beat(&formerly_at(&one, three.peer().address), 8);
     assert_eq!(one.round().await, 8);
     assert_eq!(three.transport.stats().messages_received, 0);
@@ -55,8 +53,7 @@ async fn a_peer_whose_former_place_never_answers_is_found() {
         config.connect_timeout = raft_core::units::HumanDuration::from_millis(500);
     });
     let mute = Listener::bind(identity(1, "test", 0)).await;
-    one.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    one.reaches(&mut two, 7).await;
     two.beat(&formerly_at(&one, mute.address().to_string()), 8);
     assert_eq!(one.round().await, 8);
 }
@@ -67,10 +64,8 @@ async fn a_peer_that_names_a_wrong_address_is_reached_where_the_membership_says(
     let nowhere = deserted();
     let mut one = End::start_with(1, |config| config.advertise = nowhere);
     let mut two = End::start(2);
-    one.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
-    two.beat(&one.peer(), 8);
-    assert_eq!(one.round().await, 8);
+    one.reaches(&mut two, 7).await;
+    two.reaches(&mut one, 8).await;
 }
 
 /// A learner that was moved while there was no leader has nothing to send, and the other nodes know only
@@ -88,8 +83,7 @@ async fn a_peer_that_has_moved_and_has_nothing_to_send_is_found() {
     );
     // Asking for a connection that exists makes no other.
     one.transport.connect(&two.peer());
-    one.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    one.reaches(&mut two, 7).await;
     assert_eq!(one.transport.stats().dialed, 1);
 }
 

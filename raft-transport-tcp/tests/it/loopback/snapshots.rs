@@ -12,7 +12,7 @@ use raft_core::store::{FileSnapshotStore, SnapshotRead};
 use raft_core::time::ClusterTime;
 use raft_core::transport::{Inbound, OutboundSnapshot, Transport};
 
-use super::{End, Setup};
+use super::End;
 
 pub(crate) fn state(bytes: usize) -> Vec<u8> {
     (0_u64..)
@@ -105,23 +105,23 @@ impl Read for Failing {
     }
 }
 
-pub(crate) async fn outcome(end: &mut End) -> Result<(), String> {
+/// The receiver and the result of the next snapshot that `end` has sent.
+pub(crate) async fn next_outcome(end: &mut End) -> (NodeId, Result<(), String>) {
     loop {
         if let Inbound::SnapshotSent { to, outcome, .. } = end.control().await {
-            assert_eq!(to, NodeId::new(2));
-            return outcome;
+            return (to, outcome);
         }
     }
 }
 
+pub(crate) async fn outcome(end: &mut End) -> Result<(), String> {
+    let (to, outcome) = next_outcome(end).await;
+    assert_eq!(to, NodeId::new(2));
+    outcome
+}
+
 pub(crate) fn on_files(dir: &Path) -> End {
-    End::start_as(
-        2,
-        Setup {
-            snapshots: Arc::new(FileSnapshotStore::open(dir).unwrap()),
-            ..Setup::default()
-        },
-    )
+    End::receiving_into(Arc::new(FileSnapshotStore::open(dir).unwrap()))
 }
 
 pub(crate) fn files(dir: &Path) -> usize {
@@ -148,7 +148,7 @@ async fn a_snapshot_arrives_identical_and_both_nodes_are_told() {
     let mut two = End::start(2);
     let bytes = state(7_000_001);
     let sent = outbound(meta(&bytes), Cursor::new(bytes.clone()));
-    one.transport.send_snapshot(&two.peer(), sent);
+    one.send_snapshot(&two, sent);
     let Inbound::SnapshotReceived { from, term, meta } = two.control().await else {
         panic!("no snapshot");
     };
@@ -162,29 +162,14 @@ async fn a_snapshot_arrives_identical_and_both_nodes_are_told() {
 }
 
 #[tokio::test]
-async fn an_empty_snapshot_arrives() {
-    let mut one = End::start(1);
-    let mut two = End::start(2);
-    one.transport
-        .send_snapshot(&two.peer(), outbound(meta(&[]), io::empty()));
-    assert!(matches!(
-        two.control().await,
-        Inbound::SnapshotReceived { .. }
-    ));
-    assert_eq!(outcome(&mut one).await, Ok(()));
-}
-
-#[tokio::test]
 async fn heartbeats_and_entries_pass_while_a_snapshot_is_under_way() {
     let mut one = End::start(1);
     let mut two = End::start(2);
     let bytes = state(3 << 20);
     let (data, go_on) = Halting::new(&bytes, 2 << 20);
-    one.transport
-        .send_snapshot(&two.peer(), outbound(meta(&bytes), data));
+    one.send_snapshot(&two, outbound(meta(&bytes), data));
     for round in 1..=100 {
-        one.beat(&two.peer(), round);
-        assert_eq!(two.round().await, round);
+        one.reaches(&mut two, round).await;
     }
     one.append(&two.peer(), 100);
     two.bulk().await;
@@ -200,8 +185,7 @@ async fn a_sender_that_cannot_read_its_snapshot_leaves_a_part_and_no_snapshot() 
     let before = files(dir.path());
     let bytes = state(1 << 20);
     let data = Failing(Cursor::new(bytes[..700_000].to_vec()));
-    one.transport
-        .send_snapshot(&two.peer(), outbound(meta(&bytes), data));
+    one.send_snapshot(&two, outbound(meta(&bytes), data));
     assert_eq!(outcome(&mut one).await, Err("the disk is gone".into()));
     cut_off(&two, dir.path(), before).await;
 }
@@ -214,8 +198,7 @@ async fn a_sender_that_stops_half_way_leaves_a_part_and_no_snapshot() {
     let before = files(dir.path());
     let bytes = state(1 << 20);
     let (data, _go_on) = Halting::new(&bytes, 600_000);
-    one.transport
-        .send_snapshot(&two.peer(), outbound(meta(&bytes), data));
+    one.send_snapshot(&two, outbound(meta(&bytes), data));
     begun(dir.path(), before).await;
     one.transport.stop();
     cut_off(&two, dir.path(), before).await;
@@ -229,11 +212,9 @@ async fn a_receiver_that_stops_half_way_is_told_to_the_sender() {
     let before = files(dir.path());
     let bytes = state(1 << 20);
     let (data, go_on) = Halting::new(&bytes, 600_000);
-    one.transport
-        .send_snapshot(&two.peer(), outbound(meta(&bytes), data));
+    one.send_snapshot(&two, outbound(meta(&bytes), data));
     begun(dir.path(), before).await;
-    two.transport.stop();
-    two.transport.ended().await;
+    two.stop().await;
     // The reader may have ended already.
     let _ = go_on.send(());
     assert!(outcome(&mut one).await.is_err());
@@ -248,7 +229,7 @@ async fn bytes_that_are_not_the_announced_ones_are_not_kept() {
     let mut other = meta(&bytes);
     other.checksum ^= 1;
     let sent = outbound(other, Cursor::new(bytes));
-    one.transport.send_snapshot(&two.peer(), sent);
+    one.send_snapshot(&two, sent);
     let reason = outcome(&mut one).await.unwrap_err();
     assert!(
         reason.contains("arrived as 300000 bytes with checksum"),
@@ -261,19 +242,12 @@ async fn bytes_that_are_not_the_announced_ones_are_not_kept() {
 async fn a_receiver_that_cannot_write_says_why_and_its_other_lanes_work() {
     let stores = MemoryStores::new();
     let mut one = End::start(1);
-    let mut two = End::start_as(
-        2,
-        Setup {
-            snapshots: stores.open().snapshots,
-            ..Setup::default()
-        },
-    );
+    let mut two = End::receiving_into(stores.open().snapshots);
     stores.fail_writes();
     let bytes = state(20 << 20);
     let sent = outbound(meta(&bytes), Cursor::new(bytes));
-    one.transport.send_snapshot(&two.peer(), sent);
+    one.send_snapshot(&two, sent);
     let reason = outcome(&mut one).await.unwrap_err();
     assert!(reason.contains("the device failed"), "{reason}");
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
 }

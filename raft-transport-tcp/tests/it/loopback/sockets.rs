@@ -18,8 +18,6 @@ async fn one_address_has_so_many_connections_and_is_told_so() {
     two.counts(|stats| stats.inbound_open == 0).await;
     let mut one = End::start(1);
     let mut two = two;
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
-    two.beat(&one.peer(), 2);
-    assert_eq!(one.round().await, 2);
+    one.reaches(&mut two, 1).await;
+    two.reaches(&mut one, 2).await;
 }

@@ -2,7 +2,6 @@
 
 use bytes::{Buf, BytesMut};
 use raft_core::id::{GroupId, NodeId};
-use raft_core::membership::Peer;
 use raft_core::units::{ByteSize, HumanDuration};
 use raft_core::wire::{
     FRAME_HEADER_BYTES, Frame, FrameKind, FrameLimits, Hello, Lane, OutBuffer, PROTOCOL_MAX,
@@ -13,7 +12,8 @@ use tokio::time::Instant;
 
 use raft_transport_stream::{AuthFailure, ByteStream};
 
-use super::kind::{self, Listener, TransportConfig, TransportStats};
+use super::end::two_at;
+use super::kind::{self, Listener, TransportConfig};
 use super::{End, Setup, append, heartbeat, identity};
 
 /// A connection whose other end the test plays itself.
@@ -80,14 +80,6 @@ pub(crate) fn hello(lane: Lane) -> Hello {
     Hello::new(identity(1, "test", 0), NodeId::new(2), lane)
 }
 
-pub(crate) fn refused(stats: &TransportStats, reason: RefusalReason) -> bool {
-    stats.refused.contains_key(&reason)
-}
-
-pub(crate) fn refused_by_peer(stats: &TransportStats, reason: RefusalReason) -> bool {
-    stats.refused_by_peers.contains_key(&reason)
-}
-
 /// Node 1, with its own settings, dials node 2. Both count `reason`, node 1 is told, and node 2 still hears
 /// others.
 async fn is_refused(caller: Setup, called: u64, reason: RefusalReason) {
@@ -96,12 +88,11 @@ async fn is_refused(caller: Setup, called: u64, reason: RefusalReason) {
     let mut peer = two.peer();
     peer.id = NodeId::new(called);
     one.beat(&peer, 1);
-    two.counts(|stats| refused(stats, reason)).await;
-    one.counts(|stats| refused_by_peer(stats, reason)).await;
+    two.rejects(reason).await;
+    one.is_rejected(reason).await;
     one.told_unreachable(called).await;
     let three = End::start(3);
-    three.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    three.reaches(&mut two, 7).await;
 }
 
 #[tokio::test]
@@ -123,8 +114,7 @@ async fn a_snapshot_whose_offer_never_completes_is_given_up_before_the_idle_time
     tokio::time::pause();
     tokio::time::advance(TransportConfig::default().handshake_timeout.0).await;
     tokio::time::resume();
-    two.counts(|stats| refused(stats, RefusalReason::TimedOut))
-        .await;
+    two.rejects(RefusalReason::TimedOut).await;
 }
 
 #[tokio::test]
@@ -138,23 +128,16 @@ async fn a_node_of_another_group_is_refused_on_both_ends() {
 
 #[tokio::test]
 async fn a_node_of_the_time_before_a_recovery_is_refused_on_both_ends() {
-    let (old, recovered) = (
-        Setup::default(),
-        Setup {
-            epoch: 1,
-            ..Setup::default()
-        },
-    );
-    let one = End::start_as(1, old);
-    let two = End::start_as(2, recovered);
+    let recovered = Setup {
+        epoch: 1,
+        ..Setup::default()
+    };
+    let (one, two) = (End::start(1), End::start_as(2, recovered));
     one.beat(&two.peer(), 1);
-    two.counts(|stats| refused(stats, RefusalReason::WrongEpoch))
-        .await;
-    one.counts(|stats| refused_by_peer(stats, RefusalReason::WrongEpoch))
-        .await;
+    two.rejects(RefusalReason::WrongEpoch).await;
+    one.is_rejected(RefusalReason::WrongEpoch).await;
     two.beat(&one.peer(), 1);
-    one.counts(|stats| refused(stats, RefusalReason::WrongEpoch))
-        .await;
+    one.rejects(RefusalReason::WrongEpoch).await;
 }
 
 #[tokio::test]
@@ -167,14 +150,8 @@ async fn a_caller_that_means_another_node_is_refused_on_both_ends() {
     let mut peer = two.peer();
     peer.id = NodeId::new(4);
     one.beat(&peer, 1);
-    one.counts(|stats| stats.distrusted.contains_key(&AuthFailure::Misnamed))
-        .await;
-    two.counts(|stats| {
-        stats
-            .distrusted_by_peers
-            .contains_key(&AuthFailure::Misnamed)
-    })
-    .await;
+    one.distrusts(AuthFailure::Misnamed).await;
+    two.is_distrusted(AuthFailure::Misnamed).await;
     one.told_unreachable(4).await;
     assert_eq!(two.transport.stats().bytes_received, 0);
 }
@@ -184,11 +161,8 @@ async fn a_caller_with_our_own_name_is_refused_on_both_ends() {
     let other = End::start(1);
     let one = End::start(1);
     one.beat(&other.peer(), 1);
-    other
-        .counts(|stats| refused(stats, RefusalReason::SameNode))
-        .await;
-    one.counts(|stats| refused_by_peer(stats, RefusalReason::SameNode))
-        .await;
+    other.rejects(RefusalReason::SameNode).await;
+    one.is_rejected(RefusalReason::SameNode).await;
 }
 
 #[tokio::test]
@@ -205,8 +179,7 @@ async fn another_program_is_refused_by_its_first_bytes() {
         refusal.text.contains("does not speak this protocol"),
         "{refusal}"
     );
-    two.counts(|stats| refused(stats, RefusalReason::WrongMagic))
-        .await;
+    two.rejects(RefusalReason::WrongMagic).await;
 }
 
 #[tokio::test]
@@ -249,8 +222,7 @@ async fn a_frame_over_the_limit_is_refused_before_it_arrives() {
     raw.stream.write_all(&header).await.unwrap();
     let refusal = raw.refusal().await;
     assert_eq!(refusal.reason, RefusalReason::TooLarge);
-    two.counts(|stats| refused(stats, RefusalReason::TooLarge))
-        .await;
+    two.rejects(RefusalReason::TooLarge).await;
 }
 
 #[tokio::test]
@@ -312,22 +284,17 @@ async fn callers_over_the_bound_are_told_so() {
     ];
     let one = End::start(1);
     one.beat(&two.peer(), 1);
-    one.counts(|stats| refused_by_peer(stats, RefusalReason::TooManyConnections))
-        .await;
+    one.is_rejected(RefusalReason::TooManyConnections).await;
     drop(kept);
     two.counts(|stats| stats.inbound_open == 0).await;
-    one.beat(&two.peer(), 2);
-    assert_eq!(two.round().await, 2);
+    one.reaches(&mut two, 2).await;
 }
 
 /// Listens in place of node 2, and lets node 1 dial it.
 async fn called_by_one() -> (End, Raw, Listener) {
     let mut listener = Listener::bind(identity(2, "test", 0)).await;
     let one = End::start(1);
-    let peer = Peer {
-        id: NodeId::new(2),
-        address: listener.address().to_string(),
-    };
+    let peer = two_at(listener.address());
     one.beat(&peer, 1);
     let mut raw = Raw::over(listener.accept().await);
     let expected = hello(Lane::Control).reached_at(&one.peer().address);
@@ -343,8 +310,7 @@ async fn a_node_that_answers_for_another_is_refused_by_the_caller() {
     let refusal = raw.refusal().await;
     assert_eq!(refusal.reason, RefusalReason::WrongNode);
     assert_eq!(refusal.text, "node 2 was called, node 3 answered");
-    one.counts(|stats| refused(stats, RefusalReason::WrongNode))
-        .await;
+    one.rejects(RefusalReason::WrongNode).await;
 }
 
 #[tokio::test]
@@ -388,6 +354,5 @@ async fn a_refusal_by_the_caller_is_counted_by_the_called() {
     let refusal = Refusal::new(RefusalReason::WrongNode, "not whom I meant");
     raw.say(|out| out.put_refusal(GroupId::new(0), &refusal))
         .await;
-    two.counts(|stats| refused_by_peer(stats, RefusalReason::WrongNode))
-        .await;
+    two.is_rejected(RefusalReason::WrongNode).await;
 }

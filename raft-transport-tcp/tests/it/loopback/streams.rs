@@ -14,14 +14,16 @@ use raft_core::wire::{Lane, SnapshotChunk, SnapshotOffer};
 use tokio::time::Instant;
 
 use super::End;
-use super::snapshots::{Halting, begun, files, meta, on_files, outbound, outcome, state};
+use super::snapshots::{
+    Halting, begun, files, meta, next_outcome, on_files, outbound, outcome, state,
+};
 use super::strangers::Raw;
 
 /// A snapshot that can be read from any position.
-pub(crate) fn whole(meta: SnapshotMeta, bytes: &[u8]) -> OutboundSnapshot {
+pub(crate) fn whole(bytes: &[u8]) -> OutboundSnapshot {
     OutboundSnapshot {
         term: Term::new(3),
-        meta,
+        meta: meta(bytes),
         data: Box::new(Cursor::new(Bytes::copy_from_slice(bytes))),
     }
 }
@@ -47,12 +49,10 @@ async fn cut_off_at(two: &End, bytes: &[u8], at: usize) {
     let one = End::start(1);
     let (data, _go_on) = Halting::new(bytes, at);
     let before = two.transport.stats().bytes_received;
-    one.transport
-        .send_snapshot(&two.peer(), outbound(meta(bytes), data));
+    one.send_snapshot(&two, outbound(meta(bytes), data));
     let enough = before + at as u64;
     two.counts(|stats| stats.bytes_received >= enough).await;
-    one.transport.stop();
-    one.transport.ended().await;
+    one.stop().await;
     two.counts(|stats| stats.inbound_open == 0).await;
 }
 
@@ -63,8 +63,7 @@ async fn a_broken_stream_is_continued_by_the_next_leader() {
     let bytes = state(6 << 20);
     cut_off_at(&two, &bytes, 4 << 20).await;
     let mut one = End::start(1);
-    one.transport
-        .send_snapshot(&two.peer(), whole(meta(&bytes), &bytes));
+    one.send_snapshot(&two, whole(&bytes));
     assert_eq!(outcome(&mut one).await, Ok(()));
     received(&mut two).await;
     assert!(stored(two.snapshots.as_ref(), &meta(&bytes)) == bytes);
@@ -80,8 +79,7 @@ async fn a_restarted_receiver_goes_on_with_what_it_has() {
     let bytes = state(6 << 20);
     let two = on_files(dir.path());
     cut_off_at(&two, &bytes, 4 << 20).await;
-    two.transport.stop();
-    two.transport.ended().await;
+    two.stop().await;
     drop(two);
     // The writing thread may hold the directory for a moment longer.
     while FileSnapshotStore::open(dir.path()).is_err() {
@@ -89,8 +87,7 @@ async fn a_restarted_receiver_goes_on_with_what_it_has() {
     }
     let two = on_files(dir.path());
     let mut one = End::start(1);
-    one.transport
-        .send_snapshot(&two.peer(), whole(meta(&bytes), &bytes));
+    one.send_snapshot(&two, whole(&bytes));
     assert_eq!(outcome(&mut one).await, Ok(()));
     assert!(stored(two.snapshots.as_ref(), &meta(&bytes)) == bytes);
     assert_eq!(one.transport.stats().snapshots_resumed, 1);
@@ -104,7 +101,7 @@ async fn a_sender_that_cannot_go_on_in_the_middle_starts_over() {
     cut_off_at(&two, &bytes, 2 << 20).await;
     let mut one = End::start(1);
     let sent = outbound(meta(&bytes), Cursor::new(bytes.clone()));
-    one.transport.send_snapshot(&two.peer(), sent);
+    one.send_snapshot(&two, sent);
     assert_eq!(outcome(&mut one).await, Ok(()));
     assert!(stored(two.snapshots.as_ref(), &meta(&bytes)) == bytes);
     assert!(one.transport.stats().bytes_sent > 3 << 20);
@@ -119,8 +116,7 @@ async fn a_part_of_another_snapshot_is_dropped() {
     let mut other = state((3 << 20) - 1);
     other[7] ^= 1;
     let mut one = End::start(1);
-    one.transport
-        .send_snapshot(&two.peer(), whole(meta(&other), &other));
+    one.send_snapshot(&two, whole(&other));
     assert_eq!(outcome(&mut one).await, Ok(()));
     assert!(stored(two.snapshots.as_ref(), &meta(&other)) == other);
     assert_eq!(one.transport.stats().snapshots_resumed, 0);
@@ -132,8 +128,7 @@ async fn the_sender_is_told_that_the_receiver_moves_on() {
     let mut one = End::start(1);
     let two = End::start(2);
     let bytes = state(8 << 20);
-    one.transport
-        .send_snapshot(&two.peer(), whole(meta(&bytes), &bytes));
+    one.send_snapshot(&two, whole(&bytes));
     let (mut told, mut before) = (0, 0);
     loop {
         match one.control().await {
@@ -162,26 +157,22 @@ async fn the_sender_is_told_that_the_receiver_moves_on() {
 async fn a_snapshot_that_is_not_needed_is_acknowledged_and_never_sent() {
     let mut one = End::start(1);
     let mut two = End::start(2);
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
     let bytes = state(3 << 20);
     two.inbox
         .set_term_and_commit(Term::new(3), meta(&bytes).id().index);
     for _ in 0..3 {
-        one.transport
-            .send_snapshot(&two.peer(), whole(meta(&bytes), &bytes));
+        one.send_snapshot(&two, whole(&bytes));
         assert_eq!(outcome(&mut one).await, Ok(()));
     }
     assert!(one.transport.stats().bytes_sent < 10_000);
     assert_eq!(two.snapshots.list().unwrap(), []);
     // A snapshot that is needed still arrives, and the other lanes are not affected.
     two.inbox.set_term_and_commit(Term::new(3), LogIndex::ZERO);
-    one.transport
-        .send_snapshot(&two.peer(), whole(meta(&bytes), &bytes));
+    one.send_snapshot(&two, whole(&bytes));
     assert_eq!(outcome(&mut one).await, Ok(()));
     assert!(stored(two.snapshots.as_ref(), &meta(&bytes)) == bytes);
-    one.beat(&two.peer(), 2);
-    assert_eq!(two.round().await, 2);
+    one.reaches(&mut two, 2).await;
     assert_eq!(two.transport.stats().accepted, 1 + 4);
 }
 
@@ -191,12 +182,10 @@ async fn a_snapshot_of_an_earlier_term_is_refused_by_name() {
     let mut two = End::start(2);
     two.inbox.set_term_and_commit(Term::new(4), LogIndex::ZERO);
     let bytes = state(3 << 20);
-    one.transport
-        .send_snapshot(&two.peer(), whole(meta(&bytes), &bytes));
+    one.send_snapshot(&two, whole(&bytes));
     let reason = outcome(&mut one).await.unwrap_err();
     assert!(reason.contains("its term 3 is over"), "{reason}");
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
 }
 
 #[tokio::test]
@@ -208,8 +197,7 @@ async fn a_stream_ends_when_its_snapshot_has_become_stale() {
         let before = files(dir.path());
         let bytes = state(30 << 20);
         let (data, go_on) = Halting::new(&bytes, 2 << 20);
-        one.transport
-            .send_snapshot(&two.peer(), outbound(meta(&bytes), data));
+        one.send_snapshot(&two, outbound(meta(&bytes), data));
         begun(dir.path(), before).await;
         two.inbox
             .set_term_and_commit(Term::new(term), LogIndex::new(committed));
@@ -230,19 +218,14 @@ async fn a_receiver_takes_in_so_many_at_once_and_says_so() {
     let two = End::start_with(2, |config| config.snapshot_streams_max = 1);
     let bytes = state(1 << 20);
     let (data, go_on) = Halting::new(&bytes, 600_000);
-    one.transport
-        .send_snapshot(&two.peer(), outbound(meta(&bytes), data));
+    one.send_snapshot(&two, outbound(meta(&bytes), data));
     two.counts(|stats| stats.bytes_received > 500_000).await;
-    three
-        .transport
-        .send_snapshot(&two.peer(), whole(meta(&bytes), &bytes));
+    three.send_snapshot(&two, whole(&bytes));
     let reason = outcome(&mut three).await.unwrap_err();
     assert!(reason.contains("snapshot_streams_max"), "{reason}");
     go_on.send(()).unwrap();
     two.counts(|stats| stats.snapshots_received == 1).await;
-    three
-        .transport
-        .send_snapshot(&two.peer(), whole(meta(&bytes), &bytes));
+    three.send_snapshot(&two, whole(&bytes));
     two.counts(|stats| stats.inbound_open == 0).await;
 }
 
@@ -253,26 +236,16 @@ async fn a_sender_sends_so_many_at_once_and_the_others_wait() {
     let mut three = End::start(3);
     let bytes = state(1 << 20);
     let (data, go_on) = Halting::new(&bytes, 600_000);
-    one.transport
-        .send_snapshot(&two.peer(), outbound(meta(&bytes), data));
+    one.send_snapshot(&two, outbound(meta(&bytes), data));
     two.counts(|stats| stats.bytes_received > 500_000).await;
-    one.transport
-        .send_snapshot(&three.peer(), whole(meta(&bytes), &bytes));
+    one.send_snapshot(&three, whole(&bytes));
     for round in 1..=50 {
-        one.beat(&three.peer(), round);
-        assert_eq!(three.round().await, round);
+        one.reaches(&mut three, round).await;
     }
     assert_eq!(three.transport.stats().accepted, 1, "only the heartbeats");
     go_on.send(()).unwrap();
     for _ in 0..2 {
-        let sent = async {
-            loop {
-                if let Inbound::SnapshotSent { outcome, .. } = one.control().await {
-                    return outcome;
-                }
-            }
-        };
-        assert_eq!(sent.await, Ok(()));
+        assert_eq!(next_outcome(&mut one).await.1, Ok(()));
     }
     received(&mut three).await;
 }
@@ -287,14 +260,12 @@ async fn heartbeats_pass_while_a_large_snapshot_is_slowed_down() {
     let mut two = End::start(2);
     let bytes = state(BYTES);
     let began = Instant::now();
-    one.transport
-        .send_snapshot(&two.peer(), whole(meta(&bytes), &bytes));
+    one.send_snapshot(&two, whole(&bytes));
     let mut rounds = 0;
     let outcome = loop {
         rounds += 1;
         let before = two.transport.stats().bytes_received;
-        one.beat(&two.peer(), rounds);
-        assert_eq!(two.round().await, rounds);
+        one.reaches(&mut two, rounds).await;
         // The receiver ends the stream without waiting for the rest of the snapshot.
         let meanwhile = two.transport.stats().bytes_received - before;
         assert!(meanwhile < (BYTES / 2) as u64, "{meanwhile} bytes");
@@ -317,8 +288,7 @@ async fn a_new_rate_applies_to_a_snapshot_on_its_way() {
     let two = End::start(2);
     // This would take 17 minutes.
     let bytes = state(1 << 20);
-    one.transport
-        .send_snapshot(&two.peer(), whole(meta(&bytes), &bytes));
+    one.send_snapshot(&two, whole(&bytes));
     loop {
         match one.receiver.control.recv().await.unwrap() {
             Inbound::SnapshotProgressed { .. } => one.transport.set_snapshot_rate(None),

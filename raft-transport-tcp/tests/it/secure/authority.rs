@@ -6,12 +6,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use raft_core::id::{ClusterId, NodeId};
 use raft_core::units::HumanDuration;
-use raft_transport_stream::tls::{NamePattern, TlsConfig};
+use raft_transport_stream::tls::{Credentials, NamePattern, TlsConfig};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
     RevokedCertParams, SerialNumber, date_time_ymd,
 };
+use rustls::ClientConfig;
 use tempfile::TempDir;
 
 /// An authority that issues certificates.
@@ -137,6 +138,19 @@ impl Files {
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
+    }
+
+    /// The TLS settings of a client with these files.
+    pub(crate) fn client(&self) -> ClientConfig {
+        ClientConfig::clone(&Credentials::load(self.config()).unwrap().current().client)
+    }
+
+    /// Writes a revocation list, and returns settings that name it.
+    pub(crate) fn config_with_revocations(&self, list: &str) -> TlsConfig {
+        self.write("revoked.pem", list);
+        let mut config = self.config();
+        config.revocations = Some(self.path("revoked.pem"));
+        config
     }
 
     /// Settings with which the files are read only when the test asks for it, and connections are replaced

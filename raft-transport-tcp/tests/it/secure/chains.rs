@@ -2,16 +2,15 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use raft_core::memory::MemoryStores;
 use raft_core::units::HumanDuration;
 use raft_transport_stream::AuthFailure;
 use raft_transport_stream::tls::Credentials;
 use rcgen::{ExtendedKeyUsagePurpose, date_time_ymd};
 
 use super::authority::{Authority, Files, Issued, name, serial, valid_for};
-use super::identity::{node, proper};
+use super::identity::{node, proper, secured};
 use super::kind::{self, TlsConfig, TransportConfig};
-use super::{End, identity};
+use super::{End, Setup};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -26,9 +25,14 @@ fn patient(id: u64, tls: TlsConfig) -> End {
     ) = (day, day, day);
     (config.answer_timeout, config.keepalive) = (day, day);
     config.idle_timeout = HumanDuration(48 * HOUR);
-    let transport = kind::bind_with("127.0.0.1:0", config, tls).unwrap();
-    let snapshots = MemoryStores::new().open().snapshots;
-    End::over(transport, identity(id, "test", 0), 1 << 20, snapshots)
+    secured(
+        id,
+        Setup {
+            config,
+            ..Setup::default()
+        },
+        tls,
+    )
 }
 
 /// Nodes 1 and 2 have connections in both directions until node 2 reloads what `change` has written. Then both end,
@@ -54,9 +58,7 @@ async fn is_cut_off(mut one: End, mut two: End, reason: AuthFailure, change: imp
 /// Node 1 has a certificate below `root`. Node 2 has a list of `root` that revokes nothing, and then `list` is appended.
 async fn an_appended_list_revokes(root: &Authority, issued: &Issued, list: &str) {
     let (files, empty) = (proper(root, 2), root.revoke(&[]));
-    files.write("revoked.pem", &empty);
-    let mut config = files.config();
-    config.revocations = Some(files.path("revoked.pem"));
+    let config = files.config_with_revocations(&empty);
     let one = patient(1, Files::new(issued, &root.pem).config());
     is_cut_off(one, patient(2, config), AuthFailure::Revoked, |two| {
         files.write("revoked.pem", &format!("{empty}{list}"));
@@ -111,8 +113,7 @@ async fn a_serial_number_of_a_different_authority_revokes_nothing() {
         &Files::new(&root.issue_with(&[&name(1)], serial(7)), &trusted),
     );
     let mut two = node(2, &Files::new(&root.issue(&[&name(2)]), &trusted));
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
 }
 
 #[tokio::test]
@@ -212,8 +213,7 @@ async fn a_node_neither_starts_with_nor_reloads_a_chain_that_its_peers_would_rej
         text.contains("is not the certificate of this node"),
         "{text}"
     );
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
 }
 
 #[test]

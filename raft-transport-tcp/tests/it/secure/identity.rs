@@ -9,29 +9,36 @@ use raft_core::transport::{Inbox, Transport};
 use raft_core::units::HumanDuration;
 use raft_core::wire::{Lane, RefusalReason};
 use raft_transport_stream::AuthFailure;
-use raft_transport_stream::tls::Credentials;
-use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, SerialNumber, date_time_ymd};
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::authority::{Authority, Files, Issued, name, name_in};
-use super::kind::{self, Listener, TransportConfig};
-use super::strangers::{Raw, hello, refused};
-use super::{End, PATIENCE, identity};
+use super::authority::{Authority, Files, Issued, name, name_in, serial};
+use super::kind::{self, Listener, TlsConfig, TransportConfig};
+use super::strangers::{Raw, hello};
+use super::{End, PATIENCE, Setup, identity};
 
 /// A node of the cluster `test`.
 pub(crate) fn node(id: u64, files: &Files) -> End {
     node_of("test", id, files)
 }
 
-fn node_of(cluster: &str, id: u64, files: &Files) -> End {
-    let mut config = TransportConfig::default();
+fn node_of(cluster: &'static str, id: u64, files: &Files) -> End {
+    let mut setup = Setup {
+        cluster,
+        ..Setup::default()
+    };
     // Only a failing test waits for this.
-    config.connect_timeout = HumanDuration::from_millis(60_000);
-    let transport = kind::bind_with("127.0.0.1:0", config, files.config()).unwrap();
-    let snapshots = MemoryStores::new().open().snapshots;
-    End::over(transport, identity(id, cluster, 0), 64 << 20, snapshots)
+    setup.config.connect_timeout = HumanDuration(PATIENCE);
+    secured(id, setup, files.config())
+}
+
+/// A node with these TLS settings.
+pub(crate) fn secured(id: u64, setup: Setup, tls: TlsConfig) -> End {
+    End::over(id, setup, |listen, config, _| {
+        kind::bind_with(listen, config, tls)
+    })
 }
 
 /// The files of a node without a fault.
@@ -42,10 +49,8 @@ pub(crate) fn proper(authority: &Authority, id: u64) -> Files {
 /// Node 1 dials node 2, which does not trust it.
 async fn is_distrusted(one: &End, two: &End, reason: AuthFailure) {
     one.beat(&two.peer(), 1);
-    two.counts(|stats| stats.distrusted.contains_key(&reason))
-        .await;
-    one.counts(|stats| stats.distrusted_by_peers.contains_key(&reason))
-        .await;
+    two.distrusts(reason).await;
+    one.is_distrusted(reason).await;
     let stats = two.transport.stats();
     assert_eq!((stats.accepted, stats.bytes_received), (0, 0));
 }
@@ -53,10 +58,8 @@ async fn is_distrusted(one: &End, two: &End, reason: AuthFailure) {
 /// Node 1 dials node 2, and does not trust the node that answers.
 async fn finds_a_stranger(one: &End, two: &End, reason: AuthFailure) {
     one.beat(&two.peer(), 1);
-    one.counts(|stats| stats.distrusted.contains_key(&reason))
-        .await;
-    two.counts(|stats| stats.distrusted_by_peers.contains_key(&reason))
-        .await;
+    one.distrusts(reason).await;
+    two.is_distrusted(reason).await;
     let stats = two.transport.stats();
     assert_eq!((stats.accepted, stats.bytes_received), (0, 0));
 }
@@ -75,14 +78,12 @@ async fn no_certificate_like_this_passes(
     assert!(text.contains("node.pem") && text.contains(remedy), "{text}");
 
     let mut two = node(2, &proper(&authority, 2));
-    let client = ClientConfig::clone(&Credentials::load(files.config()).unwrap().current().client);
+    let client = files.client();
     // The dialer's handshake may end before the listener has checked its certificate.
     if let Ok(mut stream) = kind::call_with(two.transport.listen_address(), client, name(2)).await {
         assert!(stream.read(&mut [0]).await.is_err());
     }
-    let stats = two
-        .counts(|stats| stats.distrusted.contains_key(&reason))
-        .await;
+    let stats = two.distrusts(reason).await;
     assert_eq!((stats.accepted, stats.bytes_received), (0, 0));
 
     let (other, mut one) = (
@@ -92,11 +93,8 @@ async fn no_certificate_like_this_passes(
     let (id, address) = (NodeId::new(1), one.address().to_string());
     other.beat(&Peer { id, address }, 1);
     timeout(PATIENCE, one.rejection()).await.unwrap();
-    other
-        .counts(|stats| stats.distrusted.contains_key(&reason))
-        .await;
-    other.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    other.distrusts(reason).await;
+    other.reaches(&mut two, 7).await;
 }
 
 #[tokio::test]
@@ -104,10 +102,8 @@ async fn certificates_of_the_same_authority_let_nodes_speak() {
     let authority = Authority::new("ours");
     let mut one = node(1, &proper(&authority, 1));
     let mut two = node(2, &proper(&authority, 2));
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
-    two.beat(&one.peer(), 2);
-    assert_eq!(one.round().await, 2);
+    one.reaches(&mut two, 1).await;
+    two.reaches(&mut one, 2).await;
 }
 
 #[tokio::test]
@@ -119,8 +115,7 @@ async fn a_certificate_of_another_authority_is_refused_on_both_ends() {
     is_distrusted(&one, &two, AuthFailure::UnknownAuthority).await;
     let three = node(3, &proper(&ours, 3));
     finds_a_stranger(&three, &one, AuthFailure::UnknownAuthority).await;
-    three.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    three.reaches(&mut two, 7).await;
 }
 
 #[tokio::test]
@@ -167,24 +162,17 @@ async fn a_certificate_for_other_purposes_is_refused_on_both_ends() {
 #[tokio::test]
 async fn a_revoked_certificate_is_refused_on_both_ends() {
     let authority = Authority::new("ours");
-    let revoked = authority.issue_with(&[&name(1)], |params| {
-        params.serial_number = Some(SerialNumber::from(77));
-    });
+    let revoked = authority.issue_with(&[&name(1)], serial(77));
     let one = node(1, &Files::new(&revoked, &authority.pem));
     let files = proper(&authority, 2);
-    files.write("revoked.pem", &authority.revoke(&[76, 77]));
-    let mut config = files.config();
-    config.revocations = Some(files.path("revoked.pem"));
-    let transport = kind::bind_with("127.0.0.1:0", TransportConfig::default(), config).unwrap();
-    let snapshots = MemoryStores::new().open().snapshots;
-    let mut two = End::over(transport, identity(2, "test", 0), 1 << 20, snapshots);
+    let config = files.config_with_revocations(&authority.revoke(&[76, 77]));
+    let mut two = secured(2, Setup::default(), config);
     is_distrusted(&one, &two, AuthFailure::Revoked).await;
     two.beat(&one.peer(), 1);
     two.counts(|stats| stats.distrusted[&AuthFailure::Revoked] >= 2)
         .await;
     let three = node(3, &proper(&authority, 3));
-    three.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    three.reaches(&mut two, 7).await;
 }
 
 #[tokio::test]
@@ -195,15 +183,13 @@ async fn a_node_of_another_cluster_of_the_same_authority_is_refused_on_both_ends
     let two = node(2, &proper(&authority, 2));
     finds_a_stranger(&one, &two, AuthFailure::Misnamed).await;
     two.beat(&one.peer(), 1);
-    two.counts(|stats| stats.distrusted.contains_key(&AuthFailure::Misnamed))
-        .await;
+    two.distrusts(AuthFailure::Misnamed).await;
 }
 
 /// A malicious program that has this certificate.
 async fn unscrupulous(issued: &Issued, authority: &Authority, called: &End) -> Raw {
     let files = Files::new(issued, &authority.pem);
-    let credentials = Credentials::load(files.config()).unwrap();
-    let client = ClientConfig::clone(&credentials.current().client);
+    let client = files.client();
     let address = called.transport.listen_address();
     Raw::over(kind::call_with(address, client, name(2)).await.unwrap())
 }
@@ -218,8 +204,7 @@ async fn does_not_pass_for_node_1(names: &[&str]) {
     assert_eq!(refusal.reason, RefusalReason::WrongNode);
     let expected = format!("the certificate does not name {}", name(1));
     assert!(refusal.text.starts_with(&expected), "{refusal}");
-    two.counts(|stats| refused(stats, RefusalReason::WrongNode))
-        .await;
+    two.rejects(RefusalReason::WrongNode).await;
     assert_eq!(two.transport.stats().accepted, 0);
 }
 
@@ -243,7 +228,7 @@ async fn a_caller_without_a_certificate_is_refused_on_both_ends() {
     let authority = Authority::new("ours");
     let files = proper(&authority, 2);
     let mut two = node(2, &files);
-    let with = ClientConfig::clone(&Credentials::load(files.config()).unwrap().current().client);
+    let with = files.client();
     let anonymous = anonymous(&authority, with);
     let address = two.transport.listen_address();
     let called = kind::call_with(address, anonymous, name(2)).await;
@@ -254,12 +239,10 @@ async fn a_caller_without_a_certificate_is_refused_on_both_ends() {
         let said = stream.write_all_buf(&mut out).await;
         assert!(said.is_err() || stream.read(&mut [0]).await.is_err());
     }
-    two.counts(|stats| stats.distrusted.contains_key(&AuthFailure::NoCertificate))
-        .await;
+    two.distrusts(AuthFailure::NoCertificate).await;
     assert_eq!(two.transport.stats().bytes_received, 0);
     let three = node(3, &proper(&authority, 3));
-    three.beat(&two.peer(), 7);
-    assert_eq!(two.round().await, 7);
+    three.reaches(&mut two, 7).await;
 }
 
 /// Trusts the right authority, and shows no certificate.
@@ -284,17 +267,11 @@ async fn a_caller_that_speaks_another_protocol_over_tls_is_refused_on_both_ends(
     let authority = Authority::new("ours");
     let two = node(2, &proper(&authority, 2));
     let files = proper(&authority, 1);
-    let credentials = Credentials::load(files.config()).unwrap();
-    let mut client = ClientConfig::clone(&credentials.current().client);
+    let mut client = files.client();
     client.alpn_protocols = vec![b"raft/2".to_vec()];
     let called = kind::call_with(two.transport.listen_address(), client, name(2)).await;
     assert!(called.is_err());
-    two.counts(|stats| {
-        stats
-            .distrusted
-            .contains_key(&AuthFailure::NoCommonProtocol)
-    })
-    .await;
+    two.distrusts(AuthFailure::NoCommonProtocol).await;
 }
 
 #[tokio::test]

@@ -2,26 +2,22 @@
 
 use std::sync::Arc;
 
-use raft_core::memory::MemoryStores;
 use raft_core::message::Body;
 use raft_core::store::FileSnapshotStore;
 use raft_core::transport::{Inbound, Transport};
 use raft_core::units::HumanDuration;
 use raft_core::wire::{Lane, RefusalReason};
 use raft_transport_stream::AuthFailure;
-use raft_transport_stream::tls::Credentials;
-use rcgen::SerialNumber;
-use rustls::ClientConfig;
 use tokio::time::timeout;
 
-use super::authority::{Authority, Files, name};
-use super::identity::{node, proper};
+use super::authority::{Authority, Files, name, serial};
+use super::identity::{node, proper, secured};
 use super::joining::group;
 use super::kind::{self, Carrier, TransportConfig};
 use super::snapshots::{Halting, meta, outbound, outcome, state};
 use super::strangers::{Raw, hello};
 use super::streams::whole;
-use super::{End, PATIENCE, identity};
+use super::{PATIENCE, Setup};
 
 /// The contents of every node's files in the steps of a change of the authority: the old authority; both
 /// authorities trusted; certificates of the new one; only the new one trusted.
@@ -90,16 +86,13 @@ async fn an_open_connection_is_replaced_soon_after_either_end_has_read_its_files
     let authority = Authority::new("ours");
     let (first, second) = (proper(&authority, 1), proper(&authority, 2));
     let (one, mut two) = (node(1, &first), node(2, &second));
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
     one.transport.reload().unwrap();
     one.counts(|stats| stats.renewed == 1).await;
-    one.beat(&two.peer(), 2);
-    assert_eq!(two.round().await, 2);
+    one.reaches(&mut two, 2).await;
     two.transport.reload().unwrap();
     one.counts(|stats| stats.renewed == 2).await;
-    one.beat(&two.peer(), 3);
-    assert_eq!(two.round().await, 3);
+    one.reaches(&mut two, 3).await;
     assert_eq!(one.transport.stats().dialed, 3);
 }
 
@@ -110,47 +103,29 @@ async fn an_authority_that_is_not_trusted_any_more_loses_what_is_open() {
     let files = Files::new(&new.issue(&[&name(2)]), &both);
     let one = node(1, &Files::new(&old.issue(&[&name(1)]), &both));
     let mut two = node(2, &files);
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
     files.trust(&new.pem);
     two.transport.reload().unwrap();
     one.counts(|stats| stats.renewed == 1).await;
     two.counts(|stats| stats.inbound_open == 0).await;
     one.beat(&two.peer(), 2);
-    one.counts(|stats| {
-        stats
-            .distrusted_by_peers
-            .contains_key(&AuthFailure::UnknownAuthority)
-    })
-    .await;
+    one.is_distrusted(AuthFailure::UnknownAuthority).await;
 }
 
 #[tokio::test]
 async fn a_node_whose_certificate_is_revoked_loses_what_is_open() {
     let authority = Authority::new("ours");
-    let lost = authority.issue_with(&[&name(1)], |params| {
-        params.serial_number = Some(SerialNumber::from(7));
-    });
+    let lost = authority.issue_with(&[&name(1)], serial(7));
     let one = node(1, &Files::new(&lost, &authority.pem));
     let files = proper(&authority, 2);
-    files.write("revoked.pem", &authority.revoke(&[]));
-    let mut config = files.config();
-    config.revocations = Some(files.path("revoked.pem"));
-    let transport = kind::bind_with("127.0.0.1:0", TransportConfig::default(), config).unwrap();
-    let snapshots = MemoryStores::new().open().snapshots;
-    let mut two = End::over(transport, identity(2, "test", 0), 1 << 20, snapshots);
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    let config = files.config_with_revocations(&authority.revoke(&[]));
+    let mut two = secured(2, Setup::default(), config);
+    one.reaches(&mut two, 1).await;
     files.write("revoked.pem", &authority.revoke(&[7]));
     two.transport.reload().unwrap();
     two.counts(|stats| stats.inbound_open == 0).await;
     one.beat(&two.peer(), 2);
-    one.counts(|stats| {
-        stats
-            .distrusted_by_peers
-            .contains_key(&AuthFailure::Revoked)
-    })
-    .await;
+    one.is_distrusted(AuthFailure::Revoked).await;
 }
 
 #[tokio::test]
@@ -158,8 +133,7 @@ async fn a_caller_that_does_not_call_again_is_cut_off() {
     let authority = Authority::new("ours");
     let (files, second) = (proper(&authority, 1), proper(&authority, 2));
     let two = node(2, &second);
-    let credentials = Credentials::load(files.config()).unwrap();
-    let client = ClientConfig::clone(&credentials.current().client);
+    let client = files.client();
     let address = two.transport.listen_address();
     let mut deaf = Raw::over(kind::call_with(address, client, name(2)).await.unwrap());
     deaf.say(|out| out.put_hello(&hello(Lane::Control))).await;
@@ -177,14 +151,15 @@ async fn a_snapshot_under_way_is_broken_off_and_gone_on_with() {
         let (first, second) = (proper(&authority, 1), proper(&authority, 2));
         let dir = tempfile::tempdir().unwrap();
         let mut one = node(1, &first);
-        let config = TransportConfig::default();
-        let transport = kind::bind_with("127.0.0.1:0", config, second.config()).unwrap();
         let snapshots = Arc::new(FileSnapshotStore::open(dir.path()).unwrap());
-        let two = End::over(transport, identity(2, "test", 0), 1 << 20, snapshots);
+        let setup = Setup {
+            snapshots,
+            ..Setup::default()
+        };
+        let two = secured(2, setup, second.config());
         let bytes = state(3 << 20);
         let (data, go_on) = Halting::new(&bytes, 2 << 20);
-        one.transport
-            .send_snapshot(&two.peer(), outbound(meta(&bytes), data));
+        one.send_snapshot(&two, outbound(meta(&bytes), data));
         two.counts(|stats| stats.bytes_received >= 2 << 20).await;
         let reloading = if sender_reloads { &one } else { &two };
         reloading.transport.reload().unwrap();
@@ -193,8 +168,7 @@ async fn a_snapshot_under_way_is_broken_off_and_gone_on_with() {
         let _ = go_on.send(());
         let reason = outcome(&mut one).await.unwrap_err();
         assert!(reason.contains("certificates were"), "{reason}");
-        one.transport
-            .send_snapshot(&two.peer(), whole(meta(&bytes), &bytes));
+        one.send_snapshot(&two, whole(&bytes));
         assert_eq!(outcome(&mut one).await, Ok(()));
         assert_eq!(one.transport.stats().snapshots_resumed, 1);
     }
@@ -206,8 +180,7 @@ async fn files_that_cannot_be_used_change_nothing_and_are_named() {
     let files = proper(&authority, 1);
     let one = node(1, &files);
     let mut two = node(2, &proper(&authority, 2));
-    one.beat(&two.peer(), 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
     let spoil: [(&str, &str); 4] = [
         ("node.pem", &authority.issue(&[&name(1)]).certificate),
         ("node.key", "not a key"),
@@ -242,8 +215,7 @@ async fn files_that_cannot_be_used_change_nothing_and_are_named() {
     one.transport.reload().unwrap();
     one.counts(|stats| (stats.reloads, stats.renewed) == (1, 2))
         .await;
-    one.beat(&two.peer(), 2);
-    assert_eq!(two.round().await, 2);
+    one.reaches(&mut two, 2).await;
 }
 
 #[tokio::test]
@@ -252,9 +224,7 @@ async fn changed_files_are_noticed() {
     let files = proper(&old, 1);
     let mut config = files.config();
     config.poll = HumanDuration::from_millis(1);
-    let transport = kind::bind_with("127.0.0.1:0", TransportConfig::default(), config).unwrap();
-    let snapshots = MemoryStores::new().open().snapshots;
-    let one = End::over(transport, identity(1, "test", 0), 1 << 20, snapshots);
+    let one = secured(1, Setup::default(), config);
     let mut two = node(2, &proper(&new, 2));
     files.trust(&new.pem);
     files.put(&new.issue(&[&name(1)]));

@@ -4,25 +4,23 @@ use std::sync::Arc;
 
 use raft_core::wire::{Lane, OutBuffer, RefusalReason};
 use raft_transport_stream::AuthFailure;
-use raft_transport_stream::tls::Credentials;
 use raft_transport_tcp::{TcpTransport, TransportConfig};
+use rustls::HandshakeKind;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, HandshakeKind};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::authority::{Authority, name};
 use super::identity::{node, proper};
-use super::strangers::{hello, refused, refused_by_peer};
-use super::{End, Setup, identity};
+use super::strangers::hello;
+use super::{End, Setup};
 
 fn plain(id: u64) -> End {
-    let config = TransportConfig::default();
-    let transport = TcpTransport::bind_plaintext("127.0.0.1:0", config).unwrap();
-    let snapshots = Setup::default().snapshots;
-    End::over(transport, identity(id, "test", 0), 1 << 20, snapshots)
+    End::over(id, Setup::default(), |listen, config, _| {
+        TcpTransport::bind_plaintext(listen, config)
+    })
 }
 
 #[tokio::test]
@@ -31,11 +29,8 @@ async fn a_plain_caller_is_told_that_tls_is_spoken_here() {
     let two = node(2, &proper(&Authority::new("ours"), 2));
     one.beat(&two.peer(), 1);
     one.told_unreachable(2).await;
-    one.counts(|stats| refused_by_peer(stats, RefusalReason::WrongMagic))
-        .await;
-    let stats = two
-        .counts(|stats| stats.distrusted.contains_key(&AuthFailure::NotSecured))
-        .await;
+    one.is_rejected(RefusalReason::WrongMagic).await;
+    let stats = two.distrusts(AuthFailure::NotSecured).await;
     assert_eq!(stats.bytes_received, 0);
 }
 
@@ -45,10 +40,8 @@ async fn a_secure_caller_notices_that_plain_text_is_spoken_there() {
     let two = plain(2);
     one.beat(&two.peer(), 1);
     one.told_unreachable(2).await;
-    one.counts(|stats| stats.distrusted.contains_key(&AuthFailure::NotSecured))
-        .await;
-    two.counts(|stats| refused(stats, RefusalReason::WrongMagic))
-        .await;
+    one.distrusts(AuthFailure::NotSecured).await;
+    two.rejects(RefusalReason::WrongMagic).await;
     assert_eq!(two.transport.stats().messages_received, 0);
 }
 
@@ -87,12 +80,7 @@ async fn an_offer_of_tls_1_2_alone_is_refused_on_both_ends() {
     tcp.read_to_end(&mut alert).await.unwrap();
     // A fatal alert about the version of the protocol.
     assert_eq!(alert, [21, 3, 3, 0, 2, 2, 70]);
-    two.counts(|stats| {
-        stats
-            .distrusted
-            .contains_key(&AuthFailure::NoCommonProtocol)
-    })
-    .await;
+    two.distrusts(AuthFailure::NoCommonProtocol).await;
 }
 
 #[tokio::test]
@@ -100,8 +88,7 @@ async fn a_caller_that_offers_no_protocol_over_tls_is_refused() {
     let authority = Authority::new("ours");
     let two = node(2, &proper(&authority, 2));
     let files = proper(&authority, 1);
-    let credentials = Credentials::load(files.config()).unwrap();
-    let mut client = ClientConfig::clone(&credentials.current().client);
+    let mut client = files.client();
     client.alpn_protocols.clear();
     let address = two.transport.listen_address();
     let mut stream = super::kind::call_with(address, client, name(2))
@@ -111,13 +98,7 @@ async fn a_caller_that_offers_no_protocol_over_tls_is_refused() {
     out.put_hello(&hello(Lane::Control));
     stream.write_all_buf(&mut out).await.unwrap();
     assert!(!matches!(stream.read(&mut [0]).await, Ok(1..)));
-    let stats = two
-        .counts(|stats| {
-            stats
-                .distrusted
-                .contains_key(&AuthFailure::NoCommonProtocol)
-        })
-        .await;
+    let stats = two.distrusts(AuthFailure::NoCommonProtocol).await;
     assert_eq!(stats.bytes_received, 0);
 }
 
@@ -126,8 +107,7 @@ async fn a_session_is_never_resumed() {
     let authority = Authority::new("ours");
     let (files, second) = (proper(&authority, 1), proper(&authority, 2));
     let two = node(2, &second);
-    let credentials = Credentials::load(files.config()).unwrap();
-    let mut client = ClientConfig::clone(&credentials.current().client);
+    let mut client = files.client();
     client.resumption = rustls::client::Resumption::in_memory_sessions(8);
     let connector = TlsConnector::from(Arc::new(client));
     for _ in 0..3 {
