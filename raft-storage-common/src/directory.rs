@@ -1,13 +1,16 @@
 //! Opens and rebuilds a node's data directory.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use raft_core::internal::record_format;
+use raft_core::internal::{WriteSize, record_format, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
-    DirectoryLock, FileSnapshotStore, Rebuild, SnapshotStore, StoreError, Watermark,
+    DirectoryLock, FileSnapshotStore, Rebuild, SnapshotStore, StoreError, Stores, Watermark,
     WatermarkRecord, create_directory, publish,
 };
+
+use crate::engine::{Engine, stores};
 
 /// The name of the watermark's file.
 pub const WATERMARK: &str = "floor";
@@ -78,6 +81,41 @@ pub trait Format: Sized {
         let rebuild = Rebuild::new(directory, &lock, Self::NAME, Self::COMPANIONS);
         rebuild.begin(reason, || self.salvage(&paths))?;
         rebuild.finish(|stable| create_atomically(self, &paths, stable))
+    }
+}
+
+/// A [`Format`] whose directory holds one group, in one [`Engine`]. A store implements the first function.
+pub trait SingleGroup: Format {
+    /// The open store.
+    type Engine: Engine;
+
+    /// Opens and verifies the files of a store that exists.
+    ///
+    /// # Errors
+    /// [`StoreError::Damaged`], [`StoreError::Io`].
+    fn open(&self, paths: &Paths, lock: DirectoryLock) -> Result<Self::Engine, StoreError>;
+
+    /// Opens the engine and the snapshots, and creates them if the directory is new.
+    ///
+    /// # Errors
+    /// Those of [`Format::prepare`] and [`Self::open`].
+    fn open_directory(
+        &self,
+        directory: &Path,
+    ) -> Result<(Self::Engine, FileSnapshotStore), StoreError> {
+        let (paths, lock) = self.prepare(directory)?;
+        let snapshots = FileSnapshotStore::open(&paths.snapshots)?.within(directory);
+        Ok((self.open(&paths, lock)?, snapshots))
+    }
+
+    /// Opens the stores. On a full disk it uses the directory's reserved space.
+    ///
+    /// # Errors
+    /// As [`Self::open_directory`].
+    fn open_stores(&self, directory: &Path) -> Result<Stores, StoreError> {
+        let open = || self.open_directory(directory);
+        let (engine, snapshots) = with_reserve(directory, WriteSize::Small, open)?;
+        stores(Arc::new(engine), Arc::new(snapshots))
     }
 }
 

@@ -7,13 +7,12 @@ use std::sync::Arc;
 
 use raft_core::entry::Entry;
 use raft_core::id::LogIndex;
-use raft_core::internal::{WriteSize, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
-    DirectoryLock, FileSnapshotStore, LogReader, ReadOnlySnapshots, ReadOnlyStores, StoreError,
-    Stores, WatermarkRecord,
+    DirectoryLock, LogReader, ReadOnlySnapshots, ReadOnlyStores, StoreError, Stores,
+    WatermarkRecord,
 };
-use raft_storage_common::{Format, Paths, by_key, stores};
+use raft_storage_common::{Format, Paths, SingleGroup, by_key};
 use redb::ReadableDatabase;
 use redb::backends::FileBackend;
 
@@ -39,10 +38,7 @@ pub fn open(directory: impl AsRef<Path>) -> Result<Stores, StoreError> {
 /// # Errors
 /// As [`open`].
 pub fn open_with(directory: impl AsRef<Path>, config: &RedbConfig) -> Result<Stores, StoreError> {
-    let directory = directory.as_ref();
-    let open = || open_directory(directory, config);
-    let (database, snapshots) = with_reserve(directory, WriteSize::Small, open)?;
-    stores(Arc::new(database), Arc::new(snapshots))
+    Redb(config).open_stores(directory.as_ref())
 }
 
 /// Opens the stores in `directory` for reading. No node may have them open, or can open them before the
@@ -80,47 +76,7 @@ pub fn open_read_only(
     ))
 }
 
-/// As [`open_with`], but rebuilds the stores if they are corrupt: see [`rebuild`].
-///
-/// # Errors
-/// As [`rebuild`], and [`StoreError::InUse`].
-pub fn open_or_rebuild(
-    directory: impl AsRef<Path>,
-    config: &RedbConfig,
-) -> Result<Stores, StoreError> {
-    let directory = directory.as_ref();
-    match open_with(directory, config) {
-        Err(error) if error.is_damage() => rebuild(directory, config, &error.to_string()),
-        opened => opened,
-    }
-}
-
-/// Replaces the stores in `directory` by new ones, for `reason`, and opens them. Use this if the stores
-/// were found corrupt, here or by their node, or if their disk was lost.
-///
-/// The old files are moved into `damaged-1` (then `-2`, `-3`), and none is deleted. The new stores are
-/// empty, apart from intact snapshots, and record that every former incarnation of the node is over. A node
-/// that is started on them abstains from elections, gets the lost data from the leader, and becomes a voter
-/// again without an operator, provided that the others form a quorum without it. It never bootstraps a group:
-/// an initial membership is ignored. So do not call this if no other node has the data.
-///
-/// Stop the node and drop every handle to it first, because a handle keeps the snapshots open.
-///
-/// After a crash at any moment the next opening completes the rebuild, whichever function it calls.
-///
-/// # Errors
-/// [`StoreError::Moved`] or [`StoreError::Unfinished`] for stores whose data was moved away, or did not
-/// arrive completely; [`StoreError::KeepsFailing`] for a directory that was rebuilt three times already;
-/// [`StoreError::InUse`], [`StoreError::Io`].
-#[doc(alias = "repair")]
-pub fn rebuild(
-    directory: impl AsRef<Path>,
-    config: &RedbConfig,
-    reason: &str,
-) -> Result<Stores, StoreError> {
-    Redb(config).rebuild(directory.as_ref(), reason)?;
-    open_with(directory, config)
-}
+raft_storage_common::rebuild_functions!(RedbConfig, Redb);
 
 /// Shrinks the database in `directory`, which must not be open. redb uses the space of purged entries
 /// again, but does not give it back by itself. Returns whether the file became smaller.
@@ -128,24 +84,23 @@ pub fn rebuild(
 /// # Errors
 /// As [`open`].
 pub fn compact(directory: impl AsRef<Path>, config: &RedbConfig) -> Result<bool, StoreError> {
-    let (mut database, _) = open_directory(directory.as_ref(), config)?;
+    let (mut database, _) = Redb(config).open_directory(directory.as_ref())?;
     database.compact()
 }
 
-fn open_directory(
-    directory: &Path,
-    config: &RedbConfig,
-) -> Result<(Database, FileSnapshotStore), StoreError> {
-    let (paths, lock) = Redb(config).prepare(directory)?;
-    let snapshots = FileSnapshotStore::open(&paths.snapshots)?.within(directory);
-    let backend = file_backend(&paths.main, File::options().read(true).write(true))?;
-    let open_watermark = |commits, lock: &DirectoryLock| paths.open_watermark(commits, lock);
-    let database = Database::open(paths.place(), backend, config, lock, open_watermark)?;
-    database.watch(&paths.main)?;
-    Ok((database, snapshots))
-}
-
 struct Redb<'a>(&'a RedbConfig);
+
+impl SingleGroup for Redb<'_> {
+    type Engine = Database;
+
+    fn open(&self, paths: &Paths, lock: DirectoryLock) -> Result<Database, StoreError> {
+        let backend = file_backend(&paths.main, File::options().read(true).write(true))?;
+        let watermark = |commits, lock: &DirectoryLock| paths.open_watermark(commits, lock);
+        let database = Database::open(paths.place(), backend, self.0, lock, watermark)?;
+        database.watch(&paths.main)?;
+        Ok(database)
+    }
+}
 
 impl Format for Redb<'_> {
     const NAME: &'static str = "raft.redb";
