@@ -65,6 +65,7 @@ mod workspace {
             }
         }
         findings.extend(loops::check(&sources));
+        findings.extend(style::check_declared(&sources));
         let seen = sources.len();
         for name in [
             "CHANGELOG.md",

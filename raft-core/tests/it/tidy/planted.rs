@@ -365,3 +365,17 @@ fn a_citation_of_a_rule_that_is_not_in_the_list_is_found() {
     let lines = found.iter().map(|finding| finding.split(':').nth(1));
     assert_eq!(lines.collect::<Vec<_>>(), [Some("2"), Some("3")]);
 }
+
+#[test]
+fn a_file_that_no_module_declares_is_found() {
+    let sources = [
+        ("a/src/lib.rs", "mod used;\n// mod dead;"),
+        ("a/src/used/mod.rs", "pub mod inner;"),
+        ("a/src/used/inner.rs", ""),
+        ("a/src/bin/tool.rs", ""),
+        ("a/src/dead.rs", ""),
+    ];
+    let sources = sources.map(|(path, text)| Source::new(path, text));
+    let expected = "a/src/dead.rs:1: no `mod` item declares this file";
+    assert_eq!(style::check_declared(&sources), [expected]);
+}

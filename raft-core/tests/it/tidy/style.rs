@@ -16,8 +16,10 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
         ));
     }
     findings.extend(long_functions(source));
+    let mut lines = source.lines.iter();
+    let is_paused = lines.any(|line| line.code.contains("start_paused = true"));
     for line in &source.lines {
-        findings.extend(forbidden(source, line).map(|text| source.at(line, text)));
+        findings.extend(forbidden(&source.path, line, is_paused).map(|text| source.at(line, text)));
     }
     findings
 }
@@ -65,15 +67,10 @@ fn begins_function(code: &str) -> bool {
     rest.starts_with("fn ")
 }
 
-/// The forbidden parts of this line, each with the remedy.
-fn forbidden<'a>(source: &Source, line: &Line) -> impl Iterator<Item = &'a str> {
-    let path = source.path.as_str();
+/// The forbidden parts of this line, each with the remedy. `is_paused` says that the file's tests pause the clock.
+fn forbidden<'a>(path: &str, line: &Line, is_paused: bool) -> impl Iterator<Item = &'a str> {
     let code = line.code.as_str();
     let in_tidy = path.starts_with("raft-core/tests/it/tidy/");
-    let paused = source
-        .lines
-        .iter()
-        .any(|line| line.code.contains("start_paused = true"));
     let rules = [
         (
             unfinished(&line.text) && !in_tidy,
@@ -89,7 +86,7 @@ fn forbidden<'a>(source: &Source, line: &Line) -> impl Iterator<Item = &'a str> 
             "only raft-core/src/codec.rs names bincode",
         ),
         (
-            code.contains("sleep(") && line.is_test && !paused,
+            code.contains("sleep(") && line.is_test && !is_paused,
             "a test waits for the event, never for a while",
         ),
         (
@@ -117,6 +114,28 @@ fn is_ruler(text: &str) -> bool {
     ["-", "=", "*", "#", "~"]
         .iter()
         .any(|mark| comment.starts_with(&mark.repeat(4)))
+}
+
+/// Every module file that no `mod` item declares. The compiler ignores such a file, so it is dead code.
+pub(crate) fn check_declared(sources: &[Source]) -> Vec<String> {
+    let is_declared = |folder: &str, name: &str| {
+        let item = format!("mod {name};");
+        let roots = ["lib", "main", "mod"].map(|root| format!("{folder}/{root}.rs"));
+        let parents = sources.iter().filter(|source| {
+            roots.contains(&source.path) || source.path.strip_suffix(".rs") == Some(folder)
+        });
+        let mut lines = parents.flat_map(|parent| &parent.lines);
+        lines.any(|line| line.code.ends_with(&item))
+    };
+    let undeclared = sources.iter().filter(|source| {
+        let module = source.path.trim_end_matches(".rs").trim_end_matches("/mod");
+        let (folder, name) = module.rsplit_once('/').unwrap_or_default();
+        let is_root = ["lib", "main"].contains(&name) || folder.ends_with("/src/bin");
+        module.contains("/src/") && !is_root && !is_declared(folder, name)
+    });
+    undeclared
+        .map(|source| format!("{}:1: no `mod` item declares this file", source.path))
+        .collect()
 }
 
 /// A crate's manifest: who may depend on what.
