@@ -3,6 +3,8 @@
 //!
 //! They are not among the public suites, because they know the files of a data directory and the texts of errors.
 
+#[cfg(target_os = "linux")]
+mod commits;
 pub(crate) mod files;
 pub(crate) mod opening;
 mod read_only;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use raft_conformance::directory;
 use raft_conformance::medium::{Medium, MediumFile};
+use raft_core::store::records::StableRecords;
 use raft_core::store::{DirectoryLock, StoreError, Stores, Watermark};
 use raft_core::units::ByteSize;
 use tempfile::TempDir;
@@ -16,7 +17,7 @@ use tempfile::TempDir;
 use self::medium::OnMedium;
 use self::script::{State, Step};
 use crate::config::RedbConfig;
-use crate::database::Database;
+use crate::database::{self, Database};
 
 /// Opens a store whose database is on a [`Medium`]. Its watermark is a file that loses nothing. This is the
 /// strictest case, because the watermark counts every acknowledged commit.
@@ -39,6 +40,11 @@ fn open(medium: &Medium, directory: &TempDir) -> Result<Stores, StoreError> {
     )
 }
 
+fn create(medium: &Medium) -> Result<(), StoreError> {
+    let (config, stable) = (RedbConfig::default(), StableRecords::new());
+    database::create("medium", OnMedium::of(medium), &config, &stable)
+}
+
 /// The conformance suites that need a medium: a loss of power at any write, and failing syncs.
 mod suites {
     use std::fs;
@@ -47,12 +53,10 @@ mod suites {
     use raft_core::entry::Entry;
     use raft_core::id::{ChainLink, LogIndex};
     use raft_core::memory::MemoryStores;
-    use raft_core::store::records::StableRecords;
     use raft_core::store::{LogBounds, LogReader, LogStore, StableKey, StableStore};
 
     use super::medium::DATABASE;
     use super::*;
-    use crate::database;
 
     /// A store on a medium that loses power, and on one that fails.
     struct OnPower {
@@ -72,12 +76,7 @@ mod suites {
     fn create_if_new(medium: &Medium) -> Result<(), StoreError> {
         match medium.has(DATABASE) {
             true => Ok(()),
-            false => database::create(
-                "medium",
-                OnMedium::of(medium),
-                &RedbConfig::default(),
-                &StableRecords::new(),
-            ),
+            false => create(medium),
         }
     }
 
@@ -112,12 +111,7 @@ mod suites {
                 false => Medium::new(),
             };
             create_if_new(&self.medium).unwrap();
-            let store = open(&self.medium, &self.watermark).unwrap();
-            Stores {
-                log: store.log,
-                stable: store.stable,
-                snapshots: MemoryStores::new().open().snapshots,
-            }
+            open(&self.medium, &self.watermark).unwrap()
         }
     }
 

@@ -1,18 +1,10 @@
 //! The power fails at every operation, or a sync fails once.
 
 use super::*;
-use crate::database;
-use raft_core::store::records::StableRecords;
 
 fn created() -> Medium {
     let medium = Medium::new();
-    database::create(
-        "medium",
-        OnMedium::of(&medium),
-        &RedbConfig::default(),
-        &StableRecords::new(),
-    )
-    .unwrap();
+    create(&medium).unwrap();
     medium
 }
 
@@ -46,16 +38,7 @@ fn a_power_cut_during_creation_is_an_error_and_never_a_success() {
     for at in 0..operations {
         let medium = Medium::new();
         medium.power_off_at(at);
-        let config = RedbConfig::default();
-        assert!(
-            database::create(
-                "medium",
-                OnMedium::of(&medium),
-                &config,
-                &StableRecords::new()
-            )
-            .is_err()
-        );
+        assert!(create(&medium).is_err());
     }
 }
 

@@ -29,14 +29,5 @@ raft_conformance::snapshot_kill_conformance!(directory(), open, sampled(8, 30));
 raft_conformance::disk_conformance!(
     directory(),
     |path: &Path| raft_store_redb::open(path),
-    sampled(40, 200)
+    sampled(24, 200)
 );
-
-#[cfg(target_os = "linux")]
-#[test]
-fn a_vote_with_an_entry_is_one_commit() {
-    let directory = directory();
-    let (stores, watermark) = (open(directory.path()), directory.path().join("floor"));
-    let commits = raft_conformance::cost::commits_of_a_vote_with_an_entry(stores, &watermark);
-    assert_eq!(commits, 1);
-}

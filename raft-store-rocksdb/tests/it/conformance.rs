@@ -38,12 +38,3 @@ fn open_small(directory: &Path) -> Result<Stores, StoreError> {
     };
     raft_store_rocksdb::open_with(directory, &config)
 }
-
-#[cfg(target_os = "linux")]
-#[test]
-fn a_vote_with_an_entry_is_one_commit() {
-    let directory = directory();
-    let (stores, watermark) = (open(directory.path()), directory.path().join("floor"));
-    let commits = raft_conformance::cost::commits_of_a_vote_with_an_entry(stores, &watermark);
-    assert_eq!(commits, 1);
-}

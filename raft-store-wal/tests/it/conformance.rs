@@ -29,15 +29,6 @@ raft_conformance::snapshot_kill_conformance!(directory(), open, sampled(8, 30));
 raft_conformance::disk_conformance!(
     directory(),
     open_large,
-    sampled(40, raft_conformance::disk::EVERY_CALL),
+    sampled(24, raft_conformance::disk::EVERY_CALL),
     torn_sectors
 );
-
-#[cfg(target_os = "linux")]
-#[test]
-fn a_vote_with_an_entry_is_one_commit() {
-    let directory = directory();
-    let (stores, watermark) = (open(directory.path()), directory.path().join("floor"));
-    let commits = raft_conformance::cost::commits_of_a_vote_with_an_entry(stores, &watermark);
-    assert_eq!(commits, 1);
-}

@@ -8,7 +8,7 @@ use raft_core::store::StableKey;
 use raft_core::units::ByteSize;
 use raft_store_wal::{WalConfig, open_with};
 
-use crate::used::{SMALL, Used, VOTE, open_small, small};
+use crate::used::{SMALL, Used, VOTE, open_small, segments_of, small};
 
 pub(crate) fn stored_bytes(directory: &Path) -> u64 {
     file_sizes(directory).sum()
@@ -177,10 +177,7 @@ fn the_file_of_a_large_commit_is_not_kept() {
 fn the_size_of_segments_may_change() {
     let mut used = Used::new(20);
     for segment in [ByteSize(0), ByteSize(16 << 20), ByteSize(1 << 10)] {
-        let config = WalConfig {
-            segment,
-            ..WalConfig::default()
-        };
+        let config = segments_of(segment);
         let mut stores = open_with(used.path(), &config).expect("open");
         for _ in 0..10 {
             used.append(&mut stores, 1, 1, 50);

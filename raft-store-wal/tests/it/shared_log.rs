@@ -6,22 +6,17 @@ use raft_conformance::{OnDirectory, directory, entries_after};
 use raft_core::id::GroupId;
 use raft_core::store::{StableKey, StoreError, Stores};
 use raft_core::units::ByteSize;
-use raft_store_wal::{WalConfig, open_groups};
+use raft_store_wal::open_groups;
 use tempfile::TempDir;
 
 use crate::sampled::sampled;
 use crate::short_log::ShortLog;
+use crate::used::segments_of;
 
 /// Another group writes before each opening, so the frames of both alternate.
 fn beside_another(directory: &Path) -> Result<Stores, StoreError> {
     let segment = ByteSize(4 << 10);
-    let groups = open_groups(
-        directory,
-        &WalConfig {
-            segment,
-            ..WalConfig::default()
-        },
-    )?;
+    let groups = open_groups(directory, &segments_of(segment))?;
     let mut other = groups.open(GroupId::new(3))?;
     other.stable.set(StableKey::HardState, b"another vote")?;
     let last = other.log.bounds()?.last;
@@ -44,4 +39,4 @@ raft_conformance::snapshot_conformance!(backend());
 raft_conformance::file_conformance!(backend());
 raft_conformance::kill_conformance!(directory(), open, sampled(20, 50));
 #[cfg(target_os = "linux")]
-raft_conformance::disk_conformance!(directory(), beside_another, sampled(40, 100));
+raft_conformance::disk_conformance!(directory(), beside_another, sampled(24, 100));

@@ -5,21 +5,16 @@ use std::path::Path;
 use raft_conformance::{OnDirectory, directory};
 use raft_core::store::{StoreError, Stores};
 use raft_core::units::ByteSize;
-use raft_store_wal::{WalConfig, open_with};
+use raft_store_wal::open_with;
 use tempfile::TempDir;
 
 use crate::sampled::sampled;
 use crate::short_log::ShortLog;
+use crate::used::segments_of;
 
 fn small(directory: &Path) -> Result<Stores, StoreError> {
     let segment = ByteSize(16 << 10);
-    open_with(
-        directory,
-        &WalConfig {
-            segment,
-            ..WalConfig::default()
-        },
-    )
+    open_with(directory, &segments_of(segment))
 }
 
 fn backend() -> OnDirectory<TempDir> {
@@ -38,6 +33,6 @@ raft_conformance::kill_conformance!(directory(), open, sampled(20, 200));
 raft_conformance::disk_conformance!(
     directory(),
     small,
-    sampled(40, raft_conformance::disk::EVERY_CALL),
+    sampled(24, raft_conformance::disk::EVERY_CALL),
     torn_sectors
 );

@@ -19,7 +19,11 @@ pub(crate) use crate::shared::used::append;
 pub(crate) const SMALL: u64 = 64 << 10;
 
 pub(crate) fn small() -> WalConfig {
-    let segment = ByteSize(SMALL);
+    segments_of(ByteSize(SMALL))
+}
+
+/// The default settings, with segments of this size.
+pub(crate) fn segments_of(segment: ByteSize) -> WalConfig {
     WalConfig {
         segment,
         ..WalConfig::default()
@@ -34,13 +38,7 @@ pub(crate) fn open_small(directory: &Path) -> Result<Stores, StoreError> {
 /// suites copy and replay whole segments hundreds of times.
 pub(crate) fn open_large(directory: &Path) -> Result<Stores, StoreError> {
     let segment = sampled(ByteSize(512 << 10), WalConfig::default().segment);
-    open_with(
-        directory,
-        &WalConfig {
-            segment,
-            ..WalConfig::default()
-        },
-    )
+    open_with(directory, &segments_of(segment))
 }
 
 /// The distance between the bytes that a test alters. The sample's is a prime, so it meets every alignment.

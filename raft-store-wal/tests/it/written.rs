@@ -7,7 +7,9 @@ use raft_conformance::cost::{Load, work};
 use raft_conformance::directory;
 use raft_core::entry::HEADER_BYTES;
 use raft_core::units::ByteSize;
-use raft_store_wal::{WalConfig, open_with};
+use raft_store_wal::open_with;
+
+use crate::used::segments_of;
 
 /// After the first purge has given segments back, every byte is written once.
 #[test]
@@ -62,13 +64,6 @@ fn child() {
     let directory = directory();
     work(|segment| {
         let segment = ByteSize(segment as u64);
-        open_with(
-            directory.path(),
-            &WalConfig {
-                segment,
-                ..WalConfig::default()
-            },
-        )
-        .expect("open")
+        open_with(directory.path(), &segments_of(segment)).expect("open")
     });
 }

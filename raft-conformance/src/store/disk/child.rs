@@ -348,7 +348,7 @@ fn compile(base: &Path, shim: &Path) {
     let mut command = Command::new(words.next().unwrap_or("cc"));
     command
         .args(words)
-        .args(["-std=gnu11", "-O1", "-shared", "-fPIC", "-pthread", "-o"])
+        .args(["-std=gnu11", "-shared", "-fPIC", "-pthread", "-o"])
         .args([shim, &source])
         .stdin(Stdio::null());
     let output = command.output();
