@@ -8,6 +8,7 @@ use raft_examples::config::NodeName;
 
 use crate::cluster::Cluster;
 use crate::common::{mentions, unhurried};
+use crate::sampled::sampled;
 
 /// Only the configuration of the node that moves is edited. A node that was away meanwhile finds it too.
 #[tokio::test]
@@ -73,7 +74,7 @@ async fn a_peer_that_is_away_costs_one_line_however_long() {
             false => cluster.stop(3).await.unwrap(),
         }
         // Each write makes the leader dial the peer.
-        for number in 0..200 {
+        for number in 0..sampled(50, 200) {
             let key = format!("key {number}");
             cluster.put(&key, "value").await;
         }

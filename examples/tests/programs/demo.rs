@@ -1,16 +1,18 @@
 //! The demonstration through the real binary, with fewer entries.
 
 use crate::common::{kv, texts};
+use crate::sampled::sampled;
 
 #[test]
 fn the_demonstration_loses_its_leader_and_ends_with_equal_digests() {
     let place = tempfile::tempdir().unwrap();
     let data = place.path().join("data");
     let data = data.to_str().unwrap();
+    let (entries, values) = sampled(("400", "1,200"), ("2000", "6,000"));
     let output = kv(&[
         "demo",
         "--entries",
-        "2000",
+        entries,
         "--writers",
         "32",
         "--directory",
@@ -21,7 +23,7 @@ fn the_demonstration_loses_its_leader_and_ends_with_equal_digests() {
     for words in [
         "time without a leader",
         "latency, p99",
-        "6,000 values, all as written",
+        &format!("{values} values, all as written"),
     ] {
         assert!(told.contains(words), "{words:?} is missing: {told}");
     }
@@ -40,7 +42,8 @@ fn the_demonstration_loses_its_leader_and_ends_with_equal_digests() {
 #[cfg(feature = "wal")]
 #[test]
 fn no_fate_of_the_machines_loses_an_acknowledged_write() {
-    let output = kv(&["demo", "machines", "--writes", "100", "--clients", "4"]);
+    let (writes, clients) = sampled(("20", "2"), ("100", "4"));
+    let output = kv(&["demo", "machines", "--writes", writes, "--clients", clients]);
     let (told, said) = texts(&output);
     assert!(output.status.success(), "{told}\n{said}");
     for words in [

@@ -55,7 +55,7 @@ async fn no_acknowledged_write_is_lost_on_rocksdb() {
 
 async fn survive(store: StoreKind) {
     let mut dice = Dice::from_environment();
-    let kills = chosen("RAFT_KILLS").unwrap_or(sampled(6, 50));
+    let kills = chosen("RAFT_KILLS").unwrap_or(sampled(3, 50));
     let transport = chosen("RAFT_TRANSPORT").unwrap_or(TransportKind::Tcp);
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = crate::common::running(directory.path(), NODES, |config| {

@@ -2,17 +2,20 @@
 //! killed half way, and equal digests at the end.
 
 use crate::common::{kv, texts};
+use crate::sampled::sampled;
 
 /// Runs the demonstration with this store and this transport.
 fn demonstrate(store: &str, transport: &str) {
-    let entries = ["demo", "--entries", "600", "--writers", "16"];
+    let (entries, values) = sampled(("100", "300"), ("600", "1,800"));
+    let entries = ["demo", "--entries", entries, "--writers", "16"];
     let output = kv(&[&entries[..], &["--store", store, "--transport", transport]].concat());
     let (told, said) = texts(&output);
     assert!(
         output.status.success(),
         "{store}, {transport}: {told}\n{said}"
     );
-    assert!(told.contains("1,800 values, all as written"), "{told}");
+    let read_back = format!(" {values} values, all as written");
+    assert!(told.contains(&read_back), "{told}");
     let digests: Vec<&str> = told
         .lines()
         .filter(|line| line.starts_with("digest of node"))

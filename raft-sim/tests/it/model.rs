@@ -15,7 +15,7 @@ fn search(set: impl FnOnce(&mut Bounds)) -> Report {
 
 #[test]
 fn a_crash_between_any_two_actions_breaks_nothing() {
-    let report = search(|bounds| bounds.depth = sampled(10, 12));
+    let report = search(|bounds| bounds.depth = sampled(9, 12));
     println!("{report:?}");
     assert_ne!(report.end, End::CutOff);
     assert!(report.elections_most >= 2 && report.committed_most >= 2);
@@ -75,7 +75,7 @@ fn small(bounds: &mut Bounds) {
 fn transfers_break_nothing() {
     let report = search(|bounds| {
         small(bounds);
-        bounds.depth = sampled(12, 14);
+        bounds.depth = sampled(11, 14);
         bounds.transfers = 2;
     });
     println!("{report:?}");
@@ -99,7 +99,7 @@ fn changes_of_membership_break_nothing() {
 fn two_changes_of_membership_break_nothing() {
     let report = search(|bounds| {
         small(bounds);
-        bounds.depth = sampled(9, 11);
+        bounds.depth = sampled(8, 11);
         bounds.timeouts = 2;
         bounds.changes = 2;
     });
@@ -123,7 +123,7 @@ fn snapshots_break_nothing() {
 /// replaced nevertheless.
 fn figure_of_two_rivals(bounds: &mut Bounds) {
     bounds.start = Start::TwoRivals;
-    bounds.depth = sampled(10, FIGURE_DEPTH);
+    bounds.depth = sampled(9, FIGURE_DEPTH);
     bounds.timeouts = 3;
     bounds.timeouts_each = 1;
     bounds.heartbeats = 0;

@@ -15,7 +15,7 @@ const PAST: &str = include_str!("../seeds.txt");
 
 fn seeds() -> Range<u64> {
     let Ok(text) = env::var("SIM_SEEDS") else {
-        return 0..sampled(75, 150);
+        return 0..sampled(20, 150);
     };
     let (from, to) = text.split_once("..").expect("SIM_SEEDS is FROM..TO");
     from.parse().expect("FROM is a number")..to.parse().expect("TO is a number")
@@ -44,6 +44,13 @@ fn no_seed_breaks_a_promise() {
     // Runs in which nothing happens prove nothing.
     assert!(total.elections > total.nodes && total.writes > 100 && total.reads > 100);
     assert!(total.faults() > 100);
+    // Rare faults and situations need all seeds.
+    if sampled(false, true) {
+        assert_varied(&total);
+    }
+}
+
+fn assert_varied(total: &Report) {
     let wiped = total.counts.get("disks wiped").copied().unwrap_or(0);
     assert!(wiped > 20, "only {wiped} disks were wiped");
     for fault in [

@@ -30,6 +30,10 @@ impl TransportBackend for Unix {
         sampled(64 << 20, 1 << 30)
     }
 
+    fn reconnects(&self) -> usize {
+        sampled(256, 2_000)
+    }
+
     fn open(&mut self, _: Identity, listen: Option<&str>) -> Endpoint {
         self.opened += 1;
         let fresh = self.directory.path().join(self.opened.to_string());

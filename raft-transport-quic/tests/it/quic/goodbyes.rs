@@ -3,7 +3,6 @@
 use std::net::UdpSocket;
 
 use raft_core::membership::Peer;
-use raft_core::transport::Transport;
 
 use super::End;
 use super::restart::patient;

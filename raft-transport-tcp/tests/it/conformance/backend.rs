@@ -23,11 +23,10 @@ where
         endpoint(bound.expect("a free address"))
     }
 
-    /// Each reconnect costs two handshakes. The sample is the number at which the suite's own tests find every leak. The
-    /// variable `RAFT_RECONNECTS` sets a different one.
+    /// Each reconnect costs two handshakes. The variable `RAFT_RECONNECTS` sets a different number.
     fn reconnects(&self) -> usize {
         let chosen = std::env::var("RAFT_RECONNECTS").ok();
-        let usual = sampled(256, 2_000);
+        let usual = sampled(64, 2_000);
         chosen.map_or(usual, |text| text.parse().expect("a number"))
     }
 

@@ -257,10 +257,8 @@ pub(crate) fn heartbeat(from: u64, to: NodeId, round: u64) -> Message {
 }
 
 pub(crate) fn append(from: u64, to: NodeId, payload_bytes: usize) -> Message {
-    let payload = (0..=u8::MAX)
-        .cycle()
-        .take(payload_bytes)
-        .collect::<Vec<u8>>();
+    let mut payload = Vec::from_iter(0..=u8::MAX).repeat(payload_bytes.div_ceil(256));
+    payload.truncate(payload_bytes);
     let sealed = Proposal::new(Payload::Command(payload.into()));
     let entry = Entry::new(ChainLink::ORIGIN, Term::new(1), ClusterTime::ZERO, sealed);
     message(

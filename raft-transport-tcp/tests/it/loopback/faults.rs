@@ -12,6 +12,7 @@ use super::end::two_at;
 use super::kind::{self, Listener, TransportConfig};
 use super::strangers::{Raw, hello};
 use super::{End, identity};
+use crate::sampled::sampled;
 
 /// Long enough for one turn of the runtime.
 const SOON: HumanDuration = HumanDuration::from_millis(1);
@@ -150,7 +151,8 @@ async fn hundreds_of_reconnects_leave_nothing_open() {
     });
     let mut listener = Listener::bind(identity(2, "test", 0)).await;
     let peer = two_at(listener.address());
-    for _ in 0..200 {
+    let reconnects = sampled(40, 200);
+    for _ in 0..reconnects {
         // Waiting messages are dropped when a connection fails, so the message is repeated until it
         // arrives.
         let calling = async {
@@ -165,6 +167,6 @@ async fn hundreds_of_reconnects_leave_nothing_open() {
         }
     }
     drop(listener);
-    one.counts(|stats| stats.dials_failed >= 200).await;
+    one.counts(|stats| stats.dials_failed >= reconnects).await;
     assert_eq!(one.transport.stats().outbound_open, 0);
 }

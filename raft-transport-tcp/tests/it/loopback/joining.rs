@@ -16,7 +16,7 @@ use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachi
 use tokio::time::timeout;
 
 use super::kind::{self, Carrier, TransportConfig};
-use super::{End, PATIENCE, Setup, identity};
+use super::{End, PATIENCE, identity};
 
 fn unknown(id: u64) -> Peer {
     Peer {

@@ -14,11 +14,14 @@ use raft_core::transport::{Inbound, OutboundSnapshot, Transport};
 
 use super::End;
 
+/// Bytes that repeat with a prime period, so that no two chunks are equal.
 pub(crate) fn state(bytes: usize) -> Vec<u8> {
-    (0_u64..)
-        .flat_map(|number| (number * number).to_le_bytes())
-        .take(bytes)
-        .collect()
+    const PERIOD: usize = 65_521;
+    let squares = (0_u64..).flat_map(|number| (number * number).to_le_bytes());
+    let period: Vec<u8> = squares.take(PERIOD).collect();
+    let mut state = period.repeat(bytes.div_ceil(PERIOD));
+    state.truncate(bytes);
+    state
 }
 
 pub(crate) fn meta(bytes: &[u8]) -> SnapshotMeta {

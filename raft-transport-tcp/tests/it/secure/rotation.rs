@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raft_core::message::Body;
 use raft_core::store::FileSnapshotStore;
-use raft_core::transport::{Inbound, Transport};
+use raft_core::transport::Inbound;
 use raft_core::units::HumanDuration;
 use raft_core::wire::{Lane, RefusalReason};
 use raft_transport_stream::AuthFailure;
@@ -18,6 +18,7 @@ use super::snapshots::{Halting, meta, outbound, outcome, state};
 use super::strangers::{Raw, hello};
 use super::streams::whole;
 use super::{PATIENCE, Setup};
+use crate::sampled::sampled;
 
 /// The contents of every node's files in the steps of a change of the authority: the old authority; both
 /// authorities trusted; certificates of the new one; only the new one trusted.
@@ -52,13 +53,13 @@ impl Rotation {
 
 #[tokio::test]
 async fn a_hundred_changes_of_certificates_and_authorities_lose_no_message() {
-    const CHANGES: usize = 100;
+    let changes = sampled(30, 100);
     let mut rotation = Rotation::begin();
     let (first, second) = (proper(&rotation.old, 1), proper(&rotation.old, 2));
     let (one, mut two) = (node(1, &first), node(2, &second));
     let peer = two.peer();
     let mut round = 0;
-    for number in 0..CHANGES {
+    for number in 0..changes {
         rotation.step(number, &[(1, &first), (2, &second)]);
         // Messages are being sent and waiting when either end changes.
         for changed in [&one, &two] {
@@ -75,7 +76,7 @@ async fn a_hundred_changes_of_certificates_and_authorities_lose_no_message() {
         }
     }
     let renewed = one.counts(|stats| stats.renewed >= 2).await;
-    assert_eq!(renewed.reloads, CHANGES as u64);
+    assert_eq!(renewed.reloads, changes as u64);
     assert_eq!((renewed.dropped_unreachable, renewed.dropped_full), (0, 0));
     assert_eq!(renewed.dials_failed, 0);
     assert_eq!(two.transport.stats().messages_received, 2 * round);
@@ -246,8 +247,8 @@ async fn changed_files_are_noticed() {
 
 #[tokio::test]
 async fn a_cluster_loses_no_proposal_and_no_leader_while_its_certificates_change() {
-    // The files of some node are read again a hundred times.
-    const CHANGES: usize = 34;
+    // Three changes replace an authority.
+    let changes = sampled(9, 34);
     let mut rotation = Rotation::begin();
     let files: Vec<Files> = (1..=3).map(|id| proper(&rotation.old, id)).collect();
     let bind = |files: &Files| {
@@ -256,7 +257,7 @@ async fn a_cluster_loses_no_proposal_and_no_leader_while_its_certificates_change
     let transports: Vec<Carrier> = files.iter().map(bind).collect();
     let nodes = group(&transports).await;
     let term = nodes[0].watch().borrow().term;
-    for number in 0..CHANGES {
+    for number in 0..changes {
         let of_nodes: Vec<(u64, &Files)> = (1_u64..).zip(&files).collect();
         rotation.step(number, &of_nodes);
         for transport in &transports {
@@ -267,10 +268,10 @@ async fn a_cluster_loses_no_proposal_and_no_leader_while_its_certificates_change
         }
     }
     let last = nodes[0].propose("last").await.unwrap();
-    assert_eq!(last.response, (3 * CHANGES + 1).to_string());
+    assert_eq!(last.response, (3 * changes + 1).to_string());
     assert_eq!(nodes[0].watch().borrow().term, term, "no election");
     for transport in &transports {
-        assert_eq!(transport.stats().reloads, CHANGES as u64);
+        assert_eq!(transport.stats().reloads, changes as u64);
     }
     let renewed = transports.iter().map(|one| one.stats().renewed);
     assert!(renewed.sum::<u64>() > 0);
