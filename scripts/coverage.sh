@@ -34,7 +34,12 @@ LLVM_PROFILE_FILE="$target/build.profraw" RUSTFLAGS="-C instrument-coverage" CAR
   cargo build --locked --release -p raft-sim --bin simulate --target-dir "$target"
 
 say "simulating $hours cluster-hours"
-LLVM_PROFILE_FILE="$target/run.profraw" "$program" run --hours "$hours" --seed 0 >"$target/run.txt" ||
+simulate=("$program" run --hours "$hours" --seed 0)
+# Threads share the counters, so that two of them are several times slower than one.
+if command -v taskset >/dev/null; then
+  simulate=(taskset -c "$(taskset -cp $$ | sed 's/.*[ ,-]//')" "${simulate[@]}")
+fi
+LLVM_PROFILE_FILE="$target/run.profraw" "${simulate[@]}" >"$target/run.txt" ||
   fail "the simulation has failed: see $target/run.txt"
 "$profdata" merge --sparse "$target/run.profraw" --output "$target/run.profdata"
 
