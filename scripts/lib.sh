@@ -122,6 +122,17 @@ need_browser() {
   need_package chromedriver chromium chromium-driver
 }
 
+# The default settings make the next build quick, and this one slow. These take much less time for a single build.
+# Backtraces then have function names, but no line numbers.
+choose_single_build() {
+  export CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}"
+  export CARGO_PROFILE_TEST_CODEGEN_UNITS="${CARGO_PROFILE_TEST_CODEGEN_UNITS:-1}"
+  export CARGO_PROFILE_TEST_DEBUG="${CARGO_PROFILE_TEST_DEBUG:-false}"
+  # Windows cannot start a shell script as a program.
+  case "$OSTYPE" in msys* | cygwin*) return ;; esac
+  export RUSTC_WORKSPACE_WRAPPER="${RUSTC_WORKSPACE_WRAPPER-$PWD/scripts/rustc-wrapper.sh}"
+}
+
 # Many tests wait for timers, sockets or other processes, so more of them run at once than there are cores.
 choose_test_threads() {
   local cores

@@ -19,6 +19,7 @@ features_of() {
 }
 
 need_toolchain
+choose_single_build
 choose_test_threads
 
 packages=()
