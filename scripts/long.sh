@@ -83,7 +83,7 @@ step_seeds() {
   local seeds=("SCENARIO_SEEDS=$first..$((first + 100000))" "PROPTEST_RNG_SEED=$first" "RAFT_SEED=$first")
   echo "to repeat a failure, set: RAFT_LONG=1 ${seeds[*]}"
   export RAFT_LONG=1 "${seeds[@]}"
-  run_tests -E 'package(raft-core) | test(/^kill_and_restart::/)'
+  run_tests -E 'package(raft-core) | test(/^scenario::random::/) | test(/^kill_and_restart::/)'
 }
 
 step_mutations() {

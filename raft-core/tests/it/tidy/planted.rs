@@ -258,7 +258,7 @@ fn a_table_that_names_what_is_not_there_is_found() {
 
 #[test]
 fn a_table_of_rules_with_a_gap_or_an_empty_promise_is_found() {
-    const CHECKS: &str = "raft-core/tests/it/scenarios/checks.rs";
+    const CHECKS: &str = "raft-sim/src/check/a.rs";
     let read = |file: &str| match file {
         "a.rs" => Some("#[test]\nfn runs() {}\n\nfn helps() {}\n".to_owned()),
         CHECKS => Some("fn writes() {}\n".to_owned()),
@@ -271,7 +271,7 @@ fn a_table_of_rules_with_a_gap_or_an_empty_promise_is_found() {
         assert!(end.is_some_and(|end| end.starts_with("m.md: the list ends with")));
         findings
     };
-    let good = "| 1 | x | `a.rs::runs` |\n| 2 | x | cannot be broken: y |\n| 3 | x | `raft-core/tests/it/scenarios/checks.rs::writes`, `raft-sim/tests/faults/a.txt::VotesTwice` |";
+    let good = "| 1 | x | `a.rs::runs` |\n| 2 | x | cannot be broken: y |\n| 3 | x | `raft-sim/src/check/a.rs::writes`, `raft-sim/tests/faults/a.txt::VotesTwice` |";
     assert_eq!(check(good), [""; 0]);
     assert_eq!(
         check("| 2 | x | `a.rs::runs` |\n| 2 | x | does not apply: y |"),

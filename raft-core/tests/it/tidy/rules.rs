@@ -8,8 +8,7 @@ const RULES: usize = 194;
 /// The beginning of a row that names no test.
 const REASONS: [&str; 2] = ["cannot be broken: ", "does not apply: "];
 /// Functions here are checkers, which run after every step of every story or simulated run.
-const CHECKERS: [&str; 3] = [
-    "raft-core/tests/it/scenarios/checks.rs",
+const CHECKERS: [&str; 2] = [
     "raft-core/src/consensus/invariants.rs",
     "raft-sim/src/check/",
 ];
