@@ -14,7 +14,7 @@ mod healthy {
     raft_conformance::disk_conformance!(
         super::directory(),
         |path: &super::Path| super::try_open_in(path, None),
-        crate::sampled::sampled(20, super::RUNS)
+        super::RUNS
     );
 }
 
