@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers packages platforms versions rolling s3 complete seeds mutations coverage simulation fuzz)
+steps=(advisories peers packages platforms versions rolling s3 complete loom seeds mutations coverage simulation fuzz)
 
 usage() {
   cat <<'END'
@@ -19,6 +19,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   rolling      every disk of a group is replaced in turn under load
   s3           scheduled backups to a real S3 server (SeaweedFS) on loopback
   complete     every test with all features and without sampling: every disk fault, every flipped byte
+  loom         the interleavings of the sequence lock behind published reads
   seeds        random scenarios, property tests and kills, with the seeds of today
   mutations    the tests find every mutation
   coverage     the simulator executes more than 95 % of the protocol's lines
@@ -74,6 +75,11 @@ step_s3() {
 step_complete() {
   need_browser
   RAFT_LONG=1 run_tests
+}
+
+step_loom() {
+  cargo fmt --check --manifest-path raft-core/tests/loom/Cargo.toml
+  cargo test --locked --manifest-path raft-core/tests/loom/Cargo.toml --target-dir "$CARGO_TARGET_DIR/loom"
 }
 
 # Each day has a thousand million seeds of its own.
