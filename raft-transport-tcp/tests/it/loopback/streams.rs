@@ -49,7 +49,7 @@ async fn cut_off_at(two: &End, bytes: &[u8], at: usize) {
     let one = End::start(1);
     let (data, _go_on) = Halting::new(bytes, at);
     let before = two.transport.stats().bytes_received;
-    one.send_snapshot(&two, outbound(meta(bytes), data));
+    one.send_snapshot(two, outbound(meta(bytes), data));
     let enough = before + at as u64;
     two.counts(|stats| stats.bytes_received >= enough).await;
     one.stop().await;
