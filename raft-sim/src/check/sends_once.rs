@@ -24,7 +24,10 @@ struct Sent {
     /// Whether the follower has accepted entries of this leader. From then on the leader knows where the
     /// logs agree.
     is_agreed: bool,
-    /// The last entry that was sent since then.
+    /// Whether the follower has rejected entries since it last accepted some. The leader then probes, and sends the
+    /// entries of a probe again if a different probe is accepted first.
+    is_probed: bool,
+    /// The last entry that was sent since the logs agree, other than in a probe.
     through: LogIndex,
 }
 
@@ -52,7 +55,9 @@ impl SentOnce {
             );
             return broken("every entry travels once", detail);
         }
-        sent.through = last.index();
+        if !sent.is_probed {
+            sent.through = last.index();
+        }
         Ok(())
     }
 
@@ -60,13 +65,15 @@ impl SentOnce {
     pub(crate) fn arrives(&mut self, message: &Message) {
         match &message.body {
             Body::AppendAccepted { .. } => {
-                self.of(message.to, message.from, message.term).is_agreed = true;
+                let sent = self.of(message.to, message.from, message.term);
+                (sent.is_agreed, sent.is_probed) = (true, false);
             }
             // The follower reports the last entry that it has. The entries after it may have been on their
             // way at that moment.
             Body::AppendRejected { hint, .. } => {
                 let sent = self.of(message.to, message.from, message.term);
                 sent.through = sent.through.min(hint.index);
+                sent.is_probed = true;
             }
             _ => {} // This message says nothing about the follower's log.
         }

@@ -2,6 +2,7 @@
 //! another node. Raft guarantees nothing on such a disk, but the store must notice it.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
@@ -187,8 +188,8 @@ fn put_copy_back(cluster: &mut Cluster, id: NodeId) {
 }
 
 /// Whether Raft's guarantees hold if the whole disk of `victim` is replaced by its copy. No node can notice
-/// that before the next heartbeat, so the copy must have the same term and vote, and every other voter must
-/// have the entries that are lost.
+/// that before the next heartbeat, so the copy must have the same term and vote, and there must be other voters,
+/// which all have the entries that are lost.
 fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
     let Some(disk) = cluster.nodes.get(&victim).map(|node| &node.disk) else {
         return false;
@@ -208,7 +209,13 @@ fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
     let mut voters = memberships
         .iter()
         .flat_map(|it| it.voters().union(it.outgoing()));
-    copy.is_some_and(|copy| copy.hard_state == present.hard_state) && voters.all(has_all)
+    let is_alone = |half: &BTreeSet<NodeId>| half.len() == 1 && half.contains(&victim);
+    let mut halves = memberships
+        .iter()
+        .flat_map(|it| [it.voters(), it.outgoing()]);
+    copy.is_some_and(|copy| copy.hard_state == present.hard_state)
+        && voters.all(has_all)
+        && !halves.any(is_alone)
 }
 
 /// Replaces the copy of this database by a new one.
