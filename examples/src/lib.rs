@@ -5,6 +5,7 @@
 //! | `src/bin/hello.rs` | three nodes in one process |
 //! | `src/bin/locks.rs` | a lock service on [`raft_service`], with a configuration file, mTLS and the admin API |
 //! | `src/bin/sqlite.rs` | a replicated SQLite database, with its state on disk; needs the feature `sqlite` |
+//! | `src/rocks.rs` | a state machine on RocksDB, with checkpoints; needs the feature `rocksdb` |
 //! | [`own`] | a store and a transport of your own |
 //!
 //! This package also builds the programs `kv` and `bench`, whose code is in [`raft_kv`] and [`raft_bench`].
@@ -13,5 +14,7 @@ mod deprecated;
 pub mod own;
 #[cfg(doctest)]
 mod pages;
+#[cfg(feature = "rocksdb")]
+pub mod rocks;
 
 pub use deprecated::modules::*;

@@ -13,6 +13,7 @@ use crate::state_machine::StateMachine;
 use crate::store::Stores;
 use crate::transport::IncomingSnapshot;
 
+pub use crate::checkpoint::store::NodeSnapshots;
 pub use crate::consensus::checker_view::{Belief, Brief};
 pub use crate::node::event_loop::peers::Peers;
 pub use crate::node::event_loop::stated_addresses::{StatedAddresses, change_of};
@@ -24,7 +25,7 @@ pub use crate::node::requests::pending_snapshots::{SnapshotResult, Snapshotting}
 pub use crate::node::results::{ProposeResult, ReadResult};
 pub use crate::node::startup::stores::{Recovered, Who};
 pub use crate::node::workers::applier::{Applier, Position};
-pub use crate::node::workers::jobs::{Frozen, Job, Progress, Replaced};
+pub use crate::node::workers::jobs::{Delivery, Frozen, Job, Progress, Replaced};
 pub use crate::node::workers::log_writer::{LogWriter, Persisted};
 pub use crate::sessions::reply::Reply;
 pub use crate::sessions::request::{Call, Once, Request, Sequence};

@@ -64,6 +64,7 @@
 //! | to | use |
 //! |---|---|
 //! | write a state machine | [`TypedStateMachine`] for Rust values, [`DurableStateMachine`] for a database, [`StateMachine`] for bytes |
+//! | keep a large state on disk | [`SnapshotView::placeholder`], [`checkpoint`] |
 //! | start and tune a node | [`NodeBuilder`], [`Config`] |
 //! | write | [`Node::propose`]; after an error, [`Outcome`] says whether a retry is safe |
 //! | apply retried commands exactly once | [`sessions`] |
@@ -83,6 +84,7 @@
 
 pub mod address;
 pub mod change;
+pub mod checkpoint;
 pub mod codec;
 pub mod config;
 pub mod consensus;

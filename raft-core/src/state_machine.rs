@@ -1,19 +1,23 @@
 //! The contract of the state machine: the one trait that a user implements.
 
 mod replay;
-
-pub(crate) use replay::{BeginReplay, Replay};
+mod view;
 
 use std::fmt;
-use std::io::{Read, Write};
+use std::io::Read;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::checkpoint::StateDirectory;
 use crate::id::LogId;
 use crate::membership::Membership;
 use crate::snapshot::SnapshotMeta;
 use crate::time::ClusterTime;
+
+pub(crate) use self::replay::{BeginReplay, Replay};
+pub(crate) use self::view::Body;
+pub use self::view::{SnapshotView, StateMachineError};
 
 /// A deterministic machine that every member feeds with the same commands in the same order (thesis §2.1).
 ///
@@ -44,6 +48,25 @@ pub trait StateMachine: Send + 'static {
     /// # Errors
     /// [`StateMachineError`] stops the node. To continue without a snapshot, return [`SnapshotView::declined`].
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError>;
+
+    /// As [`StateMachine::snapshot`], when the node only wants to purge its log. A machine on disk can make its
+    /// state durable here and return [`SnapshotView::placeholder`], so that no byte of it is written again. The node
+    /// then calls `snapshot` only when a member or a backup needs the state.
+    ///
+    /// # Errors
+    /// [`StateMachineError`] stops the node.
+    #[doc(alias("Sync", "durable_index"))]
+    fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.snapshot()
+    }
+
+    /// The directory of this machine's [checkpoints](crate::checkpoint). Without it they work too, but are copied
+    /// and sent whole, like any other snapshot.
+    ///
+    /// Called once, when the node starts.
+    fn state_directory(&self) -> Option<StateDirectory> {
+        None
+    }
 
     /// Replaces the whole state by a snapshot. After an error the machine is not used again.
     ///
@@ -148,15 +171,6 @@ pub struct Committed {
     pub command: Bytes,
 }
 
-/// A frozen state. It can be written once, on any thread.
-#[doc(alias("FSMSnapshot", "RaftSnapshotBuilder"))]
-pub struct SnapshotView {
-    write: WriteOnce,
-    is_declined: bool,
-}
-
-type WriteOnce = Box<dyn FnOnce(&mut dyn Write) -> Result<(), StateMachineError> + Send>;
-
 /// Checks whether a machine could restore some bytes, without using the machine that is running.
 #[derive(Clone)]
 pub struct RestoreCheck {
@@ -192,54 +206,6 @@ pub struct CommandVersions {
 }
 
 type VersionOf = dyn Fn(&Bytes) -> Option<u16> + Send + Sync;
-
-/// The reason why a state machine cannot continue.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct StateMachineError(#[source] Box<dyn std::error::Error + Send + Sync>);
-
-impl SnapshotView {
-    /// A view that the function `write` writes out.
-    pub fn new<F>(write: F) -> Self
-    where
-        F: FnOnce(&mut dyn Write) -> Result<(), StateMachineError> + Send + 'static,
-    {
-        Self {
-            write: Box::new(write),
-            is_declined: false,
-        }
-    }
-
-    /// A view of bytes that exist already.
-    pub fn of_bytes(bytes: impl Into<Bytes>) -> Self {
-        let bytes = bytes.into();
-        Self::new(move |out| Ok(out.write_all(&bytes)?))
-    }
-
-    /// Takes the place of a view if the machine cannot make one now, for instance during a bulk load.
-    ///
-    /// The node continues, and treats it as a snapshot that could not be written: it reports `reason`, keeps its
-    /// log, and asks again when the next snapshot is due. A backup that waits for this snapshot fails.
-    pub fn declined(reason: impl fmt::Display) -> Self {
-        let text = format!("the state machine declines it for now: {reason}");
-        Self {
-            is_declined: true,
-            ..Self::new(|_| Err(StateMachineError::new(text)))
-        }
-    }
-
-    pub(crate) fn is_declined(&self) -> bool {
-        self.is_declined
-    }
-
-    /// Writes the state.
-    ///
-    /// # Errors
-    /// [`StateMachineError`] of the machine or of `out`.
-    pub fn write(self, out: &mut dyn Write) -> Result<(), StateMachineError> {
-        (self.write)(out)
-    }
-}
 
 impl RestoreCheck {
     /// A check by the function `check`. It gets the same arguments as [`StateMachine::restore`], except
@@ -329,25 +295,6 @@ impl fmt::Debug for CommandVersions {
 impl fmt::Debug for RestoreCheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RestoreCheck").finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for SnapshotView {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SnapshotView").finish_non_exhaustive()
-    }
-}
-
-impl StateMachineError {
-    /// Wraps a cause.
-    pub fn new(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
-        Self(cause.into())
-    }
-}
-
-impl From<std::io::Error> for StateMachineError {
-    fn from(cause: std::io::Error) -> Self {
-        Self::new(cause)
     }
 }
 

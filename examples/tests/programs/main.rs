@@ -46,6 +46,8 @@ mod released;
 #[cfg(all(feature = "wal", feature = "redb"))]
 mod released_data;
 mod reload;
+#[cfg(all(feature = "rocksdb", unix))]
+mod rocksdb_machine;
 mod rolling;
 #[path = "../../../raft-conformance/tests/it/sampled.rs"]
 mod sampled;

@@ -21,6 +21,7 @@ use super::requests::request::{ProposalLimit, Request};
 use super::results::{ReadMode, ReadPoint};
 use super::status::{SessionMeter, Status};
 use crate::change::MembershipChange;
+use crate::checkpoint::store::NodeSnapshots;
 use crate::config::{Config, SettingChange};
 use crate::consensus::{Leadership, TransferTarget};
 use crate::hard_state::Identity;
@@ -64,7 +65,7 @@ pub(super) struct Shared {
     pub(super) session_meter: Option<SessionMeter>,
     /// Whether a backup is being restored through one of the handles.
     pub(super) restores: AtomicBool,
-    pub(super) snapshots: Arc<dyn SnapshotStore>,
+    pub(super) snapshots: Arc<NodeSnapshots>,
     /// A handle must not keep the transport of a stopped node.
     pub(super) transport: Weak<dyn Transport>,
     /// The number of proposals whose callers were told that the outcome is unknown.
@@ -234,9 +235,10 @@ impl Node {
             Ok(opened) => opened,
             // A newer snapshot may have replaced it meanwhile, and contains as much.
             Err(_) => {
-                let newest = snapshots.list().map_err(failed)?;
-                let newest = newest.first().map_or(taken.id(), SnapshotMeta::id);
-                snapshots.open(newest).map_err(failed)?
+                let newer = snapshots.newest_whole(taken.id().index).map_err(failed)?;
+                snapshots
+                    .open(newer.unwrap_or(taken.id()))
+                    .map_err(failed)?
             }
         };
         let (snapshot, data) = opened;

@@ -11,6 +11,7 @@ use super::error::RecoverError;
 use super::remains::{Remains, view};
 use super::scan::place;
 use super::survey::verify;
+use crate::checkpoint::stub::Stub;
 use crate::entry::Entry;
 use crate::hard_state::{HardState, Identity};
 use crate::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
@@ -64,6 +65,7 @@ impl JoinedLog {
         };
         let (own_snapshots, is_corrupt) = (first.snapshots(), first.is_corrupt);
         let (directory, own_purged) = (place(&first.directory), first.records.bounds.purged);
+        let owned: Vec<PathBuf> = own.iter().map(Remains::snapshots).collect();
         let mut all: Vec<Remains> = own.into_iter().chain(others).collect();
         let identity = latest_epoch(owner, &all)?;
         let is_current = |remains: &Remains| {
@@ -77,7 +79,7 @@ impl JoinedLog {
         all.retain(is_current);
         let snapshots = list_snapshots(&all)?;
         let mut ends: Vec<ChainLink> = snapshots.iter().map(|(it, _)| it.header.last).collect();
-        let snapshot = first_intact(snapshots)?;
+        let snapshot = first_usable(snapshots, &owned)?;
         let base = snapshot.as_ref().map(|(meta, _)| meta.header.last);
         let base = base.unwrap_or(ChainLink::ORIGIN);
         let (mut candidates, mut term) = (Candidates::default(), Term::ZERO);
@@ -256,11 +258,17 @@ fn list_snapshots(all: &[Remains]) -> Result<Vec<(SnapshotMeta, PathBuf)>, Store
     Ok(found)
 }
 
-fn first_intact(
+/// The first intact snapshot. A stub counts only in the node's `own` directories, because its state is not in it.
+fn first_usable(
     snapshots: Vec<(SnapshotMeta, PathBuf)>,
+    own: &[PathBuf],
 ) -> Result<Option<(SnapshotMeta, PathBuf)>, StoreError> {
     for (meta, directory) in snapshots {
-        match verify(&ReadOnlySnapshots::open(&directory)?, &meta) {
+        let store = ReadOnlySnapshots::open(&directory)?;
+        if !own.contains(&directory) && Stub::of(&store, &meta)?.is_some() {
+            continue;
+        }
+        match verify(&store, &meta) {
             Err(error) if error.is_damage() => {}
             verified => return verified.map(|()| Some((meta, directory))),
         }
@@ -316,5 +324,36 @@ impl fmt::Display for JoinedLog {
              of a different member may have the missing ones",
             self.unusable
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::checkpoint::store::NodeSnapshots;
+    use crate::id::LogId;
+    use crate::membership::Membership;
+    use crate::snapshot::SnapshotHeader;
+    use crate::store::FileSnapshotStore;
+    use crate::time::ClusterTime;
+
+    #[test]
+    fn the_placeholder_of_a_different_node_is_no_snapshot() {
+        let root = tempfile::tempdir().unwrap();
+        let header = SnapshotHeader {
+            last: ChainLink::ORIGIN,
+            time: ClusterTime::ZERO,
+            membership: Arc::new(Membership::of_voters([(1, "a")]).unwrap()),
+            membership_at: LogId::ORIGIN,
+            command_version: 0,
+        };
+        let store = Arc::new(FileSnapshotStore::open(root.path()).unwrap());
+        let stored = NodeSnapshots::new(store, None).store_placeholder(&header, &[]);
+        let listed = vec![(stored.unwrap(), root.path().to_owned())];
+        assert!(first_usable(listed.clone(), &[]).unwrap().is_none());
+        let own = [root.path().to_owned()];
+        assert!(first_usable(listed, &own).unwrap().is_some());
     }
 }

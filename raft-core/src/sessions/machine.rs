@@ -10,6 +10,7 @@ use super::durable::{DurableSessions, RecordsOf, SessionRecord};
 use super::request::{Request, machine_command};
 use super::saved;
 use super::table::Table;
+use crate::checkpoint::StateDirectory;
 use crate::id::LogId;
 use crate::membership::Membership;
 use crate::node::SessionMeter;
@@ -129,13 +130,16 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
         let machine = self.machine.snapshot()?;
-        if machine.is_declined() {
-            return Ok(machine);
-        }
-        let table = self.table.frozen();
-        Ok(SnapshotView::new(move |out| {
-            saved::write_snapshot(&table, machine, out)
-        }))
+        Ok(saved::with_table(self.table.frozen(), machine))
+    }
+
+    fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
+        let machine = self.machine.snapshot_for_purge()?;
+        Ok(saved::with_table(self.table.frozen(), machine))
+    }
+
+    fn state_directory(&self) -> Option<StateDirectory> {
+        self.machine.state_directory()
     }
 
     fn restore(

@@ -2,8 +2,8 @@
 //!
 //! While no session is open, a snapshot holds only the machine's bytes, as without [`super::Sessions`]. So
 //! older snapshots can be read, and members with and without sessions read each other's. An empty table is
-//! written only if the machine's own bytes begin like a table. The magic is random. Version 1 has the magic
-//! `sessions` and the same layout, and is read too.
+//! written only if the machine's own bytes begin like a table, or are a checkpoint or a placeholder. The magic is
+//! random. Version 1 has the magic `sessions` and the same layout, and is read too.
 //!
 //! ```text
 //!  snapshot: | magic (8) | version (4) | count (4) | count records | crc32c of all (4) | machine ...
@@ -30,7 +30,7 @@ use super::table::{FrozenTable, Saved, Session, Table};
 use super::{Sequence, SessionId, SessionRecord};
 use crate::id::LogIndex;
 use crate::snapshot::{Digesting, SnapshotMeta};
-use crate::state_machine::{SnapshotView, StateMachineError};
+use crate::state_machine::{Body, SnapshotView, StateMachineError};
 use crate::time::ClusterTime;
 
 const MAGIC: &[u8; 8] = &[0xfd, 0x02, 0xa7, 0xe9, 0xa3, 0xc6, 0xdc, 0xc3];
@@ -47,22 +47,18 @@ pub(super) struct MachinePart {
     first: Vec<u8>,
 }
 
-/// Writes the table if there are sessions, and then calls `machine` to write its bytes.
-pub(super) fn write_snapshot(
-    table: &FrozenTable,
-    machine: SnapshotView,
-    out: &mut dyn Write,
-) -> Result<(), StateMachineError> {
-    if table.sessions.len() + table.named.len() > 0 {
-        write_table(table, out)?;
-        return machine.write(out);
+/// The view of a snapshot: the table if there are sessions, and then the machine's bytes.
+pub(super) fn with_table(table: FrozenTable, machine: SnapshotView) -> SnapshotView {
+    let is_stream = matches!(machine.body(), Body::Stream(_));
+    if table.sessions.len() + table.named.len() > 0 || !is_stream {
+        return machine.after(move |out| Ok(write_table(&table, out)?));
     }
-    let mut out = WithoutTable {
-        out,
-        held_back: Some(Vec::new()),
-    };
-    machine.write(&mut out)?;
-    Ok(out.let_go()?)
+    SnapshotView::new(move |out| {
+        let held_back = Some(Vec::new());
+        let mut out = WithoutTable { out, held_back };
+        machine.write(&mut out)?;
+        Ok(out.let_go()?)
+    })
 }
 
 /// Reads the table. It is empty if the snapshot has none.
@@ -389,12 +385,8 @@ mod tests {
             (b"sessions = 3", false),
         ] {
             let mut snapshot = Vec::new();
-            write_snapshot(
-                &FrozenTable::default(),
-                SnapshotView::of_bytes(own),
-                &mut snapshot,
-            )
-            .unwrap();
+            let view = with_table(FrozenTable::default(), SnapshotView::of_bytes(own));
+            view.write(&mut snapshot).unwrap();
             assert_eq!(snapshot != own, is_escaped);
             let (mut rest, mut read) = (snapshot.as_slice(), Vec::new());
             let (_, part) = read_snapshot(&mut rest).unwrap();

@@ -105,6 +105,16 @@ pub trait SnapshotSink: Write + Send {
         ContentDigest::NOTHING
     }
 
+    /// Moves past the next bytes of the snapshot if the sink has them from elsewhere, as with a
+    /// [checkpoint](crate::checkpoint). Returns the digest of all bytes before the next one to write. By default it
+    /// has none.
+    ///
+    /// # Errors
+    /// Those of the medium.
+    fn skip_held(&mut self) -> std::io::Result<Option<ContentDigest>> {
+        Ok(None)
+    }
+
     /// Makes the snapshot durable, then visible. It replaces a finished snapshot of the same name.
     ///
     /// # Errors
@@ -124,6 +134,16 @@ pub trait SnapshotRead: Read + Send {
     /// Those of the medium.
     fn start_after(&mut self, kept: ContentDigest) -> std::io::Result<bool> {
         let _ = kept;
+        Ok(false)
+    }
+
+    /// Moves to `offset`, because the receiver has the bytes before it from elsewhere. Only a reader that verifies
+    /// the rest without them can, as that of a [checkpoint](crate::checkpoint). Returns whether it moved.
+    ///
+    /// # Errors
+    /// Those of the medium.
+    fn skip_to(&mut self, offset: u64) -> std::io::Result<bool> {
+        let _ = offset;
         Ok(false)
     }
 }

@@ -11,6 +11,8 @@ use crate::id::{NodeId, Term};
 use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::store::{SnapshotSink, SnapshotStore, StoreError};
 
+const SKIPPED_AT_ONCE_BYTES: u64 = 64 << 20;
+
 /// The answer to a leader that offers a snapshot.
 #[derive(Debug)]
 pub enum SnapshotReceiver {
@@ -27,6 +29,8 @@ pub struct IncomingSnapshot {
     term: Term,
     expected: SnapshotMeta,
     kept: ContentDigest,
+    /// The end of the bytes that were skipped. The sender may still have sent some of them.
+    skipped_to: u64,
     /// `Some` until the end.
     sink: Option<Box<dyn SnapshotSink>>,
     snapshots: Arc<dyn SnapshotStore>,
@@ -68,6 +72,7 @@ impl Inbox {
             term,
             expected: meta,
             kept: sink.kept(),
+            skipped_to: 0,
             sink: Some(sink),
             snapshots: Arc::clone(&self.snapshots),
             term_and_commit: Arc::clone(&self.term_and_commit),
@@ -84,7 +89,7 @@ impl IncomingSnapshot {
     }
 
     /// Takes the next bytes, which begin at `offset`. That is right after the bytes that are there, or zero
-    /// if the sender has to start over. May block.
+    /// if the sender has to start over. Bytes that were [skipped](Self::skip_held) are ignored. May block.
     ///
     /// # Errors
     /// `InvalidData` for any other offset, or for more bytes than were announced; otherwise the store's
@@ -93,11 +98,33 @@ impl IncomingSnapshot {
         if offset == 0 && self.kept.size > 0 {
             self.start_over()?;
         }
-        if offset != self.kept.size {
+        let skipped = self.skipped_to.saturating_sub(offset);
+        let rest = usize::try_from(skipped).ok().and_then(|at| bytes.get(at..));
+        let rest = rest.unwrap_or_default();
+        if offset + skipped != self.kept.size && (skipped == 0 || !rest.is_empty()) {
             let have = self.kept.size;
             return Err(invalid(format!("a chunk at {offset} instead of {have}")));
         }
-        self.write_all(bytes)
+        self.write_all(rest)
+    }
+
+    /// Moves past the next bytes if this node has them already, as files of a [checkpoint](crate::checkpoint). Call
+    /// it after each [`take`](Self::take), and report [`kept`](Self::kept) to the sender, who then
+    /// [skips](super::SnapshotParts::skip_to) those bytes. One call verifies about 64 MiB, so that the sender is
+    /// not kept waiting. May block.
+    ///
+    /// A transport that does not call this receives every byte.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub fn skip_held(&mut self) -> io::Result<()> {
+        let end = self.kept.size.saturating_add(SKIPPED_AT_ONCE_BYTES);
+        while let Some(sink) = self.sink.as_mut().filter(|_| self.kept.size < end)
+            && let Some(kept) = sink.skip_held()?
+        {
+            (self.kept, self.skipped_to) = (kept, kept.size);
+        }
+        Ok(())
     }
 
     /// Discards the bytes that are there. May block.
@@ -110,7 +137,7 @@ impl IncomingSnapshot {
         }
         let sink = self.snapshots.receive(&self.expected);
         let sink = sink.map_err(io::Error::other)?;
-        self.kept = sink.kept();
+        (self.kept, self.skipped_to) = (sink.kept(), 0);
         self.sink = Some(sink);
         Ok(())
     }

@@ -65,6 +65,18 @@ impl SnapshotParts {
         self.offset
     }
 
+    /// Continues at `offset` if that is ahead, because the receiver has reported that it has the bytes before. Does
+    /// nothing unless the snapshot is a [checkpoint](crate::checkpoint).
+    ///
+    /// # Errors
+    /// Those of the medium.
+    pub fn skip_to(&mut self, offset: u64) -> io::Result<()> {
+        if offset > self.offset && self.data.skip_to(offset)? {
+            self.offset = offset;
+        }
+        Ok(())
+    }
+
     fn read(&mut self) -> io::Result<Bytes> {
         let mut part = Vec::with_capacity(self.bytes_max as usize);
         let mut some = self.data.by_ref().take(self.bytes_max.into());

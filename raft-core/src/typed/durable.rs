@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use super::node::TypedCommands;
 use super::records::{Records, StoredKeys};
 use super::{EntryMeta, command_versions, decode_committed, encode_response};
+use crate::checkpoint::StateDirectory;
 use crate::id::LogId;
 use crate::sessions::{DurableSessions, RecordsOf, SessionRecord, Sessions};
 use crate::snapshot::SnapshotMeta;
@@ -116,6 +117,20 @@ pub trait DurableStateMachine: Sized + Send + 'static {
     /// # Errors
     /// Any error stops the node. To continue without a snapshot, return [`SnapshotView::declined`].
     fn snapshot(&mut self) -> Result<SnapshotView, DurableError>;
+
+    /// As [`DurableStateMachine::snapshot`], when the node only wants to purge its log. Fsync every committed
+    /// transaction here and return [`SnapshotView::placeholder`]. Then no byte of the state is written again.
+    ///
+    /// # Errors
+    /// Any error stops the node.
+    fn snapshot_for_purge(&mut self) -> Result<SnapshotView, DurableError> {
+        self.snapshot()
+    }
+
+    /// See [`StateMachine::state_directory`].
+    fn state_directory(&self) -> Option<StateDirectory> {
+        None
+    }
 
     /// Replaces the whole state by a snapshot, and all records by `records`, atomically. Records that the
     /// snapshot contains must go too. `snapshot` names the entry from which the state continues; `records` has
@@ -264,6 +279,15 @@ impl<M: DurableStateMachine> StateMachine for Durable<M> {
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
         self.machine.snapshot().map_err(StateMachineError::new)
+    }
+
+    fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
+        let view = self.machine.snapshot_for_purge();
+        view.map_err(StateMachineError::new)
+    }
+
+    fn state_directory(&self) -> Option<StateDirectory> {
+        self.machine.state_directory()
     }
 
     fn restore(

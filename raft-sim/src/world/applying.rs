@@ -219,7 +219,7 @@ impl Todo {
                 Job::Apply(entries) => todo.entries.extend_from_slice(entries),
                 Job::End(entry) => todo.entries.push(entry.clone()),
                 Job::Restore(meta) => todo.restored = Some(meta.id()),
-                Job::TakeSnapshot => {}
+                Job::TakeSnapshot | Job::SnapshotForPurge => {}
             }
         }
         todo

@@ -201,6 +201,7 @@ fn write(
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         incoming.take(chunk.offset, &chunk.data)?;
+        incoming.skip_held()?;
         written.store(incoming.kept().size, Ordering::Relaxed);
     }
     Err(io::ErrorKind::UnexpectedEof.into())

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use raft_core::id::Term;
 use raft_core::membership::Peer;
@@ -31,8 +32,8 @@ struct Sending<'a, 'b> {
     to: &'a Peer,
     link: &'a mut Connection<'b>,
     term: Term,
-    /// The number of bytes that the receiver has confirmed.
-    confirmed: u64,
+    /// The number of bytes that the receiver has confirmed. The reading thread skips those that it has not read yet.
+    confirmed: Arc<AtomicU64>,
 }
 
 /// Sends a snapshot and tells the node the outcome.
@@ -67,7 +68,7 @@ async fn stream(context: &Context, to: &Peer, snapshot: OutboundSnapshot) -> Res
         to,
         link: &mut link,
         term: snapshot.term,
-        confirmed: 0,
+        confirmed: Arc::default(),
     };
     let renewed = sending.link.renewals.clone().due();
     let run = async {
@@ -108,7 +109,13 @@ impl Sending<'_, '_> {
         let chunk_bytes = self.chunk_bytes();
         let (sender, mut parts) = mpsc::channel(PARTS_AHEAD);
         // Ends when it has read everything, or when the receiver of the channel is dropped.
-        tokio::task::spawn_blocking(move || read_parts(snapshot, kept, chunk_bytes, &sender));
+        let confirmed = Arc::clone(&self.confirmed);
+        tokio::task::spawn_blocking(move || {
+            if let Err(error) = read_parts(snapshot, kept, chunk_bytes, &confirmed, &sender) {
+                // Fails only if the sending task has ended.
+                let _ = sender.blocking_send(Err(error));
+            }
+        });
         let mark = offer.mark();
         while let Some(part) = parts.recv().await {
             let mut part = part?;
@@ -146,7 +153,7 @@ impl Sending<'_, '_> {
 
     /// Records that the receiver continues with bytes from an earlier connection.
     fn note_kept(&mut self, offer: &SnapshotOffer, kept: ContentDigest) {
-        self.confirmed = kept.size;
+        self.confirmed.store(kept.size, Ordering::Relaxed);
         if kept.size > 0 {
             self.context.counters.snapshots_resumed.add(1);
             let (node, peer) = (self.context.local.node, self.to.id);
@@ -156,8 +163,7 @@ impl Sending<'_, '_> {
 
     /// Records that the receiver has more than before, and so is alive.
     fn confirm(&mut self, kept: ContentDigest) {
-        if kept.size > self.confirmed {
-            self.confirmed = kept.size;
+        if kept.size > self.confirmed.fetch_max(kept.size, Ordering::Relaxed) {
             let inbox = &self.context.inbox;
             inbox.snapshot_progressed(self.to.id, self.term, kept.size);
         }
@@ -202,18 +208,17 @@ fn read_parts(
     snapshot: OutboundSnapshot,
     kept: ContentDigest,
     chunk_bytes: u32,
+    confirmed: &AtomicU64,
     parts: &mpsc::Sender<io::Result<SnapshotPart>>,
-) {
-    match snapshot.parts(kept, chunk_bytes) {
-        Ok(mut rest) => {
-            // Ends early if the sending task has ended.
-            let _ = rest.try_for_each(|part| parts.blocking_send(part));
-        }
-        Err(error) => {
-            // Fails only if the sending task has ended.
-            let _ = parts.blocking_send(Err(error));
-        }
+) -> io::Result<()> {
+    let mut rest = snapshot.parts(kept, chunk_bytes)?;
+    // Ends early if the sending task has ended.
+    while let Some(part) = rest.next()
+        && parts.blocking_send(Ok(part?)).is_ok()
+    {
+        rest.skip_to(confirmed.load(Ordering::Relaxed))?;
     }
+    Ok(())
 }
 
 /// Takes up to `bytes_max` bytes from the start of a part. `None` if it is empty. It was read in the size of a

@@ -17,7 +17,7 @@ use crate::node::error::StopReason;
 use crate::node::events::NodeEvent;
 use crate::node::requests::retention::Removal;
 use crate::node::workers::completion::Completion;
-use crate::node::workers::jobs::Job;
+use crate::node::workers::jobs::{Delivery, Job};
 use crate::node::workers::log_reader::{self, Fetch, ReadJob};
 use crate::node::workers::snapshot_worker::SnapshotJob;
 use crate::queue::pop_front_if;
@@ -202,7 +202,7 @@ impl EventLoop {
 
     fn send_snapshot(&mut self, to: NodeId, term: Term, reaches: LogIndex) {
         let to = self.peers.with(to, Clone::clone);
-        self.give_snapshot_job(SnapshotJob::Send { to, term, reaches });
+        self.give_snapshot_job(SnapshotJob::Send(Delivery { to, term, reaches }));
     }
 
     fn give_to_machine(&mut self, entries: Entries) {
@@ -216,13 +216,13 @@ impl EventLoop {
 
     fn take_snapshot(&mut self) {
         if self.snapshotting.core_asks() {
-            self.begin_snapshot();
+            self.begin_snapshot(Job::SnapshotForPurge);
         }
     }
 
-    pub(super) fn begin_snapshot(&mut self) {
+    pub(super) fn begin_snapshot(&mut self, job: Job) {
         self.latency.snapshot_begun(self.now);
-        self.workers.applier.push(Job::TakeSnapshot);
+        self.workers.applier.push(job);
     }
 
     /// Logs each change of leadership in one line. The intermediate steps of an election are details.

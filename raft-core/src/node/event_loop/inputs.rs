@@ -5,12 +5,13 @@ use std::sync::atomic::Ordering;
 
 use super::EventLoop;
 use crate::consensus::Event;
+use crate::id::LogId;
 use crate::message::{Body, Message};
 use crate::node::error::{SnapshotError, StopReason};
 use crate::node::events::NodeEvent;
 use crate::node::requests::pending_snapshots::SnapshotResult;
 use crate::node::workers::completion::Completion;
-use crate::node::workers::jobs::{Frozen, Progress, Replaced};
+use crate::node::workers::jobs::{Frozen, Job, Progress, Replaced};
 use crate::node::workers::snapshot_worker::SnapshotJob;
 use crate::snapshot::SnapshotMeta;
 use crate::transport::Inbound;
@@ -132,6 +133,11 @@ impl EventLoop {
             Completion::SnapshotWritten(result) => {
                 self.on_snapshot_ended(&result.map_err(SnapshotError::Failed));
             }
+            Completion::StateWanted(delivery) => {
+                if self.snapshotting.member_needs(delivery) {
+                    self.begin_snapshot(Job::TakeSnapshot);
+                }
+            }
             Completion::SnapshotUnreadable { to, term, detail } => {
                 tracing::error!(%to, detail, "failed to read the snapshot to send");
                 self.publish(NodeEvent::SnapshotUnreadable { to, detail });
@@ -168,6 +174,20 @@ impl EventLoop {
     fn on_snapshot_ended(&mut self, result: &SnapshotResult) {
         let ended = self.snapshotting.ended(result);
         self.latency.snapshot_ended(result.is_ok(), self.now);
+        for delivery in ended.deliveries {
+            match result {
+                Ok(_) => self.give_snapshot_job(SnapshotJob::Send(delivery)),
+                Err(error) => self.on_inbound(Inbound::SnapshotSent {
+                    to: delivery.to.id,
+                    term: delivery.term,
+                    last: self
+                        .snapshotting
+                        .newest()
+                        .map_or(LogId::ORIGIN, SnapshotMeta::id),
+                    outcome: Err(error.to_string()),
+                }),
+            }
+        }
         match result {
             Ok(meta) => self.on_snapshot_taken(meta.clone()),
             Err(error) => {
@@ -181,7 +201,7 @@ impl EventLoop {
             }
         }
         if ended.again {
-            self.begin_snapshot();
+            self.begin_snapshot(Job::TakeSnapshot);
         }
     }
 

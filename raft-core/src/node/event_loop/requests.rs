@@ -25,6 +25,7 @@ use crate::node::requests::request::Request;
 use crate::node::results::{ReadMode, ReadPoint, ReadResult};
 use crate::node::status::{Counters, SessionMeter, Status};
 use crate::node::workers::disk_space::DiskSpace;
+use crate::node::workers::jobs::Job;
 use crate::node::workers::snapshot_worker::SnapshotJob;
 
 /// Proposals for one step.
@@ -225,7 +226,7 @@ impl EventLoop {
 
     fn snapshot_asked(&mut self, reply: oneshot::Sender<SnapshotResult>) {
         if self.snapshotting.caller_asks(self.applied, reply) {
-            self.begin_snapshot();
+            self.begin_snapshot(Job::TakeSnapshot);
         }
     }
 

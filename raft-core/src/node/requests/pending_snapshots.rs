@@ -4,6 +4,7 @@ use tokio::sync::oneshot;
 
 use crate::id::LogIndex;
 use crate::node::error::{SnapshotError, StopReason};
+use crate::node::workers::jobs::Delivery;
 use crate::snapshot::SnapshotMeta;
 
 /// The result of a request for a snapshot.
@@ -22,6 +23,10 @@ pub struct Snapshotting {
     for_core: bool,
     waiting: Vec<Reply>,
     waiting_for_next: Vec<Reply>,
+    /// Members that need a whole snapshot.
+    deliveries: Vec<Delivery>,
+    /// Whether the present snapshot may be a placeholder, because only the core has asked for it.
+    is_for_purge: bool,
 }
 
 /// The consequences of a snapshot's end.
@@ -31,6 +36,8 @@ pub struct Ended {
     pub for_core: bool,
     /// Whether another one must be taken.
     pub again: bool,
+    /// The members that have waited for it.
+    pub deliveries: Vec<Delivery>,
 }
 
 impl Snapshotting {
@@ -60,10 +67,11 @@ impl Snapshotting {
         }
     }
 
-    /// The core requests a snapshot. Returns whether to begin one.
+    /// The core requests a snapshot. Returns whether to begin one, for which a placeholder is enough.
     #[must_use]
     pub fn core_asks(&mut self) -> bool {
         self.for_core = true;
+        self.is_for_purge |= !self.in_progress;
         !std::mem::replace(&mut self.in_progress, true)
     }
 
@@ -97,6 +105,15 @@ impl Snapshotting {
         true
     }
 
+    /// A member needs the state, and the newest snapshot is a placeholder. Returns whether to begin a whole one.
+    #[must_use]
+    pub fn member_needs(&mut self, delivery: Delivery) -> bool {
+        self.deliveries
+            .retain(|former| former.term >= delivery.term);
+        self.deliveries.push(delivery);
+        !std::mem::replace(&mut self.in_progress, true)
+    }
+
     /// The present snapshot has to wait. Callers are answered now, because the duration is unknown (RULE
     /// 6).
     pub fn delayed(&mut self) {
@@ -115,10 +132,15 @@ impl Snapshotting {
             let _ = reply.send(result.clone());
         }
         self.waiting = std::mem::take(&mut self.waiting_for_next);
-        self.in_progress = !self.waiting.is_empty();
+        let deliveries = match std::mem::take(&mut self.is_for_purge) {
+            true => Vec::new(),
+            false => std::mem::take(&mut self.deliveries),
+        };
+        self.in_progress = !self.waiting.is_empty() || !self.deliveries.is_empty();
         Ended {
             for_core: std::mem::take(&mut self.for_core),
             again: self.in_progress,
+            deliveries,
         }
     }
 
@@ -141,8 +163,8 @@ mod tests {
     use super::*;
     use std::sync::Arc;
 
-    use crate::id::{ChainLink, LogId, Term};
-    use crate::membership::Membership;
+    use crate::id::{ChainLink, LogId, NodeId, Term};
+    use crate::membership::{Membership, Peer};
     use crate::snapshot::SnapshotHeader;
     use crate::time::ClusterTime;
 
@@ -192,6 +214,26 @@ mod tests {
         assert!(snapshotting.caller_asks(LogIndex::new(8), reply));
         snapshotting.ended(&Ok(meta(8)));
         assert!(third.try_recv().unwrap().is_ok());
+    }
+
+    #[test]
+    fn a_member_gets_a_whole_snapshot_however_often_the_core_asks() {
+        let delivery = || Delivery {
+            to: Peer {
+                id: NodeId::new(2),
+                address: "b".into(),
+            },
+            term: Term::new(1),
+            reaches: LogIndex::new(5),
+        };
+        let mut snapshotting = Snapshotting::new(None);
+        assert!(snapshotting.core_asks());
+        assert!(!snapshotting.member_needs(delivery()));
+        let ended = snapshotting.ended(&Ok(meta(6)));
+        assert!(ended.again && ended.deliveries.is_empty());
+        assert!(!snapshotting.core_asks());
+        let ended = snapshotting.ended(&Ok(meta(7)));
+        assert_eq!((ended.again, ended.deliveries), (false, vec![delivery()]));
     }
 
     #[test]

@@ -28,6 +28,7 @@ use crate::node::results::{Applied, ProposeResult};
 use crate::restoration::{CHUNK_HEAD_BYTES, Restoration};
 use crate::snapshot::ContentDigest;
 use crate::state_machine::RestoreCheck;
+use crate::store::SnapshotStore;
 use crate::time::Timestamp;
 
 /// A backup that has become the state of the group.

@@ -202,7 +202,10 @@ fn assemble(
     stop_notifier: &StopNotifier,
 ) -> Result<(Node, EventLoop), StartError> {
     let (identity, transport) = (recovered.identity, &surroundings.transport);
-    let (inbox, inbound) = Inbox::new(inbox_bytes_max(&config), Arc::clone(&recovered.snapshots));
+    let (inbox, inbound) = Inbox::new(
+        inbox_bytes_max(&config),
+        Arc::clone(&recovered.snapshots) as _,
+    );
     start_transport(transport.as_ref(), identity, &inbox)?;
     let clock = Clock::start_for_reads(timer.is_of_system());
     let setup = setup(&recovered, &config);

@@ -11,7 +11,7 @@
 //!    After a crash before that entry is durable the stores still count as empty, and the next start
 //!    repeats this. If there is any entry, term or snapshot, an initial membership is ignored.
 //! 3. The newest intact snapshot is the base, if the log continues it. If another snapshot could replace
-//!    it, its data is read before anything relies on it.
+//!    it, its data is read before anything relies on it. A placeholder counts only if the machine has its state.
 //! 4. A log that does not hold the base's last entry (the node was killed between receiving the snapshot
 //!    and purging the log) continues right after it.
 //! 5. Every entry is verified against its predecessor, and passed to the core (`node/startup/scan.rs`).
@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use super::scan::{Scan, lacks_nothing};
 use crate::address::AddressForm;
+use crate::checkpoint::store::NodeSnapshots;
 use crate::config::{Config, ConfigError};
 use crate::consensus::Recovery;
 use crate::entry::{Entry, Payload, Proposal};
@@ -77,7 +78,7 @@ pub struct Recovered {
     /// Reads the log beside its writer.
     pub reader: Box<dyn LogReader>,
     /// The snapshots.
-    pub snapshots: Arc<dyn SnapshotStore>,
+    pub snapshots: Arc<NodeSnapshots>,
     /// The snapshot that the node starts from.
     pub newest_snapshot: Option<SnapshotMeta>,
     /// The state machine, restored.
@@ -103,6 +104,7 @@ pub(crate) fn recover(
     } = stores;
     MigrationMarker::check(stable.as_ref())?;
     ProtectiveStop::check(stable.as_ref())?;
+    let snapshots = Arc::new(NodeSnapshots::new(snapshots, machine.state_directory()));
     let mut list = snapshots.list()?;
     let unreadable = snapshots.damaged()?.into_iter().next();
     let hard_state = HardState::load(stable.as_ref())?;
@@ -143,7 +145,7 @@ pub(crate) fn recover(
     let recovery = scan.recovery.of_epoch(identity.epoch);
     let applied = scan.position.last.id.index;
     let begin = (scan.position, scan.gathering);
-    let mut applier = Applier::new(machine, begin, Arc::clone(&snapshots), log.reader()?);
+    let mut applier = Applier::new(machine, begin, Arc::clone(&snapshots) as _, log.reader()?);
     applier.pass_over(ahead);
     let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;
     begin_with(&mut applier, base.as_ref(), kept.or(ahead))?;
@@ -289,7 +291,7 @@ fn bootstrap(
 
 /// The newest intact snapshot, if the log continues it.
 fn newest_usable(
-    snapshots: &dyn SnapshotStore,
+    snapshots: &NodeSnapshots,
     list: Vec<SnapshotMeta>,
     mut damage: Option<StoreError>,
     purged: LogId,
@@ -301,7 +303,11 @@ fn newest_usable(
         let is_restored = kept.is_none_or(|id| id.index < meta.id().index);
         // If there is no other snapshot, restoring it finds damage too, and the data is read only once.
         let has_other = usable.peek().is_some() || purged == LogId::ORIGIN;
-        match open(snapshots, &meta, is_restored && has_other) {
+        let opened = match is_restored && snapshots.is_placeholder(&meta)? {
+            true => Err(machine_behind(&meta, kept)),
+            false => open(snapshots, &meta, is_restored && has_other),
+        };
+        match opened {
             Ok(()) => return Ok(Some(meta)),
             Err(error) if error.is_damage() => {
                 tracing::warn!(%error, "a snapshot is corrupt: falling back to the previous one");
@@ -315,6 +321,16 @@ fn newest_usable(
         Some(error) if purged != LogId::ORIGIN => Err(error.into()),
         _ => Ok(None),
     }
+}
+
+/// The error for a machine that lacks the state for which `placeholder` stands.
+fn machine_behind(placeholder: &SnapshotMeta, kept: Option<LogId>) -> StoreError {
+    let found = kept.map_or("is empty".into(), |kept| format!("ends with entry {kept}"));
+    let detail = format!(
+        "the machine had reported its state as durable through this entry, and now it {found}; its files were \
+         removed, replaced or not fsynced"
+    );
+    StoreError::damaged("state machine", placeholder.id().to_string(), &detail)
 }
 
 /// Lets the log continue right after `base`, unless it holds exactly that entry.

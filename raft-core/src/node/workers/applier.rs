@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::jobs::{Frozen, Job, Progress, Replaced};
 use super::replacing::make_snapshot;
+use crate::checkpoint::stub::store_error;
 use crate::consensus::{Backup, Fault, Gathered, Gathering};
 use crate::entry::{Entry, Payload};
 use crate::id::{ChainLink, LogId};
@@ -16,7 +17,7 @@ use crate::membership::Membership;
 use crate::node::error::{StopReason, panic_message};
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::state_machine::{
-    CommandVersions, Committed, RestoreCheck, StateMachine, StateMachineError,
+    Body, CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
 };
 use crate::store::{LogReader, SnapshotStore, StoreError};
 use crate::time::ClusterTime;
@@ -32,6 +33,8 @@ pub struct Applier {
     gathering: Gathering,
     /// Whether a requested snapshot has to wait for the end of a restoration.
     pub(crate) is_delayed: bool,
+    /// Whether a placeholder is enough for that snapshot.
+    is_for_purge: bool,
     /// Whether a later state has replaced a backup in the log. Nothing is applied until that state is
     /// restored.
     pub(crate) is_overtaken: bool,
@@ -105,6 +108,7 @@ impl Applier {
             log,
             gathering,
             is_delayed: false,
+            is_for_purge: false,
             is_overtaken: false,
             batch: Vec::new(),
             kept: None,
@@ -154,7 +158,8 @@ impl Applier {
                     progress.restored += 1;
                     self.freeze_delayed(&mut progress)?;
                 }
-                Job::TakeSnapshot => {
+                Job::TakeSnapshot | Job::SnapshotForPurge => {
+                    self.is_for_purge = matches!(job, Job::SnapshotForPurge);
                     self.is_delayed = true;
                     self.freeze_delayed(&mut progress)?;
                     progress.is_delayed = self.is_delayed;
@@ -353,7 +358,21 @@ impl Applier {
             return Ok(None);
         };
         self.call(|machine| machine.advance_to(header.last.id))?;
-        let view = self.call(StateMachine::snapshot)?;
+        if self.is_for_purge {
+            let view = self.call(StateMachine::snapshot_for_purge)?;
+            // A machine that reports an earlier entry would not start from this placeholder.
+            let is_usable = !matches!(view.body(), Body::Placeholder)
+                || self.call(|machine| Ok(machine.last_applied()))? == Some(header.last.id);
+            if is_usable {
+                return Ok(Some((header, view)));
+            }
+        }
+        let view = match self.call(StateMachine::snapshot)? {
+            view if matches!(view.body(), Body::Placeholder) => {
+                SnapshotView::declined("only snapshot_for_purge may return a placeholder")
+            }
+            view => view,
+        };
         Ok(Some((header, view)))
     }
 
@@ -407,15 +426,8 @@ pub(crate) fn open(
     if !data {
         return Ok(());
     }
-    let Err(error) = io::copy(&mut reader, &mut io::sink()) else {
-        return Ok(());
-    };
-    let is_damage = error.kind() == io::ErrorKind::InvalidData;
-    Err(match error.downcast::<StoreError>() {
-        Ok(named) => named,
-        Err(error) if is_damage => StoreError::damaged("snapshots", meta.to_string(), &error),
-        Err(error) => StoreError::io("snapshots", "read")(error),
-    })
+    let read = io::copy(&mut reader, &mut io::sink()).map(drop);
+    read.map_err(|error| store_error(meta, "read", error))
 }
 
 fn failed(error: StateMachineError) -> StopReason {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::applier::Applier;
-use super::jobs::Progress;
+use super::jobs::{Delivery, Progress};
 use super::log_writer::Persisted;
 use crate::consensus::Reader;
 use crate::entry::Entry;
@@ -37,6 +37,8 @@ pub(crate) enum Completion {
     Performed(Box<Applier>, Progress),
     /// This node's own snapshot is durable, or could not be written.
     SnapshotWritten(Result<SnapshotMeta, String>),
+    /// The snapshot that was to be sent is a placeholder, so a whole one has to be taken first.
+    StateWanted(Delivery),
     /// A snapshot that was to be sent cannot be read, or does not exist.
     SnapshotUnreadable {
         to: NodeId,

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use crate::entry::{Entries, Entry};
-use crate::id::LogId;
+use crate::id::{LogId, LogIndex, Term};
+use crate::membership::Peer;
 use crate::restoration::Restoration;
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::state_machine::SnapshotView;
@@ -20,6 +21,8 @@ pub enum Job {
     Restore(SnapshotMeta),
     /// Freeze the machine's state.
     TakeSnapshot,
+    /// As `TakeSnapshot`, if a placeholder is enough.
+    SnapshotForPurge,
 }
 
 /// The completed work.
@@ -73,6 +76,17 @@ fn may_end_restoration(entry: &Entry) -> bool {
 
 /// A snapshot that is not written yet.
 pub type Frozen = (SnapshotHeader, SnapshotView);
+
+/// The core's request to send a snapshot.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Delivery {
+    /// The receiver.
+    pub to: Peer,
+    /// The term in which this node leads.
+    pub term: Term,
+    /// The snapshot must reach this index.
+    pub reaches: LogIndex,
+}
 
 /// A backup has replaced the state.
 #[derive(Debug)]

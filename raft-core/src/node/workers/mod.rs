@@ -56,7 +56,7 @@ impl Workers {
         clock: Clock,
         threads: &mut Threads,
     ) -> io::Result<Self> {
-        let store = Arc::clone(&snapshots.snapshots);
+        let store = Arc::clone(&snapshots.snapshots) as _;
         let disk = DiskSpace::watch(store, disk_reserve, threads)?;
         let (snapshot_jobs, queue) = mpsc::unbounded_channel();
         threads.start("snapshots", move |done| {

@@ -9,12 +9,13 @@ use tokio::sync::{broadcast, mpsc};
 
 use super::applier::Applier;
 use super::completion::Completion;
-use super::jobs::{Frozen, Job};
+use super::jobs::{Delivery, Frozen, Job};
 use super::replay_start::ReplayStart;
-use crate::id::{LogId, LogIndex, NodeId, Term};
-use crate::membership::Peer;
+use crate::checkpoint::store::NodeSnapshots;
+use crate::id::{LogId, LogIndex, NodeId};
 use crate::node::events::NodeEvent;
 use crate::snapshot::{ContentDigest, SnapshotMeta};
+use crate::state_machine::Body;
 use crate::store::{SnapshotRead, SnapshotStore, StoreError};
 use crate::transport::{OutboundSnapshot, Transport};
 
@@ -23,12 +24,7 @@ pub(crate) enum SnapshotJob {
     /// Write out a view, unless the store has an intact snapshot of the same entry.
     Write(Frozen),
     /// Open the newest snapshot and give it to the transport.
-    Send {
-        to: Peer,
-        term: Term,
-        /// The snapshot must reach this index.
-        reaches: LogIndex,
-    },
+    Send(Delivery),
     /// Replace the state of a machine that belongs to the event loop, and return it.
     Perform(Box<Applier>, Job),
     /// Remove old snapshots, of those that end at `through` or before, except the newest `count`.
@@ -37,9 +33,11 @@ pub(crate) enum SnapshotJob {
     StartReplay(ReplayStart),
 }
 
+type Opened = (SnapshotMeta, Box<dyn SnapshotRead>);
+
 /// The resources of the thread.
 pub(crate) struct SnapshotWorker {
-    pub(crate) snapshots: Arc<dyn SnapshotStore>,
+    pub(crate) snapshots: Arc<NodeSnapshots>,
     pub(crate) transport: Arc<dyn Transport>,
     /// Set when the node stops. A long write is then given up.
     pub(crate) stopping: Arc<AtomicBool>,
@@ -56,7 +54,7 @@ pub(crate) fn run(
     while let Some(job) = queue.blocking_recv() {
         let completion = match job {
             SnapshotJob::Write(frozen) => Some(Completion::SnapshotWritten(worker.take(frozen))),
-            SnapshotJob::Send { to, term, reaches } => worker.send(&to, term, reaches, completions),
+            SnapshotJob::Send(delivery) => worker.send(delivery, completions),
             SnapshotJob::Perform(applier, job) => Some(perform(applier, job)),
             SnapshotJob::Retain { count, through } => {
                 worker.retain(count, through);
@@ -78,7 +76,8 @@ impl SnapshotWorker {
     /// Makes sure that the store has an intact snapshot of the view's entry. A group without writes asks for
     /// the same snapshot at every backup, so a corrupt one must be replaced here.
     fn take(&self, frozen: Frozen) -> Result<SnapshotMeta, String> {
-        match self.verify(frozen.0.last.id) {
+        let is_placeholder = matches!(frozen.1.body(), Body::Placeholder);
+        match self.verify(frozen.0.last.id, is_placeholder) {
             Ok(Some(intact)) => return Ok(intact),
             Ok(None) => {}
             Err(detail) => {
@@ -96,14 +95,21 @@ impl SnapshotWorker {
         self.write(frozen)
     }
 
-    /// Reads the snapshot of the entry `last` to its end. `None` if there is none, or if the node stops. The
-    /// error describes the corruption.
-    fn verify(&self, last: LogId) -> Result<Option<SnapshotMeta>, String> {
+    /// Reads the snapshot of the entry `last` to its end. `None` if there is none, if it is a placeholder and
+    /// that is not enough, or if the node stops. The error describes the corruption.
+    fn verify(
+        &self,
+        last: LogId,
+        placeholder_is_enough: bool,
+    ) -> Result<Option<SnapshotMeta>, String> {
         let (meta, mut data) = match self.snapshots.open(last) {
             Ok(opened) => opened,
             Err(error) if error.is_damage() => return Err(error.to_string()),
             Err(_) => return Ok(None),
         };
+        if self.snapshots.is_placeholder(&meta).unwrap_or(false) {
+            return Ok(placeholder_is_enough.then_some(meta));
+        }
         let (sink, stopping) = (io::sink(), &*self.stopping);
         match io::copy(&mut data, &mut Interruptible { sink, stopping }) {
             Ok(_) => Ok(Some(meta)),
@@ -115,6 +121,22 @@ impl SnapshotWorker {
     /// Writes a snapshot. If that fails, no data is lost, and the node tries again later.
     fn write(&self, (header, view): Frozen) -> Result<SnapshotMeta, String> {
         let text = |error: &dyn fmt::Display| format!("snapshot {}: {error}", header.last.id);
+        let is_stub = match view.body() {
+            Body::Checkpoint(checkpoint) => self.snapshots.can_keep(checkpoint),
+            Body::Placeholder => true,
+            Body::Stream(_) | Body::Declined(_) => false,
+        };
+        if is_stub {
+            let snapshots = &self.snapshots;
+            return match view.into_parts().map_err(|e| text(&e))? {
+                (head, Body::Checkpoint(checkpoint)) => snapshots
+                    .store_checkpoint(&header, &head, checkpoint)
+                    .map_err(|e| text(&e)),
+                (head, _) => snapshots
+                    .store_placeholder(&header, &head)
+                    .map_err(|e| text(&e)),
+            };
+        }
         let sink = self.snapshots.create(&header).map_err(|e| text(&e))?;
         let stopping = &self.stopping;
         let mut out = Interruptible { sink, stopping };
@@ -125,14 +147,13 @@ impl SnapshotWorker {
 
     fn send(
         &self,
-        to: &Peer,
-        term: Term,
-        reaches: LogIndex,
+        delivery: Delivery,
         completions: &mpsc::UnboundedSender<Completion>,
     ) -> Option<Completion> {
-        let to_id = to.id;
-        match self.newest(reaches) {
-            Ok((meta, data)) => {
+        let (to_id, term) = (delivery.to.id, delivery.term);
+        match self.newest(delivery.reaches) {
+            Ok(None) => Some(Completion::StateWanted(delivery)),
+            Ok(Some((meta, data))) => {
                 tracing::info!(to = %to_id, %meta, "sending a snapshot");
                 let completions = completions.clone();
                 let unreadable = move |detail| {
@@ -149,7 +170,7 @@ impl SnapshotWorker {
                     goes_on: false,
                 });
                 let outbound = OutboundSnapshot { term, meta, data };
-                self.transport.send_snapshot(to, outbound);
+                self.transport.send_snapshot(&delivery.to, outbound);
                 None
             }
             Err(detail) => Some(Completion::SnapshotUnreadable {
@@ -160,11 +181,13 @@ impl SnapshotWorker {
         }
     }
 
-    fn newest(&self, reaches: LogIndex) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), String> {
+    /// Opens the newest snapshot. `None` if it is a placeholder.
+    fn newest(&self, reaches: LogIndex) -> Result<Option<Opened>, String> {
         let text = |error: StoreError| error.to_string();
         let list = self.snapshots.list().map_err(text)?;
         match list.first().filter(|meta| meta.id().index >= reaches) {
-            Some(newest) => self.snapshots.open(newest.id()).map_err(text),
+            Some(newest) if self.snapshots.is_placeholder(newest).map_err(text)? => Ok(None),
+            Some(newest) => self.snapshots.open(newest.id()).map(Some).map_err(text),
             None => Err(self.missing(reaches)),
         }
     }
@@ -228,6 +251,10 @@ impl<F: Fn(String) + Send> SnapshotRead for Watched<F> {
             self.goes_on = kept.size > 0;
         }
         Ok(moved)
+    }
+
+    fn skip_to(&mut self, offset: u64) -> io::Result<bool> {
+        self.data.skip_to(offset)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Building blocks for stores on files and databases: directories, small records, write buffering, and the
 //! detection of lost writes. The contracts in the parent module do not depend on them.
 
-pub(super) mod directory;
+pub(crate) mod directory;
 pub(crate) mod directory_format;
 mod open_file;
 pub mod records;

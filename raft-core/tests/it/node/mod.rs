@@ -34,7 +34,10 @@ mod identifiers;
 #[cfg(test)]
 mod joining;
 #[cfg(test)]
+mod large_state;
+#[cfg(test)]
 mod leading;
+#[cfg(test)]
 mod limits;
 #[cfg(test)]
 mod membership;

@@ -27,8 +27,8 @@ const WORDS: Ring = &[
 ];
 /// The pure protocol.
 const CORE: Ring = &["consensus"];
-/// The traits that backends implement.
-const CONTRACTS: Ring = &["store", "transport", "state_machine"];
+/// The traits that backends and state machines implement, and their building blocks.
+const CONTRACTS: Ring = &["store", "transport", "state_machine", "checkpoint"];
 /// The shell, and what stands beside it.
 const SHELL: Ring = &["node"];
 

@@ -1,0 +1,23 @@
+//! Snapshots that are sets of files, for a state machine whose database has immutable files, such as RocksDB.
+//!
+//! The machine keeps its database in a [`StateDirectory`]. Its snapshots are then [checkpoints](Checkpoint):
+//!
+//! - The node copies no file to take one.
+//! - A member that needs one receives only the files that it lacks, and continues after a restart.
+//! - The machine's new state consists of the received files, without another copy.
+//!
+//! Everyone else sees a checkpoint as one stream of bytes: backups, stores, transports, and machines that wrap
+//! this one. `docs/large-state.md` has an example, the format of the stream, and the limits.
+
+mod directory;
+mod files;
+mod incoming;
+mod manifest;
+mod reader;
+pub(crate) mod store;
+pub(crate) mod stub;
+
+pub use self::directory::{Checkpoint, NewState, StateDirectory};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,134 @@
+//! The frozen state that a machine gives to its node, and the error of a machine.
+
+use std::fmt;
+use std::io::Write;
+
+use bytes::Bytes;
+
+use crate::checkpoint::Checkpoint;
+
+/// A frozen state. It can be written once, on any thread.
+#[doc(alias("FSMSnapshot", "RaftSnapshotBuilder"))]
+pub struct SnapshotView {
+    /// The writers of the bytes before the machine's own, in order.
+    head: Vec<WriteOnce>,
+    body: Body,
+}
+
+/// The machine's own part of a view.
+pub(crate) enum Body {
+    Stream(WriteOnce),
+    Checkpoint(Checkpoint),
+    Placeholder,
+    Declined(String),
+}
+
+type WriteOnce = Box<dyn FnOnce(&mut dyn Write) -> Result<(), StateMachineError> + Send>;
+
+/// The reason why a state machine cannot continue.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct StateMachineError(#[source] Box<dyn std::error::Error + Send + Sync>);
+
+impl SnapshotView {
+    /// A view that the function `write` writes out.
+    pub fn new<F>(write: F) -> Self
+    where
+        F: FnOnce(&mut dyn Write) -> Result<(), StateMachineError> + Send + 'static,
+    {
+        Self::of(Body::Stream(Box::new(write)))
+    }
+
+    /// A view of bytes that exist already.
+    pub fn of_bytes(bytes: impl Into<Bytes>) -> Self {
+        let bytes = bytes.into();
+        Self::new(move |out| Ok(out.write_all(&bytes)?))
+    }
+
+    /// Takes the place of a view if the machine cannot make one now, for instance during a bulk load.
+    ///
+    /// The node continues, and treats it as a snapshot that could not be written: it reports `reason`, keeps its
+    /// log, and asks again when the next snapshot is due. A backup that waits for this snapshot fails.
+    pub fn declined(reason: impl fmt::Display) -> Self {
+        Self::of(Body::Declined(reason.to_string()))
+    }
+
+    /// The answer to [`snapshot_for_purge`](super::StateMachine::snapshot_for_purge) of a machine whose state
+    /// **survives a power loss**, through its [last applied entry](super::StateMachine::last_applied). The node stores
+    /// only that position, and purges its log behind it.
+    ///
+    /// That entry must be the one that [`advance_to`](super::StateMachine::advance_to) has just named. Otherwise the
+    /// node takes a whole snapshot. If the machine later starts with an earlier state than the log can continue, the
+    /// node reports corruption.
+    pub fn placeholder() -> Self {
+        Self::of(Body::Placeholder)
+    }
+
+    /// Writes the state.
+    ///
+    /// # Errors
+    /// [`StateMachineError`] of the machine or of `out`. A placeholder and a declined view have no state to write.
+    pub fn write(self, out: &mut dyn Write) -> Result<(), StateMachineError> {
+        self.head.into_iter().try_for_each(|write| write(out))?;
+        match self.body {
+            Body::Stream(write) => write(out),
+            Body::Checkpoint(checkpoint) => Ok(checkpoint.write(out)?),
+            Body::Placeholder => Err(StateMachineError::new(
+                "a placeholder has no state: return it only from snapshot_for_purge, and do not wrap it",
+            )),
+            Body::Declined(reason) => Err(StateMachineError::new(format!(
+                "the state machine declines it for now: {reason}"
+            ))),
+        }
+    }
+
+    /// The same view, after the bytes that `write` writes.
+    pub(crate) fn after<F>(mut self, write: F) -> Self
+    where
+        F: FnOnce(&mut dyn Write) -> Result<(), StateMachineError> + Send + 'static,
+    {
+        self.head.insert(0, Box::new(write));
+        self
+    }
+
+    pub(crate) fn body(&self) -> &Body {
+        &self.body
+    }
+
+    /// The bytes before the machine's own, and the machine's part.
+    pub(crate) fn into_parts(self) -> Result<(Vec<u8>, Body), StateMachineError> {
+        let (mut head, mut writers) = (Vec::new(), self.head.into_iter());
+        writers.try_for_each(|write| write(&mut head))?;
+        Ok((head, self.body))
+    }
+
+    fn of(body: Body) -> Self {
+        let head = Vec::new();
+        Self { head, body }
+    }
+}
+
+impl From<Checkpoint> for SnapshotView {
+    fn from(checkpoint: Checkpoint) -> Self {
+        Self::of(Body::Checkpoint(checkpoint))
+    }
+}
+
+impl fmt::Debug for SnapshotView {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SnapshotView").finish_non_exhaustive()
+    }
+}
+
+impl StateMachineError {
+    /// Wraps a cause.
+    pub fn new(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self(cause.into())
+    }
+}
+
+impl From<std::io::Error> for StateMachineError {
+    fn from(cause: std::io::Error) -> Self {
+        Self::new(cause)
+    }
+}

@@ -1,0 +1,316 @@
+//! Machines on disk whose log is purged without a snapshot, and whose snapshots are checkpoints.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{Cursor, Read};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::checkpoint::StateDirectory;
+use raft_core::id::LogId;
+use raft_core::node::NodeEvent;
+use raft_core::sessions::{SessionLimits, Sessions, execute_named};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::time::ClusterTime;
+use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records};
+use raft_core::{
+    Committed, MembershipChange, MemoryStores, Node, ReadMode, SnapshotView, StartError,
+    StateMachine, StateMachineError, codec,
+};
+use tempfile::TempDir;
+
+use crate::node::support::{Book, Cluster, event, found_if_new, soon};
+
+/// Counts its commands, and keeps each in a file of its own. Clones share everything.
+#[derive(Clone)]
+struct Shelf {
+    directory: StateDirectory,
+    /// Whether the node is told of the directory.
+    is_known: bool,
+    calls: Arc<Calls>,
+    _root: Arc<TempDir>,
+}
+
+#[derive(Default)]
+struct Calls {
+    snapshots: AtomicU32,
+    restores: AtomicU32,
+    declines: AtomicBool,
+}
+
+impl Shelf {
+    fn new(is_known: bool) -> Self {
+        let root = TempDir::new().unwrap();
+        Self {
+            directory: StateDirectory::open(root.path(), |name| name != "records").unwrap(),
+            is_known,
+            calls: Arc::default(),
+            _root: Arc::new(root),
+        }
+    }
+
+    fn machine(&self) -> Sessions<Durable<Self>> {
+        Durable::open(self.clone()).unwrap()
+    }
+
+    fn count(&self) -> u64 {
+        let files = fs::read_dir(self.directory.current()).unwrap();
+        files.count().saturating_sub(1) as u64
+    }
+
+    fn snapshots_and_restores(&self) -> (u32, u32) {
+        let calls = &self.calls;
+        (calls.snapshots.load(Relaxed), calls.restores.load(Relaxed))
+    }
+}
+
+fn store(at: &Path, mut all: BTreeMap<u64, Vec<u8>>, changed: Records) -> Result<(), DurableError> {
+    for (key, value) in changed {
+        match value {
+            Some(value) => all.insert(key, value),
+            None => all.remove(&key),
+        };
+    }
+    Ok(fs::write(
+        at.join("records"),
+        codec::encode("records", &all)?,
+    )?)
+}
+
+impl DurableStateMachine for Shelf {
+    type Command = ();
+    type Response = u64;
+
+    fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
+        let (current, mut count) = (self.directory.current(), self.count());
+        let records = batch.run(|_, ()| {
+            count += 1;
+            fs::write(
+                current.join(count.to_string()),
+                count.to_string().repeat(999),
+            )?;
+            Ok(count)
+        })?;
+        store(&current, self.records()?.into_iter().collect(), records)
+    }
+
+    fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError> {
+        match fs::read(self.directory.current().join("records")) {
+            Ok(bytes) => Ok(codec::decode("records", &bytes)?),
+            Err(_) => Ok(Vec::new()),
+        }
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, DurableError> {
+        if self.calls.declines.swap(false, Relaxed) {
+            return Ok(SnapshotView::declined("it is busy"));
+        }
+        self.calls.snapshots.fetch_add(1, Relaxed);
+        let current = self.directory.current();
+        let checkpoint = self.directory.checkpoint(|to| {
+            fs::create_dir(to)?;
+            let mut names = (1..=self.count()).map(|number| number.to_string());
+            names.try_for_each(|name| fs::hard_link(current.join(&name), to.join(name)))
+        });
+        Ok(checkpoint?.into())
+    }
+
+    fn snapshot_for_purge(&mut self) -> Result<SnapshotView, DurableError> {
+        Ok(SnapshotView::placeholder())
+    }
+
+    fn state_directory(&self) -> Option<StateDirectory> {
+        self.is_known.then(|| self.directory.clone())
+    }
+
+    fn restore(
+        &mut self,
+        _: &SnapshotMeta,
+        from: &mut dyn Read,
+        records: Records,
+    ) -> Result<(), DurableError> {
+        self.calls.restores.fetch_add(1, Relaxed);
+        let new = self.directory.restore(from)?;
+        store(new.path(), BTreeMap::new(), records)?;
+        Ok(new.commit()?)
+    }
+}
+
+/// Empty stores for a sole voter and a learner. Each purges its whole log after every entry.
+async fn place() -> Cluster {
+    let mut cluster = Cluster::start(1).await;
+    cluster.stop_node(1).await;
+    cluster.disks.insert(1, MemoryStores::new());
+    cluster.config.snapshot_entries = 1;
+    cluster.config.trailing_entries = 0;
+    cluster.config.snapshots_retained = 1;
+    cluster
+}
+
+async fn start(cluster: &Cluster, machine: impl StateMachine) -> Node {
+    let node = cluster.builder(1, machine).start().await.unwrap();
+    found_if_new(&node).await;
+    let mut leadership = node.watch();
+    let elected = leadership.wait_for(|now| now.leader.is_some());
+    drop(soon(elected).await.unwrap());
+    let caught_up = node.read_barrier(ReadMode::Linearizable);
+    soon(caught_up).await.unwrap();
+    node
+}
+
+/// Applies a command once, and waits until the log is purged through it. Returns the response.
+async fn add(node: &Node, name: u128) -> u64 {
+    let (limits, within) = (SessionLimits::default(), Duration::from_secs(60));
+    let mut events = node.events();
+    let response = execute_named(node, name, Vec::new(), limits, ClusterTime::ZERO, within);
+    let response = codec::decode("response", &soon(response).await.unwrap()).unwrap();
+    let last = node.status().await.unwrap().raft.last.index;
+    event(&mut events, |event| match event {
+        NodeEvent::SnapshotTaken(meta) if meta.id().index >= last => Some(()),
+        _ => None,
+    })
+    .await;
+    assert_eq!(node.status().await.unwrap().raft.purged, last);
+    response
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_is_purged_and_the_node_restarts_without_a_snapshot() {
+    let (cluster, shelf) = (place().await, Shelf::new(true));
+    for name in 1..=3 {
+        let node = start(&cluster, shelf.machine()).await;
+        assert_eq!(u128::from(add(&node, name).await), name);
+        assert_eq!(add(&node, 1).await, 1);
+        soon(node.shutdown()).await.unwrap();
+    }
+    assert_eq!(shelf.snapshots_and_restores(), (0, 0));
+    let stored = cluster.disks[&1].open().snapshots.list().unwrap();
+    assert!(stored.iter().all(|meta| meta.size < 999), "{stored:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_finds_the_sessions_in_a_placeholder() {
+    let node = start(&place().await, Shelf::new(true).machine()).await;
+    add(&node, 1).await;
+    let retry = node.status().await.unwrap().raft.last.index.next();
+    let mut subscription = node.subscribe(retry, u64::MAX);
+    let (limits, within) = (SessionLimits::default(), Duration::from_secs(60));
+    for name in [1, 2] {
+        let response = execute_named(&node, name, Vec::new(), limits, ClusterTime::ZERO, within);
+        soon(response).await.unwrap();
+    }
+    let first = soon(subscription.next()).await.unwrap();
+    assert_eq!(first.id.index, retry.next());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_that_has_lost_its_durable_state_is_corrupt() {
+    let cluster = place().await;
+    let node = start(&cluster, Shelf::new(true).machine()).await;
+    add(&node, 1).await;
+    soon(node.shutdown()).await.unwrap();
+    let started = cluster.builder(1, Shelf::new(true).machine()).start().await;
+    let Err(StartError::Store(error)) = started else {
+        panic!("{started:?}");
+    };
+    assert!(
+        error.is_damage() && error.to_string().contains("now it is empty"),
+        "{error}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_member_gets_a_snapshot_that_is_taken_for_it() {
+    for (sender_knows, receiver_knows) in [(true, true), (true, false), (false, true)] {
+        let (mut cluster, shelf) = (place().await, Shelf::new(sender_knows));
+        let leader = start(&cluster, shelf.machine()).await;
+        for name in 1..=3 {
+            add(&leader, name).await;
+        }
+        shelf.calls.declines.store(true, Relaxed);
+        cluster.disks.insert(2, MemoryStores::new());
+        let copy = Shelf::new(receiver_knows);
+        let member = cluster.builder_that_joins(2, copy.machine());
+        let member = member.start().await.unwrap();
+        let change = MembershipChange::new().add_learner(2, "memory:2");
+        soon(leader.change_membership(change)).await.unwrap();
+        let last = leader.status().await.unwrap().raft.last.index;
+        let read = ReadMode::AtLeast(last);
+        soon(async { while member.read_barrier(read).await.is_err() {} }).await;
+        assert_eq!((copy.count(), copy.snapshots_and_restores()), (3, (0, 1)));
+        assert_eq!(shelf.snapshots_and_restores(), (1, 0));
+        soon(member.shutdown()).await.unwrap();
+        let member = cluster.builder_that_joins(2, copy.machine());
+        member.start().await.unwrap();
+        assert_eq!(copy.snapshots_and_restores(), (0, 1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_has_the_state_although_a_placeholder_is_at_its_entry() {
+    let other = start(&place().await, Shelf::new(true).machine()).await;
+    for name in 1..=3 {
+        add(&other, name).await;
+    }
+    let (description, mut reader) = soon(other.create_backup()).await.unwrap();
+    let mut backup = Vec::new();
+    reader.read_to_end(&mut backup).unwrap();
+
+    let (cluster, shelf) = (place().await, Shelf::new(true));
+    let node = start(&cluster, shelf.machine()).await;
+    add(&node, 9).await;
+    let restored = node.restore_backup(description, Cursor::new(backup));
+    soon(restored).await.unwrap();
+    soon(node.shutdown()).await.unwrap();
+    let node = start(&cluster, shelf.machine()).await;
+    assert_eq!((add(&node, 2).await, add(&node, 9).await), (2, 4));
+}
+
+/// Returns a placeholder although it stores nothing.
+struct Forgetful(Book);
+
+impl StateMachine for Forgetful {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        self.0.apply(batch)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.0.snapshot()
+    }
+
+    fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::placeholder())
+    }
+
+    fn restore(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+    ) -> Result<(), StateMachineError> {
+        self.0.restore(meta, from)
+    }
+
+    fn last_applied(&self) -> Option<LogId> {
+        None
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_placeholder_counts_only_if_the_machine_reports_its_entry_as_applied() {
+    let cluster = place().await;
+    let node = start(&cluster, Forgetful(Book::new())).await;
+    let mut events = node.events();
+    let written = soon(node.propose("kept")).await.unwrap().id;
+    event(&mut events, |event| match event {
+        NodeEvent::SnapshotTaken(meta) if meta.id() == written => Some(()),
+        _ => None,
+    })
+    .await;
+    soon(node.shutdown()).await.unwrap();
+    let book = Book::new();
+    start(&cluster, Forgetful(book.clone())).await;
+    assert_eq!(book.lines(), ["kept"]);
+}
