@@ -30,17 +30,23 @@ pub(crate) enum Stub {
 }
 
 impl Stub {
-    /// The stub that this snapshot is, if any. A snapshot that cannot be read is none: its next reader is
-    /// told why.
+    /// The stub that this snapshot is, if any. A corrupt snapshot is none: its next reader finds the corruption.
     pub(crate) fn of(
         store: &dyn SnapshotStore,
         meta: &SnapshotMeta,
     ) -> Result<Option<Self>, StoreError> {
-        let mut prefix = [0; PREFIX_BYTES];
-        let read = store.open(meta.id()).map_err(io::Error::other);
-        let read = read.and_then(|(_, mut data)| data.read_exact(&mut prefix));
-        let rest = prefix.strip_prefix(&signature(meta.header.last)[..]);
-        let (Ok(()), Some(mut rest)) = (read, rest) else {
+        let mut prefix = Vec::new();
+        let read = store.open(meta.id()).and_then(|(_, data)| {
+            let read = data.take(PREFIX_BYTES as u64).read_to_end(&mut prefix);
+            read.map_err(|error| store_error(meta, "read", error))
+        });
+        // After any other error a stub must not pass for a state, and its checkpoint must not pass for unused.
+        match read {
+            Ok(PREFIX_BYTES) => {}
+            Err(error) if !error.is_damage() => return Err(error),
+            Ok(_) | Err(_) => return Ok(None),
+        }
+        let Some(mut rest) = prefix.strip_prefix(&signature(meta.header.last)[..]) else {
             return Ok(None);
         };
         match (rest.get_u32_le(), rest.get_u64_le()) {

@@ -15,7 +15,7 @@ use crate::id::{ChainLink, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::memory::MemoryStores;
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
-use crate::store::{SnapshotStore, StoreError};
+use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 use crate::time::ClusterTime;
 use crate::transport::{Inbox, OutboundSnapshot, SnapshotReceiver};
 
@@ -385,6 +385,39 @@ fn a_checkpoint_stays_while_a_snapshot_names_it_or_somebody_uses_it() {
         .store_placeholder(&header(8), HEAD)
         .unwrap();
     assert_eq!(remain(), 0);
+}
+
+/// A store that cannot open a snapshot at the moment.
+struct Exhausted(Arc<dyn SnapshotStore>);
+
+impl SnapshotStore for Exhausted {
+    fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
+        self.0.list()
+    }
+
+    fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
+        self.0.create(header)
+    }
+
+    fn open(&self, _: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
+        let error = io::Error::other("too many open files");
+        Err(StoreError::io("snapshots", "open")(error))
+    }
+
+    fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
+        self.0.retain(keep, through)
+    }
+}
+
+#[test]
+fn a_stub_that_cannot_be_read_at_the_moment_keeps_its_checkpoint() {
+    let member = Member::with(&FILES[..1]);
+    let meta = member.take(5);
+    let store = Arc::new(Exhausted(Arc::clone(&member.store)));
+    let snapshots = NodeSnapshots::new(store, Some(member.home.clone()));
+    snapshots.is_placeholder(&meta).unwrap_err();
+    snapshots.retain(1, LogIndex::new(9)).unwrap_err();
+    assert_eq!(member.directories("checkpoint-").len(), 1);
 }
 
 #[test]
