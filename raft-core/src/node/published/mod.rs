@@ -16,6 +16,7 @@ use crate::time::{ClusterTime, Timestamp};
 
 /// The facts that decide whether a read can be answered at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ReadView {
     /// The position of the state machine.
     pub applied: ReadPoint,

@@ -79,6 +79,7 @@ pub type Frozen = (SnapshotHeader, SnapshotView);
 
 /// The core's request to send a snapshot.
 #[derive(Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Delivery {
     /// The receiver.
     pub to: Peer,
