@@ -72,7 +72,7 @@ pub struct Cost {
     /// The number of bytes that the process wrote for a hundred bytes of entries.
     pub written_per_hundred: usize,
     /// The greatest amount of memory that the process used beyond what it used before the stores were
-    /// opened, in bytes.
+    /// opened, in bytes, without the program's code.
     pub memory: usize,
 }
 
@@ -104,11 +104,15 @@ pub fn work(open: impl FnOnce(usize) -> Stores) {
         bytes,
     };
     let (written, resident) = (of_process("io", "wchar"), of_process("status", "VmRSS"));
+    let code = of_process("status", "RssFile");
     let mut stores = open(memory);
     let appended = load.run(&mut stores);
     drop(stores);
     let written = of_process("io", "wchar") - written;
-    let memory = of_process("status", "VmHWM").saturating_sub(resident);
+    // The stores are closed, so the files that are still mapped are the program. How much of it is resident depends
+    // on the build and on the page cache.
+    let code = of_process("status", "RssFile").saturating_sub(code);
+    let memory = of_process("status", "VmHWM").saturating_sub(resident + code);
     // Written directly, because the test harness keeps what tests print.
     writeln!(io::stdout(), "\n{MARK} {written} {appended} {memory}").expect("the parent listens");
 }
