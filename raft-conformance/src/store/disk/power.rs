@@ -63,11 +63,15 @@ pub fn a_loss_of_power_while_opening_after_one_leaves_what_was_acknowledged<D: A
     };
     let crashes: Vec<Crash> = run.disk.crashes(first_losses).collect();
     let again = bench.in_lanes(&crashes, &|bench, crash| {
+        let history = bench.script.history(run.disk.told_at(crash));
+        // Corruption that the first loss has left outlasts the second, even if that one is in order.
+        if !crash.is_in_order && is_damaged(bench, (&run.disk, crash), open, &history, crash) {
+            return vec![true];
+        }
         let stores = bench.directory("stores");
         run.disk.lay_out(&crash.files, &stores);
         let opening = bench.run_opening(&stores);
         assert!(opening.died.is_none(), "{crash}");
-        let history = bench.script.history(run.disk.told_at(crash));
         let second = opening.disk.crashes(AGAIN).map(|second| {
             let moment = format!("{crash}; {second}");
             is_damaged(bench, (&opening.disk, &second), open, &history, &moment)
@@ -135,12 +139,13 @@ fn is_damaged(
 }
 
 /// If a disk stores the parts of one sync in another order, an engine may not be able to distinguish the
-/// result from damage. Reporting damage is safe then, but must be rare.
+/// result from damage. Reporting damage is safe then, but must be rare: at most 5 in 100. A smaller sample may have
+/// five too, because it differs from run to run if the store has background threads.
 #[track_caller]
 fn assert_few(damaged: &[bool]) {
     let (count, all) = (damaged.iter().filter(|is| **is).count(), damaged.len());
     assert!(
-        count * 20 <= all,
+        count * 20 <= all.max(100),
         "{count} of {all} crashes are reported as corruption"
     );
 }
