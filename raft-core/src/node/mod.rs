@@ -39,7 +39,6 @@
 //! dropped, all this happens in the background.
 
 mod backup;
-mod builder;
 mod check_config;
 mod clock;
 mod error;
@@ -60,7 +59,6 @@ mod subscription;
 pub(crate) mod workers;
 
 pub use backup::{BackupDescription, BackupMeta, BackupRejection, ForeignBackup};
-pub use builder::NodeBuilder;
 pub use check_config::SetConfigError;
 pub use error::{
     ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
@@ -72,5 +70,6 @@ pub use latency::{Histogram, Latencies};
 pub use propose::ProposeOptions;
 pub use restore::Restored;
 pub use results::{Applied, ReadMode, ReadPoint};
+pub use startup::builder::NodeBuilder;
 pub use status::{Counters, SessionMeter, SessionUsage, Status};
 pub use subscription::Subscription;

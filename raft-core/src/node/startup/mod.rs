@@ -6,6 +6,7 @@
 //! 4. Before that, [`assemble`] makes the transport, core, threads, handle and event loop.
 //! 5. [`Ended::join`] waits for the threads, and reports that the node has stopped or did not start.
 
+pub(super) mod builder;
 mod scan;
 pub(crate) mod stores;
 

@@ -86,6 +86,18 @@ mod workspace {
         );
     }
 
+    #[test]
+    fn the_central_folders_can_be_read_at_a_glance() {
+        for folder in [
+            "raft-core/src/consensus",
+            "raft-core/src/node",
+            "raft-sim/src",
+        ] {
+            let entries = fs::read_dir(root().join(folder)).unwrap().count();
+            assert!(entries <= 20, "{folder} has {entries} entries: group some");
+        }
+    }
+
     /// The folders of the root that hold our sources and pages.
     fn folders(root: &Path) -> Vec<PathBuf> {
         let entries = fs::read_dir(root)

@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
-use super::backup::BackupMeta;
-use super::check_config::check_transport;
-use super::error::StartError;
-use super::event_loop::peers::peers_of;
-use super::handle::Node;
-use super::restore::InitialState;
-use super::startup::stores::Who;
-use super::startup::{NodeParts, Surroundings, start};
-use super::status::SessionMeter;
+use super::stores::Who;
+use super::{NodeParts, Surroundings, start};
 use crate::config::Config;
 use crate::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
 use crate::membership::Membership;
+use crate::node::backup::BackupMeta;
+use crate::node::check_config::check_transport;
+use crate::node::error::StartError;
+use crate::node::event_loop::peers::peers_of;
+use crate::node::handle::Node;
+use crate::node::restore::InitialState;
+use crate::node::status::SessionMeter;
 use crate::state_machine::StateMachine;
 use crate::store::Stores;
 use crate::transport::Transport;
@@ -129,8 +129,8 @@ impl<H> NodeBuilder<H> {
         self
     }
 
-    /// The initial state of the group, from [`Node::create_backup`](super::Node::create_backup).
-    /// [`BackupDescription::into_meta_for`](super::BackupDescription::into_meta_for) checks the backup's kind, and
+    /// The initial state of the group, from [`Node::create_backup`](crate::node::Node::create_backup).
+    /// [`BackupDescription::into_meta_for`](crate::node::BackupDescription::into_meta_for) checks the backup's kind, and
     /// returns `meta`. The default is an empty
     /// state machine. Like the initial membership, which it requires, it is used only on empty stores. Give
     /// every initial member the same state: members with different ones stop when they hear each other. A
@@ -159,7 +159,7 @@ impl<H> NodeBuilder<H> {
         self
     }
 
-    /// Shows the size of the machine's session tables in the node's [status](super::Status::sessions), and so
+    /// Shows the size of the machine's session tables in the node's [status](crate::node::Status::sessions), and so
     /// in its metrics. Default: the status does not have it.
     pub fn session_meter(mut self, meter: SessionMeter) -> Self {
         self.parts.surroundings.session_meter = Some(meter);
