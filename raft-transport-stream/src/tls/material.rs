@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::CryptoProvider;
+use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
-use rustls::{ClientConfig, ServerConfig};
+use rustls::{ClientConfig, NamedGroup, ServerConfig};
 
 use super::ALPN;
 use super::config::TlsConfig;
@@ -105,7 +105,11 @@ fn chain_validity(files: &Files) -> Option<Range<u64>> {
     reason = "rustls deprecates ring only for its lack of post-quantum algorithms, and quinn and rcgen use ring here too"
 )]
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    let mut provider = rustls::crypto::ring::default_provider();
+    // The default order begins with P-384, which takes most of the CPU time of a handshake.
+    let is_later = |group: &&dyn SupportedKxGroup| group.name() != NamedGroup::X25519;
+    provider.kx_groups.sort_by_key(is_later);
+    Arc::new(provider)
 }
 
 pub(super) fn client(
@@ -150,4 +154,17 @@ fn server(
 
 fn always(own: &Arc<CertifiedKey>) -> Arc<SingleCertAndKey> {
     Arc::new(Arc::clone(own).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn x25519_is_preferred_and_the_other_groups_stay() {
+        let groups = &provider().kx_groups;
+        let names: Vec<NamedGroup> = groups.iter().map(|group| group.name()).collect();
+        assert_eq!(names[0], NamedGroup::X25519);
+        assert!(names.contains(&NamedGroup::secp256r1) && names.contains(&NamedGroup::secp384r1));
+    }
 }
