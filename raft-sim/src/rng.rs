@@ -82,6 +82,10 @@ impl SharedChance {
         draw(&mut self.0.borrow_mut())
     }
 
+    pub(crate) fn number(&self) -> u64 {
+        self.with(Chance::number)
+    }
+
     pub(crate) fn below(&self, end: u64) -> u64 {
         self.with(|chance| chance.below(end))
     }

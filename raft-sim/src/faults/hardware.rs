@@ -150,9 +150,8 @@ impl HardwareFaults {
 impl Fault for HardwareFaults {
     fn tick(&self, cluster: &mut Cluster) -> Held {
         let mishaps = cluster.plan.mishaps.clone();
-        let ids = cluster.ids();
         let chance = &self.chance;
-        let Some(victim) = chance.pick(&ids).copied() else {
+        let Some(victim) = cluster.any_node(chance.number()) else {
             return Ok(());
         };
         if chance.happens(mishaps.full_disk) {

@@ -20,14 +20,15 @@ pub(super) struct RandomFaults {
 
 impl Fault for RandomFaults {
     fn tick(&self, cluster: &mut Cluster) -> Held {
-        let ids = cluster.ids();
-        let Some(victim) = cluster.chance.pick(&ids).copied() else {
+        let random = cluster.chance.number();
+        let Some(victim) = cluster.any_node(random) else {
             return Ok(());
         };
         if cluster.chance.happens(cluster.plan.crash) {
             crash_and_restart(cluster, victim);
         }
         if cluster.chance.happens(cluster.plan.partition) {
+            let ids = cluster.ids();
             let one_way = cluster.network.cut_some(&ids);
             cluster.count(if one_way {
                 "one-way partitions"
@@ -65,7 +66,7 @@ impl Fault for RandomFaults {
             cluster.count("elections kicked");
             cluster.step(victim, Event::CampaignRequested)?;
         }
-        ask_for_snapshot(cluster, &ids)
+        ask_for_snapshot(cluster)
     }
 
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
@@ -138,16 +139,12 @@ fn burst(cluster: &mut Cluster) -> Held {
 }
 
 /// A caller may request a snapshot.
-fn ask_for_snapshot(cluster: &mut Cluster, ids: &[NodeId]) -> Held {
+fn ask_for_snapshot(cluster: &mut Cluster) -> Held {
     if !cluster.asks.happens(cluster.plan.snapshot_requests) {
         return Ok(());
     }
-    match cluster
-        .asks
-        .pick(ids)
-        .copied()
-        .filter(|id| cluster.is_up(*id))
-    {
+    let random = cluster.asks.number();
+    match cluster.any_node(random).filter(|id| cluster.is_up(*id)) {
         Some(node) => cluster.ask_for_snapshot(node),
         None => Ok(()),
     }

@@ -146,15 +146,14 @@ impl Fault for TargetedFaults {
             let length = self.chance.duration(timeout, 6 * timeout);
             cluster.pause(leader, length);
         }
-        let ids = cluster.ids();
         if self.chance.happens(plan.kick)
-            && let Some(node) = self.chance.pick(&ids).copied()
+            && let Some(node) = cluster.any_node(self.chance.number())
         {
             cluster.count("elections kicked");
             cluster.step(node, Event::CampaignRequested)?;
         }
         if self.chance.happens(plan.strangers) {
-            self.send_strange(cluster, &ids)?;
+            self.send_strange(cluster, &cluster.ids())?;
         }
         Ok(())
     }

@@ -33,7 +33,7 @@ impl Clock {
 
     pub(crate) fn local(&self, world: Timestamp) -> Timestamp {
         let nanos = i128::from(world.as_nanos());
-        let drifted = nanos + nanos * i128::from(self.drift) / 1_000_000;
+        let drifted = nanos + divide(nanos * i128::from(self.drift), 1_000_000);
         let local = drifted + i128::from(self.offset_nanos);
         Timestamp::from_nanos(u64::try_from(local.max(0)).unwrap_or(u64::MAX))
     }
@@ -41,13 +41,18 @@ impl Clock {
     /// The first time of the simulation at which this clock shows at least `local`.
     pub(crate) fn world(&self, local: Timestamp) -> Timestamp {
         let since_start = i128::from(local.as_nanos()) - i128::from(self.offset_nanos);
-        let world = since_start.max(0) * 1_000_000 / (1_000_000 + i128::from(self.drift));
+        let world = divide(since_start.max(0) * 1_000_000, 1_000_000 + self.drift);
         let mut world = Timestamp::from_nanos(u64::try_from(world).unwrap_or(u64::MAX));
         while self.local(world) < local {
             world = Timestamp::from_nanos(world.as_nanos() + 1);
         }
         world
     }
+}
+
+/// Avoids the slow division of 128 bits where 64 are enough.
+fn divide(number: i128, by: i64) -> i128 {
+    i64::try_from(number).map_or_else(|_| number / i128::from(by), |small| (small / by).into())
 }
 
 #[cfg(test)]

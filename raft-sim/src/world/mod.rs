@@ -20,6 +20,7 @@ mod queries;
 mod snapshotting;
 mod streams;
 mod syncing;
+mod timeline;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -37,6 +38,7 @@ use raft_core::time::Timestamp;
 use self::connections::{Stage, Streams};
 use self::in_force::Appended;
 use self::network::Network;
+use self::timeline::Timeline;
 use crate::check::{Broken, Checks, Futures, GroupTime, Held, SentOnce, Watched, broken};
 use crate::node::SimNode;
 use crate::node::damage::Damaged;
@@ -52,8 +54,7 @@ use crate::workload::{Clients, Write};
 pub(crate) struct Cluster {
     pub(crate) plan: Plan,
     pub(crate) now: Timestamp,
-    timeline: BTreeMap<(Timestamp, u64), Happening>,
-    scheduled: u64,
+    timeline: Timeline,
     pub(crate) nodes: BTreeMap<NodeId, SimNode>,
     pub(crate) network: Network,
     /// The addresses of the nodes that have moved.
@@ -260,8 +261,7 @@ impl Cluster {
         let (voters, seed) = (plan.nodes, plan.seed);
         let mut cluster = Self {
             now: Timestamp::ZERO,
-            timeline: BTreeMap::new(),
-            scheduled: 0,
+            timeline: Timeline::default(),
             nodes: BTreeMap::new(),
             network: Network::new(seed),
             moved: BTreeMap::new(),
@@ -312,16 +312,13 @@ impl Cluster {
 
     /// Simulates all events that are due before `end`.
     pub(crate) fn run_until(&mut self, end: Timestamp) -> Held {
-        while let Some(first) = self.timeline.first_entry()
-            && first.key().0 <= end
-        {
-            self.now = first.key().0;
+        while let Some((at, happening)) = self.timeline.next_until(end) {
+            self.now = at;
             self.happenings += 1;
             if self.happenings > HAPPENINGS_MAX {
                 let detail = format!("{HAPPENINGS_MAX} things have happened");
                 return broken("the run ends", detail);
             }
-            let happening = first.remove();
             self.happen(happening)?;
         }
         self.now = end;
@@ -333,9 +330,7 @@ impl Cluster {
     }
 
     pub(crate) fn schedule_at(&mut self, at: Timestamp, happening: Happening) {
-        self.scheduled += 1;
-        self.timeline
-            .insert((at.max(self.now), self.scheduled), happening);
+        self.timeline.schedule(at.max(self.now), happening);
     }
 
     /// Schedules an action of a fault.
@@ -370,7 +365,7 @@ impl Cluster {
                 Happening::Deliver(_) | Happening::SnapshotArrives(..) | Happening::Stream(..)
             )
         };
-        self.timeline.retain(|_, happening| !travels(happening));
+        self.timeline.cancel(travels);
         self.streams.open.clear();
         self.sent_once = SentOnce::default();
         self.announce(Occasion::Disaster)

@@ -11,6 +11,12 @@ impl Cluster {
         self.nodes.keys().copied().collect()
     }
 
+    /// The node that a random number picks. A list of all nodes would cost too much in every tick.
+    pub(crate) fn any_node(&self, random: u64) -> Option<NodeId> {
+        let at = usize::try_from(random.checked_rem(self.nodes.len() as u64)?).ok()?;
+        self.nodes.keys().nth(at).copied()
+    }
+
     /// The core of a node. `None` while the node is down.
     pub(crate) fn raft(&self, id: NodeId) -> Option<&Raft> {
         self.nodes.get(&id)?.raft.as_ref()
