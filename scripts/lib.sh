@@ -137,7 +137,7 @@ choose_single_build() {
 choose_test_threads() {
   local cores
   cores="$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)"
-  export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$((cores + 4))}"
+  export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$((cores + 6))}"
   export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$RUST_TEST_THREADS}"
 }
 

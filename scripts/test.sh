@@ -50,8 +50,16 @@ echo "$left_out"
 
 # The Bash of macOS takes an empty array for an unset variable, hence the long expansions.
 if [ $# = 0 ] && command -v cargo-nextest >/dev/null; then
-  cargo nextest run "${options[@]}" ${skipped[@]+"${skipped[@]}"}
-  cargo test "${options[@]}" --doc
+  cargo nextest run "${options[@]}" --no-run
+  # The documentation examples use one core, so they run beside the other tests.
+  examples_output="$(mktemp)"
+  trap 'rm -f "$examples_output"' EXIT
+  cargo test "${options[@]}" --doc >"$examples_output" 2>&1 &
+  code=0
+  cargo nextest run "${options[@]}" ${skipped[@]+"${skipped[@]}"} || code=$?
+  wait $! || code=$?
+  cat "$examples_output"
+  [ "$code" = 0 ] || exit "$code"
 else
   cargo test "${options[@]}" "$@" ${skipped[@]+"${skipped[@]}"}
 fi

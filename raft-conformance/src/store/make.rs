@@ -48,7 +48,8 @@ pub fn command(previous: ChainLink, term: u64) -> Entry {
 pub fn sized(previous: ChainLink, term: u64, bytes: usize) -> Entry {
     let seed = previous.id.index.get().wrapping_mul(0x9e37_79b9) ^ term;
     let [first, second, ..] = seed.to_le_bytes();
-    let payload: Vec<u8> = [first, second, 3].into_iter().cycle().take(bytes).collect();
+    let mut payload = [first, second, 3].repeat(bytes.div_ceil(3));
+    payload.truncate(bytes);
     entry(previous, term, Proposal::command(payload))
 }
 

@@ -56,10 +56,9 @@ fn folded(number: u64, by: u64) -> u64 {
     low ^ high ^ number.rotate_left(32)
 }
 
+#[expect(clippy::cast_possible_truncation, reason = "it takes the low half")]
 fn halves(number: u128) -> [u64; 2] {
-    let bytes = number.to_le_bytes();
-    let (low, high) = bytes.split_at(8);
-    [low, high].map(|half| half.try_into().map_or(0, u64::from_le_bytes))
+    [number as u64, (number >> 64) as u64]
 }
 
 impl Hasher for Fingerprinter {

@@ -67,7 +67,7 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
     let mut findings = check_prose(&source.path, &prose(comments));
     let has_former_names = source.path.ends_with("/src/deprecated.rs");
     for line in source.lines.iter().filter(|_| !has_former_names) {
-        for name in private_names(&line.code) {
+        for name in private_names(line.code.trim()) {
             findings.push(source.at(line, &name));
         }
     }
@@ -121,7 +121,7 @@ fn prose<'a>(lines: impl Iterator<Item = (usize, &'a str)>) -> Vec<(usize, &'a s
 /// Checks lines with their numbers. An empty line ends a paragraph.
 fn check_prose(path: &str, lines: &[(usize, &str)]) -> Vec<String> {
     let mut findings = Vec::new();
-    for (number, line) in lines {
+    for (number, line) in lines.iter().filter(|(_, line)| !line.is_empty()) {
         let mut prose = without_code(line).to_lowercase();
         for ordinary in ORDINARY {
             prose = prose.replace(ordinary, "");
@@ -133,7 +133,8 @@ fn check_prose(path: &str, lines: &[(usize, &str)]) -> Vec<String> {
             findings.push(format!("{path}:{number}: {found}"));
         }
     }
-    for paragraph in lines.split(|(_, line)| line.is_empty()) {
+    let paragraphs = lines.split(|(_, line)| line.is_empty());
+    for paragraph in paragraphs.filter(|lines| !lines.is_empty()) {
         findings.extend(hidden_subjects(path, paragraph));
     }
     findings
@@ -173,7 +174,8 @@ fn without_code(line: &str) -> String {
 /// The private words in the names of a line of code.
 fn private_names(code: &str) -> impl Iterator<Item = String> {
     let is_name = |char: char| char.is_alphanumeric() || char == '_';
-    code.split(move |char| !is_name(char)).flat_map(|name| {
+    let names = code.split(move |char| !is_name(char));
+    names.filter(|name| !name.is_empty()).flat_map(|name| {
         let parts = name.split('_').flat_map(camel_parts);
         parts.filter_map(|part| private(&part.to_lowercase()))
     })
