@@ -9,6 +9,7 @@ mod figures;
 mod floor;
 mod html;
 mod idle;
+mod large_state;
 mod load;
 mod machine;
 mod options;
@@ -25,14 +26,17 @@ mod thread;
 mod usage;
 mod writes;
 
+pub use large_state::KeyValues;
 pub use options::{BenchOptions, Work};
 pub use setting::Setting;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::ValueEnum as _;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::terminal::{complain, say};
+use raft_core::typed::DurableError;
 use tokio::time::Instant;
 
 use self::budget::budget;
@@ -41,6 +45,7 @@ use self::failover::failover;
 use self::figures::{Figure, noise};
 use self::floor::measure_floor;
 use self::idle::idle;
+use self::large_state::large_state;
 use self::peers::Peers;
 use self::process::run_node;
 use self::reads::reads;
@@ -52,10 +57,26 @@ use self::writes::{measure_writes, subjects};
 
 /// Runs the benchmark, and prints its figures.
 pub fn run(options: &BenchOptions) -> ExitCode {
-    let done = match &options.node {
+    exit_code(match &options.node {
         Some(place) => in_runtime(run_node(place)),
         None => measure_all(options),
-    };
+    })
+}
+
+/// Measures purging and catching up with `mib` MiB in the state machine that `open` opens in a directory, and prints
+/// the figures. The temporary directory needs room for the state two and a half times.
+pub fn run_large_state<M: KeyValues>(
+    options: &BenchOptions,
+    mib: u32,
+    open: fn(&Path) -> Result<M, DurableError>,
+) -> ExitCode {
+    let mut report = Report::begin(options);
+    let measured = in_runtime(large_state((mib.into(), open), options, &mut report));
+    report.note("large state", measured);
+    exit_code(publish(&report, options))
+}
+
+fn exit_code(done: Result<(), Failure>) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
@@ -81,13 +102,18 @@ fn measure_all(options: &BenchOptions) -> Result<(), Failure> {
         report.note(&subject.to_string(), measured);
     }
     other_work(options, &mut report);
+    publish(&report, options)
+}
+
+/// Prints the report, and writes its page. Fails if a measurement has failed.
+fn publish(report: &Report, options: &BenchOptions) -> Result<(), Failure> {
     let text = match options.json {
         true => report.json()?,
         false => report.to_string(),
     };
     say(format_args!("{text}"));
     if let Some(path) = &options.html {
-        std::fs::write(path, html::page(&report)).or_fail(|| path.display().to_string())?;
+        std::fs::write(path, html::page(report)).or_fail(|| path.display().to_string())?;
     }
     match report.failures.len() {
         0 => Ok(()),

@@ -3,11 +3,12 @@
 use std::fmt;
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft_admin::failure::Failure;
 use tokio::time::{Instant, sleep_until};
 
 use super::cluster::Cluster;
-use super::load::{Load, Measured, measure, measure_during};
+use super::load::{Load, Measured, Operation, measure, measure_during};
 use super::options::BenchOptions;
 use super::writes::Write;
 
@@ -32,8 +33,22 @@ impl SideLoad {
         cluster: &Cluster,
         time: Duration,
     ) -> Result<Measured, Failure> {
-        let write = Write::at_leader(cluster, self.payload).await?;
+        self.measure(Write::at_leader(cluster, self.payload).await?, time)
+            .await
+    }
+
+    /// As [`SideLoad::alone`], with writes of the caller's kind.
+    pub(super) async fn measure(
+        self,
+        write: impl Operation,
+        time: Duration,
+    ) -> Result<Measured, Failure> {
         measure(write, self.load, time).await.map_err(Failure::new)
+    }
+
+    /// The bytes of one write.
+    pub(super) fn payload(self) -> Bytes {
+        Bytes::from(vec![0x5a; self.payload])
     }
 
     /// Measures the writes that begin during `work`, and the time of the work.
@@ -42,7 +57,16 @@ impl SideLoad {
         cluster: &Cluster,
         work: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(Measured, Duration), Failure> {
-        let write = Write::at_leader(cluster, self.payload).await?;
+        self.beside(Write::at_leader(cluster, self.payload).await?, work)
+            .await
+    }
+
+    /// As [`SideLoad::during`], with writes of the caller's kind.
+    pub(super) async fn beside(
+        self,
+        write: impl Operation,
+        work: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(Measured, Duration), Failure> {
         let timed = async {
             let begun = Instant::now();
             let took = work.await.map(|()| begun.elapsed());

@@ -2,9 +2,34 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{Parser, value_parser};
 use raft_bench::{BenchOptions, run};
 
+#[derive(Parser)]
+#[command(name = "bench", version)]
+struct Arguments {
+    #[command(flatten)]
+    options: BenchOptions,
+    /// Instead of other work, measure purging and catching up with this many MiB of state in RocksDB. Needs the feature
+    /// `rocksdb`, and room for the state two and a half times.
+    #[arg(long, value_name = "MIB", conflicts_with_all = ["work", "only", "peers"], value_parser = value_parser!(u32).range(16..))]
+    large_state: Option<u32>,
+}
+
 fn main() -> ExitCode {
-    run(&BenchOptions::parse())
+    let Arguments {
+        options,
+        large_state,
+    } = Arguments::parse();
+    match large_state {
+        None => run(&options),
+        #[cfg(feature = "rocksdb")]
+        Some(mib) => raft_bench::run_large_state(&options, mib, raft_examples::rocks::Rocks::open),
+        #[cfg(not(feature = "rocksdb"))]
+        Some(_) => {
+            let advice = "bench: --large-state needs RocksDB: build with `--features rocksdb`";
+            raft_admin::terminal::complain(format_args!("{advice}"));
+            ExitCode::FAILURE
+        }
+    }
 }

@@ -107,3 +107,12 @@ fn the_loss_of_a_leader_is_measured() {
     let report = report("failover --only tcp", &[]);
     assert!(fact(&report, "kill of the leader's process to the next write") > 0.0);
 }
+
+#[test]
+#[cfg(feature = "rocksdb")]
+fn a_large_state_in_rocksdb_is_measured() {
+    let report = report("--large-state 16 --rate 100", &[]);
+    assert!(fact(&report, "stored to purge the log") < 100.0, "{report}");
+    assert!(fact(&report, "largest state directory") >= 1.0, "{report}");
+    assert!(fact(&report, "sent to a lagging member") >= 1.0, "{report}");
+}
