@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::error::SubscriptionError;
+use super::error::{StopReason, SubscriptionError};
 use super::handle::Node;
 use super::requests::request::Request;
 use super::requests::retention::Hold;
 use super::workers::log_reader::LogRead;
-use super::workers::replay_start::ReplayStart;
+use super::workers::replay_start::{ReplayStart, Started};
 use crate::consensus::{Gathered, Gathering};
 use crate::entry::{Entry, Payload};
 use crate::id::LogIndex;
@@ -41,7 +41,13 @@ struct Cursor {
     entries: VecDeque<Entry>,
     gathering: Gathering,
     sessions: Sessions,
+    reading: Question<Result<Vec<Entry>, LogIndex>>,
+    starting: Question<Started>,
 }
+
+/// A request that outlasts the call that made it. Otherwise a caller who cancels faster than the node answers would
+/// never advance, and would flood the node with requests.
+struct Question<T>(Option<oneshot::Receiver<T>>);
 
 enum Sessions {
     /// The state machine has none.
@@ -80,6 +86,8 @@ impl Node {
             entries: VecDeque::new(),
             gathering: Gathering::default(),
             sessions: begin.map_or(Sessions::Unused, |it| Sessions::Needed(it, LogIndex::ZERO)),
+            reading: Question(None),
+            starting: Question(None),
         });
         Subscription { next, cursor }
     }
@@ -87,7 +95,7 @@ impl Node {
 
 impl Subscription {
     /// Waits for the next command. The indexes rise, with gaps. The node keeps the command until the following call.
-    /// If the future is dropped, no command is lost.
+    /// If the future is dropped, no command is lost, and the following call continues its work.
     ///
     /// # Errors
     /// [`SubscriptionError`]. It is final: every later call returns it again.
@@ -166,10 +174,9 @@ impl Cursor {
 
     /// Waits for more entries.
     async fn read(&mut self, next: LogIndex) -> Result<(), SubscriptionError> {
-        let (reply, answer) = oneshot::channel();
         let from = self.taken.next();
-        let request = Request::ReadLog(LogRead { from, reply });
-        let read = self.node.ask(request, answer).await?;
+        let request = |reply| Request::ReadLog(LogRead { from, reply });
+        let read = self.reading.ask(&self.node, request).await?;
         self.check_hold(next)?;
         match (read, &self.sessions) {
             (Ok(entries), _) => self.entries = entries.into(),
@@ -189,13 +196,14 @@ impl Cursor {
         at_least: LogIndex,
         next: LogIndex,
     ) -> Result<(), SubscriptionError> {
-        let (reply, answer) = oneshot::channel();
-        let request = Request::StartReplay(ReplayStart {
-            within: at_least..next,
-            begin,
-            reply,
-        });
-        let started = self.node.ask(request, answer).await?;
+        let request = |reply| {
+            Request::StartReplay(ReplayStart {
+                within: at_least..next,
+                begin,
+                reply,
+            })
+        };
+        let started = self.starting.ask(&self.node, request).await?;
         self.check_hold(next)?;
         let (after, replay) = started?;
         self.move_to(after);
@@ -217,6 +225,28 @@ impl Cursor {
                 held_bytes_max,
             }),
             false => Ok(()),
+        }
+    }
+}
+
+impl<T> Question<T> {
+    /// Sends the request unless it is open, and waits for its answer.
+    async fn ask(
+        &mut self,
+        node: &Node,
+        request: impl FnOnce(oneshot::Sender<T>) -> Request,
+    ) -> Result<T, StopReason> {
+        let open = self.0.get_or_insert_with(|| {
+            let (reply, answer) = oneshot::channel();
+            // If the node has stopped, the reply is dropped.
+            let _ = node.requests.send(request(reply));
+            answer
+        });
+        let answer = open.await;
+        self.0 = None;
+        match answer {
+            Ok(answer) => Ok(answer),
+            Err(_) => Err(node.stopped().await),
         }
     }
 }

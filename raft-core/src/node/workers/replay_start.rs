@@ -28,6 +28,9 @@ pub(crate) type Started = Result<(LogIndex, Box<dyn Replay>), SubscriptionError>
 impl ReplayStart {
     /// Answers the request, unless the node stops. Blocks.
     pub(super) fn perform(self, snapshots: &dyn SnapshotStore, stopping: &AtomicBool) {
+        if self.reply.is_closed() {
+            return;
+        }
         let started = self.start(snapshots, stopping);
         if !stopping.load(Ordering::Relaxed) {
             // Fails if the subscriber has gone.

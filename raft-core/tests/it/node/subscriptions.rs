@@ -89,6 +89,24 @@ async fn execute(node: &Node, session: SessionId, sequence: u64, line: &'static 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_subscriber_advances_although_it_cancels_every_call_that_would_wait() {
+    let node = start_with_sessions(&mut Cluster::start(0).await).await;
+    let at = propose(&node, plain(b"line".to_vec())).await;
+    let mut subscription = node.subscribe(at, MUCH);
+    let first = soon(async {
+        loop {
+            tokio::select! {
+                biased;
+                next = subscription.next() => break next,
+                () = std::future::ready(()) => {}
+            }
+            sleep(Duration::from_millis(1)).await;
+        }
+    });
+    assert_eq!(first.await.unwrap().id.index, at);
+}
+
+#[tokio::test(start_paused = true)]
 async fn every_member_has_the_same_commands_from_the_past_and_as_they_come() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
