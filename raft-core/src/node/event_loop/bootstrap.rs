@@ -51,6 +51,11 @@ impl EventLoop {
             ..Write::default()
         }));
         self.execute(Effect::MembershipChanged { at, membership });
+        // The entry has replaced the address that the node stated at its start.
+        if let Some(address) = self.transport.stated_address() {
+            let node = self.shared.identity.node;
+            self.stated_addresses.state(node, address);
+        }
         self.execute(Effect::StatusChanged(self.raft.leadership()));
         let is_full = before.disk_is_full;
         self.step(Event::DiskSpaceChanged { is_full });

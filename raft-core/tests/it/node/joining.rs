@@ -1,14 +1,18 @@
 //! The bootstrap of running nodes, idempotent changes of the membership, and the import of a raw snapshot.
 
-use std::io::{Cursor, ErrorKind};
+use std::io::{self, Cursor, ErrorKind};
 use std::time::Duration;
 
 use raft_core::change::MembershipChange;
 use raft_core::consensus::ChangeRefusal;
 use raft_core::id::LogIndex;
-use raft_core::membership::Membership;
+use raft_core::membership::{Membership, Peer};
+use raft_core::message::Message;
 use raft_core::node::{BackupDescription, ChangeMembershipError, FoundError, ReadError, ReadMode};
 use raft_core::sessions::Sessions;
+use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
+use raft_core::{Identity, MemoryStores, Node};
+use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 use crate::node::support::{Book, Cluster, Member, found_if_new, id, members, soon};
@@ -39,6 +43,39 @@ async fn running_nodes_bootstrap_when_one_or_all_are_told_their_members() {
             assert!(matches!(again, Err(FoundError::Exists)), "{again:?}");
         }
     }
+}
+
+/// The transport of a sole member that advertises an address.
+struct Advertising;
+
+impl Transport for Advertising {
+    fn start(&self, _: Identity, _: Inbox) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn send(&self, _: &Peer, _: Message) {}
+
+    fn send_snapshot(&self, _: &Peer, _: OutboundSnapshot) {}
+
+    fn stop(&self) {}
+
+    fn stated_address(&self) -> Option<String> {
+        Some("advertised:1".to_owned())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_bootstrapped_with_a_placeholder_records_its_advertised_address() {
+    let builder = Node::builder(1, MemoryStores::new().open(), Advertising, Book::new());
+    let node = builder.runtime(Handle::current()).start().await.unwrap();
+    let sole = Membership::of_voters([(1, "placeholder:0")]).unwrap();
+    soon(node.bootstrap(sole)).await.unwrap();
+    soon(node.found()).await.unwrap();
+    let recorded = node.wait_for(|now| {
+        let mut members = now.raft.membership.members().values();
+        members.all(|member| member.address == "advertised:1")
+    });
+    soon(recorded).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
