@@ -1,7 +1,7 @@
 //! Receives the files of a checkpoint into the directory `incoming`, and finds those that are here already.
 //!
-//! A file is named by its hash there. So whatever arrived in an earlier attempt serves any later checkpoint that
-//! has the same file, also from a different leader or after a restart. Nothing is trusted without its hash.
+//! A file is named by its hash and size there. So whatever arrived in an earlier attempt serves any later checkpoint
+//! that has the same file, also from a different leader or after a restart. Nothing is trusted without its hash.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -241,6 +241,7 @@ impl Arriving {
     }
 }
 
+/// With the size in its name, a link to a file of the database is never taken for the beginning of a longer file.
 fn name_of(file: &Listed) -> String {
-    format!("{:032x}", file.digest.hash)
+    format!("{:032x}-{}", file.digest.hash, file.digest.content.size)
 }

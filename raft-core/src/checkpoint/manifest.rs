@@ -96,8 +96,11 @@ impl Manifest {
         if length > FILES_BYTES_MAX {
             return Err(invalid(format!("its list claims {length} bytes")));
         }
-        let mut rest = vec![0; length + CHECK_BYTES];
-        from.read_exact(&mut rest)?;
+        // The claimed length reserves no memory.
+        let (mut rest, wanted) = (Vec::new(), length + CHECK_BYTES);
+        if from.take(wanted as u64).read_to_end(&mut rest)? < wanted {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
         encoded.put_slice(&rest);
         // Encoding the list again verifies the names, the size of the stream and the CRC.
         match decode_files(rest.split_at(length).0).map(Self::new) {

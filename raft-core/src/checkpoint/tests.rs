@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tempfile::TempDir;
 
 use super::files::{Digester, names};
+use super::incoming::Incoming;
 use super::manifest::{Listed, Manifest};
 use super::store::NodeSnapshots;
 use super::stub::Stub;
@@ -331,6 +332,24 @@ fn only_a_whole_stream_replaces_the_state_and_only_at_the_commit() {
         .commit()
         .unwrap();
     assert_eq!(member.restart().state(), source.state());
+}
+
+#[test]
+fn a_wrong_manifest_changes_no_file_of_the_database() {
+    let member = Member::with(&[("fixed", 1, 5)]);
+    let before = member.state();
+    let own = Digester::of_file(&member.home.current().join("fixed"));
+    let listed = |name: &str, digest| Listed {
+        name: name.to_owned(),
+        digest,
+    };
+    let digest = own.unwrap().digest();
+    let mut longer = digest;
+    longer.content.size += 3;
+    let manifest = Manifest::new(vec![listed("fixed", digest), listed("b", longer)]).unwrap();
+    let mut incoming = Incoming::begin(&member.home, LogIndex::FIRST, HEAD, manifest).unwrap();
+    assert!((0..13).any(|_| incoming.write(&[1]).is_err()));
+    assert_eq!(member.state(), before);
 }
 
 #[test]

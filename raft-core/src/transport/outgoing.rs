@@ -37,6 +37,7 @@ pub struct SnapshotParts {
     bytes_max: u32,
     began_at: u64,
     offset: u64,
+    has_started_over: bool,
     is_over: bool,
 }
 
@@ -54,6 +55,7 @@ impl OutboundSnapshot {
             bytes_max: bytes_max.max(1),
             began_at: offset,
             offset,
+            has_started_over: false,
             is_over: false,
         })
     }
@@ -71,7 +73,8 @@ impl SnapshotParts {
     /// # Errors
     /// Those of the medium.
     pub fn skip_to(&mut self, offset: u64) -> io::Result<()> {
-        if offset > self.offset && self.data.skip_to(offset)? {
+        // After a new start, the report may be about the bytes that the receiver has discarded.
+        if offset > self.offset && !self.has_started_over && self.data.skip_to(offset)? {
             self.offset = offset;
         }
         Ok(())
@@ -90,7 +93,7 @@ impl SnapshotParts {
                 if !self.data.start_after(ContentDigest::NOTHING)? {
                     return Err(error);
                 }
-                (self.began_at, self.offset) = (0, 0);
+                (self.began_at, self.offset, self.has_started_over) = (0, 0, true);
                 self.read()?
             }
             read => read?,
@@ -173,6 +176,11 @@ mod tests {
             }
             Ok(moves)
         }
+
+        fn skip_to(&mut self, offset: u64) -> io::Result<bool> {
+            self.rest.set_position(offset);
+            Ok(true)
+        }
     }
 
     fn outbound(data: impl SnapshotRead + 'static) -> OutboundSnapshot {
@@ -213,6 +221,19 @@ mod tests {
         let expected = [(4, "whole "), (10, "state")];
         let expected = expected.map(|(offset, text)| Some((offset, Bytes::from(text))));
         assert_eq!(parts, expected);
+    }
+
+    #[test]
+    fn an_earlier_report_of_the_receiver_skips_nothing_after_a_new_start() {
+        let data = Verified {
+            rest: Cursor::new(Bytes::from_static(DATA)),
+            began_at: 0,
+            can_start_over: true,
+        };
+        let mut parts = outbound(data).parts(kept(b"the wrong"), 6).unwrap();
+        assert_eq!(parts.nth(1).unwrap().unwrap().offset, 0);
+        parts.skip_to(9).unwrap();
+        assert_eq!(parts.next().unwrap().unwrap().offset, 6);
     }
 
     #[test]
