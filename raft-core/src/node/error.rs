@@ -455,7 +455,8 @@ pub enum StartError {
     /// The state machine has applied an entry that is not in the log.
     #[error(
         "the state machine has applied entry {machine}, which the log (through {last}) does not \
-         hold: the two do not belong together, or the log has lost entries"
+         hold: the two do not belong together, or the log has lost entries; keep the machine's \
+         files, which may be the only copy of the state"
     )]
     MachineAhead {
         /// The last entry that the machine has applied.

@@ -33,6 +33,8 @@ pub struct JoinedLog {
     term: Term,
     /// The snapshot, and its directory.
     snapshot: Option<(SnapshotMeta, PathBuf)>,
+    /// Whether the snapshot is a placeholder, so that the node's state machine has the only state.
+    is_placeholder: bool,
     /// The directory of that node's snapshots.
     own_snapshots: PathBuf,
     needs_rebuild: bool,
@@ -80,6 +82,7 @@ impl JoinedLog {
         let snapshots = list_snapshots(&all)?;
         let mut ends: Vec<ChainLink> = snapshots.iter().map(|(it, _)| it.header.last).collect();
         let snapshot = first_usable(snapshots, &owned)?;
+        let is_placeholder = snapshot.as_ref().map_or(Ok(false), is_placeholder)?;
         let base = snapshot.as_ref().map(|(meta, _)| meta.header.last);
         let base = base.unwrap_or(ChainLink::ORIGIN);
         let (mut candidates, mut term) = (Candidates::default(), Term::ZERO);
@@ -93,6 +96,7 @@ impl JoinedLog {
             identity,
             term: term.max(chain.bounds.last.id.term),
             snapshot,
+            is_placeholder,
             own_snapshots,
             needs_rebuild: is_corrupt || own_purged.id.index > base.id.index,
             missing: chain.gaps(),
@@ -276,6 +280,10 @@ fn first_usable(
     Ok(None)
 }
 
+fn is_placeholder((meta, directory): &(SnapshotMeta, PathBuf)) -> Result<bool, StoreError> {
+    Ok(Stub::of(&ReadOnlySnapshots::open(directory)?, meta)? == Some(Stub::Placeholder))
+}
+
 fn describe(remains: &Remains, is_current: bool) -> String {
     let owner = remains.records.identity;
     let node = owner.map_or("an unknown node".to_owned(), |it| {
@@ -323,7 +331,16 @@ impl fmt::Display for JoinedLog {
             "  the log ends before the first missing entry, so {} intact entries after it are lost too. The directory \
              of a different member may have the missing ones",
             self.unusable
-        )
+        )?;
+        match self.is_placeholder {
+            true => writeln!(
+                f,
+                "  the snapshot is a placeholder, so only the state machine's database has the state. If that has \
+                 applied a missing entry, the node cannot start on this log. Keep the database, and start a new \
+                 cluster from it: see docs/large-state.md"
+            ),
+            false => Ok(()),
+        }
     }
 }
 
@@ -354,6 +371,6 @@ mod tests {
         let listed = vec![(stored.unwrap(), root.path().to_owned())];
         assert!(first_usable(listed.clone(), &[]).unwrap().is_none());
         let own = [root.path().to_owned()];
-        assert!(first_usable(listed, &own).unwrap().is_some());
+        assert!(is_placeholder(&first_usable(listed, &own).unwrap().unwrap()).unwrap());
     }
 }

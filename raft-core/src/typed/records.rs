@@ -86,8 +86,9 @@ impl StoredKeys {
     }
 }
 
-const REBUILD: &str =
-    "Delete the state machine's database, and the node rebuilds it from its snapshot and log";
+const REBUILD: &str = "Keep the database, which may be the only copy of the state. If you move it aside, the node \
+                       rebuilds it from a whole snapshot; with placeholders or checkpoints it needs a different member \
+                       or a backup";
 
 fn decode_position(record: &[u8]) -> Result<(LogId, u64), StateMachineError> {
     let corrupt = || StateMachineError::new(format!("record {POSITION} is corrupt. {REBUILD}"));

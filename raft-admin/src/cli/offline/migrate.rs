@@ -116,7 +116,7 @@ fn told(
     say(format_args!(
         "{}: node {} is in {}, a {} store: entries {} to {}, {} snapshots, all read back and compared\n\
          in its configuration write directory = {:?} and store = \"{}\"; {} is retired, no node starts \
-         there any more",
+         there any more; files of the state machine were not copied, so move any that are in it",
         if report.was_complete {
             "done before"
         } else {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::checkpoint::StateDirectory;
 use raft_core::id::LogId;
-use raft_core::node::NodeEvent;
+use raft_core::node::{BackupDescription, NodeEvent};
 use raft_core::sessions::{SessionLimits, Sessions, execute_named};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::time::ClusterTime;
@@ -267,6 +267,27 @@ async fn a_backup_has_the_state_although_a_placeholder_is_at_its_entry() {
     soon(node.shutdown()).await.unwrap();
     let node = start(&cluster, shelf.machine()).await;
     assert_eq!((add(&node, 2).await, add(&node, 9).await), (2, 4));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_database_that_has_outlived_its_log_becomes_the_state_of_a_new_cluster() {
+    let mut survivor = Shelf::new(true);
+    let node = start(&place().await, survivor.machine()).await;
+    add(&node, 1).await;
+    add(&node, 2).await;
+    soon(node.shutdown()).await.unwrap();
+    let cluster = place().await;
+    let started = cluster.builder(1, survivor.machine()).start().await;
+    let Err(StartError::MachineAhead { machine, .. }) = started else {
+        panic!("{started:?}");
+    };
+    let mut file = Vec::new();
+    survivor.snapshot().unwrap().write(&mut file).unwrap();
+    let description = BackupDescription::of_raw(file.as_slice(), machine.index).unwrap();
+    let node = start(&place().await, Shelf::new(true).machine()).await;
+    let restored = node.restore_backup(description, Cursor::new(file));
+    soon(restored).await.unwrap();
+    assert_eq!(add(&node, 3).await, 3);
 }
 
 /// Returns a placeholder although it stores nothing.
