@@ -11,6 +11,8 @@ mod config;
 #[cfg(feature = "server")]
 pub(crate) mod destination;
 pub(crate) mod file;
+#[cfg(test)]
+mod fuzzing;
 #[cfg(feature = "server")]
 pub(crate) mod meter;
 #[cfg(feature = "server")]

@@ -15,16 +15,18 @@ mod wire;
 
 use std::fs;
 use std::io::Write;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use raft_core::checkpoint::StateDirectory;
 use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::id::{ChainLink, ClusterId, LogId, LogIndex, Term};
 use raft_core::internal::{Call, Once, Request, Sequence, encode_mark};
 use raft_core::membership::Membership;
 use raft_core::node::BackupMeta;
 use raft_core::sessions::{SessionId, SessionLimits, Sessions};
-use raft_core::state_machine::{Committed, StateMachine};
+use raft_core::state_machine::{Committed, SnapshotView, StateMachine};
 use raft_core::store::{FileSnapshotStore, SnapshotStore};
 use raft_core::time::ClusterTime;
 
@@ -61,7 +63,7 @@ fn the_inputs_of_entry_records_find_no_fault() {
 
 #[test]
 fn the_inputs_of_snapshots_and_backups_find_no_fault() {
-    use snapshot::{BACKUP, DATA, FILE, PARTIAL};
+    use snapshot::{BACKUP, CHECKPOINT, DATA, FILE, PARTIAL};
 
     let (directory, meta) = (tempfile::tempdir().unwrap(), snapshot::meta());
     let store = FileSnapshotStore::open(directory.path()).unwrap();
@@ -76,7 +78,13 @@ fn the_inputs_of_snapshots_and_backups_find_no_fault() {
     };
     let line = serde_json::to_vec(&backup).unwrap();
     let [first, second] = [4, 9].map(|size| encode_mark(snapshot::digest(&DATA[..size])));
+    let home = StateDirectory::open(directory.path().join("state"), |_| true).unwrap();
+    let create = |to: &Path| fs::create_dir(to).and_then(|()| fs::write(to.join("a"), [1, 1]));
+    let mut checkpoint = vec![CHECKPOINT];
+    let view = SnapshotView::from(home.checkpoint(create).unwrap());
+    view.write(&mut checkpoint).unwrap();
     let seeds = [
+        ("checkpoint", checkpoint),
         ("file", [&[FILE][..], &file].concat()),
         ("backup", [&[BACKUP][..], &line, b"\n", DATA].concat()),
         ("partial", [&[PARTIAL, 12][..], &first, &second].concat()),

@@ -1,11 +1,12 @@
-//! The input is a snapshot file, a backup, or the files of a partly received snapshot. Its first byte
-//! says which. After any other first byte comes a snapshot file whose checksums are not repaired.
+//! The input is a snapshot file, a backup, a checkpoint, or the files of a partly received snapshot. Its first
+//! byte says which. After any other first byte comes a snapshot file whose checksums are not repaired.
 
 use std::fs::{self, File};
 use std::io::{BufRead, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+use raft_core::checkpoint::StateDirectory;
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
 use raft_core::internal::MARK_BYTES;
 use raft_core::membership::Membership;
@@ -22,6 +23,8 @@ pub(crate) const FILE: u8 = 0;
 pub(crate) const BACKUP: u8 = 2;
 /// The number of bytes of [`DATA`] that have arrived follows, and the marks.
 pub(crate) const PARTIAL: u8 = 3;
+/// The stream of a checkpoint follows.
+pub(crate) const CHECKPOINT: u8 = 4;
 
 pub(crate) const DATA: &[u8] = b"the state of a machine";
 
@@ -32,13 +35,14 @@ pub(crate) fn run(input: &[u8]) -> bool {
     };
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    match kind % 4 {
+    match kind % 5 {
         FILE => {
             let mut repaired = bytes.to_vec();
             repair(&mut repaired);
             check_file(directory, &repaired) && repaired == bytes
         }
         BACKUP => check_backup(directory, bytes),
+        CHECKPOINT => check_checkpoint(directory, bytes),
         PARTIAL => check_partial(directory, bytes),
         _ => check_file(directory, bytes),
     }
@@ -80,6 +84,26 @@ fn check_backup(directory: &Path, mut bytes: &[u8]) -> bool {
     let mut meta = backup.snapshot.clone();
     meta.checksum = crc32c::crc32c(bytes);
     check_received(directory, &meta, bytes) && meta == backup.snapshot
+}
+
+/// A checkpoint that is restored has its files in the new directory, and no byte that the stream lacks.
+fn check_checkpoint(directory: &Path, bytes: &[u8]) -> bool {
+    let mut repaired = bytes.to_vec();
+    // The prefix, and the checksum after the list.
+    if let Some(left) = bytes.len().checked_sub(24 + 4) {
+        let list_end = 24 + fit_length(&mut repaired, 20, left);
+        put_checksum(&mut repaired, list_end, 0..list_end);
+    }
+    let home = StateDirectory::open(directory.join("state"), |_| true).unwrap();
+    let restored = home.restore(&mut repaired.as_slice());
+    assert_eq!(fs::read_dir(directory).unwrap().count(), 1);
+    restored.is_ok_and(|new| {
+        let mut files = fs::read_dir(new.path()).unwrap();
+        let is_in_stream =
+            |data: Vec<u8>| (0..=bytes.len()).any(|end| bytes[..end].ends_with(&data));
+        assert!(files.all(|file| is_in_stream(fs::read(file.unwrap().path()).unwrap())));
+        repaired == bytes
+    })
 }
 
 /// A store takes exactly the data that `meta` describes, and returns both unchanged.
