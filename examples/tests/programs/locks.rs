@@ -380,3 +380,16 @@ fn ended_leases_are_swept_but_not_by_every_command() {
     hold();
     assert_eq!(ended_in_backup(), 0);
 }
+
+#[test]
+fn the_runtime_gives_the_service_its_command_line() {
+    let said = |argument| {
+        let mut locks = Command::new(env!("CARGO_BIN_EXE_locks"));
+        let output = locks.arg(argument).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let (help, version) = (said("--help"), said("--version"));
+    assert!(help.contains("serve") && help.contains("check"), "{help}");
+    assert!(version.starts_with("locks "), "{version}");
+}

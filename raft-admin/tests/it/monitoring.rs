@@ -147,3 +147,14 @@ async fn the_tolerance_counts_the_faults_that_the_status_counts() {
     group.close_api(3);
     reaches(0).await;
 }
+
+/// A fixed range holds too few samples at a long scrape interval, and the panel then stays empty.
+#[test]
+fn the_ranges_of_the_dashboard_follow_the_scrape_interval() {
+    let rates: Vec<&str> = DASHBOARD.split("rate(").skip(1).collect();
+    assert!(!rates.is_empty());
+    for rate in rates {
+        let (_, range) = rate.split_once('[').unwrap();
+        assert!(range.starts_with("$__rate_interval]"), "{rate:.80}");
+    }
+}

@@ -135,3 +135,14 @@ fn a_file_that_cannot_be_created_ends_the_use_of_the_store_and_is_named() {
     let again = again.expect_err("its use has ended").to_string();
     assert!(again.contains("an earlier commit failed"), "{again}");
 }
+
+/// RocksDB writes to open files, which would succeed.
+#[cfg(unix)]
+#[test]
+fn nothing_is_acknowledged_once_the_directory_is_deleted() {
+    let directory = raft_conformance::directory();
+    let mut stores = raft_store_rocksdb::open(directory.path().join("node")).expect("open");
+    fs::remove_dir_all(directory.path().join("node")).expect("delete");
+    let vote = stores.stable.set(StableKey::HardState, b"vote");
+    assert!(vote.expect_err("it would be lost").is_damage());
+}
