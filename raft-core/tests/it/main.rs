@@ -5,6 +5,7 @@ mod fuzzing;
 mod golden;
 mod memory_network;
 mod migration;
+#[cfg(test)]
 mod node;
 mod recover;
 mod round_trips;
