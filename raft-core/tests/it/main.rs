@@ -3,6 +3,7 @@
 mod agreement;
 mod fuzzing;
 mod golden;
+mod hooks;
 mod memory_network;
 mod migration;
 #[cfg(test)]

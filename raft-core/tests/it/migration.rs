@@ -5,10 +5,9 @@
     reason = "helpers of tests fail by panicking"
 )]
 
-use std::io::{self, Read, Write};
-use std::ops::Range;
+use std::io::{Read, Write};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 
 use bytes::Bytes;
 use raft_core::entry::{Entry, Proposal};
@@ -22,12 +21,11 @@ use raft_core::node::Node;
 use raft_core::recover::plan;
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
-use raft_core::store::{
-    LogBounds, LogReader, LogStore, MigrationMarker, SnapshotRead, SnapshotSink, SnapshotStore,
-    StableKey, StableRecord, StableStore, StoreError, Stores,
-};
+use raft_core::store::{LogBounds, MigrationMarker, StableRecord, Stores};
 use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
+
+use crate::hooks::{failing_after, on_log_read};
 
 const PLACES: MigrationPaths<'static> = MigrationPaths {
     from: "the old disk",
@@ -145,106 +143,15 @@ fn contents(memory: &MemoryStores) -> Contents {
     (bounds, entries, snapshots, vote)
 }
 
-/// Stores that fail after this many writes.
+/// Stores that fail after this many writes, and return only a few entries for each read.
 fn fragile(memory: &MemoryStores, left: &Arc<AtomicUsize>) -> Stores {
-    let Stores {
-        log,
-        stable,
-        snapshots,
-    } = memory.open();
-    Stores {
-        log: Box::new(FragileLog(log, Arc::clone(left))),
-        stable: Box::new(FragileStable(stable, Arc::clone(left))),
-        snapshots: Arc::new(FragileSnapshots(snapshots, Arc::clone(left))),
-    }
-}
-
-fn spend(left: &AtomicUsize) -> Result<(), StoreError> {
-    let spent = left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
-        left.checked_sub(1)
-    });
-    match spent {
-        Ok(_) => Ok(()),
-        Err(_) => Err(StoreError::io("a disk", "write")(io::Error::other(
-            "power failed",
-        ))),
-    }
-}
-
-struct FragileLog(Box<dyn LogStore>, Arc<AtomicUsize>);
-
-impl LogStore for FragileLog {
-    fn bounds(&self) -> Result<LogBounds, StoreError> {
-        self.0.bounds()
-    }
-
-    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
-        spend(&self.1)?;
-        self.0.append(entries)
-    }
-
-    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
-        spend(&self.1)?;
-        self.0.truncate_suffix(from)
-    }
-
-    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
-        spend(&self.1)?;
-        self.0.purge_prefix(through)
-    }
-
-    fn sync(&mut self) -> Result<(), StoreError> {
-        spend(&self.1)?;
-        self.0.sync()
-    }
-
-    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
-        Ok(Box::new(Sips(self.0.reader()?)))
-    }
-}
-
-/// Returns only a few entries for each read.
-struct Sips(Box<dyn LogReader>);
-
-impl LogReader for Sips {
-    fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
-        let end = range.end.min(range.start.plus(7));
-        self.0.read(range.start..end, bytes_max)
-    }
-}
-
-struct FragileStable(Box<dyn StableStore>, Arc<AtomicUsize>);
-
-impl StableStore for FragileStable {
-    fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
-        self.0.get(key)
-    }
-
-    fn set(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
-        spend(&self.1)?;
-        self.0.set(key, value)
-    }
-}
-
-struct FragileSnapshots(Arc<dyn SnapshotStore>, Arc<AtomicUsize>);
-
-impl SnapshotStore for FragileSnapshots {
-    fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
-        self.0.list()
-    }
-
-    fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        spend(&self.1)?;
-        self.0.create(header)
-    }
-
-    fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
-        self.0.open(last)
-    }
-
-    fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
-        self.0.retain(keep, through)
-    }
+    on_log_read(
+        failing_after(memory.open(), left),
+        |reader, range, bytes_max| {
+            let end = range.end.min(range.start.plus(7));
+            reader.read(range.start..end, bytes_max)
+        },
+    )
 }
 
 #[test]
@@ -371,66 +278,27 @@ fn what_is_no_empty_target_is_refused_and_kept() {
     assert!(matches!(nobody, Err(MigrateError::NoNode)), "{nobody:?}");
 }
 
-/// A log that flips a bit in a stored entry. It must not be accepted as a copy.
-struct Forgetful(Box<dyn LogStore>);
-
-impl LogStore for Forgetful {
-    fn bounds(&self) -> Result<LogBounds, StoreError> {
-        self.0.bounds()
-    }
-
-    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
-        self.0.append(entries)
-    }
-
-    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
-        self.0.truncate_suffix(from)
-    }
-
-    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
-        self.0.purge_prefix(through)
-    }
-
-    fn sync(&mut self) -> Result<(), StoreError> {
-        self.0.sync()
-    }
-
-    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
-        Ok(Box::new(OtherReader(self.0.reader()?)))
-    }
-}
-
-/// Returns another entry 20 than the stored one, with a valid checksum.
-struct OtherReader(Box<dyn LogReader>);
-
-impl LogReader for OtherReader {
-    fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
-        let mut entries = self.0.read(range, bytes_max)?;
+/// Makes the log return another entry 20 than the stored one, with a valid checksum.
+fn with_another_entry(stores: Stores) -> Stores {
+    on_log_read(stores, |reader, range, bytes_max| {
+        let mut entries = reader.read(range, bytes_max)?;
         let at = LogIndex::new(20);
         if let Some(entry) = entries.iter_mut().find(|entry| entry.index() == at) {
             let before = ChainLink {
                 id: LogId::new(Term::new(3), LogIndex::new(19)),
                 checksum: entry.previous_checksum(),
             };
-            *entry = Entry::new(
-                before,
-                Term::new(3),
-                ClusterTime::ZERO,
-                Proposal::command("another command"),
-            );
+            let proposal = Proposal::command("another command");
+            *entry = Entry::new(before, Term::new(3), ClusterTime::ZERO, proposal);
         }
         Ok(entries)
-    }
+    })
 }
 
 #[test]
 fn a_copy_that_differs_does_not_count() {
     let (from, to) = (used(), MemoryStores::new());
-    let stores = to.open();
-    let mut target = Stores {
-        log: Box::new(Forgetful(stores.log)),
-        ..stores
-    };
+    let mut target = with_another_entry(to.open());
     let differs = migrate(&mut from.open(), &mut target, PLACES, &mut |_| {});
     let error = differs.unwrap_err().to_string();
     assert!(error.contains("entry 20.3"), "{error}");

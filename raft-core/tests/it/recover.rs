@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 
 use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::id::{
@@ -17,12 +17,11 @@ use raft_core::recover::{
     MembershipFile, RecoverError, RecoveryPlan, follow, force_membership, join, plan,
 };
 use raft_core::snapshot::SnapshotHeader;
-use raft_core::store::{
-    LogBounds, LogReader, LogStore, ProtectiveStop, StableKey, StableRecord, StableStore,
-    StoreError, Stores,
-};
+use raft_core::store::{ProtectiveStop, StableKey, StableRecord, StoreError, Stores};
 use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
+
+use crate::hooks::failing_after;
 
 fn voters(ids: &[u64]) -> Membership {
     Membership::of_voters(ids.iter().map(|id| (*id, format!("memory:{id}")))).unwrap()
@@ -201,85 +200,9 @@ fn a_snapshot_beyond_the_log_is_what_is_carried_on() {
     assert_eq!(log(&memory.open()).last().unwrap().id(), at);
 }
 
-/// Allows this many writes, and then fails.
-#[derive(Clone)]
-struct Budget(Arc<AtomicUsize>);
-
-impl Budget {
-    fn spend(&self) -> Result<(), StoreError> {
-        let spent = self
-            .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
-                left.checked_sub(1)
-            });
-        let dead = std::io::Error::other("the power is gone");
-        spent
-            .map(|_| ())
-            .map_err(|_| StoreError::io("test", "write")(dead))
-    }
-}
-
-struct Failing<S> {
-    store: S,
-    budget: Budget,
-}
-
-impl StableStore for Failing<Box<dyn StableStore>> {
-    fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
-        self.store.get(key)
-    }
-
-    fn set(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
-        self.budget.spend()?;
-        self.store.set(key, value)
-    }
-}
-
-impl LogStore for Failing<Box<dyn LogStore>> {
-    fn bounds(&self) -> Result<LogBounds, StoreError> {
-        self.store.bounds()
-    }
-
-    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
-        self.budget.spend()?;
-        self.store.append(entries)
-    }
-
-    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
-        self.budget.spend()?;
-        self.store.truncate_suffix(from)
-    }
-
-    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
-        self.budget.spend()?;
-        self.store.purge_prefix(through)
-    }
-
-    fn sync(&mut self) -> Result<(), StoreError> {
-        self.budget.spend()?;
-        self.store.sync()
-    }
-
-    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
-        self.store.reader()
-    }
-}
-
 /// Recovers, and cuts the power after `writes` writes.
 fn force_failing(memory: &MemoryStores, plan: &RecoveryPlan, writes: usize) {
-    let stores = memory.open();
-    let budget = Budget(Arc::new(AtomicUsize::new(writes)));
-    let mut stores = Stores {
-        log: Box::new(Failing {
-            store: stores.log,
-            budget: budget.clone(),
-        }),
-        stable: Box::new(Failing {
-            store: stores.stable,
-            budget,
-        }),
-        snapshots: stores.snapshots,
-    };
+    let mut stores = failing_after(memory.open(), &Arc::new(AtomicUsize::new(writes)));
     let stopped = force_membership(&mut stores, plan);
     assert!(
         matches!(stopped, Err(RecoverError::Store(StoreError::Io { .. }))),

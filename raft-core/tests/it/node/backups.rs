@@ -3,15 +3,15 @@
 #![expect(deprecated, reason = "the calls without a kind must keep working")]
 
 use std::io::{self, Cursor, Read, Write};
-use std::sync::Arc;
 
 use raft_core::change::MembershipChange;
-use raft_core::id::{ClusterId, LogId, LogIndex};
+use raft_core::id::ClusterId;
 use raft_core::memory::MemoryStores;
 use raft_core::node::{BackupMeta, NodeBuilder, Outcome, RestoreError, StartError};
-use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
-use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, Stores};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::store::{SnapshotSink, StoreError};
 
+use crate::hooks::on_snapshot_create;
 use crate::node::support::{Book, Cluster, Member, found_if_new, members, soon};
 
 /// A backup of a group of three after `lines` lines.
@@ -126,12 +126,7 @@ async fn a_full_disk_is_not_blamed_on_the_state_that_it_does_not_take() {
     let mut cluster = Cluster::start(0).await;
     let disk = MemoryStores::new();
     cluster.disks.insert(1, disk.clone());
-    let stores = disk.open();
-    let snapshots = Arc::new(Full(stores.snapshots));
-    let stores = Stores {
-        snapshots,
-        ..stores
-    };
+    let stores = on_snapshot_create(disk.open(), |_, _| Ok(Box::new(FullSink)));
     let builder = cluster.builder_on(1, stores, Book::new());
     let error = with_state(builder, &meta, &bytes).start().await;
     let error = error.unwrap_err();
@@ -142,28 +137,8 @@ async fn a_full_disk_is_not_blamed_on_the_state_that_it_does_not_take() {
     assert!(!disk.open().has_state().unwrap());
 }
 
-/// Begins snapshots, but accepts no byte of them.
-struct Full(Arc<dyn SnapshotStore>);
-
+/// Accepts no byte of a snapshot.
 struct FullSink;
-
-impl SnapshotStore for Full {
-    fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
-        self.0.list()
-    }
-
-    fn create(&self, _: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        Ok(Box::new(FullSink))
-    }
-
-    fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
-        self.0.open(last)
-    }
-
-    fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
-        self.0.retain(keep, through)
-    }
-}
 
 impl Write for FullSink {
     fn write(&mut self, _: &[u8]) -> io::Result<usize> {

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use raft_core::id::{LogId, LogIndex};
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{
     BackupDescription, BackupMeta, BackupRejection, Node, NodeBuilder, Outcome, ProposeError,
     RestoreError,
 };
 use raft_core::sessions::Sessions;
-use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
+use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{
     CommandVersions, Committed, SnapshotView, StateMachine, StateMachineError,
 };
-use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, Stores};
+use raft_core::store::Stores;
 
+use crate::hooks::with_free_bytes;
 use crate::node::support::{Book, Cluster, Member, id, members, snapshot_of, soon};
 
 /// A book of a different type, whose commands have the latest version that it knows.
@@ -197,31 +197,6 @@ async fn a_backup_is_rejected_while_one_member_is_too_old_for_it() {
     assert_eq!(rejection(&leader, &backup).await, expected);
 }
 
-/// Snapshots on a disk with this many free bytes.
-struct Disk(Arc<dyn SnapshotStore>, Arc<AtomicU64>);
-
-impl SnapshotStore for Disk {
-    fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
-        self.0.list()
-    }
-
-    fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        self.0.create(header)
-    }
-
-    fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
-        self.0.open(last)
-    }
-
-    fn free_bytes(&self) -> Result<Option<u64>, StoreError> {
-        Ok(Some(self.1.load(Ordering::SeqCst)))
-    }
-
-    fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
-        self.0.retain(keep, through)
-    }
-}
-
 /// Leaves one free byte on the disk when it is read.
 struct Filling(Arc<AtomicU64>);
 
@@ -236,8 +211,7 @@ impl Read for Filling {
 async fn free_space_is_checked_before_the_first_and_the_last_entry() {
     let (backup, data) = backup_of(Book::new()).await;
     let (book, free) = (Book::new(), Arc::new(AtomicU64::new(u64::MAX / 2)));
-    let mut stores = MemoryStores::new().open();
-    stores.snapshots = Arc::new(Disk(stores.snapshots, Arc::clone(&free)));
+    let stores = with_free_bytes(MemoryStores::new().open(), &free);
     let node = alone_on(stores, book.clone(), "current").await;
     let no_space = |free, needed| BackupRejection::NoSpace {
         member: id(1),

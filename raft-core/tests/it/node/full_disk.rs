@@ -4,55 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use raft_core::consensus::RoleName;
-use raft_core::id::{LogId, LogIndex};
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, NodeEvent, ProposeError};
-use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
-use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, Stores};
 
+use crate::hooks::with_free_bytes;
 use crate::node::support::{Book, event, members, soon};
-
-/// Snapshots on a disk with this many free bytes.
-struct Disk {
-    snapshots: Arc<dyn SnapshotStore>,
-    free: Arc<AtomicU64>,
-}
-
-impl SnapshotStore for Disk {
-    fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
-        self.snapshots.list()
-    }
-
-    fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        self.snapshots.create(header)
-    }
-
-    fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
-        self.snapshots.open(last)
-    }
-
-    fn free_bytes(&self) -> Result<Option<u64>, StoreError> {
-        Ok(Some(self.free.load(Ordering::SeqCst)))
-    }
-
-    fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
-        self.snapshots.retain(keep, through)
-    }
-}
 
 const MUCH: u64 = 1 << 40;
 
 async fn start(network: &Network, id: u64, size: u64) -> (Node, Book, Arc<AtomicU64>) {
     let free = Arc::new(AtomicU64::new(MUCH));
-    let stores = MemoryStores::new().open();
-    let snapshots = Disk {
-        snapshots: stores.snapshots,
-        free: Arc::clone(&free),
-    };
-    let stores = Stores {
-        snapshots: Arc::new(snapshots),
-        ..stores
-    };
+    let stores = with_free_bytes(MemoryStores::new().open(), &free);
     let book = Book::new();
     let builder = Node::builder(id, stores, network.transport(id), book.clone());
     let node = builder.initial_membership(members(size)).start().await;

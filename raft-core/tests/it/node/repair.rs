@@ -1,20 +1,17 @@
 //! Nodes whose stores were damaged and rebuilt.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use raft_core::config::Config;
 use raft_core::consensus::TransferTarget;
-use raft_core::entry::Entry;
-use raft_core::id::{ChainLink, LogId, LogIndex, NodeId, RecoveryEpoch};
+use raft_core::id::{LogId, NodeId, RecoveryEpoch};
 use raft_core::memory::MemoryStores;
 use raft_core::node::{Node, NodeEvent, ReadMode, StartError};
-use raft_core::store::{
-    LogBounds, LogReader, LogStore, StableRecord, StoreError, Stores, begin_new_incarnation,
-};
+use raft_core::store::{StableRecord, StoreError, Stores, begin_new_incarnation};
 use raft_core::{FormerIncarnations, Identity};
 
+use crate::hooks::on_log_read;
 use crate::node::on_disk::{Ledger, lines};
 use crate::node::support::{Book, Cluster, Member, event, soon};
 
@@ -196,57 +193,14 @@ async fn a_machine_that_outlived_its_log_is_given_nothing_twice() {
     assert!(soon(node.snapshot()).await.is_ok());
 }
 
-/// A log whose records are damaged on request.
-struct Rotting {
-    log: Box<dyn LogStore>,
-    rotten: Arc<AtomicBool>,
-}
-
-struct RottingReader {
-    reader: Box<dyn LogReader>,
-    rotten: Arc<AtomicBool>,
-}
-
-impl LogStore for Rotting {
-    fn bounds(&self) -> Result<LogBounds, StoreError> {
-        self.log.bounds()
-    }
-
-    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
-        self.log.append(entries)
-    }
-
-    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
-        self.log.truncate_suffix(from)
-    }
-
-    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
-        self.log.purge_prefix(through)
-    }
-
-    fn sync(&mut self) -> Result<(), StoreError> {
-        self.log.sync()
-    }
-
-    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
-        Ok(Box::new(RottingReader {
-            reader: self.log.reader()?,
-            rotten: Arc::clone(&self.rotten),
-        }))
-    }
-
-    fn may_block(&self) -> bool {
-        self.log.may_block()
-    }
-}
-
-impl LogReader for RottingReader {
-    fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
-        match self.rotten.load(Ordering::SeqCst) {
+/// Makes the records of the log corrupt while `rotten` is set.
+fn rotting(stores: Stores, rotten: Arc<AtomicBool>) -> Stores {
+    on_log_read(stores, move |reader, range, bytes_max| {
+        match rotten.load(Ordering::SeqCst) {
             true => Err(StoreError::damaged("rotting", "an entry", &"told to be")),
-            false => self.reader.read(range, bytes_max),
+            false => reader.read(range, bytes_max),
         }
-    }
+    })
 }
 
 /// A leader reads damaged data when a follower needs an old entry. The others continue, and restore the
@@ -259,12 +213,7 @@ async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
     let victim = 1;
     cluster.stop_node(victim).await;
     let rotten = Arc::new(AtomicBool::new(false));
-    let stores = cluster.disks[&victim].open();
-    let log = Box::new(Rotting {
-        log: stores.log,
-        rotten: Arc::clone(&rotten),
-    });
-    let stores = Stores { log, ..stores };
+    let stores = rotting(cluster.disks[&victim].open(), Arc::clone(&rotten));
     let book = Book::new();
     let builder = cluster.builder_on(victim, stores, book.clone());
     let node = builder.start().await.unwrap();

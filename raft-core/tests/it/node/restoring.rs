@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use raft_core::config::Config;
-use raft_core::id::{LogId, LogIndex};
 use raft_core::node::{NodeEvent, StopReason};
-use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
+use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
-use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, Stores};
+use raft_core::store::SnapshotRead;
 
+use crate::hooks::on_snapshot_open;
 use crate::node::support::{Book, Cluster, event, soon};
 
 /// Accepts commands, and refuses every snapshot.
@@ -32,12 +32,7 @@ impl StateMachine for Stubborn {
     }
 }
 
-/// Counts the open snapshots.
-struct Counting {
-    snapshots: Arc<dyn SnapshotStore>,
-    open: Arc<AtomicUsize>,
-}
-
+/// A snapshot that is counted while it is open.
 struct Opened(Box<dyn SnapshotRead>, Arc<AtomicUsize>);
 
 impl Read for Opened {
@@ -51,26 +46,6 @@ impl SnapshotRead for Opened {}
 impl Drop for Opened {
     fn drop(&mut self) {
         self.1.fetch_sub(1, Ordering::SeqCst);
-    }
-}
-
-impl SnapshotStore for Counting {
-    fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
-        self.snapshots.list()
-    }
-
-    fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        self.snapshots.create(header)
-    }
-
-    fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
-        let (meta, data) = self.snapshots.open(last)?;
-        self.open.fetch_add(1, Ordering::SeqCst);
-        Ok((meta, Box::new(Opened(data, Arc::clone(&self.open)))))
-    }
-
-    fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
-        self.snapshots.retain(keep, through)
     }
 }
 
@@ -93,15 +68,12 @@ async fn a_machine_that_does_not_restore_stops_the_node_and_a_better_one_goes_on
     .await;
     let open = Arc::new(AtomicUsize::new(0));
     for start in 0..4 {
-        let stores = cluster.disks[&follower].open();
-        let snapshots = Arc::new(Counting {
-            snapshots: stores.snapshots,
-            open: Arc::clone(&open),
+        let count = Arc::clone(&open);
+        let stores = on_snapshot_open(cluster.disks[&follower].open(), move |snapshots, last| {
+            let (meta, data) = snapshots.open(last)?;
+            count.fetch_add(1, Ordering::SeqCst);
+            Ok((meta, Box::new(Opened(data, Arc::clone(&count)))))
         });
-        let stores = Stores {
-            snapshots,
-            ..stores
-        };
         let machine = Stubborn(Book::new());
         let said = match cluster.builder_on(follower, stores, machine).start().await {
             Ok(node) => {

@@ -1,6 +1,6 @@
 //! Taking, sending, receiving and restoring snapshots.
 
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,10 +8,11 @@ use raft_core::config::Config;
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
 use raft_core::node::{Node, NodeEvent, SnapshotError, StartError};
 use raft_core::snapshot::SnapshotHeader;
-use raft_core::store::Stores;
+use raft_core::store::StoreError;
 use raft_core::time::ClusterTime;
 
-use crate::node::support::{Book, Cluster, Spoilt, event, id, members, soon};
+use crate::hooks::{on_snapshot_create, on_snapshot_open};
+use crate::node::support::{Book, Cluster, event, id, members, soon};
 
 fn often() -> Config {
     let mut config = Config::default();
@@ -187,16 +188,20 @@ async fn a_damaged_snapshot_without_which_the_log_is_no_history_is_named() {
     );
 }
 
+/// Starts node 1 on stores in which these snapshots cannot be opened, and none can be written.
 async fn start_spoilt(cluster: &Cluster, spoilt: Vec<LogId>) -> Result<(Node, Book), StartError> {
-    let stores = cluster.disks[&1].open();
-    let snapshots = Arc::new(Spoilt {
-        snapshots: stores.snapshots,
-        spoilt,
+    let stores = on_snapshot_create(cluster.disks[&1].open(), |_, _| {
+        Err(StoreError::io("spoilt", "create")(
+            ErrorKind::StorageFull.into(),
+        ))
     });
-    let stores = Stores {
-        snapshots,
-        ..stores
-    };
+    let stores = on_snapshot_open(stores, move |snapshots, last| {
+        if spoilt.contains(&last) {
+            let what = last.to_string();
+            return Err(StoreError::damaged("spoilt", what, &"told to be"));
+        }
+        snapshots.open(last)
+    });
     let book = Book::new();
     let builder = cluster.builder_on(1, stores, book.clone());
     let node = builder.start().await?;

@@ -8,14 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::consensus::{LeadershipReason, RoleName, TransferTarget};
-use raft_core::entry::Entry;
-use raft_core::id::{ChainLink, LogIndex};
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, ProposeError, ProposeOptions, ReadMode, StopReason};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
-use raft_core::store::{LogBounds, LogReader, LogStore, StoreError, Stores};
+use raft_core::store::StoreError;
 
+use crate::hooks::{LogWrite, before_log_write, count_down};
 use crate::node::support::{Book, Cluster, members, soon};
 
 /// Blocks threads while it is closed.
@@ -39,46 +38,23 @@ impl Gate {
     }
 }
 
-/// A log on a disk of its own. Syncs wait at the gate, and the next `failures` of them fail.
+/// The disk of a log. Syncs wait at the gate, and the next `failures` of them fail.
+#[derive(Default)]
 struct Disk {
-    log: Box<dyn LogStore>,
     gate: Gate,
-    failures: Arc<AtomicUsize>,
-    syncs: Arc<AtomicUsize>,
+    failures: AtomicUsize,
+    syncs: AtomicUsize,
 }
 
-impl LogStore for Disk {
-    fn bounds(&self) -> Result<LogBounds, StoreError> {
-        self.log.bounds()
-    }
-
-    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
-        self.log.append(entries)
-    }
-
-    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
-        self.log.truncate_suffix(from)
-    }
-
-    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
-        self.log.purge_prefix(through)
-    }
-
-    fn sync(&mut self) -> Result<(), StoreError> {
+impl Disk {
+    fn sync(&self) -> Result<(), StoreError> {
         self.gate.pass();
         self.syncs.fetch_add(1, Ordering::SeqCst);
-        let fails = |left: usize| left.checked_sub(1);
-        let failures = &self.failures;
-        match failures.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails) {
-            Ok(_) => Err(StoreError::io("disk.log", "fsync")(std::io::Error::other(
-                "medium error",
-            ))),
-            Err(_) => self.log.sync(),
+        if count_down(&self.failures) {
+            let error = std::io::Error::other("medium error");
+            return Err(StoreError::io("disk.log", "fsync")(error));
         }
-    }
-
-    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
-        self.log.reader()
+        Ok(())
     }
 }
 
@@ -86,9 +62,7 @@ impl LogStore for Disk {
 struct Member {
     node: Node,
     book: Book,
-    gate: Gate,
-    failures: Arc<AtomicUsize>,
-    syncs: Arc<AtomicUsize>,
+    disk: Arc<Disk>,
 }
 
 async fn start_three(network: &Network) -> Vec<Member> {
@@ -110,25 +84,16 @@ async fn start_three_with(network: &Network, mut config: Config) -> Vec<Member> 
     config.disk_stall_timeout = config.election_timeout;
     let mut started = Vec::new();
     for id in 1..=3_u64 {
-        let stores = MemoryStores::new().open();
-        let (gate, failures, syncs) = (Gate::default(), Arc::default(), Arc::default());
-        let log = Box::new(Disk {
-            log: stores.log,
-            gate: Gate::clone(&gate),
-            failures: Arc::clone(&failures),
-            syncs: Arc::clone(&syncs),
+        let (book, disk) = (Book::that_may_block(), Arc::new(Disk::default()));
+        let of_log = Arc::clone(&disk);
+        let stores = before_log_write(MemoryStores::new().open(), move |write| match write {
+            LogWrite::Sync => of_log.sync(),
+            _ => Ok(()),
         });
-        let book = Book::that_may_block();
-        let stores = Stores { log, ..stores };
         let builder = Node::builder(id, stores, network.transport(id), book.clone());
         let builder = builder.initial_membership(members(3));
-        started.push(Member {
-            node: builder.config(config.clone()).start().await.unwrap(),
-            book,
-            gate,
-            failures,
-            syncs,
-        });
+        let node = builder.config(config.clone()).start().await.unwrap();
+        started.push(Member { node, book, disk });
     }
     started
 }
@@ -178,12 +143,12 @@ async fn a_write_through_a_node_whose_disk_hangs_is_answered_by_the_leader() {
     let leader = write(&group, usize::MAX, "first").await;
     let slow = (leader + 1) % group.len();
     group[slow].book.has(1).await;
-    group[slow].gate.close();
+    group[slow].disk.gate.close();
     let forward = ProposeOptions::new().forward();
     let applied = soon(group[slow].node.propose_with("second", forward)).await;
     assert_eq!(applied.unwrap().response, "2");
     assert_eq!(group[slow].book.lines(), ["first"]);
-    group[slow].gate.open();
+    group[slow].disk.gate.open();
     group[slow].book.has(2).await;
 }
 
@@ -200,7 +165,7 @@ async fn a_leader_whose_blocking_sync_hangs_is_replaced_and_comes_back() {
 
 async fn hang_the_disk_of_the_leader(group: Vec<Member>) {
     let old = write(&group, usize::MAX, "first").await;
-    group[old].gate.close();
+    group[old].disk.gate.close();
     let node = group[old].node.clone();
     let hanging = tokio::spawn(async move { node.propose("second").await });
     let new = write(&group, old, "third").await;
@@ -214,7 +179,7 @@ async fn hang_the_disk_of_the_leader(group: Vec<Member>) {
         "{reason}"
     );
     assert!(status.raft.disk_waits >= patience);
-    group[old].gate.open();
+    group[old].disk.gate.open();
     let written = soon(hanging).await.unwrap();
     let lines = group[new].book.lines();
     assert!(written.is_err() || lines.contains(&"second".to_owned()));
@@ -234,12 +199,12 @@ async fn a_read_does_not_wait_for_the_disk_of_a_follower() {
         let leader = write(&group, usize::MAX, "first").await;
         let (away, slow) = ((leader + 1) % 3, (leader + 2) % 3);
         network.isolate(group[away].node.id());
-        group[slow].gate.close();
+        group[slow].disk.gate.close();
         let node = group[leader].node.clone();
         let hanging = tokio::spawn(async move { node.propose("second").await });
         let read = soon(group[leader].node.read_barrier(ReadMode::Linearizable)).await;
         let is_over = hanging.is_finished();
-        group[slow].gate.open();
+        group[slow].disk.gate.open();
         network.heal();
         let written = soon(hanging).await.unwrap();
         // On a busy machine the leader may lose its leadership before or soon after the request.
@@ -268,17 +233,17 @@ async fn fail_a_sync_of_a_follower(group: Vec<Member>) {
     let leader = write(&group, usize::MAX, "first").await;
     let at = (leader + 1) % 3;
     let sick = &group[at];
-    sick.failures.store(1, Ordering::SeqCst);
+    sick.disk.failures.store(1, Ordering::SeqCst);
     write(&group, at, "second").await;
     let reason = soon(sick.node.stopped()).await;
     assert!(matches!(reason, StopReason::Store(_)), "{reason}");
     assert!(reason.to_string().contains("disk.log"), "{reason}");
-    let syncs = sick.syncs.load(Ordering::SeqCst);
+    let syncs = sick.disk.syncs.load(Ordering::SeqCst);
     for _ in 0..5 {
         write(&group, at, "more").await;
     }
-    assert_eq!(sick.syncs.load(Ordering::SeqCst), syncs);
-    assert_eq!(sick.failures.load(Ordering::SeqCst), 0);
+    assert_eq!(sick.disk.syncs.load(Ordering::SeqCst), syncs);
+    assert_eq!(sick.disk.failures.load(Ordering::SeqCst), 0);
 }
 
 /// A book whose writes wait at the gate.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::consensus::{RoleName, TransferTarget};
-use raft_core::id::{LogId, LogIndex, NodeId};
+use raft_core::id::NodeId;
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::message::Body;
@@ -17,9 +17,9 @@ use raft_core::node::{
     EventStream, FoundError, Node, NodeBuilder, NodeEvent, ReadMode, SnapshotError,
     TransferLeadershipError,
 };
-use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
+use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
-use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, Stores};
+use raft_core::store::Stores;
 use raft_core::time::ClusterTime;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -349,38 +349,6 @@ async fn first<T>(mut futures: Vec<impl Future<Output = T> + Unpin>) -> T {
 /// A node's id.
 pub(crate) fn id(id: u64) -> NodeId {
     NodeId::new(id)
-}
-
-/// A snapshot store in which some snapshots cannot be opened, and none can be written.
-pub(crate) struct Spoilt {
-    pub(crate) snapshots: Arc<dyn SnapshotStore>,
-    pub(crate) spoilt: Vec<LogId>,
-}
-
-impl SnapshotStore for Spoilt {
-    fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
-        self.snapshots.list()
-    }
-
-    fn create(&self, _: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        let full = std::io::Error::from(std::io::ErrorKind::StorageFull);
-        Err(StoreError::io("spoilt", "create")(full))
-    }
-
-    fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
-        if self.spoilt.contains(&last) {
-            return Err(StoreError::damaged(
-                "spoilt",
-                last.to_string(),
-                &"told to be",
-            ));
-        }
-        self.snapshots.open(last)
-    }
-
-    fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
-        self.snapshots.retain(keep, through)
-    }
 }
 
 /// Takes a snapshot, after waiting for the end of a restoration if necessary.

@@ -1,6 +1,6 @@
 //! Nodes with threads of their own, and stores that may block. These tests run in real time.
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -8,66 +8,32 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::consensus::RoleName;
-use raft_core::entry::Entry;
-use raft_core::id::{ChainLink, LogIndex};
+use raft_core::id::LogIndex;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, Outcome, StopReason};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
-use raft_core::store::{LogBounds, LogReader, LogStore, StoreError, Stores};
+use raft_core::store::{StoreError, Stores};
 
+use crate::hooks::{LogWrite, before_log_write, count_down};
 use crate::node::support::{Book, found_if_new, members, soon};
 
-/// A log that may block, and fails after a certain number of syncs.
-struct Slow {
-    log: Box<dyn LogStore>,
-    syncs_left: Arc<AtomicUsize>,
-}
-
-impl LogStore for Slow {
-    fn bounds(&self) -> Result<LogBounds, StoreError> {
-        self.log.bounds()
-    }
-
-    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
-        self.log.append(entries)
-    }
-
-    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
-        self.log.truncate_suffix(from)
-    }
-
-    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
-        self.log.purge_prefix(through)
-    }
-
-    fn sync(&mut self) -> Result<(), StoreError> {
-        let one_less = |left: usize| left.checked_sub(1);
-        let left = &self.syncs_left;
-        match left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less) {
-            Ok(_) => self.log.sync(),
-            Err(_) => {
-                let full = std::io::Error::from(std::io::ErrorKind::StorageFull);
-                Err(StoreError::io("slow.log", "fsync")(full))
-            }
+/// Stores whose log may block, and fails after this many syncs.
+fn slow(syncs_left: Arc<AtomicUsize>) -> Stores {
+    before_log_write(MemoryStores::new().open(), move |write| match write {
+        LogWrite::Sync if !count_down(&syncs_left) => {
+            let full = ErrorKind::StorageFull.into();
+            Err(StoreError::io("slow.log", "fsync")(full))
         }
-    }
-
-    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
-        self.log.reader()
-    }
+        _ => Ok(()),
+    })
 }
 
 async fn start_three(syncs_left: &Arc<AtomicUsize>) -> (Vec<Node>, Vec<Book>) {
     let network = Network::new();
     let (mut nodes, mut books) = (Vec::new(), Vec::new());
     for id in 1..=3_u64 {
-        let stores = MemoryStores::new().open();
-        let log = Box::new(Slow {
-            log: stores.log,
-            syncs_left: Arc::clone(syncs_left),
-        });
-        let stores = Stores { log, ..stores };
+        let stores = slow(Arc::clone(syncs_left));
         let book = Book::that_may_block();
         let builder = Node::builder(id, stores, network.transport(id), book.clone());
         let mut config = Config::default();
@@ -134,31 +100,12 @@ async fn a_failed_sync_on_the_log_thread_stops_the_node_and_names_the_file() {
 
 #[tokio::test]
 async fn a_panicking_store_is_a_reason_to_stop_and_not_a_hang() {
-    let stores = MemoryStores::new().open();
-    struct Panics(Box<dyn LogStore>);
-    impl LogStore for Panics {
-        fn bounds(&self) -> Result<LogBounds, StoreError> {
-            self.0.bounds()
-        }
-        fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
+    let stores = before_log_write(MemoryStores::new().open(), |write| {
+        if let LogWrite::Append(entries) = write {
             assert!(entries[0].index() < LogIndex::new(3), "told to panic");
-            self.0.append(entries)
         }
-        fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
-            self.0.truncate_suffix(from)
-        }
-        fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
-            self.0.purge_prefix(through)
-        }
-        fn sync(&mut self) -> Result<(), StoreError> {
-            self.0.sync()
-        }
-        fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
-            self.0.reader()
-        }
-    }
-    let log = Box::new(Panics(stores.log));
-    let stores = Stores { log, ..stores };
+        Ok(())
+    });
     let network = Network::new();
     // To print a backtrace may take seconds, which must not count as a stalled disk.
     let mut config = Config::default();
@@ -212,15 +159,9 @@ async fn the_log_thread_runs_the_event_loop_only_if_syncs_may_block_it() {
         Config::default().blocking_sync_timeout,
         Some(Duration::from_millis(10)),
     ] {
-        let stores = MemoryStores::new().open();
-        let syncs_left = Arc::new(AtomicUsize::new(usize::MAX));
-        let log = Box::new(Slow {
-            log: stores.log,
-            syncs_left,
-        });
+        let stores = slow(Arc::new(AtomicUsize::new(usize::MAX)));
         let mut config = Config::default();
         config.blocking_sync_timeout = timeout;
-        let stores = Stores { log, ..stores };
         let builder = Node::builder(1, stores, Network::new().transport(1), ThreadName);
         let builder = builder.config(config).initial_membership(members(1));
         let node = builder.start().await.unwrap();

@@ -1,0 +1,216 @@
+//! Stores in which a test intercepts some calls. All other calls go to the stores that were given.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use raft_core::entry::Entry;
+use raft_core::id::{ChainLink, LogId, LogIndex};
+use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
+use raft_core::store::{
+    LogBounds, LogReader, LogStore, SnapshotRead, SnapshotSink, SnapshotStore, StableKey,
+    StableStore, StoreError, Stores,
+};
+
+/// A call that changes a log.
+#[derive(Clone, Copy)]
+pub(crate) enum LogWrite<'a> {
+    Append(&'a [Entry]),
+    Truncate,
+    Purge,
+    Sync,
+}
+
+/// Calls `hook` before each write to the log, which fails if the hook does. The hook may block, so a node gives
+/// this log a thread.
+pub(crate) fn before_log_write(
+    stores: Stores,
+    hook: impl Fn(LogWrite<'_>) -> Result<(), StoreError> + Send + 'static,
+) -> Stores {
+    let log = Box::new(Log {
+        log: stores.log,
+        write: Some(Box::new(hook)),
+        read: None,
+    });
+    Stores { log, ..stores }
+}
+
+/// Lets `hook` answer each read of the log, with the help of the real reader.
+pub(crate) fn on_log_read(
+    stores: Stores,
+    hook: impl Fn(&mut dyn LogReader, Range<LogIndex>, usize) -> ReadResult + Send + Sync + 'static,
+) -> Stores {
+    let log = Box::new(Log {
+        log: stores.log,
+        write: None,
+        read: Some(Arc::new(hook)),
+    });
+    Stores { log, ..stores }
+}
+
+/// Lets `hook` begin each snapshot, with the help of the real store.
+pub(crate) fn on_snapshot_create(
+    stores: Stores,
+    hook: impl Fn(&dyn SnapshotStore, &SnapshotHeader) -> CreateResult + Send + Sync + 'static,
+) -> Stores {
+    with_snapshots(stores, |snapshots| snapshots.create = Box::new(hook))
+}
+
+/// Lets `hook` open each snapshot, with the help of the real store.
+pub(crate) fn on_snapshot_open(
+    stores: Stores,
+    hook: impl Fn(&dyn SnapshotStore, LogId) -> OpenResult + Send + Sync + 'static,
+) -> Stores {
+    with_snapshots(stores, |snapshots| snapshots.open = Box::new(hook))
+}
+
+/// Puts the snapshots on a disk with this many free bytes.
+pub(crate) fn with_free_bytes(stores: Stores, free: &Arc<AtomicU64>) -> Stores {
+    with_snapshots(stores, |snapshots| snapshots.free = Some(Arc::clone(free)))
+}
+
+/// Stores that fail after this many writes to any of them.
+pub(crate) fn failing_after(mut stores: Stores, writes: &Arc<AtomicUsize>) -> Stores {
+    let (of_log, of_snapshots) = (Arc::clone(writes), Arc::clone(writes));
+    stores.stable = Box::new(FailingStable(stores.stable, Arc::clone(writes)));
+    let stores = before_log_write(stores, move |_| spend(&of_log));
+    on_snapshot_create(stores, move |snapshots, header| {
+        spend(&of_snapshots)?;
+        snapshots.create(header)
+    })
+}
+
+/// Subtracts one, unless the number is zero. Returns whether it has.
+pub(crate) fn count_down(left: &AtomicUsize) -> bool {
+    let one_less = |left: usize| left.checked_sub(1);
+    left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less)
+        .is_ok()
+}
+
+fn spend(writes: &AtomicUsize) -> Result<(), StoreError> {
+    let failure = || StoreError::io("a disk", "write")(io::Error::other("power failed"));
+    count_down(writes).then_some(()).ok_or_else(failure)
+}
+
+type ReadResult = Result<Vec<Entry>, StoreError>;
+type CreateResult = Result<Box<dyn SnapshotSink>, StoreError>;
+type OpenResult = Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError>;
+type WriteHook = dyn Fn(LogWrite<'_>) -> Result<(), StoreError> + Send;
+type ReadHook = dyn Fn(&mut dyn LogReader, Range<LogIndex>, usize) -> ReadResult + Send + Sync;
+type CreateHook = dyn Fn(&dyn SnapshotStore, &SnapshotHeader) -> CreateResult + Send + Sync;
+type OpenHook = dyn Fn(&dyn SnapshotStore, LogId) -> OpenResult + Send + Sync;
+
+struct Log {
+    log: Box<dyn LogStore>,
+    write: Option<Box<WriteHook>>,
+    read: Option<Arc<ReadHook>>,
+}
+
+impl Log {
+    fn before(&self, write: LogWrite<'_>) -> Result<(), StoreError> {
+        self.write.as_ref().map_or(Ok(()), |hook| hook(write))
+    }
+}
+
+impl LogStore for Log {
+    fn bounds(&self) -> Result<LogBounds, StoreError> {
+        self.log.bounds()
+    }
+
+    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
+        self.before(LogWrite::Append(entries))?;
+        self.log.append(entries)
+    }
+
+    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
+        self.before(LogWrite::Truncate)?;
+        self.log.truncate_suffix(from)
+    }
+
+    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
+        self.before(LogWrite::Purge)?;
+        self.log.purge_prefix(through)
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        self.before(LogWrite::Sync)?;
+        self.log.sync()
+    }
+
+    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
+        let reader = self.log.reader()?;
+        Ok(match &self.read {
+            Some(hook) => Box::new(Reader(reader, Arc::clone(hook))),
+            None => reader,
+        })
+    }
+
+    fn may_block(&self) -> bool {
+        self.write.is_some() || self.log.may_block()
+    }
+}
+
+struct Reader(Box<dyn LogReader>, Arc<ReadHook>);
+
+impl LogReader for Reader {
+    fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> ReadResult {
+        (self.1)(&mut *self.0, range, bytes_max)
+    }
+}
+
+struct FailingStable(Box<dyn StableStore>, Arc<AtomicUsize>);
+
+impl StableStore for FailingStable {
+    fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
+        self.0.get(key)
+    }
+
+    fn set(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
+        spend(&self.1)?;
+        self.0.set(key, value)
+    }
+}
+
+struct Snapshots {
+    snapshots: Arc<dyn SnapshotStore>,
+    create: Box<CreateHook>,
+    open: Box<OpenHook>,
+    free: Option<Arc<AtomicU64>>,
+}
+
+fn with_snapshots(stores: Stores, change: impl FnOnce(&mut Snapshots)) -> Stores {
+    let mut snapshots = Snapshots {
+        snapshots: stores.snapshots,
+        create: Box::new(SnapshotStore::create),
+        open: Box::new(SnapshotStore::open),
+        free: None,
+    };
+    change(&mut snapshots);
+    Stores {
+        snapshots: Arc::new(snapshots),
+        ..stores
+    }
+}
+
+impl SnapshotStore for Snapshots {
+    fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
+        self.snapshots.list()
+    }
+
+    fn create(&self, header: &SnapshotHeader) -> CreateResult {
+        (self.create)(&*self.snapshots, header)
+    }
+
+    fn open(&self, last: LogId) -> OpenResult {
+        (self.open)(&*self.snapshots, last)
+    }
+
+    fn free_bytes(&self) -> Result<Option<u64>, StoreError> {
+        Ok(self.free.as_ref().map(|free| free.load(Ordering::SeqCst)))
+    }
+
+    fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
+        self.snapshots.retain(keep, through)
+    }
+}
