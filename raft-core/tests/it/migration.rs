@@ -9,7 +9,6 @@ use std::io::{Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use bytes::Bytes;
 use raft_core::entry::{Entry, Proposal};
 use raft_core::id::{
     ChainLink, ClusterId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
@@ -20,12 +19,12 @@ use raft_core::migrate::{MigrateError, MigrationPaths, MigrationReport, migrate}
 use raft_core::node::Node;
 use raft_core::recover::plan;
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_core::store::{LogBounds, MigrationMarker, StableRecord, Stores};
 use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
 
 use crate::hooks::{failing_after, on_log_read};
+use crate::node::support::Book;
 
 const PLACES: MigrationPaths<'static> = MigrationPaths {
     from: "the old disk",
@@ -323,27 +322,10 @@ fn progress_rises_to_its_end_in_every_stage() {
     assert_eq!(stages, 4);
 }
 
-/// A state machine that is never used.
-struct Idle;
-
-impl StateMachine for Idle {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        Ok(vec![Bytes::new(); batch.len()])
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        Ok(SnapshotView::of_bytes(Vec::new()))
-    }
-
-    fn restore(&mut self, _: &SnapshotMeta, _: &mut dyn Read) -> Result<(), StateMachineError> {
-        Ok(())
-    }
-}
-
 /// The reason why no node starts with these stores.
 async fn refusal(memory: &MemoryStores) -> String {
     let transport = Network::new().transport(1);
-    let node = Node::builder(1, memory.open(), transport, Idle)
+    let node = Node::builder(1, memory.open(), transport, Book::new())
         .cluster(ClusterId::from_name("tests"))
         .start()
         .await;

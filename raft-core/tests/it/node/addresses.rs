@@ -1,44 +1,15 @@
 //! The addresses that a node accepts, and the group that a node without data may join.
 
-use std::io;
-
-use raft_core::Identity;
 use raft_core::address::AddressForm;
 use raft_core::change::MembershipChange;
 use raft_core::id::RecoveryEpoch;
-use raft_core::membership::{Membership, Peer};
-use raft_core::memory::{MemoryStores, Network, NetworkTransport};
-use raft_core::message::Message;
+use raft_core::membership::Membership;
+use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{ChangeMembershipError, Node, StartError};
 use raft_core::recover::{force_membership, plan};
-use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
 
+use crate::node::altered::Restricted;
 use crate::node::support::{Book, Cluster, Member, members, soon};
-
-/// A transport with addresses of this form.
-struct Formed(NetworkTransport, AddressForm);
-
-impl Transport for Formed {
-    fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
-        self.0.start(local, inbox)
-    }
-
-    fn send(&self, to: &Peer, message: Message) {
-        self.0.send(to, message);
-    }
-
-    fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
-        self.0.send_snapshot(to, snapshot);
-    }
-
-    fn stop(&self) {
-        self.0.stop();
-    }
-
-    fn address_form(&self) -> AddressForm {
-        self.1
-    }
-}
 
 #[tokio::test(start_paused = true)]
 async fn a_change_with_an_unusable_address_is_rejected_and_writes_go_on() {
@@ -65,7 +36,11 @@ async fn a_change_with_an_unusable_address_is_rejected_and_writes_go_on() {
 async fn an_initial_membership_is_checked_only_before_it_is_stored() {
     let disk = MemoryStores::new();
     let start = |form| {
-        let transport = Formed(Network::new().transport(1), form);
+        let transport = Restricted {
+            transport: Network::new().transport(1),
+            form,
+            bytes_max: None,
+        };
         let members = Membership::of_voters([(1, "a:1"), (2, "no port")]).unwrap();
         Node::builder(1, disk.open(), transport, Book::new())
             .initial_membership(members)

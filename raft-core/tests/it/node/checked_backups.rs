@@ -4,50 +4,26 @@
 
 use std::io::{Cursor, Read};
 
-use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::memory::MemoryStores;
 use raft_core::node::{BackupMeta, Node, Outcome, RestoreError, Restored, StartError};
 use raft_core::sessions::Sessions;
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{
-    Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
-};
+use raft_core::state_machine::{RestoreCheck, StateMachine, StateMachineError};
 
+use crate::node::altered::Altered;
 use crate::node::support::{Book, Cluster, Member, found_if_new, members, snapshot_of, soon};
 
+type Check = fn(&mut dyn Read) -> Result<(), StateMachineError>;
+
 /// A book that accepts only lines that begin with `line`, and can check a backup.
-struct Strict {
-    book: Book,
-    check: fn(&mut dyn Read) -> Result<(), StateMachineError>,
-}
-
-impl StateMachine for Strict {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        self.book.apply(batch)
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        self.book.snapshot()
-    }
-
-    fn restore(
-        &mut self,
-        meta: &SnapshotMeta,
-        from: &mut dyn Read,
-    ) -> Result<(), StateMachineError> {
-        self.book.restore(meta, from)?;
-        are_lines(&self.book.lines().join("\n"))
-    }
-
-    fn restore_check(&self) -> Option<RestoreCheck> {
-        let check = self.check;
-        Some(RestoreCheck::new(move |_, from| check(from)))
-    }
-
-    fn may_block(&self) -> bool {
-        self.book.may_block()
-    }
+fn strict(mut book: Book, check: Check) -> Altered {
+    let mut machine = Altered::new(book.clone());
+    machine.restore = Some(Box::new(move |meta, from| {
+        book.restore(meta, from)?;
+        are_lines(&book.lines().join("\n"))
+    }));
+    machine.check = Some(RestoreCheck::new(move |_, from| check(from)));
+    machine
 }
 
 fn are_lines(text: &str) -> Result<(), StateMachineError> {
@@ -75,8 +51,8 @@ fn panics(from: &mut dyn Read) -> Result<(), StateMachineError> {
 }
 
 /// A group of three whose machines use `check`. A backup has many pieces.
-async fn group(check: fn(&mut dyn Read) -> Result<(), StateMachineError>) -> Cluster {
-    group_of(move |book| Strict { book, check }).await
+async fn group(check: Check) -> Cluster {
+    group_of(move |book| strict(book, check)).await
 }
 
 async fn group_of<M: StateMachine>(machine: impl Fn(Book) -> M) -> Cluster {
@@ -228,15 +204,12 @@ async fn begin(
 }
 
 async fn begin_by(
-    check: fn(&mut dyn Read) -> Result<(), StateMachineError>,
+    check: Check,
     disk: &MemoryStores,
     (meta, bytes): &(BackupMeta, Vec<u8>),
 ) -> Result<Book, StartError> {
     let book = Book::new();
-    let machine = Strict {
-        book: book.clone(),
-        check,
-    };
+    let machine = strict(book.clone(), check);
     let node = begin(disk, machine, meta, Cursor::new(bytes.clone())).await?;
     soon(node.shutdown()).await.unwrap();
     Ok(book)
@@ -299,8 +272,7 @@ async fn an_initial_state_that_is_not_what_it_should_be_is_told_as_such_whatever
     for check in [looks_at_everything, |_: &mut dyn Read| Ok(())] {
         for data in wrong() {
             let disk = MemoryStores::new();
-            let book = Book::new();
-            let machine = Strict { book, check };
+            let machine = strict(Book::new(), check);
             let error = begin(&disk, machine, &meta, data).await.unwrap_err();
             assert!(matches!(error, StartError::InitialState(_)), "{error}");
             assert!(!disk.open().has_state().unwrap());

@@ -4,50 +4,24 @@ use std::io::{self, Cursor, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{
     BackupDescription, BackupMeta, BackupRejection, Node, NodeBuilder, Outcome, ProposeError,
     RestoreError,
 };
 use raft_core::sessions::Sessions;
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{
-    CommandVersions, Committed, SnapshotView, StateMachine, StateMachineError,
-};
+use raft_core::state_machine::{CommandVersions, StateMachine};
 use raft_core::store::Stores;
 
 use crate::hooks::with_free_bytes;
+use crate::node::altered::Altered;
 use crate::node::support::{Book, Cluster, Member, id, members, snapshot_of, soon};
 
 /// A book of a different type, whose commands have the latest version that it knows.
-struct Diary(Book, u16);
-
-impl StateMachine for Diary {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        self.0.apply(batch)
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        self.0.snapshot()
-    }
-
-    fn restore(
-        &mut self,
-        meta: &SnapshotMeta,
-        from: &mut dyn Read,
-    ) -> Result<(), StateMachineError> {
-        self.0.restore(meta, from)
-    }
-
-    fn command_versions(&self) -> CommandVersions {
-        let version = self.1;
-        CommandVersions::new(version, move |_| Some(version))
-    }
-
-    fn may_block(&self) -> bool {
-        false
-    }
+fn diary(book: Book, version: u16) -> Altered {
+    let mut machine = Altered::new(book);
+    machine.versions = CommandVersions::new(version, move |_| Some(version));
+    machine
 }
 
 fn builder(stores: Stores, machine: impl StateMachine) -> NodeBuilder {
@@ -92,11 +66,11 @@ async fn rejection(node: &Node, backup: &BackupDescription) -> BackupRejection {
 
 #[tokio::test]
 async fn a_backup_of_a_different_kind_is_restored_only_with_the_override() {
-    let (backup, data) = backup_of(Diary(Book::new(), 0)).await;
+    let (backup, data) = backup_of(diary(Book::new(), 0)).await;
     let book = Book::new();
     let node = alone(book.clone()).await;
     let expected = BackupRejection::WrongKind {
-        backup: "it::Diary".into(),
+        backup: "it::Altered".into(),
         here: "it::Book".into(),
     };
     assert_eq!(rejection(&node, &backup).await, expected);
@@ -134,17 +108,17 @@ async fn stored_descriptions_with_and_without_a_kind_are_read_as_each_other() {
 
 #[tokio::test]
 async fn a_backup_needs_its_command_version_and_gives_it_to_the_group() {
-    let (backup, data) = backup_of(Diary(Book::new(), 2)).await;
+    let (backup, data) = backup_of(diary(Book::new(), 2)).await;
     let expected = BackupRejection::TooNew {
         needed: 2,
         member: None,
         known: 1,
     };
-    let old = alone(Diary(Book::new(), 1)).await;
+    let old = alone(diary(Book::new(), 1)).await;
     assert_eq!(rejection(&old, &backup).await, expected);
 
     let version = async |node: &Node| node.status().await.unwrap().raft.command_version;
-    let new = || Diary(Book::new(), 2);
+    let new = || diary(Book::new(), 2);
     let running = builder(MemoryStores::new().open(), new()).start().await;
     let running = running.unwrap();
     soon(running.found()).await.unwrap();
@@ -162,14 +136,14 @@ async fn a_backup_needs_its_command_version_and_gives_it_to_the_group() {
 
 #[tokio::test(start_paused = true)]
 async fn a_backup_is_rejected_while_one_member_is_too_old_for_it() {
-    let (backup, data) = backup_of(Diary(Book::new(), 1)).await;
+    let (backup, data) = backup_of(diary(Book::new(), 1)).await;
     let mut cluster = Cluster::start(3).await;
     for id in 1..=3 {
         cluster.stop_node(id).await;
     }
     let start = async |cluster: &mut Cluster, id, version| {
         let book = Book::new();
-        let node = cluster.builder(id, Diary(book.clone(), version)).start();
+        let node = cluster.builder(id, diary(book.clone(), version)).start();
         let node = node.await.unwrap();
         cluster.members.insert(id, Member { node, book });
     };

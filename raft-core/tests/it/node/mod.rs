@@ -2,6 +2,7 @@
 //! tasks and threads wait, except in tests of threads that block.
 
 mod addresses;
+mod altered;
 mod backups;
 mod checked_backups;
 mod clock;
@@ -37,7 +38,7 @@ mod snapshots;
 mod stalls;
 mod start;
 mod subscriptions;
-mod support;
+pub(crate) mod support;
 mod threads;
 mod typed;
 mod versions;

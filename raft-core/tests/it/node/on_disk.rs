@@ -29,6 +29,13 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
+    /// A ledger without lines that claims to have applied an entry.
+    pub(crate) fn claiming(applied: LogId) -> Self {
+        let ledger = Self::default();
+        ledger.memory.lock().unwrap().applied = Some(applied);
+        ledger
+    }
+
     pub(crate) fn sync(&self) {
         *self.disk.lock().unwrap() = self.memory.lock().unwrap().clone();
     }

@@ -4,32 +4,23 @@ use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::node::{NodeEvent, StopReason};
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use raft_core::state_machine::StateMachineError;
 use raft_core::store::SnapshotRead;
 
 use crate::hooks::on_snapshot_open;
+use crate::node::altered::Altered;
 use crate::node::support::{Book, Cluster, event, soon};
 
 /// Accepts commands, and refuses every snapshot.
-struct Stubborn(Book);
-
-impl StateMachine for Stubborn {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        self.0.apply(batch)
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        self.0.snapshot()
-    }
-
-    fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
+fn stubborn() -> Altered {
+    let mut machine = Altered::new(Book::that_may_block());
+    machine.restore = Some(Box::new(|_, from| {
         from.read_exact(&mut [0])?;
         Err(StateMachineError::new("told not to restore"))
-    }
+    }));
+    machine
 }
 
 /// A snapshot that is counted while it is open.
@@ -74,7 +65,7 @@ async fn a_machine_that_does_not_restore_stops_the_node_and_a_better_one_goes_on
             count.fetch_add(1, Ordering::SeqCst);
             Ok((meta, Box::new(Opened(data, Arc::clone(&count)))))
         });
-        let machine = Stubborn(Book::new());
+        let machine = stubborn();
         let said = match cluster.builder_on(follower, stores, machine).start().await {
             Ok(node) => {
                 let reason = soon(node.stopped()).await;

@@ -6,52 +6,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::message::Body;
 use raft_core::node::{Node, Outcome};
 use raft_core::sessions::{SessionClient, SessionError, SessionLimits, Sessions, execute_once};
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 
+use crate::node::altered::Altered;
 use crate::node::support::{Book, Cluster, Member, found_if_new, soon};
 
-/// Counts the applied commands.
-struct Tap {
-    machine: Sessions<Book>,
-    committed: Arc<AtomicU64>,
-}
-
-impl StateMachine for Tap {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        self.committed
-            .fetch_add(batch.len() as u64, Ordering::Relaxed);
-        self.machine.apply(batch)
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        self.machine.snapshot()
-    }
-
-    fn restore(
-        &mut self,
-        meta: &SnapshotMeta,
-        from: &mut dyn Read,
-    ) -> Result<(), StateMachineError> {
-        self.machine.restore(meta, from)
-    }
-
-    fn may_block(&self) -> bool {
-        self.machine.may_block()
-    }
-}
-
+/// Starts a node with sessions. Returns the number of commands that reach them.
 async fn start(cluster: &mut Cluster, id: u64) -> Arc<AtomicU64> {
     let (book, committed) = (Book::new(), Arc::new(AtomicU64::new(0)));
-    let machine = Tap {
-        machine: Sessions::new(book.clone()),
-        committed: Arc::clone(&committed),
-    };
+    let mut machine = Altered::new(Sessions::new(book.clone()));
+    let count = Arc::clone(&committed);
+    machine.before_apply = Box::new(move |batch| {
+        count.fetch_add(batch.len() as u64, Ordering::Relaxed);
+    });
     let node = cluster.builder(id, machine).start().await.unwrap();
     if cluster.disks.len() == 1 {
         found_if_new(&node).await;

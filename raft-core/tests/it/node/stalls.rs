@@ -1,20 +1,17 @@
 //! A disk or a state machine that stops responding: which node notices, and which node continues.
 
-use std::io::Read;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::consensus::{LeadershipReason, RoleName, TransferTarget};
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, ProposeError, ProposeOptions, ReadMode, StopReason};
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_core::store::StoreError;
 
 use crate::hooks::{LogWrite, before_log_write, count_down};
+use crate::node::altered::Altered;
 use crate::node::support::{Book, Cluster, members, soon};
 
 /// Blocks threads while it is closed.
@@ -246,35 +243,6 @@ async fn fail_a_sync_of_a_follower(group: Vec<Member>) {
     assert_eq!(sick.disk.failures.load(Ordering::SeqCst), 0);
 }
 
-/// A book whose writes wait at the gate.
-struct Slow {
-    book: Book,
-    gate: Gate,
-}
-
-impl StateMachine for Slow {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        self.gate.pass();
-        self.book.apply(batch)
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        self.book.snapshot()
-    }
-
-    fn restore(
-        &mut self,
-        meta: &SnapshotMeta,
-        from: &mut dyn Read,
-    ) -> Result<(), StateMachineError> {
-        self.book.restore(meta, from)
-    }
-
-    fn may_block(&self) -> bool {
-        true
-    }
-}
-
 /// The node keeps its leadership, because its log works and its followers serve reads. It reports that it
 /// is overloaded.
 #[tokio::test(start_paused = true)]
@@ -285,11 +253,9 @@ async fn a_machine_that_hangs_costs_no_leadership() {
     let old = cluster.leader().await;
     let slow = if old == 1 { 2 } else { 1 };
     cluster.stop_node(slow).await;
-    let (book, gate) = (Book::new(), Gate::default());
-    let machine = Slow {
-        book: book.clone(),
-        gate: gate.clone(),
-    };
+    let (book, gate) = (Book::that_may_block(), Gate::default());
+    let (mut machine, at_gate) = (Altered::new(book.clone()), gate.clone());
+    machine.before_apply = Box::new(move |_| at_gate.pass());
     let node = cluster.builder(slow, machine).start().await.unwrap();
     let member = crate::node::support::Member {
         node: node.clone(),

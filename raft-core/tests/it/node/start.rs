@@ -2,21 +2,19 @@
 
 use std::time::Duration;
 
+use raft_core::address::AddressForm;
 use raft_core::config::Config;
 use raft_core::entry::{Entry, Proposal};
 use raft_core::id::{ChainLink, ClusterId, LogId, LogIndex, Term};
-use raft_core::membership::Peer;
 use raft_core::memory::{MemoryStores, Network};
-use raft_core::message::Message;
 use raft_core::node::{Node, StartError};
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_core::store::StableRecord;
 use raft_core::time::ClusterTime;
-use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
 use raft_core::{HardState, Identity};
 use tokio::runtime::Handle;
 
+use crate::node::altered::Restricted;
+use crate::node::on_disk::Ledger;
 use crate::node::support::{Book, Cluster, members, soon};
 
 #[tokio::test(start_paused = true)]
@@ -121,48 +119,20 @@ async fn an_initial_membership_counts_only_on_empty_stores() {
     assert_eq!(membership.voters(), members(1).voters());
 }
 
-/// A state machine that stores its state itself, and claims to have applied an entry.
-struct Ahead(LogId);
-
-impl StateMachine for Ahead {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<bytes::Bytes>, StateMachineError> {
-        Ok(vec![bytes::Bytes::new(); batch.len()])
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        Ok(SnapshotView::of_bytes(""))
-    }
-
-    fn restore(
-        &mut self,
-        _: &SnapshotMeta,
-        _: &mut dyn std::io::Read,
-    ) -> Result<(), StateMachineError> {
-        Ok(())
-    }
-
-    fn last_applied(&self) -> Option<LogId> {
-        Some(self.0)
-    }
-
-    fn may_block(&self) -> bool {
-        false
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_machine_that_keeps_its_state_goes_on_where_it_was_or_is_refused() {
     let mut cluster = Cluster::start(1).await;
     cluster.leader().await;
     let applied = cluster.node(1).propose("a").await.unwrap();
     cluster.stop_node(1).await;
+    let start = |id| cluster.builder(1, Ledger::claiming(id)).start();
     let ahead = LogId::new(applied.id.term, applied.id.index.plus(50));
     let other = LogId::new(applied.id.term.next(), applied.id.index);
     for wrong in [ahead, other] {
-        let error = cluster.builder(1, Ahead(wrong)).start().await.unwrap_err();
+        let error = start(wrong).await.unwrap_err();
         assert!(matches!(error, StartError::MachineAhead { .. }), "{error}");
     }
-    let node = cluster.builder(1, Ahead(applied.id)).start().await.unwrap();
+    let node = start(applied.id).await.unwrap();
     // The only voter leads at once, and applies its first entry.
     let status = node.status().await.unwrap();
     assert_eq!(status.raft.applied, applied.id.index.next());
@@ -200,38 +170,17 @@ async fn a_long_log_is_replayed_in_pieces() {
     }
 }
 
-/// A transport that carries only small messages.
-struct Narrow(raft_core::memory::NetworkTransport);
-
-impl Transport for Narrow {
-    fn start(&self, local: Identity, inbox: Inbox) -> std::io::Result<()> {
-        self.0.start(local, inbox)
-    }
-
-    fn send(&self, to: &Peer, message: Message) {
-        self.0.send(to, message);
-    }
-
-    fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
-        self.0.send_snapshot(to, snapshot);
-    }
-
-    fn stop(&self) {
-        self.0.stop();
-    }
-
-    fn message_bytes_max(&self) -> Option<usize> {
-        Some(1 << 20)
-    }
-}
-
 #[tokio::test]
 async fn entries_that_the_transport_cannot_carry_are_refused_at_the_start() {
     let start = |entry_bytes_max, append_bytes_max| {
         let mut config = Config::default();
         config.entry_bytes_max = entry_bytes_max;
         config.append_bytes_max = append_bytes_max;
-        let transport = Narrow(Network::new().transport(1));
+        let transport = Restricted {
+            transport: Network::new().transport(1),
+            form: AddressForm::Opaque,
+            bytes_max: Some(1 << 20),
+        };
         let stores = MemoryStores::new().open();
         let builder = Node::builder(1, stores, transport, Book::new());
         builder.config(config).start()

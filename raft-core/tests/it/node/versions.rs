@@ -1,65 +1,26 @@
 //! Programs of different versions in one group.
 
-use std::io::Read;
-
-use bytes::Bytes;
 use raft_core::id::NodeId;
 use raft_core::node::{Node, Outcome, ProposeError, ProposeOptions};
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{
-    CommandVersions, Committed, SnapshotView, StateMachine, StateMachineError,
-};
+use raft_core::state_machine::CommandVersions;
 
+use crate::node::altered::Altered;
 use crate::node::support::{Book, Cluster, found_if_new, soon};
 
 /// A book in which lines that begin with `new` are commands of version 1.
-struct Program {
-    book: Book,
-    knows: u16,
-}
-
-impl Program {
-    fn new(knows: u16) -> Self {
-        let book = Book::new();
-        Self { book, knows }
-    }
-}
-
-impl StateMachine for Program {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        self.book.apply(batch)
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        self.book.snapshot()
-    }
-
-    fn restore(
-        &mut self,
-        meta: &SnapshotMeta,
-        from: &mut dyn Read,
-    ) -> Result<(), StateMachineError> {
-        self.book.restore(meta, from)
-    }
-
-    fn command_versions(&self) -> CommandVersions {
-        let knows = self.knows;
-        CommandVersions::new(knows, move |command| {
-            let version = u16::from(command.starts_with(b"new"));
-            (version <= knows).then_some(version)
-        })
-    }
-
-    fn may_block(&self) -> bool {
-        false
-    }
+fn program(book: Book, knows: u16) -> Altered {
+    let mut machine = Altered::new(book);
+    machine.versions = CommandVersions::new(knows, move |command| {
+        let version = u16::from(command.starts_with(b"new"));
+        (version <= knows).then_some(version)
+    });
+    machine
 }
 
 async fn start(cluster: &Cluster, id: u64, knows: u16) -> (Node, Book) {
-    let program = Program::new(knows);
-    let book = program.book.clone();
-    let node = cluster.builder(id, program).start().await.unwrap();
-    (node, book)
+    let book = Book::new();
+    let builder = cluster.builder(id, program(book.clone(), knows));
+    (builder.start().await.unwrap(), book)
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,7 +76,7 @@ async fn a_program_that_is_too_old_stops_and_names_entry_and_remedy() {
             soon(node.snapshot()).await.unwrap();
         }
         soon(node.shutdown()).await.unwrap();
-        let said = match cluster.builder(1, Program::new(0)).start().await {
+        let said = match cluster.builder(1, program(Book::new(), 0)).start().await {
             Ok(old) => {
                 old.campaign();
                 soon(old.stopped()).await.to_string()

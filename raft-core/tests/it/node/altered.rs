@@ -1,0 +1,107 @@
+//! A state machine and a transport that behave like the usual ones, except where a test says otherwise.
+
+use std::io::{self, Read};
+
+use bytes::Bytes;
+use raft_core::Identity;
+use raft_core::address::AddressForm;
+use raft_core::membership::Peer;
+use raft_core::memory::NetworkTransport;
+use raft_core::message::Message;
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{
+    CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
+};
+use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
+
+type BeforeApply = dyn Fn(&[Committed]) + Send;
+type Restore = dyn FnMut(&SnapshotMeta, &mut dyn Read) -> Result<(), StateMachineError> + Send;
+
+/// Passes commands and snapshots to another machine. Its backups are of a kind of their own.
+pub(crate) struct Altered {
+    machine: Box<dyn StateMachine>,
+    pub(crate) before_apply: Box<BeforeApply>,
+    /// Is called instead of the other machine's `restore`.
+    pub(crate) restore: Option<Box<Restore>>,
+    pub(crate) check: Option<RestoreCheck>,
+    pub(crate) versions: CommandVersions,
+}
+
+impl Altered {
+    pub(crate) fn new(machine: impl StateMachine) -> Self {
+        Self {
+            machine: Box::new(machine),
+            before_apply: Box::new(|_| {}),
+            restore: None,
+            check: None,
+            versions: CommandVersions::default(),
+        }
+    }
+}
+
+impl StateMachine for Altered {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        (self.before_apply)(batch);
+        self.machine.apply(batch)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.machine.snapshot()
+    }
+
+    fn restore(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+    ) -> Result<(), StateMachineError> {
+        match &mut self.restore {
+            Some(restore) => restore(meta, from),
+            None => self.machine.restore(meta, from),
+        }
+    }
+
+    fn restore_check(&self) -> Option<RestoreCheck> {
+        self.check.clone()
+    }
+
+    fn command_versions(&self) -> CommandVersions {
+        self.versions.clone()
+    }
+
+    fn may_block(&self) -> bool {
+        self.machine.may_block()
+    }
+}
+
+/// A transport that accepts only addresses of this form, and messages up to this size.
+pub(crate) struct Restricted {
+    pub(crate) transport: NetworkTransport,
+    pub(crate) form: AddressForm,
+    pub(crate) bytes_max: Option<usize>,
+}
+
+impl Transport for Restricted {
+    fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
+        self.transport.start(local, inbox)
+    }
+
+    fn send(&self, to: &Peer, message: Message) {
+        self.transport.send(to, message);
+    }
+
+    fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
+        self.transport.send_snapshot(to, snapshot);
+    }
+
+    fn stop(&self) {
+        self.transport.stop();
+    }
+
+    fn address_form(&self) -> AddressForm {
+        self.form
+    }
+
+    fn message_bytes_max(&self) -> Option<usize> {
+        self.bytes_max
+    }
+}
