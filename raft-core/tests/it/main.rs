@@ -1,6 +1,7 @@
 //! The integration tests of `raft-core`. They are one program, because each program is compiled and linked separately.
 
 mod agreement;
+mod assertions;
 mod fuzzing;
 mod golden;
 mod hooks;

@@ -14,9 +14,8 @@ use raft_core::id::{
     ChainLink, ClusterId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
 };
 use raft_core::membership::Membership;
-use raft_core::memory::{MemoryStores, Network};
+use raft_core::memory::MemoryStores;
 use raft_core::migrate::{MigrateError, MigrationPaths, MigrationReport, migrate};
-use raft_core::node::Node;
 use raft_core::recover::plan;
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::{LogBounds, MigrationMarker, StableRecord, Stores};
@@ -24,7 +23,7 @@ use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
 
 use crate::hooks::{failing_after, on_log_read};
-use crate::node::support::Book;
+use crate::node::support::{Book, lone};
 
 const PLACES: MigrationPaths<'static> = MigrationPaths {
     from: "the old disk",
@@ -324,11 +323,8 @@ fn progress_rises_to_its_end_in_every_stage() {
 
 /// The reason why no node starts with these stores.
 async fn refusal(memory: &MemoryStores) -> String {
-    let transport = Network::new().transport(1);
-    let node = Node::builder(1, memory.open(), transport, Book::new())
-        .cluster(ClusterId::from_name("tests"))
-        .start()
-        .await;
+    let builder = lone(1, memory.open(), Book::new());
+    let node = builder.cluster(ClusterId::from_name("tests")).start().await;
     node.unwrap_err().to_string()
 }
 

@@ -9,7 +9,7 @@ use raft_core::node::{ChangeMembershipError, Node, StartError};
 use raft_core::recover::{force_membership, plan};
 
 use crate::node::altered::Restricted;
-use crate::node::support::{Book, Cluster, Member, members, soon};
+use crate::node::support::{Book, Cluster, members, soon};
 
 #[tokio::test(start_paused = true)]
 async fn a_change_with_an_unusable_address_is_rejected_and_writes_go_on() {
@@ -59,15 +59,10 @@ async fn an_initial_membership_is_checked_only_before_it_is_stored() {
 
 /// A stopped group of three with five lines, of which node 1 goes on after a recovery. Returns its epoch.
 async fn recovered() -> (Cluster, RecoveryEpoch) {
-    let mut cluster = Cluster::start(3).await;
-    cluster.write(cluster.leader().await, 0..5).await;
-    for id in 1..=3 {
-        cluster.book(id).has(5).await;
-    }
+    let (mut cluster, _) = Cluster::with_lines(3, 0..5).await;
+    cluster.all_have(5).await;
     cluster.network.lose_when(|_| true);
-    for id in 1..=3 {
-        cluster.stop_node(id).await;
-    }
+    cluster.stop_all().await;
     cluster.network.heal();
     let plan = plan(&cluster.disks[&1].open(), members(1)).unwrap();
     force_membership(&mut cluster.disks[&1].open(), &plan).unwrap();
@@ -81,17 +76,16 @@ async fn an_empty_disk_learns_the_epoch_of_a_recovered_group_and_joins_it() {
     for id in [1, 3] {
         cluster.start_node(id).await;
     }
-    cluster.write(cluster.leader().await, 5..6).await;
+    cluster.write_at_leader(5..6).await;
     let change = MembershipChange::new().add_learner(3, "memory:3");
     soon(cluster.node(1).change_membership(change))
         .await
         .unwrap();
     assert_eq!(soon(cluster.node(3).later_epoch()).await.unwrap(), epoch);
     cluster.stop_node(3).await;
-    let book = Book::new();
-    let builder = cluster.builder(3, book.clone()).recovery_epoch(epoch);
-    let node = builder.start().await.unwrap();
-    cluster.members.insert(3, Member { node, book });
+    cluster
+        .start_by(3, |it, book| it.builder(3, book).recovery_epoch(epoch))
+        .await;
     cluster.book(3).has(6).await;
 }
 

@@ -2,51 +2,41 @@
 
 #![expect(deprecated, reason = "the calls without a kind must keep working")]
 
-use std::io::{self, Cursor, Read, Write};
+use std::io::{self, Cursor, Write};
 
 use raft_core::change::MembershipChange;
 use raft_core::id::ClusterId;
-use raft_core::memory::MemoryStores;
 use raft_core::node::{BackupMeta, NodeBuilder, Outcome, RestoreError, StartError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{SnapshotSink, StoreError};
 
 use crate::hooks::on_snapshot_create;
-use crate::node::support::{Book, Cluster, Member, found_if_new, members, soon};
+use crate::node::support::{Book, Cluster, found_if_new, in_memory, known_leader, lines, soon};
 
 /// A backup of a group of three after `lines` lines.
 async fn backup_of(lines: usize) -> (BackupMeta, Vec<u8>) {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..lines).await;
-    let (meta, mut data) = soon(cluster.node(leader).backup()).await.unwrap();
-    let mut bytes = Vec::new();
-    data.read_to_end(&mut bytes).unwrap();
+    let (cluster, leader) = Cluster::with_lines(3, 0..lines).await;
+    let (meta, bytes) = in_memory(soon(cluster.node(leader).backup()).await.unwrap());
     assert_eq!(bytes.len() as u64, meta.snapshot.size);
     (meta, bytes)
 }
 
 /// A group of three that begins with a backup.
 async fn begun_with(meta: &BackupMeta, bytes: &[u8]) -> Cluster {
-    let mut cluster = Cluster::start(0).await;
+    let mut cluster = Cluster::unstarted(3);
     for id in 1..=3 {
-        cluster.disks.insert(id, MemoryStores::new());
-    }
-    for id in 1..=3 {
-        let book = Book::new();
-        let builder = with_state(cluster.builder(id, book.clone()), meta, bytes);
-        let node = builder.start().await.unwrap();
-        cluster.members.insert(id, Member { node, book });
+        start_with_state(&mut cluster, id, meta, bytes).await;
     }
     cluster
 }
 
-fn with_state(builder: NodeBuilder, meta: &BackupMeta, bytes: &[u8]) -> NodeBuilder {
-    builder.initial_state(meta.clone(), Cursor::new(bytes.to_vec()))
+async fn start_with_state(cluster: &mut Cluster, id: u64, meta: &BackupMeta, bytes: &[u8]) {
+    let build = |it: &Cluster, book| with_state(it.builder(id, book), meta, bytes);
+    cluster.start_by(id, build).await;
 }
 
-fn lines(count: usize) -> Vec<String> {
-    (0..count).map(|line| format!("line {line}")).collect()
+fn with_state(builder: NodeBuilder, meta: &BackupMeta, bytes: &[u8]) -> NodeBuilder {
+    builder.initial_state(meta.clone(), Cursor::new(bytes.to_vec()))
 }
 
 /// The new group may have other members than the old one.
@@ -62,18 +52,11 @@ async fn a_group_begins_with_a_backup_and_goes_on_from_it() {
             "an index repeats"
         );
         cluster.write(leader, count..count + 3).await;
-        for id in 1..=3 {
-            cluster.book(id).has(count + 3).await;
-            assert_eq!(cluster.book(id).lines(), lines(count + 3));
-        }
+        cluster.all_reach(&lines(0..count + 3)).await;
         // The backup is used once. After a restart the node uses its stores.
         cluster.stop_node(2).await;
-        let book = Book::new();
-        let builder = with_state(cluster.builder(2, book.clone()), &meta, &bytes);
-        let node = builder.start().await.unwrap();
-        cluster.members.insert(2, Member { node, book });
-        cluster.book(2).has(count + 3).await;
-        assert_eq!(cluster.book(2).lines(), lines(count + 3));
+        start_with_state(&mut cluster, 2, &meta, &bytes).await;
+        cluster.book(2).reaches(&lines(0..count + 3)).await;
     }
 }
 
@@ -82,24 +65,18 @@ async fn a_member_that_joins_later_gets_the_initial_state_as_a_snapshot() {
     let (meta, bytes) = backup_of(5).await;
     let mut cluster = begun_with(&meta, &bytes).await;
     let leader = cluster.leader().await;
-    cluster.disks.insert(4, MemoryStores::new());
-    let book = Book::new();
-    let joins = cluster.builder_that_joins(4, book.clone());
-    let node = joins.start().await.unwrap();
-    cluster.members.insert(4, Member { node, book });
+    cluster.join(4).await;
     let change = MembershipChange::new().add_voter(4, "memory:4");
     soon(cluster.node(leader).change_membership(change))
         .await
         .unwrap();
-    cluster.book(4).has(5).await;
-    assert_eq!(cluster.book(4).lines(), lines(5));
+    cluster.book(4).reaches(&lines(0..5)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_state_that_is_not_what_it_should_be_is_refused_and_leaves_the_stores_empty() {
     let (meta, bytes) = backup_of(5).await;
-    let mut cluster = Cluster::start(0).await;
-    cluster.disks.insert(1, MemoryStores::new());
+    let cluster = Cluster::unstarted(1);
     let mut flipped = bytes.clone();
     flipped[3] ^= 1;
     for wrong in [&flipped[..], &bytes[1..], &[]] {
@@ -109,23 +86,18 @@ async fn a_state_that_is_not_what_it_should_be_is_refused_and_leaves_the_stores_
     }
     let book = Book::new();
     let builder = with_state(cluster.builder(1, book.clone()), &meta, &bytes);
-    let node = builder.initial_membership(members(1)).start().await;
-    let node = node.unwrap();
+    let node = builder.start().await.unwrap();
     soon(node.found()).await.unwrap();
-    let mut leadership = node.watch();
-    soon(leadership.wait_for(|now| now.leader.is_some()))
-        .await
-        .unwrap();
-    assert_eq!(book.lines(), lines(5));
+    known_leader(&node).await;
+    assert_eq!(book.lines(), lines(0..5));
 }
 
 /// Another backup would not help.
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_is_not_blamed_on_the_state_that_it_does_not_take() {
     let (meta, bytes) = backup_of(5).await;
-    let mut cluster = Cluster::start(0).await;
-    let disk = MemoryStores::new();
-    cluster.disks.insert(1, disk.clone());
+    let cluster = Cluster::unstarted(1);
+    let disk = &cluster.disks[&1];
     let stores = on_snapshot_create(disk.open(), |_, _| Ok(Box::new(FullSink)));
     let builder = cluster.builder_on(1, stores, Book::new());
     let error = with_state(builder, &meta, &bytes).start().await;
@@ -162,16 +134,9 @@ impl SnapshotSink for FullSink {
 async fn founding_members_with_different_states_do_not_go_on_together() {
     let (meta, bytes) = backup_of(5).await;
     let (other_meta, other_bytes) = backup_of(6).await;
-    let mut cluster = Cluster::start(0).await;
-    for id in 1..=2 {
-        cluster.disks.insert(id, MemoryStores::new());
-    }
-    for (id, meta, bytes) in [(1, &meta, &bytes), (2, &other_meta, &other_bytes)] {
-        let book = Book::new();
-        let builder = with_state(cluster.builder(id, book.clone()), meta, bytes);
-        let node = builder.start().await.unwrap();
-        cluster.members.insert(id, Member { node, book });
-    }
+    let mut cluster = Cluster::unstarted(2);
+    start_with_state(&mut cluster, 1, &meta, &bytes).await;
+    start_with_state(&mut cluster, 2, &other_meta, &other_bytes).await;
     let (one, two) = (cluster.node(1).stopped(), cluster.node(2).stopped());
     let reason = soon(async {
         tokio::select! { reason = one => reason, reason = two => reason }
@@ -185,11 +150,9 @@ async fn founding_members_with_different_states_do_not_go_on_together() {
 async fn another_cluster_begins_with_a_backup_only_if_that_is_meant() {
     let (meta, bytes) = backup_of(5).await;
     let (production, test) = (meta.cluster.unwrap(), ClusterId::from_name("test"));
-    let mut cluster = Cluster::start(0).await;
-    cluster.disks.insert(1, MemoryStores::new());
+    let cluster = Cluster::unstarted(1);
     let start = |meta: &BackupMeta, book: &Book| {
         let builder = cluster.builder(1, book.clone()).cluster(test);
-        let builder = builder.initial_membership(members(1));
         with_state(builder, meta, &bytes).start()
     };
     let error = start(&meta, &Book::new()).await.unwrap_err();
@@ -207,11 +170,8 @@ async fn another_cluster_begins_with_a_backup_only_if_that_is_meant() {
     let book = Book::new();
     let node = start(&meta.for_any_cluster(), &book).await.unwrap();
     found_if_new(&node).await;
-    let mut leadership = node.watch();
-    soon(leadership.wait_for(|now| now.leader.is_some()))
-        .await
-        .unwrap();
-    assert_eq!(book.lines(), lines(5));
+    known_leader(&node).await;
+    assert_eq!(book.lines(), lines(0..5));
     let (taken, _) = soon(node.backup()).await.unwrap();
     assert_eq!(taken.cluster, Some(test), "from now on it is its own");
 }
@@ -220,9 +180,7 @@ async fn another_cluster_begins_with_a_backup_only_if_that_is_meant() {
 async fn a_running_group_takes_a_backup_of_another_cluster_only_if_that_is_meant() {
     let (mut meta, bytes) = backup_of(5).await;
     let here = meta.cluster.replace(ClusterId::from_name("elsewhere"));
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..7).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..7).await;
     let data = || Cursor::new(bytes.clone());
     let error = soon(cluster.node(leader).restore(meta.clone(), data())).await;
     let error = error.unwrap_err();
@@ -234,13 +192,11 @@ async fn a_running_group_takes_a_backup_of_another_cluster_only_if_that_is_meant
         (meta.cluster, here)
     );
     assert_eq!(error.outcome(), Outcome::NeverApplied);
-    assert_eq!(cluster.book(leader).lines(), lines(7));
+    assert_eq!(cluster.book(leader).lines(), lines(0..7));
     soon(cluster.node(leader).restore(meta.for_any_cluster(), data()))
         .await
         .unwrap();
-    for id in 1..=3 {
-        cluster.book(id).holds(&lines(5)).await;
-    }
+    cluster.all_hold(&lines(0..5)).await;
 }
 
 /// The user may store the description in any form, and read it with a later version.

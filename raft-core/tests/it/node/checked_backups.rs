@@ -4,14 +4,15 @@
 
 use std::io::{Cursor, Read};
 
-use raft_core::config::Config;
 use raft_core::memory::MemoryStores;
 use raft_core::node::{BackupMeta, Node, Outcome, RestoreError, Restored, StartError};
 use raft_core::sessions::Sessions;
 use raft_core::state_machine::{RestoreCheck, StateMachine, StateMachineError};
 
 use crate::node::altered::Altered;
-use crate::node::support::{Book, Cluster, Member, found_if_new, members, snapshot_of, soon};
+use crate::node::support::{
+    Book, Cluster, Unreadable, found_if_new, in_memory, lines, snapshot_of, soon,
+};
 
 type Check = fn(&mut dyn Read) -> Result<(), StateMachineError>;
 
@@ -56,15 +57,12 @@ async fn group(check: Check) -> Cluster {
 }
 
 async fn group_of<M: StateMachine>(machine: impl Fn(Book) -> M) -> Cluster {
-    let mut config = Config::default();
-    config.append_bytes_max = 49;
-    let mut cluster = Cluster::start_with(0, config, Book::new).await;
-    cluster.disks = (1..=3).map(|id| (id, MemoryStores::new())).collect();
+    let mut cluster = Cluster::unstarted(3);
+    cluster.config.append_bytes_max = 49;
     for id in 1..=3 {
-        let book = Book::new();
-        let machine = machine(book.clone());
-        let node = cluster.builder(id, machine).start().await.unwrap();
-        cluster.members.insert(id, Member { node, book });
+        cluster
+            .start_by(id, |it, book| it.builder(id, machine(book)))
+            .await;
     }
     cluster
 }
@@ -89,16 +87,6 @@ async fn restore(
     soon(cluster.node(leader).restore(meta, Cursor::new(bytes))).await
 }
 
-async fn everybody_holds(cluster: &Cluster, expected: &[String]) {
-    for member in cluster.members.values() {
-        member.book.holds(expected).await;
-    }
-}
-
-fn lines(numbers: std::ops::Range<usize>) -> Vec<String> {
-    numbers.map(|line| format!("line {line}")).collect()
-}
-
 fn assert_is_unreadable(error: &RestoreError) {
     assert!(matches!(error, RestoreError::Unreadable(_)), "{error}");
     assert_eq!(error.outcome(), Outcome::NeverApplied);
@@ -112,18 +100,15 @@ async fn a_backup_that_the_machine_cannot_restore_is_given_up_and_the_group_goes
     text[15] = "something else".to_owned();
     let bad = backup_with(&text.join("\n")).await;
     let cluster = group(looks_at_everything).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    let leader = cluster.write_at_leader(0..3).await;
     let error = restore(&cluster, &bad).await.unwrap_err();
     assert_is_unreadable(&error);
     assert!(error.to_string().contains("something else"), "{error}");
     cluster.write(leader, 3..6).await;
-    everybody_holds(&cluster, &lines(0..6)).await;
-    for member in cluster.members.values() {
-        snapshot_of(&member.node).await;
-    }
+    cluster.all_hold(&lines(0..6)).await;
+    cluster.snapshot_all().await;
     restore(&cluster, &good).await.unwrap();
-    everybody_holds(&cluster, &lines(100..120)).await;
+    cluster.all_hold(&lines(100..120)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -131,7 +116,7 @@ async fn what_a_check_does_not_read_is_restored_all_the_same() {
     let cluster = group(looks_at_the_beginning).await;
     let good = backup_with(&lines(100..120).join("\n")).await;
     restore(&cluster, &good).await.unwrap();
-    everybody_holds(&cluster, &lines(100..120)).await;
+    cluster.all_hold(&lines(100..120)).await;
 }
 
 /// The check has found nothing, or failed only because the data ended. The error names the data as the
@@ -163,7 +148,7 @@ async fn a_check_that_panics_takes_nobody_with_it() {
     let error = restore(&cluster, &good).await.unwrap_err();
     assert_is_unreadable(&error);
     cluster.write(leader, 0..3).await;
-    everybody_holds(&cluster, &lines(0..3)).await;
+    cluster.all_hold(&lines(0..3)).await;
 }
 
 /// This does not depend on the checks of the inner state machine.
@@ -172,7 +157,7 @@ async fn sessions_take_a_backup_that_was_taken_without_and_none_of_a_later_versi
     let cluster = group_of(Sessions::new).await;
     let backup = backup_with(&lines(100..120).join("\n")).await;
     restore(&cluster, &backup).await.unwrap();
-    everybody_holds(&cluster, &lines(100..120)).await;
+    cluster.all_hold(&lines(100..120)).await;
     let magic = [0xfd, 0x02, 0xa7, 0xe9, 0xa3, 0xc6, 0xdc, 0xc3];
     let later = [&magic[..], &9_u32.to_le_bytes(), b"line"].concat();
     let error = restore(&cluster, &backup_with(later).await).await;
@@ -181,10 +166,8 @@ async fn sessions_take_a_backup_that_was_taken_without_and_none_of_a_later_versi
     assert!(error.to_string().contains("format 9"), "{error}");
     let leader = cluster.leader().await;
     snapshot_of(cluster.node(leader)).await;
-    let (meta, mut data) = soon(cluster.node(leader).backup()).await.unwrap();
-    let mut bytes = Vec::new();
-    data.read_to_end(&mut bytes).unwrap();
-    restore(&cluster, &(meta, bytes)).await.unwrap();
+    let own = in_memory(soon(cluster.node(leader).backup()).await.unwrap());
+    restore(&cluster, &own).await.unwrap();
 }
 
 /// A group of one on `disk` that begins with a state.
@@ -194,10 +177,7 @@ async fn begin(
     meta: &BackupMeta,
     data: impl Read + Send + 'static,
 ) -> Result<Node, StartError> {
-    let mut cluster = Cluster::start(0).await;
-    cluster.disks.insert(1, disk.clone());
-    let builder = cluster.builder(1, machine);
-    let builder = builder.initial_membership(members(1));
+    let builder = Cluster::unstarted(1).builder_on(1, disk.open(), machine);
     let node = builder.initial_state(meta.clone(), data).start().await?;
     found_if_new(&node).await;
     Ok(node)
@@ -277,17 +257,6 @@ async fn an_initial_state_that_is_not_what_it_should_be_is_told_as_such_whatever
             assert!(matches!(error, StartError::InitialState(_)), "{error}");
             assert!(!disk.open().has_state().unwrap());
         }
-    }
-}
-
-struct Unreadable {
-    panics: bool,
-}
-
-impl Read for Unreadable {
-    fn read(&mut self, _: &mut [u8]) -> std::io::Result<usize> {
-        assert!(!self.panics, "told to panic");
-        Err(std::io::Error::other("told to fail"))
     }
 }
 

@@ -1,11 +1,11 @@
 //! A group of nodes in normal operation, and when a node stops and returns.
 
 use bytes::Bytes;
-use raft_core::consensus::RoleName;
+use raft_core::config::Config;
 use raft_core::id::LogIndex;
 use raft_core::node::{Counters, ProposeError, ReadMode};
 
-use crate::node::support::{Book, Cluster, id, soon};
+use crate::node::support::{BOOKS, Cluster, id, known_leader, leads, lines, soon};
 
 #[tokio::test(start_paused = true)]
 async fn a_single_node_applies_and_reads() {
@@ -24,26 +24,19 @@ async fn a_single_node_applies_and_reads() {
 
 #[tokio::test(start_paused = true)]
 async fn three_nodes_go_on_without_their_leader_and_take_it_back() {
-    let mut cluster = Cluster::start(3).await;
-    let first = cluster.leader().await;
-    cluster.write(first, 0..10).await;
+    let (mut cluster, first) = Cluster::with_lines(3, 0..10).await;
     cluster.stop_node(first).await;
     let second = cluster.leader().await;
     assert_ne!(first, second);
     cluster.write(second, 10..20).await;
     cluster.start_node(first).await;
     cluster.write(second, 20..21).await;
-    for member in cluster.members.values() {
-        member.book.has(21).await;
-        assert_eq!(member.book.lines(), cluster.book(second).lines());
-    }
+    cluster.all_reach(&lines(0..21)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_was_killed_comes_back_with_all_it_had_acknowledged() {
-    let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..5).await;
+    let (mut cluster, _) = Cluster::with_lines(3, 0..5).await;
     let ids: Vec<u64> = cluster.members.keys().copied().collect();
     for node in &ids {
         cluster.disks[node].crash();
@@ -54,11 +47,8 @@ async fn a_node_that_was_killed_comes_back_with_all_it_had_acknowledged() {
     for node in ids {
         cluster.start_node(node).await;
     }
-    let leader = cluster.leader().await;
-    cluster.write(leader, 5..6).await;
-    for member in cluster.members.values() {
-        member.book.has(6).await;
-    }
+    cluster.write_at_leader(5..6).await;
+    cluster.all_have(6).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -78,9 +68,7 @@ async fn a_batch_is_applied_in_the_order_it_was_given() {
 
 #[tokio::test(start_paused = true)]
 async fn every_member_serves_linearizable_reads() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    let (cluster, _) = Cluster::with_lines(3, 0..3).await;
     for member in cluster.members.values() {
         soon(member.node.read_barrier(ReadMode::Linearizable))
             .await
@@ -91,9 +79,7 @@ async fn every_member_serves_linearizable_reads() {
 
 #[tokio::test(start_paused = true)]
 async fn a_local_read_waits_for_nobody() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..3).await;
     cluster.network.isolate(leader);
     let index = cluster.node(leader).read_barrier(ReadMode::Local).await;
     assert!(index.unwrap() > LogIndex::new(3));
@@ -101,14 +87,9 @@ async fn a_local_read_waits_for_nobody() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_does_not_lead_names_the_leader() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let follower = cluster.other_than(leader);
-    let mut leadership = cluster.node(follower).watch();
-    soon(leadership.wait_for(|now| now.leader.is_some()))
-        .await
-        .unwrap();
+    known_leader(cluster.node(follower)).await;
     let error = cluster.node(follower).propose("x").await.unwrap_err();
     assert!(matches!(error, ProposeError::NotLeader { leader: Some(hint) } if hint == id(leader)));
 }
@@ -116,11 +97,8 @@ async fn a_node_that_does_not_lead_names_the_leader() {
 #[tokio::test(start_paused = true)]
 async fn a_campaign_moves_the_leadership_at_once() {
     let cluster = Cluster::start(1).await;
-    let mut leadership = cluster.node(1).watch();
     cluster.node(1).campaign();
-    soon(leadership.wait_for(|now| now.role == RoleName::Leader))
-        .await
-        .unwrap();
+    leads(cluster.node(1)).await;
 }
 
 /// A write in an idle group wakes its leader twice, for the request and for the acknowledgements. It wakes
@@ -128,12 +106,8 @@ async fn a_campaign_moves_the_leadership_at_once() {
 /// passes during the test, so no heartbeat is counted.
 #[tokio::test(start_paused = true)]
 async fn a_single_write_at_rest_costs_at_most_two_wake_ups_a_node() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
-    for member in cluster.members.values() {
-        member.book.has(1).await;
-    }
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
+    cluster.all_have(1).await;
     for _ in 0..10 {
         tokio::task::yield_now().await; // The answers to the last heartbeat arrive.
     }
@@ -159,13 +133,9 @@ async fn counters(cluster: &Cluster) -> Vec<Counters> {
 
 #[tokio::test(start_paused = true)]
 async fn threads_and_the_event_loop_give_the_same_results() {
-    for book in [Book::new as fn() -> Book, Book::that_may_block] {
-        let cluster = Cluster::start_with(3, raft_core::config::Config::default(), book).await;
-        let leader = cluster.leader().await;
-        cluster.write(leader, 0..20).await;
-        for member in cluster.members.values() {
-            member.book.has(20).await;
-            assert_eq!(member.book.lines(), cluster.book(leader).lines());
-        }
+    for book in BOOKS {
+        let cluster = Cluster::start_with(3, Config::default(), book).await;
+        cluster.write_at_leader(0..20).await;
+        cluster.all_reach(&lines(0..20)).await;
     }
 }

@@ -5,12 +5,12 @@ use std::io::Read as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use raft_core::memory::{MemoryStores, Network};
+use raft_core::memory::MemoryStores;
 use raft_core::node::{Node, NodeEvent};
 use raft_core::store::{FileSnapshotStore, Stores};
 use tempfile::TempDir;
 
-use crate::node::support::{Book, event, members, soon};
+use crate::node::support::{Book, event, sole_voter, soon};
 
 const LINE: &str = "the only line of the state";
 
@@ -20,9 +20,7 @@ async fn with_snapshot(directory: &TempDir) -> (Node, PathBuf) {
         snapshots: Arc::new(FileSnapshotStore::open(directory.path()).unwrap()),
         ..MemoryStores::new().open()
     };
-    let builder = Node::builder(1, stores, Network::new().transport(1), Book::new());
-    let node = builder.initial_membership(members(1)).start().await;
-    let node = node.unwrap();
+    let node = sole_voter(stores, Book::new()).start().await.unwrap();
     soon(node.found()).await.unwrap();
     soon(node.propose(LINE)).await.unwrap();
     soon(node.snapshot()).await.unwrap();

@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft_core::config::Config;
+use raft_core::memory::MemoryStores;
 use raft_core::node::{Node, NodeEvent, StartError};
 use raft_core::store::{FileSnapshotStore, Stores};
 use tempfile::TempDir;
 
-use crate::node::support::{Book, Cluster, Member, event, soon};
+use crate::node::support::{Book, Cluster, Member, event, lines, next_snapshot, soon};
 
 fn often() -> Config {
     let mut config = Config::default();
@@ -73,8 +74,7 @@ async fn with_two_snapshots(directory: &Path) -> Cluster {
     cluster.stop_node(1).await;
     let member = start_on(&cluster, 1, directory).await.unwrap();
     cluster.members.insert(1, member);
-    cluster.leader().await;
-    cluster.write(1, 0..20).await;
+    cluster.write_at_leader(0..20).await;
     snapshot(cluster.node(1)).await;
     cluster.write(1, 20..25).await;
     snapshot(cluster.node(1)).await;
@@ -93,9 +93,7 @@ async fn damaged_data_of_the_newest_snapshot_give_way_to_an_older_one_that_the_l
         let cluster = with_two_snapshots(directory.path()).await;
         spoil(&files(directory.path())[0]);
         let member = start_on(&cluster, 1, directory.path()).await.unwrap();
-        member.book.has(27).await;
-        let lines: Vec<String> = (0..27).map(|line| format!("line {line}")).collect();
-        assert_eq!(member.book.lines(), lines);
+        member.book.reaches(&lines(0..27)).await;
         soon(member.node.shutdown()).await.unwrap();
     }
 }
@@ -132,9 +130,7 @@ async fn a_damaged_snapshot_alone_is_no_empty_store() {
     for file in files(directory.path()) {
         spoil_description(&file);
     }
-    cluster
-        .disks
-        .insert(1, raft_core::memory::MemoryStores::new());
+    cluster.disks.insert(1, MemoryStores::new());
     let error = start_on(&cluster, 1, directory.path()).await.err().unwrap();
     assert!(matches!(error, StartError::NoIdentity { .. }), "{error}");
     assert!(error.is_damage());
@@ -145,9 +141,7 @@ async fn a_damaged_snapshot_alone_is_no_empty_store() {
 async fn a_leader_whose_snapshot_rots_says_so_and_hands_over() {
     let directories = [(); 2].map(|()| TempDir::new().unwrap());
     let mut cluster = Cluster::start_with(3, often(), Book::new).await;
-    for id in 1..=3 {
-        cluster.stop_node(id).await;
-    }
+    cluster.stop_all().await;
     for (id, directory) in (1..).zip(&directories) {
         let member = start_on(&cluster, id, directory.path()).await.unwrap();
         cluster.members.insert(id, member);
@@ -173,9 +167,5 @@ async fn a_leader_whose_snapshot_rots_says_so_and_hands_over() {
     assert_eq!(cluster.leader_other_than(leader).await, successor);
     cluster.book(3).has(20).await;
     // The damaged snapshot was replaced, and the new one is sent like any other.
-    let taken = event(&mut events, |event| match event {
-        NodeEvent::SnapshotTaken(meta) => Some(meta.id()),
-        _ => None,
-    });
-    taken.await;
+    next_snapshot(&mut events).await;
 }

@@ -4,10 +4,9 @@ use std::io::{self, Cursor, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use raft_core::memory::{MemoryStores, Network};
+use raft_core::memory::MemoryStores;
 use raft_core::node::{
-    BackupDescription, BackupMeta, BackupRejection, Node, NodeBuilder, Outcome, ProposeError,
-    RestoreError,
+    BackupDescription, BackupMeta, BackupRejection, Node, Outcome, ProposeError, RestoreError,
 };
 use raft_core::sessions::Sessions;
 use raft_core::state_machine::{CommandVersions, StateMachine};
@@ -15,7 +14,7 @@ use raft_core::store::Stores;
 
 use crate::hooks::with_free_bytes;
 use crate::node::altered::Altered;
-use crate::node::support::{Book, Cluster, Member, id, members, snapshot_of, soon};
+use crate::node::support::{Book, Cluster, id, in_memory, snapshot_of, sole_voter, soon};
 
 /// A book of a different type, whose commands have the latest version that it knows.
 fn diary(book: Book, version: u16) -> Altered {
@@ -24,13 +23,9 @@ fn diary(book: Book, version: u16) -> Altered {
     machine
 }
 
-fn builder(stores: Stores, machine: impl StateMachine) -> NodeBuilder {
-    Node::builder(1, stores, Network::new().transport(1), machine).initial_membership(members(1))
-}
-
 /// A group of one that has applied `line`.
 async fn alone_on(stores: Stores, machine: impl StateMachine, line: &'static str) -> Node {
-    let node = builder(stores, machine).start().await.unwrap();
+    let node = sole_voter(stores, machine).start().await.unwrap();
     soon(node.found()).await.unwrap();
     soon(node.propose(line)).await.unwrap();
     node
@@ -44,9 +39,7 @@ const SAVED: &str = "saved";
 
 async fn backup_of(machine: impl StateMachine) -> (BackupDescription, Cursor<Vec<u8>>) {
     let node = alone_on(MemoryStores::new().open(), machine, SAVED).await;
-    let (description, mut data) = soon(node.create_backup()).await.unwrap();
-    let mut bytes = Vec::new();
-    data.read_to_end(&mut bytes).unwrap();
+    let (description, bytes) = in_memory(soon(node.create_backup()).await.unwrap());
     (description, Cursor::new(bytes))
 }
 
@@ -119,7 +112,7 @@ async fn a_backup_needs_its_command_version_and_gives_it_to_the_group() {
 
     let version = async |node: &Node| node.status().await.unwrap().raft.command_version;
     let new = || diary(Book::new(), 2);
-    let running = builder(MemoryStores::new().open(), new()).start().await;
+    let running = sole_voter(MemoryStores::new().open(), new()).start().await;
     let running = running.unwrap();
     soon(running.found()).await.unwrap();
     let failed = soon(running.restore_backup(backup.clone(), io::empty())).await;
@@ -130,22 +123,18 @@ async fn a_backup_needs_its_command_version_and_gives_it_to_the_group() {
     assert_eq!(version(&running).await, 2);
 
     let meta = backup.into_meta_for(&new()).unwrap();
-    let begun = builder(MemoryStores::new().open(), new()).initial_state(meta, data);
+    let begun = sole_voter(MemoryStores::new().open(), new()).initial_state(meta, data);
     assert_eq!(version(&begun.start().await.unwrap()).await, 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_backup_is_rejected_while_one_member_is_too_old_for_it() {
     let (backup, data) = backup_of(diary(Book::new(), 1)).await;
-    let mut cluster = Cluster::start(3).await;
-    for id in 1..=3 {
-        cluster.stop_node(id).await;
-    }
+    let mut cluster = Cluster::stopped(3).await;
     let start = async |cluster: &mut Cluster, id, version| {
-        let book = Book::new();
-        let node = cluster.builder(id, diary(book.clone(), version)).start();
-        let node = node.await.unwrap();
-        cluster.members.insert(id, Member { node, book });
+        cluster
+            .start_by(id, |it, book| it.builder(id, diary(book, version)))
+            .await;
     };
     start(&mut cluster, 1, 1).await;
     start(&mut cluster, 2, 1).await;

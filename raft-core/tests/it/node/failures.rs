@@ -2,6 +2,7 @@
 
 use raft_core::Identity;
 use raft_core::change::MembershipChange;
+use raft_core::config::Config;
 use raft_core::consensus::Fault;
 use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::id::{ChainLink, ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch, Term};
@@ -12,13 +13,11 @@ use raft_core::store::{ProtectiveStop, StableRecord};
 use raft_core::time::ClusterTime;
 use tokio::runtime::Handle;
 
-use crate::node::support::{Book, Cluster, event, soon};
+use crate::node::support::{BOOKS, Book, Cluster, event, known_leader, members, soon};
 
 #[tokio::test(start_paused = true)]
 async fn a_deposed_leader_says_that_it_does_not_know() {
-    let cluster = Cluster::start(3).await;
-    let old = cluster.leader().await;
-    cluster.write(old, 0..1).await;
+    let (cluster, old) = Cluster::with_lines(3, 0..1).await;
     cluster.network.isolate(old);
     let node = cluster.node(old).clone();
     let waits = tokio::spawn(async move { node.propose("lost").await });
@@ -37,9 +36,7 @@ async fn a_deposed_leader_says_that_it_does_not_know() {
 
 #[tokio::test(start_paused = true)]
 async fn every_future_resolves_on_shutdown() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     cluster.network.isolate(leader);
     let node = cluster.node(leader).clone();
     let mut proposals = Vec::new();
@@ -131,9 +128,7 @@ async fn a_failing_store_stops_the_node_and_is_named_to_everybody() {
 /// The change was in force from its append on. An append that failed leaves nothing behind.
 #[tokio::test(start_paused = true)]
 async fn a_change_that_could_not_be_written_is_not_in_force_after_a_restart() {
-    let mut cluster = Cluster::start(1).await;
-    cluster.leader().await;
-    cluster.write(1, 0..1).await;
+    let (mut cluster, _) = Cluster::with_lines(1, 0..1).await;
     cluster.disks[&1].fail_writes();
     let change = MembershipChange::new().add_learner(2, "memory:2");
     soon(cluster.node(1).change_membership(change))
@@ -146,21 +141,17 @@ async fn a_change_that_could_not_be_written_is_not_in_force_after_a_restart() {
     cluster.members.clear();
     cluster.disks[&1].crash();
     cluster.start_node(1).await;
-    cluster.leader().await;
-    cluster.write(1, 1..2).await;
+    cluster.write_at_leader(1..2).await;
     let status = soon(cluster.node(1).status()).await.unwrap();
-    assert_eq!(
-        status.raft.membership.voters(),
-        crate::node::support::members(1).voters()
-    );
+    assert_eq!(status.raft.membership.voters(), members(1).voters());
     assert_eq!(cluster.book(1).lines(), ["line 0", "line 1"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failing_or_panicking_machine_stops_the_node_and_answers_everybody() {
-    for book in [Book::new as fn() -> Book, Book::that_may_block] {
+    for book in BOOKS {
         for (command, said) in [("fail", "told to fail"), ("panic", "told to panic")] {
-            let config = raft_core::config::Config::default();
+            let config = Config::default();
             let cluster = Cluster::start_with(1, config, book).await;
             cluster.leader().await;
             let node = cluster.node(1);
@@ -197,19 +188,13 @@ async fn a_founder_that_was_given_another_initial_membership_takes_that_of_its_l
     for id in [1, 2] {
         let other_address = format!("as {id} has it");
         let membership = Membership::of_voters([(1, "a".to_owned()), (2, other_address)]).unwrap();
-        let node = Node::builder(
-            id,
-            MemoryStores::new().open(),
-            network.transport(id),
-            Book::new(),
-        )
-        .initial_membership(membership)
-        .runtime(Handle::current());
+        let stores = MemoryStores::new().open();
+        let node = Node::builder(id, stores, network.transport(id), Book::new())
+            .initial_membership(membership)
+            .runtime(Handle::current());
         nodes.push(node.start().await.unwrap());
     }
-    let mut leadership = nodes[0].watch();
-    let led = soon(leadership.wait_for(|now| now.leader.is_some())).await;
-    let leader = led.unwrap().leader.unwrap();
+    let leader = known_leader(&nodes[0]).await;
     for node in nodes.iter().filter(|node| node.id() == leader) {
         soon(node.propose("x")).await.unwrap();
     }
@@ -272,7 +257,7 @@ fn write_history(id: u64, disk: &MemoryStores, command: &str) {
         epoch: RecoveryEpoch::default(),
     };
     identity.save(stores.stable.as_mut()).unwrap();
-    let known = crate::node::support::members(2).with_incarnations([(1, 1), (2, 2)]);
+    let known = members(2).with_incarnations([(1, 1), (2, 2)]);
     let (first, second) = (Payload::membership(known).unwrap(), command.to_owned());
     let place = |previous, term, proposal| {
         Entry::new(previous, Term::new(term), ClusterTime::ZERO, proposal)
@@ -296,7 +281,7 @@ fn a_runtime_that_ends_first_answers_everybody() {
     let network = Network::new();
     let stores = MemoryStores::new().open();
     let builder = Node::builder(1, stores, network.transport(1), Book::that_may_block())
-        .initial_membership(crate::node::support::members(2))
+        .initial_membership(members(2))
         .runtime(inner.handle().clone());
     let node = inner.block_on(builder.start()).unwrap();
     let handle = node.clone();

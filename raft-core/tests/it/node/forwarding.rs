@@ -14,8 +14,7 @@ use crate::node::support::{Book, Cluster, id, soon};
 /// A group in which all nodes know the leader. Returns it, the leader, and another node.
 async fn three(config: Config) -> (Cluster, u64, u64) {
     let cluster = Cluster::start_with(3, config, Book::new).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let leader = cluster.write_at_leader(0..1).await;
     let follower = cluster.other_than(leader);
     cluster.book(follower).has(1).await;
     (cluster, leader, follower)

@@ -8,7 +8,7 @@ use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, NodeEvent, ProposeError};
 
 use crate::hooks::with_free_bytes;
-use crate::node::support::{Book, event, members, soon};
+use crate::node::support::{Book, event, happens, known_leader, leads, members, soon};
 
 const MUCH: u64 = 1 << 40;
 
@@ -28,9 +28,7 @@ async fn a_leader_without_room_hands_over_and_comes_back() {
     for id in 1..=3 {
         group.push(start(&network, id, 3).await);
     }
-    let mut leadership = group[0].0.watch();
-    let leader = soon(leadership.wait_for(|now| now.leader.is_some())).await;
-    let leader = leader.unwrap().leader.unwrap();
+    let leader = known_leader(&group[0].0).await;
     let at = group.iter().position(|(node, ..)| node.id() == leader);
     let (old, book, free) = &group[at.unwrap()];
     soon(old.propose("before")).await.unwrap();
@@ -60,23 +58,20 @@ async fn a_leader_without_room_hands_over_and_comes_back() {
 async fn a_leader_that_no_other_can_replace_refuses_commands_and_says_why() {
     let (node, _, free) = start(&Network::new(), 1, 1).await;
     soon(node.found()).await.unwrap();
-    let mut leadership = node.watch();
-    soon(leadership.wait_for(|now| now.role == RoleName::Leader))
-        .await
-        .unwrap();
+    leads(&node).await;
     soon(node.propose("before")).await.unwrap();
     let mut events = node.events();
     free.store(1, Ordering::SeqCst);
-    let is_full = |event: &NodeEvent| matches!(event, NodeEvent::DiskFull { .. }).then_some(());
-    event(&mut events, is_full).await;
+    let is_full = |event: &NodeEvent| matches!(event, NodeEvent::DiskFull { .. });
+    happens(&mut events, is_full).await;
     let refused = soon(node.propose("too much")).await.unwrap_err();
     assert!(
         matches!(refused, ProposeError::DiskFull { .. }),
         "{refused}"
     );
     free.store(MUCH, Ordering::SeqCst);
-    let has_room = |event: &NodeEvent| matches!(event, NodeEvent::DiskHasRoom { .. }).then_some(());
-    event(&mut events, has_room).await;
+    let has_room = |event: &NodeEvent| matches!(event, NodeEvent::DiskHasRoom { .. });
+    happens(&mut events, has_room).await;
     soon(node.propose("after")).await.unwrap();
 }
 

@@ -1,6 +1,6 @@
 //! No log index and no session of a backup is handed out again after a restore.
 
-use std::io::{Cursor, Read};
+use std::io::Cursor;
 use std::time::Duration;
 
 use raft_core::change::MembershipChange;
@@ -8,17 +8,15 @@ use raft_core::id::LogIndex;
 use raft_core::node::{BackupDescription, Node, RestoreError};
 use raft_core::sessions::{SessionClient, SessionError, SessionLimits, Sessions};
 
-use crate::node::support::{Book, Cluster, found_if_new, members, soon};
+use crate::node::support::{Book, Cluster, found_if_new, in_memory, soon};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// A node that is not founded yet, with sessions.
 async fn unfounded() -> (Node, Book) {
-    let mut cluster = Cluster::start(0).await;
-    cluster.disks.insert(1, Default::default());
     let book = Book::new();
-    let builder = cluster.builder(1, Sessions::new(book.clone()));
-    let node = builder.initial_membership(members(1)).start().await;
+    let builder = Cluster::unstarted(1).builder(1, Sessions::new(book.clone()));
+    let node = builder.start().await;
     (node.expect("the stores are empty"), book)
 }
 
@@ -30,9 +28,7 @@ async fn group_with_session() -> (Node, Book, SessionClient<Node>) {
 }
 
 async fn backup_of(node: &Node) -> (BackupDescription, Cursor<Vec<u8>>) {
-    let (meta, mut data) = node.create_backup().await.expect("the node runs");
-    let mut bytes = Vec::new();
-    data.read_to_end(&mut bytes).expect("it is in memory");
+    let (meta, bytes) = in_memory(node.create_backup().await.expect("the node runs"));
     (meta, Cursor::new(bytes))
 }
 

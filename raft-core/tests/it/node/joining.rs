@@ -15,28 +15,19 @@ use raft_core::{Identity, MemoryStores, Node};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-use crate::node::support::{Book, Cluster, Member, found_if_new, id, members, soon};
-
-/// Starts a node without an initial membership.
-async fn join(cluster: &mut Cluster, id: u64) {
-    cluster.disks.entry(id).or_default();
-    let book = Book::new();
-    let node = cluster.builder_that_joins(id, book.clone()).start().await;
-    let node = node.unwrap();
-    cluster.members.insert(id, Member { node, book });
-}
+use crate::node::support::{Book, Cluster, found_if_new, id, members, soon};
 
 #[tokio::test(start_paused = true)]
 async fn running_nodes_bootstrap_when_one_or_all_are_told_their_members() {
     for told in [1, 3] {
-        let mut cluster = Cluster::start(0).await;
+        let mut cluster = Cluster::unstarted(0);
         for id in 1..=3 {
-            join(&mut cluster, id).await;
+            cluster.join(id).await;
         }
         for id in 1..=told {
             soon(cluster.node(id).bootstrap(members(3))).await.unwrap();
         }
-        cluster.write(cluster.leader().await, 0..2).await;
+        cluster.write_at_leader(0..2).await;
         for member in cluster.members.values() {
             member.book.has(2).await;
             let again = soon(member.node.bootstrap(members(3))).await;
@@ -80,8 +71,8 @@ async fn a_node_that_is_bootstrapped_with_a_placeholder_records_its_advertised_a
 
 #[tokio::test(start_paused = true)]
 async fn a_bootstrap_is_checked_and_durable_and_leaves_no_read_waiting() {
-    let mut cluster = Cluster::start(0).await;
-    join(&mut cluster, 1).await;
+    let mut cluster = Cluster::unstarted(0);
+    cluster.join(1).await;
     let node = cluster.node(1);
     let others = Membership::of_voters([(2, "b")]).unwrap();
     for invalid in [others, members(1).with_incarnations([(1, 7)])] {
@@ -100,7 +91,7 @@ async fn a_bootstrap_is_checked_and_durable_and_leaves_no_read_waiting() {
     assert!(matches!(again, Err(FoundError::Exists)), "{again:?}");
     cluster.stop_node(1).await;
     cluster.disks[&1].crash();
-    join(&mut cluster, 1).await;
+    cluster.join(1).await;
     soon(cluster.node(1).found()).await.unwrap();
     cluster.write(1, 0..1).await;
 }
@@ -109,7 +100,7 @@ async fn a_bootstrap_is_checked_and_durable_and_leaves_no_read_waiting() {
 async fn concurrent_and_repeated_changes_have_the_effect_of_one() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    join(&mut cluster, 4).await;
+    cluster.join(4).await;
     let node = cluster.node(leader);
     let add = || node.ensure_membership(MembershipChange::new().add_voter(4, "memory:4"));
     cluster.network.isolate(4);
@@ -150,17 +141,14 @@ async fn a_running_group_imports_raw_bytes_and_continues_above_their_index() {
     let node = cluster.node(cluster.leader().await);
     let restored = soon(node.restore_backup(described(100), Cursor::new(RAW))).await;
     assert!(restored.unwrap().id.index > LogIndex::new(100));
-    for member in cluster.members.values() {
-        member.book.holds(&["one".into(), "two".into()]).await;
-    }
+    cluster.all_hold(&["one".into(), "two".into()]).await;
     let error = BackupDescription::of_raw(RAW.as_bytes(), LogIndex::new(u64::MAX));
     assert_eq!(error.unwrap_err().kind(), ErrorKind::InvalidInput);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_group_with_sessions_begins_with_raw_bytes_at_their_index() {
-    let mut cluster = Cluster::start(0).await;
-    cluster.disks.entry(1).or_default();
+    let cluster = Cluster::unstarted(1);
     let machine = Sessions::new(Book::new());
     let meta = described(1 << 40).into_meta_for(&machine).unwrap();
     let builder = cluster.builder(1, machine);

@@ -33,8 +33,7 @@ async fn too_many_bytes_in_flight_are_overload_and_pass_later() {
     let mut config = Config::default();
     config.unapplied_bytes_max = 100;
     let cluster = Cluster::start_with(3, config, Book::new).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let leader = cluster.write_at_leader(0..1).await;
     let commands = vec!["x".repeat(60).into(), "y".repeat(60).into()];
     let results = soon(cluster.node(leader).propose_many(commands)).await;
     assert!(results[0].is_ok());
@@ -51,9 +50,7 @@ async fn too_many_bytes_in_flight_are_overload_and_pass_later() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deadline_that_passes_after_the_append_leaves_the_outcome_unknown() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     cluster.network.isolate(leader);
     let deadline = Duration::from_millis(20);
     let error = cluster.node(leader).propose_within("late", deadline).await;

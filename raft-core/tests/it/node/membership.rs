@@ -2,32 +2,14 @@
 
 use raft_core::change::{ChangeError, MembershipChange};
 use raft_core::consensus::{ChangeRefusal, RoleName, TransferError, TransferTarget};
-use raft_core::id::NodeId;
+use raft_core::id::{LogId, NodeId};
 use raft_core::membership::Membership;
-use raft_core::memory::MemoryStores;
 use raft_core::node::{
     ChangeMembershipError, Node, NodeEvent, StopReason, TransferLeadershipError,
 };
-use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 
-use crate::node::support::{Book, Cluster, Member, event, id, soon};
-
-/// Starts a node with empty stores, which belongs to no group yet.
-async fn start_empty(cluster: &mut Cluster, node: u64) {
-    let book = Book::new();
-    let stores = MemoryStores::new().open();
-    let transport = cluster.network.transport(node);
-    let started = Node::builder(node, stores, transport, book.clone())
-        .config(cluster.config.clone())
-        .runtime(Handle::current())
-        .start();
-    let node_handle = started.await.unwrap();
-    let member = Member {
-        node: node_handle,
-        book,
-    };
-    cluster.members.insert(node, member);
-}
+use crate::node::support::{Cluster, happens, id, soon};
 
 async fn membership(node: &Node) -> Membership {
     let status = soon(node.status()).await.unwrap();
@@ -40,10 +22,9 @@ async fn has_voters(node: &Node, voters: &[u64]) {
     let voters = voters.iter().copied().map(NodeId::new).collect();
     let is_there = |known: &Membership| *known.voters() == voters && !known.is_joint();
     if !is_there(&membership(node).await) {
-        event(&mut events, |event| match event {
-            NodeEvent::MembershipChanged { membership, .. } => is_there(membership).then_some(()),
-            _ => None,
-        })
+        happens(&mut events, |event| {
+matches!(event, NodeEvent::MembershipChanged { membership, .. } if is_there(membership))
+})
         .await;
     }
 }
@@ -53,16 +34,13 @@ fn never_catches_up() -> MembershipChange {
 }
 
 /// Begins a change that waits for a node that does not exist.
-async fn begin_endless_change(
-    node: &Node,
-) -> tokio::task::JoinHandle<Result<raft_core::id::LogId, ChangeMembershipError>> {
+async fn begin_endless_change(node: &Node) -> JoinHandle<Result<LogId, ChangeMembershipError>> {
     let mut events = node.events();
     let handle = node.clone();
     let change = async move { handle.change_membership(never_catches_up()).await };
     let change = tokio::spawn(change);
-    event(&mut events, |event| match event {
-        NodeEvent::MembershipChanged { .. } => Some(()),
-        _ => None,
+    happens(&mut events, |event| {
+        matches!(event, NodeEvent::MembershipChanged { .. })
     })
     .await;
     change
@@ -70,33 +48,25 @@ async fn begin_endless_change(
 
 #[tokio::test(start_paused = true)]
 async fn an_empty_node_joins_gets_a_vote_and_can_lead() {
-    let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..5).await;
-    start_empty(&mut cluster, 4).await;
+    let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
+    cluster.join(4).await;
     let change = MembershipChange::new().add_voter(4, "memory:4");
     let at = soon(cluster.node(leader).change_membership(change)).await;
     let status = cluster.node(leader).status().await.unwrap();
     assert_eq!(status.raft.membership_at, at.unwrap());
     assert!(status.raft.membership.voters().contains(&id(4)));
     cluster.book(4).has(5).await;
-    let led = soon(
-        cluster
-            .node(leader)
-            .transfer_leadership(TransferTarget::Node(id(4))),
-    )
-    .await;
-    assert_eq!(led.unwrap(), id(4));
+    let to = TransferTarget::Node(id(4));
+    let transfer = cluster.node(leader).transfer_leadership(to);
+    assert_eq!(soon(transfer).await.unwrap(), id(4));
     cluster.write(4, 5..6).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn several_members_are_replaced_at_once() {
-    let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..5).await;
-    start_empty(&mut cluster, 4).await;
-    start_empty(&mut cluster, 5).await;
+    let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
+    cluster.join(4).await;
+    cluster.join(5).await;
     let mut change = MembershipChange::new()
         .add_voter(4, "memory:4")
         .add_voter(5, "memory:5");
@@ -115,9 +85,7 @@ async fn several_members_are_replaced_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_demotes_itself_reports_success() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let node = cluster.node(leader);
     let change = MembershipChange::new().demote(leader);
     let at = soon(node.change_membership(change)).await.unwrap();
@@ -129,9 +97,7 @@ async fn a_leader_that_demotes_itself_reports_success() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_removes_itself_hands_over_and_its_successor_completes_the_change() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let change = MembershipChange::new().remove(leader);
     let at = soon(cluster.node(leader).change_membership(change))
         .await
@@ -150,9 +116,7 @@ async fn a_leader_that_removes_itself_hands_over_and_its_successor_completes_the
 
 #[tokio::test(start_paused = true)]
 async fn a_change_that_is_given_up_says_so_to_its_caller() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let node = cluster.node(leader);
     let change = begin_endless_change(node).await;
     cluster.write(leader, 1..2).await; // The first membership is committed.
@@ -175,9 +139,7 @@ async fn a_change_that_is_given_up_says_so_to_its_caller() {
 
 #[tokio::test(start_paused = true)]
 async fn a_change_that_the_leader_aborts_says_so_to_its_caller() {
-    let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (mut cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let dead = cluster.other_than(leader);
     cluster.stop_node(dead).await;
     let node = cluster.node(leader);
@@ -194,9 +156,7 @@ async fn a_change_that_the_leader_aborts_says_so_to_its_caller() {
 
 #[tokio::test(start_paused = true)]
 async fn a_change_under_way_resolves_when_leadership_is_lost() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let change = begin_endless_change(cluster.node(leader)).await;
     cluster.network.isolate(leader);
     let error = soon(change).await.unwrap().unwrap_err();
@@ -208,20 +168,13 @@ async fn a_change_under_way_resolves_when_leadership_is_lost() {
 
 #[tokio::test(start_paused = true)]
 async fn changes_and_transfers_resolve_on_shutdown() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let node = cluster.node(leader).clone();
     let change = begin_endless_change(&node).await;
     cluster.network.isolate(leader);
-    let target = id(cluster.other_than(leader));
+    let to = TransferTarget::Node(id(cluster.other_than(leader)));
     let handle = node.clone();
-    let transfer = async move {
-        handle
-            .transfer_leadership(TransferTarget::Node(target))
-            .await
-    };
-    let transfer = tokio::spawn(transfer);
+    let transfer = tokio::spawn(async move { handle.transfer_leadership(to).await });
     tokio::task::yield_now().await;
     soon(node.shutdown()).await.unwrap();
     assert!(soon(change).await.unwrap().is_err());
@@ -240,9 +193,7 @@ async fn changes_and_transfers_resolve_on_shutdown() {
 
 #[tokio::test(start_paused = true)]
 async fn leadership_goes_where_it_is_sent_and_stays_where_it_cannot() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let away = cluster.other_than(leader);
     cluster.network.isolate(away);
     let node = cluster.node(leader);

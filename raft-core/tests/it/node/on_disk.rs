@@ -4,13 +4,14 @@ use std::io::Read;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use raft_core::config::Config;
 use raft_core::id::LogId;
-use raft_core::node::{Node, NodeEvent};
+use raft_core::node::Node;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 
-use crate::node::support::{Book, Cluster, event, found_if_new, soon};
+use crate::node::support::{
+    Cluster, found_if_new, known_leader, lines, next_snapshot, soon, write,
+};
 
 /// The stored state.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +35,11 @@ impl Ledger {
         let ledger = Self::default();
         ledger.memory.lock().unwrap().applied = Some(applied);
         ledger
+    }
+
+    /// Starts a node with this machine.
+    pub(crate) async fn start(&self, cluster: &Cluster, id: u64) -> Node {
+        cluster.builder(id, self.clone()).start().await.unwrap()
     }
 
     pub(crate) fn sync(&self) {
@@ -99,39 +105,21 @@ impl StateMachine for Ledger {
     }
 }
 
-pub(crate) fn lines(count: usize) -> Vec<String> {
-    (0..count).map(|line| format!("line {line}")).collect()
-}
-
 /// A single node whose log begins after its snapshots.
 async fn purged() -> (Cluster, Node, Ledger) {
-    let mut config = Config::default();
-    config.snapshot_entries = 10;
-    config.trailing_entries = 0;
-    let mut cluster = Cluster::start_with(1, config, Book::new).await;
-    cluster.stop_node(1).await;
-    cluster
-        .disks
-        .insert(1, raft_core::memory::MemoryStores::new());
+    let mut cluster = Cluster::unstarted(1);
+    cluster.config.snapshot_entries = 10;
+    cluster.config.trailing_entries = 0;
     let ledger = Ledger::default();
     let node = start(&cluster, &ledger).await;
     (cluster, node, ledger)
 }
 
 async fn start(cluster: &Cluster, ledger: &Ledger) -> Node {
-    let node = cluster.builder(1, ledger.clone()).start().await.unwrap();
+    let node = ledger.start(cluster, 1).await;
     found_if_new(&node).await;
-    let mut leadership = node.watch();
-    soon(leadership.wait_for(|now| now.leader.is_some()))
-        .await
-        .unwrap();
+    known_leader(&node).await;
     node
-}
-
-async fn write(node: &Node, numbers: std::ops::Range<usize>) {
-    for line in numbers {
-        soon(node.propose(format!("line {line}"))).await.unwrap();
-    }
 }
 
 /// The node was killed after it had purged more of its log than the machine had made durable (rule 107).
@@ -142,18 +130,14 @@ async fn a_machine_behind_the_purged_log_is_restored_and_skips_nothing() {
     write(&node, 0..3).await;
     ledger.sync();
     write(&node, 3..25).await;
-    let taken = event(&mut events, |event| match event {
-        NodeEvent::SnapshotTaken(meta) => Some(meta.id()),
-        _ => None,
-    })
-    .await;
+    let taken = next_snapshot(&mut events).await;
     assert!(Some(taken.index) > ledger.disk.lock().unwrap().applied.map(|id| id.index));
     soon(node.shutdown()).await.unwrap();
     let ledger = ledger.restarted();
-    assert_eq!(ledger.lines(), lines(3));
+    assert_eq!(ledger.lines(), lines(0..3));
     let node = start(&cluster, &ledger).await;
     write(&node, 25..26).await;
-    assert_eq!(ledger.lines(), lines(26));
+    assert_eq!(ledger.lines(), lines(0..26));
     assert_eq!(ledger.restored.lock().unwrap().len(), 1);
 }
 
@@ -171,7 +155,7 @@ async fn a_machine_ahead_of_its_snapshot_is_given_only_what_it_lacks() {
     let ledger = ledger.restarted();
     let node = start(&cluster, &ledger).await;
     write(&node, 33..34).await;
-    assert_eq!(ledger.lines(), lines(34));
+    assert_eq!(ledger.lines(), lines(0..34));
     assert_eq!(*ledger.restored.lock().unwrap(), []);
 }
 
@@ -185,7 +169,7 @@ async fn a_machine_whose_disk_is_new_begins_with_the_snapshot() {
     let ledger = Ledger::default();
     let node = start(&cluster, &ledger).await;
     write(&node, 25..26).await;
-    assert_eq!(ledger.lines(), lines(26));
+    assert_eq!(ledger.lines(), lines(0..26));
 }
 
 #[tokio::test(start_paused = true)]
@@ -204,5 +188,5 @@ async fn a_machine_is_not_restored_from_a_snapshot_that_adds_only_an_election() 
     let ledger = ledger.restarted();
     let node = start(&cluster, &ledger).await;
     write(&node, 3..4).await;
-    assert_eq!((ledger.lines(), ledger.restored()), (lines(4), vec![]));
+    assert_eq!((ledger.lines(), ledger.restored()), (lines(0..4), vec![]));
 }

@@ -16,9 +16,7 @@ const LAG: ReadMode = ReadMode::Bounded {
 
 #[tokio::test(start_paused = true)]
 async fn a_bounded_read_asks_the_leader_once_for_all_within_its_lag() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..3).await;
     let follower = cluster.other_than(leader);
     let node = cluster.node(follower);
     soon(node.read_barrier(LAG)).await.unwrap();
@@ -43,9 +41,7 @@ async fn a_bounded_read_asks_the_leader_once_for_all_within_its_lag() {
 
 #[tokio::test(start_paused = true)]
 async fn a_bounded_read_waits_for_the_next_leader() {
-    let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    let (mut cluster, leader) = Cluster::with_lines(3, 0..3).await;
     let follower = cluster.other_than(leader);
     cluster.stop_node(leader).await;
     soon(cluster.node(follower).read_barrier(LAG))
@@ -59,8 +55,7 @@ async fn every_member_reads_by_the_leaders_lease() {
     let mut config = Config::default();
     config.lease_reads = true;
     let cluster = Cluster::start_with(3, config, Book::new).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    cluster.write_at_leader(0..3).await;
     for member in cluster.members.values() {
         soon(member.node.read_barrier(ReadMode::Lease))
             .await
@@ -71,9 +66,7 @@ async fn every_member_reads_by_the_leaders_lease() {
 
 #[tokio::test(start_paused = true)]
 async fn a_read_of_every_mode_resolves_on_a_node_that_is_cut_off() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    let (cluster, _) = Cluster::with_lines(3, 0..3).await;
     let everyone: Vec<u64> = cluster.members.keys().copied().collect();
     for node in &everyone {
         cluster.network.isolate(*node);

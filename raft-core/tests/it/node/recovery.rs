@@ -7,19 +7,13 @@ use raft_core::node::Node;
 use raft_core::recover::{RecoveryPlan, follow, force_membership, join, plan};
 use tokio::runtime::Handle;
 
-use crate::node::support::{Book, Cluster, Member, members, soon};
+use crate::node::support::{Book, Cluster, Member, lines, members, soon};
 
 /// Three stopped nodes with twenty lines. Returns the one that will survive, and the others.
 async fn stopped() -> (Cluster, u64, Vec<u64>) {
-    let mut cluster = Cluster::start(3).await;
-    let survivor = cluster.leader().await;
-    cluster.write(survivor, 0..20).await;
-    for id in 1..=3 {
-        cluster.book(id).has(20).await;
-    }
-    for id in 1..=3 {
-        cluster.stop_node(id).await;
-    }
+    let (mut cluster, survivor) = Cluster::with_lines(3, 0..20).await;
+    cluster.all_have(20).await;
+    cluster.stop_all().await;
     let lost = (1..=3).filter(|id| *id != survivor).collect();
     (cluster, survivor, lost)
 }
@@ -57,8 +51,7 @@ async fn a_survivor_goes_on_alone_with_every_entry_it_had() {
     cluster.start_node(survivor).await;
     assert_eq!(cluster.leader().await, survivor);
     cluster.write(survivor, 20..25).await;
-    let lines: Vec<String> = (0..25).map(|line| format!("line {line}")).collect();
-    assert_eq!(cluster.book(survivor).lines(), lines);
+    assert_eq!(cluster.book(survivor).lines(), lines(0..25));
     let status = cluster.node(survivor).status().await.unwrap();
     let membership = status.raft.membership;
     assert_eq!(membership.voters(), plan.membership.voters());
@@ -97,8 +90,7 @@ async fn the_old_majority_that_comes_back_is_not_heard() {
     assert!(lost.contains(&old));
     soon(cluster.node(old).propose("astray")).await.unwrap();
     cluster.write(survivor, 21..30).await;
-    let lines: Vec<String> = (0..30).map(|line| format!("line {line}")).collect();
-    assert_eq!(cluster.book(survivor).lines(), lines);
+    assert_eq!(cluster.book(survivor).lines(), lines(0..30));
     for id in lost {
         cluster.book(id).has(21).await;
         assert_eq!(cluster.book(id).lines()[20], "astray");
@@ -129,9 +121,7 @@ async fn two_of_five_recover_together_and_keep_their_data() {
     cluster.book(behind).has(5).await;
     cluster.network.isolate(behind);
     cluster.write(leader, 5..10).await;
-    for id in 1..=5 {
-        cluster.stop_node(id).await;
-    }
+    cluster.stop_all().await;
     cluster.network.heal();
     let plan = recover(&cluster, leader, &[leader, behind]);
     follow(&mut cluster.disks[&behind].open(), &plan).unwrap();
@@ -165,11 +155,8 @@ async fn followers_wait_for_the_recovered_node() {
         assert!(status.raft.leadership.term < plan.term());
     }
     cluster.start_node(survivor).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 20..25).await;
-    for id in 1..=3 {
-        cluster.book(id).has(25).await;
-    }
+    cluster.write_at_leader(20..25).await;
+    cluster.all_have(25).await;
 }
 
 /// The configuration of a new node still has the initial membership, and does not mention the recovery.

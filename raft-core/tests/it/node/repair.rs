@@ -12,8 +12,8 @@ use raft_core::store::{StableRecord, StoreError, Stores, begin_new_incarnation};
 use raft_core::{FormerIncarnations, Identity};
 
 use crate::hooks::on_log_read;
-use crate::node::on_disk::{Ledger, lines};
-use crate::node::support::{Book, Cluster, Member, event, soon};
+use crate::node::on_disk::Ledger;
+use crate::node::support::{Book, Cluster, Member, event, happens, known_leader, lines, soon};
 
 /// Replaces the stores of node `id` by new ones, which know whose they are.
 fn rebuild(cluster: &mut Cluster, id: u64) {
@@ -29,9 +29,7 @@ fn rebuild(cluster: &mut Cluster, id: u64) {
 
 /// Waits for a leader, and reads everything that it has.
 async fn has_all(node: &Node) {
-    let mut leadership = node.watch();
-    let known = leadership.wait_for(|now| now.leader.is_some());
-    soon(known).await.unwrap();
+    known_leader(node).await;
     let applied = node.read_barrier(ReadMode::Linearizable);
     soon(applied).await.unwrap();
 }
@@ -40,10 +38,7 @@ async fn is_repaired(node: &Node) {
     let mut events = node.events();
     let status = node.status().await.unwrap();
     if status.raft.rebuilding.is_some() {
-        event(&mut events, |event| {
-            matches!(event, NodeEvent::Rebuilt).then_some(())
-        })
-        .await;
+        happens(&mut events, |event| matches!(event, NodeEvent::Rebuilt)).await;
     }
 }
 
@@ -75,9 +70,9 @@ async fn a_damaged_voter_says_so_abstains_and_is_a_voter_again() {
         _ => None,
     });
     assert_eq!(reason.await, "rot");
-    event(&mut events, |event| {
+    happens(&mut events, |event| {
         assert!(!matches!(event, NodeEvent::IncarnationSuperseded { .. }));
-        matches!(event, NodeEvent::Rebuilt).then_some(())
+        matches!(event, NodeEvent::Rebuilt)
     })
     .await;
     let status = node.status().await.unwrap();
@@ -91,8 +86,7 @@ async fn a_damaged_voter_says_so_abstains_and_is_a_voter_again() {
     let other = (1..=3).find(|id| *id != leader && *id != victim).unwrap();
     cluster.stop_node(other).await;
     cluster.write(leader, 10..15).await;
-    cluster.book(victim).has(15).await;
-    assert_eq!(cluster.book(victim).lines(), lines(15));
+    cluster.book(victim).reaches(&lines(0..15)).await;
     // After a restart the node has nothing to repair.
     cluster.stop_node(victim).await;
     cluster.start_node(victim).await;
@@ -106,20 +100,15 @@ async fn one_disk_after_the_other_may_rot() {
     let mut cluster = Cluster::start(3).await;
     let mut written = 0;
     for victim in 1..=3 {
-        let leader = cluster.leader().await;
-        cluster.write(leader, written..written + 5).await;
+        cluster.write_at_leader(written..written + 5).await;
         cluster.stop_node(victim).await;
         rebuild(&mut cluster, victim);
         cluster.start_node(victim).await;
         is_repaired(cluster.node(victim)).await;
         written += 5;
     }
-    let leader = cluster.leader().await;
-    cluster.write(leader, written..written + 1).await;
-    for id in 1..=3 {
-        cluster.book(id).has(written + 1).await;
-        assert_eq!(cluster.book(id).lines(), lines(written + 1));
-    }
+    cluster.write_at_leader(written..written + 1).await;
+    cluster.all_reach(&lines(0..written + 1)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -138,9 +127,7 @@ async fn rebuilt_stores_keep_their_owner() {
 #[tokio::test(start_paused = true)]
 async fn rebuilt_stores_with_a_snapshot_stay_in_their_epoch() {
     for keeps in [true, false] {
-        let mut cluster = Cluster::start(3).await;
-        let leader = cluster.leader().await;
-        cluster.write(leader, 0..3).await;
+        let (mut cluster, _) = Cluster::with_lines(3, 0..3).await;
         has_all(cluster.node(3)).await;
         let (meta, mut bytes) = soon(cluster.node(3).create_backup()).await.unwrap();
         cluster.stop_node(3).await;
@@ -168,27 +155,19 @@ async fn a_machine_that_outlived_its_log_is_given_nothing_twice() {
     let victim = cluster.other_than(leader);
     cluster.stop_node(victim).await;
     let ledger = Ledger::default();
-    let node = cluster
-        .builder(victim, ledger.clone())
-        .start()
-        .await
-        .unwrap();
+    let node = ledger.start(&cluster, victim).await;
     cluster.write(leader, 0..20).await;
     has_all(&node).await;
-    assert_eq!(ledger.lines(), lines(20));
+    assert_eq!(ledger.lines(), lines(0..20));
     ledger.sync();
     soon(node.shutdown()).await.unwrap();
     rebuild(&mut cluster, victim);
     let ledger = ledger.restarted();
-    let node = cluster
-        .builder(victim, ledger.clone())
-        .start()
-        .await
-        .unwrap();
+    let node = ledger.start(&cluster, victim).await;
     is_repaired(&node).await;
     cluster.write(leader, 20..25).await;
     has_all(&node).await;
-    assert_eq!(ledger.lines(), lines(25));
+    assert_eq!(ledger.lines(), lines(0..25));
     // The node takes snapshots of its state like any other node.
     assert!(soon(node.snapshot()).await.is_ok());
 }
@@ -214,10 +193,9 @@ async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
     cluster.stop_node(victim).await;
     let rotten = Arc::new(AtomicBool::new(false));
     let stores = rotting(cluster.disks[&victim].open(), Arc::clone(&rotten));
-    let book = Book::new();
-    let builder = cluster.builder_on(victim, stores, book.clone());
-    let node = builder.start().await.unwrap();
-    cluster.members.insert(victim, Member { node, book });
+    cluster
+        .start_by(victim, |it, book| it.builder_on(victim, stores, book))
+        .await;
     has_all(cluster.node(victim)).await;
     let leader = cluster.leader().await;
     if leader != victim {
@@ -234,15 +212,11 @@ async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
     let reason = soon(node.stopped()).await;
     assert!(reason.is_damage(), "{reason}");
     drop(node);
-    let leader = cluster.leader().await;
-    cluster.write(leader, 20..25).await;
+    cluster.write_at_leader(20..25).await;
     rebuild(&mut cluster, victim);
     cluster.start_node(victim).await;
     is_repaired(cluster.node(victim)).await;
-    for id in 1..=3 {
-        cluster.book(id).has(25).await;
-        assert_eq!(cluster.book(id).lines(), lines(25));
-    }
+    cluster.all_reach(&lines(0..25)).await;
 }
 
 /// A node keeps its log and continues with a new incarnation, also after a crash between the two steps.

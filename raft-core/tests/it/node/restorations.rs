@@ -3,6 +3,7 @@
 #![expect(deprecated, reason = "the calls without a kind must keep working")]
 
 use std::io::{self, Cursor, Read};
+use std::ops::Range;
 use std::sync::mpsc as threads;
 use std::time::Duration;
 
@@ -17,7 +18,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::node::on_disk::Ledger;
-use crate::node::support::{Book, Cluster, Member, event, id, snapshot_of, soon, time_of};
+use crate::node::support::{
+    BOOKS, Book, Cluster, Unreadable, happens, id, in_memory, known_leader, lines, snapshot_of,
+    soon, time_of,
+};
 
 /// A backup has many pieces, and the log is purged as soon as possible.
 fn in_pieces() -> Config {
@@ -30,22 +34,20 @@ fn in_pieces() -> Config {
 /// The number of bytes of a backup in one entry.
 const PIECE: usize = 32;
 
-fn lines(numbers: std::ops::Range<usize>) -> Vec<String> {
-    numbers.map(|line| format!("line {line}")).collect()
+/// A group of three that restores [`in_pieces`] and has these lines, and its leader.
+async fn group_with(numbers: Range<usize>) -> (Cluster, u64) {
+    let cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
+    let leader = cluster.write_at_leader(numbers).await;
+    (cluster, leader)
 }
 
 async fn backup_of(node: &Node) -> (BackupMeta, Vec<u8>) {
-    let (meta, mut data) = soon(node.backup()).await.unwrap();
-    let mut bytes = Vec::new();
-    data.read_to_end(&mut bytes).unwrap();
-    (meta, bytes)
+    in_memory(soon(node.backup()).await.unwrap())
 }
 
 /// A backup of a group after these lines.
-async fn backup_with(numbers: std::ops::Range<usize>) -> (BackupMeta, Vec<u8>) {
-    let cluster = Cluster::start(1).await;
-    cluster.leader().await;
-    cluster.write(1, numbers).await;
+async fn backup_with(numbers: Range<usize>) -> (BackupMeta, Vec<u8>) {
+    let (cluster, _) = Cluster::with_lines(1, numbers).await;
     backup_of(cluster.node(1)).await
 }
 
@@ -103,32 +105,25 @@ impl Halted {
     }
 }
 
-async fn everybody_holds(cluster: &Cluster, expected: &[String]) {
-    for member in cluster.members.values() {
-        member.book.holds(expected).await;
-    }
-}
-
 async fn restore(node: &Node, meta: &BackupMeta, bytes: &[u8]) -> Result<Restored, RestoreError> {
     soon(node.restore(meta.clone(), Cursor::new(bytes.to_vec()))).await
 }
 
 async fn a_running_group_is_restored(book: fn() -> Book, config: Config) {
     let cluster = Cluster::start_with(3, config, book).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..10).await;
+    let leader = cluster.write_at_leader(0..10).await;
     let (meta, bytes) = backup_of(cluster.node(leader)).await;
     cluster.write(leader, 10..20).await;
     let restored = restore(cluster.node(leader), &meta, &bytes).await.unwrap();
-    everybody_holds(&cluster, &lines(0..10)).await;
+    cluster.all_hold(&lines(0..10)).await;
     let applied = cluster.node(leader).propose("line 10").await.unwrap();
     assert_eq!(applied.id.index, restored.id.index.next());
-    everybody_holds(&cluster, &lines(0..11)).await;
+    cluster.all_hold(&lines(0..11)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_running_group_is_restored_and_goes_on_from_the_backup() {
-    for book in [Book::new as fn() -> Book, Book::that_may_block] {
+    for book in BOOKS {
         a_running_group_is_restored(book, Config::default()).await;
         a_running_group_is_restored(book, in_pieces()).await;
     }
@@ -142,28 +137,24 @@ async fn an_empty_backup_empties_the_machine() {
     assert_eq!(bytes, b"");
     cluster.write(leader, 0..3).await;
     restore(cluster.node(leader), &meta, &bytes).await.unwrap();
-    everybody_holds(&cluster, &[]).await;
+    cluster.all_hold(&[]).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn commands_before_the_end_act_on_the_old_state_and_go_with_it() {
     let (meta, bytes) = backup_with(100..120).await;
-    let cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    let (cluster, leader) = group_with(0..3).await;
     let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
     cluster.write(leader, 3..6).await;
-    everybody_holds(&cluster, &lines(0..6)).await;
+    cluster.all_hold(&lines(0..6)).await;
     halted.end().await.unwrap();
-    everybody_holds(&cluster, &lines(100..120)).await;
+    cluster.all_hold(&lines(100..120)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_lost_in_the_middle_leaves_the_old_state_and_says_so() {
     let (meta, bytes) = backup_with(100..120).await;
-    let cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    let (cluster, leader) = group_with(0..3).await;
     let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
     cluster.write(leader, 3..6).await;
     cluster.network.isolate(leader);
@@ -179,13 +170,11 @@ async fn a_leader_lost_in_the_middle_leaves_the_old_state_and_says_so() {
     );
     cluster.network.heal();
     cluster.write(next, 6..7).await;
-    everybody_holds(&cluster, &lines(0..7)).await;
+    cluster.all_hold(&lines(0..7)).await;
     // The restoration hinders no other operation.
-    for member in cluster.members.values() {
-        snapshot_of(&member.node).await;
-    }
+    cluster.snapshot_all().await;
     restore(cluster.node(next), &meta, &bytes).await.unwrap();
-    everybody_holds(&cluster, &lines(100..120)).await;
+    cluster.all_hold(&lines(100..120)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -194,8 +183,7 @@ async fn an_end_that_was_appended_and_not_committed_leaves_the_outcome_unknown()
     bytes.truncate(3 * PIECE);
     meta.snapshot.size = bytes.len() as u64;
     meta.snapshot.checksum = crc32c::crc32c(&bytes);
-    let cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
-    let leader = cluster.leader().await;
+    let (cluster, leader) = group_with(0..0).await;
     let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
     // With these writes all pieces are committed, and only the end is missing.
     cluster.write(leader, 0..3).await;
@@ -215,16 +203,15 @@ async fn an_end_that_was_appended_and_not_committed_leaves_the_outcome_unknown()
     let next = cluster.leader_other_than(leader).await;
     cluster.network.heal();
     cluster.write(next, 3..4).await;
-    everybody_holds(&cluster, &lines(0..4)).await;
+    cluster.all_hold(&lines(0..4)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_restarts_in_the_middle_finds_the_pieces_in_its_log() {
     let (meta, bytes) = backup_with(100..120).await;
-    for book in [Book::new as fn() -> Book, Book::that_may_block] {
+    for book in BOOKS {
         let mut cluster = Cluster::start_with(3, in_pieces(), book).await;
-        let leader = cluster.leader().await;
-        cluster.write(leader, 0..3).await;
+        let leader = cluster.write_at_leader(0..3).await;
         let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
         cluster.write(leader, 3..6).await;
         let follower = cluster.other_than(leader);
@@ -233,11 +220,11 @@ async fn a_member_that_restarts_in_the_middle_finds_the_pieces_in_its_log() {
         cluster.start_node(follower).await;
         cluster.book(follower).has(6).await;
         halted.end().await.unwrap();
-        everybody_holds(&cluster, &lines(100..120)).await;
+        cluster.all_hold(&lines(100..120)).await;
         // The same again, from the snapshot that the backup became.
         cluster.stop_node(follower).await;
         cluster.start_node(follower).await;
-        everybody_holds(&cluster, &lines(100..120)).await;
+        cluster.all_hold(&lines(100..120)).await;
     }
 }
 
@@ -246,9 +233,7 @@ async fn a_member_that_restarts_in_the_middle_finds_the_pieces_in_its_log() {
 async fn a_member_that_was_cut_off_gets_the_backup_as_a_snapshot() {
     let (meta, bytes) = backup_with(100..120).await;
     for pieces in [0, 3] {
-        let cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
-        let leader = cluster.leader().await;
-        cluster.write(leader, 0..3).await;
+        let (cluster, leader) = group_with(0..3).await;
         let follower = cluster.other_than(leader);
         if pieces == 0 {
             cluster.network.isolate(follower);
@@ -265,12 +250,11 @@ async fn a_member_that_was_cut_off_gets_the_backup_as_a_snapshot() {
         assert!(status.raft.purged > status.raft.committed.minus(4));
         let mut received = cluster.node(follower).events();
         cluster.network.heal();
-        event(&mut received, |event| match event {
-            NodeEvent::SnapshotReceived { .. } => Some(()),
-            _ => None,
+        happens(&mut received, |event| {
+            matches!(event, NodeEvent::SnapshotReceived { .. })
         })
         .await;
-        everybody_holds(&cluster, &lines(100..123)).await;
+        cluster.all_hold(&lines(100..123)).await;
     }
 }
 
@@ -285,13 +269,11 @@ async fn sees(node: &Node, index: LogIndex) {
 #[tokio::test(start_paused = true)]
 async fn a_machine_on_disk_goes_on_in_the_middle() {
     let (meta, bytes) = backup_with(100..120).await;
-    let mut cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
-    let leader = cluster.leader().await;
+    let (mut cluster, leader) = group_with(0..0).await;
     let follower = cluster.other_than(leader);
     cluster.stop_node(follower).await;
     let ledger = Ledger::default();
-    let node = cluster.builder(follower, ledger.clone()).start().await;
-    let node = node.unwrap();
+    let node = ledger.start(&cluster, follower).await;
     let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
     let applied = soon(cluster.node(leader).propose("line 0")).await.unwrap();
     sees(&node, applied.id.index).await;
@@ -299,8 +281,7 @@ async fn a_machine_on_disk_goes_on_in_the_middle() {
     soon(node.shutdown()).await.unwrap();
     let ledger = ledger.restarted();
     assert_eq!(ledger.lines(), lines(0..1));
-    let node = cluster.builder(follower, ledger.clone()).start().await;
-    let node = node.unwrap();
+    let node = ledger.start(&cluster, follower).await;
     let restored = halted.end().await.unwrap();
     sees(&node, restored.id.index).await;
     assert_eq!(ledger.lines(), lines(100..120));
@@ -309,33 +290,19 @@ async fn a_machine_on_disk_goes_on_in_the_middle() {
     ledger.sync();
     soon(node.shutdown()).await.unwrap();
     let ledger = ledger.restarted();
-    let node = cluster.builder(follower, ledger.clone()).start().await;
+    let node = ledger.start(&cluster, follower).await;
     let applied = soon(cluster.node(leader).propose("line 120"))
         .await
         .unwrap();
-    sees(&node.unwrap(), applied.id.index).await;
+    sees(&node, applied.id.index).await;
     assert_eq!(ledger.lines(), lines(100..121));
     assert_eq!(ledger.restored(), []);
-}
-
-/// A reader that fails or panics.
-struct Broken {
-    panics: bool,
-}
-
-impl Read for Broken {
-    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
-        assert!(!self.panics, "told to panic");
-        Err(io::Error::other("no tape in the drive"))
-    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_backup_that_is_not_what_it_should_be_changes_nothing() {
     let (meta, bytes) = backup_with(100..120).await;
-    let cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    let (cluster, leader) = group_with(0..3).await;
     let mut flipped = bytes.clone();
     flipped[50] ^= 1;
     let long = [&bytes[..], b"x"].concat();
@@ -344,8 +311,8 @@ async fn a_backup_that_is_not_what_it_should_be_changes_nothing() {
         Box::new(Cursor::new(bytes[1..].to_vec())),
         Box::new(Cursor::new(Vec::new())),
         Box::new(Cursor::new(long)),
-        Box::new(Cursor::new(bytes[..40].to_vec()).chain(Broken { panics: false })),
-        Box::new(Cursor::new(bytes[..40].to_vec()).chain(Broken { panics: true })),
+        Box::new(Cursor::new(bytes[..40].to_vec()).chain(Unreadable { panics: false })),
+        Box::new(Cursor::new(bytes[..40].to_vec()).chain(Unreadable { panics: true })),
     ];
     for data in wrong {
         let error = soon(cluster.node(leader).restore(meta.clone(), data)).await;
@@ -354,19 +321,16 @@ async fn a_backup_that_is_not_what_it_should_be_changes_nothing() {
         assert_eq!(error.outcome(), Outcome::NeverApplied);
     }
     cluster.write(leader, 3..6).await;
-    everybody_holds(&cluster, &lines(0..6)).await;
-    for member in cluster.members.values() {
-        snapshot_of(&member.node).await;
-    }
+    cluster.all_hold(&lines(0..6)).await;
+    cluster.snapshot_all().await;
     restore(cluster.node(leader), &meta, &bytes).await.unwrap();
-    everybody_holds(&cluster, &lines(100..120)).await;
+    cluster.all_hold(&lines(100..120)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_backup_is_restored_at_a_time() {
     let (meta, bytes) = backup_with(100..120).await;
-    let cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
-    let leader = cluster.leader().await;
+    let (cluster, leader) = group_with(0..0).await;
     let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
     let second = restore(cluster.node(leader), &meta, &bytes).await;
     assert!(
@@ -380,14 +344,9 @@ async fn one_backup_is_restored_at_a_time() {
 #[tokio::test(start_paused = true)]
 async fn only_a_leader_restores_and_not_while_it_hands_over() {
     let (meta, bytes) = backup_with(100..120).await;
-    let cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = group_with(0..1).await;
     let follower = cluster.other_than(leader);
-    let mut leadership = cluster.node(follower).watch();
-    soon(leadership.wait_for(|now| now.leader.is_some()))
-        .await
-        .unwrap();
+    known_leader(cluster.node(follower)).await;
     let error = restore(cluster.node(follower), &meta, &bytes).await;
     let error = error.unwrap_err();
     assert!(
@@ -414,8 +373,7 @@ async fn only_a_leader_restores_and_not_while_it_hands_over() {
 #[tokio::test(start_paused = true)]
 async fn a_restoration_goes_on_after_a_transfer_that_failed() {
     let (meta, bytes) = backup_with(100..120).await;
-    let cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
-    let leader = cluster.leader().await;
+    let (cluster, leader) = group_with(0..0).await;
     let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
     let follower = cluster.other_than(leader);
     cluster.network.isolate(follower);
@@ -425,7 +383,7 @@ async fn a_restoration_goes_on_after_a_transfer_that_failed() {
     failed.unwrap_err();
     ended.unwrap();
     cluster.network.heal();
-    everybody_holds(&cluster, &lines(100..120)).await;
+    cluster.all_hold(&lines(100..120)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -439,7 +397,7 @@ async fn a_snapshot_in_the_middle_is_refused_to_callers_and_delayed_for_the_core
         let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
         // The core also requests snapshots.
         cluster.write(leader, 0..30).await;
-        everybody_holds(&cluster, &lines(0..30)).await;
+        cluster.all_hold(&lines(0..30)).await;
         let begun = cluster.node(leader).status().await.unwrap().raft;
         for member in cluster.members.values() {
             let refused: Result<SnapshotMeta, SnapshotError> = soon(member.node.snapshot()).await;
@@ -485,7 +443,7 @@ async fn a_backup_larger_than_every_limit_of_the_log_is_restored() {
     config.cached_bytes_max = 2_048;
     config.snapshot_bytes = 4_096;
     config.trailing_entries = 0;
-    for book in [Book::new as fn() -> Book, Book::that_may_block] {
+    for book in BOOKS {
         let cluster = Cluster::start_with(3, config.clone(), book).await;
         let leader = cluster.leader().await;
         let node = cluster.node(leader).clone();
@@ -533,9 +491,7 @@ async fn the_time_of_the_group_goes_on_from_the_time_of_the_backup() {
 #[tokio::test(start_paused = true)]
 async fn a_deadline_ends_a_restoration_that_cannot_go_on() {
     let (meta, bytes) = backup_with(100..120).await;
-    let cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    let (cluster, leader) = group_with(0..3).await;
     cluster.network.isolate(leader);
     let (node, data) = (cluster.node(leader).clone(), Cursor::new(bytes.clone()));
     let last = node.status().await.unwrap().raft.last;
@@ -551,37 +507,30 @@ async fn a_deadline_ends_a_restoration_that_cannot_go_on() {
         "{error}"
     );
     cluster.network.heal();
-    let leader = cluster.leader().await;
-    cluster.write(leader, 3..4).await;
-    everybody_holds(&cluster, &lines(0..4)).await;
-    for member in cluster.members.values() {
-        snapshot_of(&member.node).await;
-    }
+    cluster.write_at_leader(3..4).await;
+    cluster.all_hold(&lines(0..4)).await;
+    cluster.snapshot_all().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn who_waits_no_more_gives_the_restoration_up() {
     let (meta, bytes) = backup_with(100..120).await;
-    let cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    let (cluster, leader) = group_with(0..3).await;
     let Halted { outcome, go_on } = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
     let asked = cluster.node(leader).clone();
     outcome.abort();
     soon(outcome).await.unwrap_err();
     go_on.send(Ok(())).unwrap();
     snapshot_of(&asked).await;
-    everybody_holds(&cluster, &lines(0..3)).await;
+    cluster.all_hold(&lines(0..3)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_stops_in_the_middle_answers_the_caller() {
     let (meta, bytes) = backup_with(100..120).await;
-    let mut cluster = Cluster::start_with(3, in_pieces(), Book::new).await;
-    let leader = cluster.leader().await;
+    let (mut cluster, leader) = group_with(0..0).await;
     let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
-    let Member { node, .. } = cluster.members.remove(&leader).unwrap();
-    soon(node.shutdown()).await.unwrap();
+    cluster.stop_node(leader).await;
     let error = halted.end().await.unwrap_err();
     assert_eq!(error.outcome(), Outcome::NeverApplied, "{error:?}");
     // The node transfers its leadership before it stops, and a piece may notice either.

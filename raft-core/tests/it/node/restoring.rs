@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use raft_core::config::Config;
-use raft_core::node::{NodeEvent, StopReason};
+use raft_core::node::StopReason;
 use raft_core::state_machine::StateMachineError;
 use raft_core::store::SnapshotRead;
 
 use crate::hooks::on_snapshot_open;
 use crate::node::altered::Altered;
-use crate::node::support::{Book, Cluster, event, soon};
+use crate::node::support::{Book, Cluster, next_snapshot, soon};
 
 /// Accepts commands, and refuses every snapshot.
 fn stubborn() -> Altered {
@@ -53,10 +53,7 @@ async fn a_machine_that_does_not_restore_stops_the_node_and_a_better_one_goes_on
     cluster.stop_node(follower).await;
     let mut events = cluster.node(leader).events();
     cluster.write(leader, 0..40).await;
-    event(&mut events, |event| {
-        matches!(event, NodeEvent::SnapshotTaken(_)).then_some(())
-    })
-    .await;
+    next_snapshot(&mut events).await;
     let open = Arc::new(AtomicUsize::new(0));
     for start in 0..4 {
         let count = Arc::clone(&open);

@@ -1,18 +1,18 @@
 //! Commands that are applied exactly once, whatever happens to the leader and to the answers.
 
-use std::collections::BTreeMap;
-use std::io::Read;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Cursor;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use raft_core::config::Config;
+use bytes::Bytes;
 use raft_core::message::Body;
 use raft_core::node::{Node, Outcome};
 use raft_core::sessions::{SessionClient, SessionError, SessionLimits, Sessions, execute_once};
 
 use crate::node::altered::Altered;
-use crate::node::support::{Book, Cluster, Member, found_if_new, soon};
+use crate::node::support::{Book, Cluster, Member, found_if_new, in_memory, lines, soon};
 
 /// Starts a node with sessions. Returns the number of commands that reach them.
 async fn start(cluster: &mut Cluster, id: u64) -> Arc<AtomicU64> {
@@ -30,9 +30,8 @@ async fn start(cluster: &mut Cluster, id: u64) -> Arc<AtomicU64> {
     committed
 }
 
-async fn cluster(size: u64, config: Config) -> (Cluster, BTreeMap<u64, Arc<AtomicU64>>) {
-    let mut cluster = Cluster::start_with(0, config, Book::new).await;
-    cluster.disks = (1..=size).map(|id| (id, Default::default())).collect();
+async fn cluster(size: u64) -> (Cluster, BTreeMap<u64, Arc<AtomicU64>>) {
+    let mut cluster = Cluster::unstarted(size);
     let mut committed = BTreeMap::new();
     for id in 1..=size {
         committed.insert(id, start(&mut cluster, id).await);
@@ -45,66 +44,55 @@ fn nodes(cluster: &Cluster) -> Vec<Node> {
     members.map(|member| member.node.clone()).collect()
 }
 
-const PATIENCE: Duration = Duration::from_secs(60);
+async fn open(cluster: &Cluster, limits: SessionLimits) -> SessionClient<Vec<Node>> {
+    let client = SessionClient::open(nodes(cluster), limits, PATIENCE);
+    soon(client).await.unwrap()
+}
 
-/// The answers of the leader are lost. The next leader commits its proposals, and gets them a second time.
-#[tokio::test(start_paused = true)]
-async fn each_command_is_applied_once_across_a_change_of_leaders() {
-    let (cluster, committed) = cluster(3, Config::default()).await;
-    let first = cluster.leader().await;
-    let client = SessionClient::open(nodes(&cluster), SessionLimits::default(), PATIENCE);
-    let client = soon(client).await.unwrap();
-    for line in 0..10 {
-        let response = client
-            .execute(format!("line {line}"), PATIENCE)
-            .await
-            .unwrap();
-        assert_eq!(response, (line + 1).to_string());
-    }
-    // The followers store the entries, but the leader does not learn this and gives up.
+fn lose_answers_to(cluster: &Cluster, leader: u64) {
     cluster.network.lose_when(move |message| {
-        message.to.get() == first
+        message.to.get() == leader
             && matches!(
                 message.body,
                 Body::AppendAccepted { .. } | Body::HeartbeatReply { .. }
             )
     });
-    let under_way: Vec<String> = (10..20).map(|line| format!("line {line}")).collect();
-    let answers = under_way
-        .iter()
-        .map(|line| client.execute(line.clone(), PATIENCE));
+}
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The answers of the leader are lost. The next leader commits its proposals, and gets them a second time.
+#[tokio::test(start_paused = true)]
+async fn each_command_is_applied_once_across_a_change_of_leaders() {
+    let (cluster, committed) = cluster(3).await;
+    let first = cluster.leader().await;
+    let client = open(&cluster, SessionLimits::default()).await;
+    for line in 0..10 {
+        let response = client.execute(format!("line {line}"), PATIENCE).await;
+        assert_eq!(response.unwrap(), (line + 1).to_string());
+    }
+    // The followers store the entries, but the leader does not learn this and gives up.
+    lose_answers_to(&cluster, first);
+    let under_way = lines(10..20).into_iter();
+    let answers = under_way.map(|line| client.execute(line, PATIENCE));
     let healed = async {
         cluster.leader_other_than(first).await;
         cluster.network.heal();
     };
     let (answers, ()) = soon(async { tokio::join!(all(answers.collect()), healed) }).await;
-    let mut numbers: Vec<u32> = answers
-        .into_iter()
-        .map(|answer| {
-            std::str::from_utf8(&answer.unwrap())
-                .unwrap()
-                .parse()
-                .unwrap()
-        })
-        .collect();
-    numbers.sort_unstable();
-    assert_eq!(numbers, (11..=20).collect::<Vec<_>>());
+    let mut answers: Vec<Bytes> = answers.into_iter().map(Result::unwrap).collect();
+    answers.sort_unstable();
+    assert_eq!(answers, Vec::from_iter((11..=20).map(|it| it.to_string())));
     for line in 20..30 {
-        let response = client
-            .execute(format!("line {line}"), PATIENCE)
-            .await
-            .unwrap();
-        assert_eq!(response, (line + 1).to_string());
+        let response = client.execute(format!("line {line}"), PATIENCE).await;
+        assert_eq!(response.unwrap(), (line + 1).to_string());
     }
-    let expected: std::collections::BTreeSet<_> = (0..30).map(|l| format!("line {l}")).collect();
+    let expected = BTreeSet::from_iter(lines(0..30));
     for (id, member) in &cluster.members {
         member.book.has(30).await;
         let lines = member.book.lines();
         assert_eq!(lines.len(), 30);
-        assert_eq!(
-            lines.into_iter().collect::<std::collections::BTreeSet<_>>(),
-            expected
-        );
+        assert_eq!(BTreeSet::from_iter(lines), expected);
         let count = committed[id].load(Ordering::Relaxed);
         assert!(count > 31, "nothing was proposed twice: {count}");
     }
@@ -114,17 +102,11 @@ async fn each_command_is_applied_once_across_a_change_of_leaders() {
 /// The answer of the leader is lost, and the client proposes the command again at the next leader.
 #[tokio::test(start_paused = true)]
 async fn a_single_command_is_applied_once_across_a_change_of_leaders_without_a_session() {
-    let (cluster, committed) = cluster(3, Config::default()).await;
+    let (cluster, committed) = cluster(3).await;
     let first = cluster.leader().await;
     let status = soon(cluster.node(first).status()).await.unwrap();
     let now = status.raft.time;
-    cluster.network.lose_when(move |message| {
-        message.to.get() == first
-            && matches!(
-                message.body,
-                Body::AppendAccepted { .. } | Body::HeartbeatReply { .. }
-            )
-    });
+    lose_answers_to(&cluster, first);
     let (nodes, limits) = (nodes(&cluster), SessionLimits::default());
     let healed = async {
         cluster.leader_other_than(first).await;
@@ -175,12 +157,9 @@ async fn all<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
 /// After a restart from a snapshot, a node still knows the earlier answers.
 #[tokio::test(start_paused = true)]
 async fn a_session_survives_a_snapshot_and_a_restart() {
-    let (mut cluster, _) = cluster(1, Config::default()).await;
+    let (mut cluster, _) = cluster(1).await;
     cluster.leader().await;
-    let limits = SessionLimits::default();
-    let client = SessionClient::open(nodes(&cluster), limits, PATIENCE)
-        .await
-        .unwrap();
+    let client = open(&cluster, SessionLimits::default()).await;
     client.execute("a", PATIENCE).await.unwrap();
     soon(cluster.node(1).snapshot()).await.unwrap();
     let id = client.id();
@@ -199,13 +178,8 @@ async fn a_session_survives_a_snapshot_and_a_restart() {
         applied.response,
         [0xfb, 0xa2, 0x76, 0xed, 0, b'1'].as_slice()
     );
-    assert_eq!(
-        (
-            cluster.book(1).lines().len(),
-            committed.load(Ordering::Relaxed)
-        ),
-        (1, 1)
-    );
+    assert_eq!(cluster.book(1).lines().len(), 1);
+    assert_eq!(committed.load(Ordering::Relaxed), 1);
 }
 
 /// A lock service ran without sessions. Then all its nodes were restarted with sessions. A lock that was
@@ -213,9 +187,7 @@ async fn a_session_survives_a_snapshot_and_a_restart() {
 #[tokio::test(start_paused = true)]
 async fn a_group_that_gets_sessions_keeps_what_was_committed_before() {
     for has_snapshot in [false, true] {
-        let mut cluster = Cluster::start(3).await;
-        let leader = cluster.leader().await;
-        cluster.write(leader, 0..5).await;
+        let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
         for id in 1..=3 {
             cluster.book(id).has(5).await;
             if has_snapshot {
@@ -223,7 +195,6 @@ async fn a_group_that_gets_sessions_keeps_what_was_committed_before() {
             }
         }
         cluster.write(leader, 5..8).await;
-        let lines: Vec<String> = (0..8).map(|line| format!("line {line}")).collect();
         for id in 1..=3 {
             cluster.book(id).has(8).await;
             cluster.stop_node(id).await;
@@ -231,10 +202,9 @@ async fn a_group_that_gets_sessions_keeps_what_was_committed_before() {
         }
         cluster.leader().await;
         for member in cluster.members.values() {
-            member.book.begins_with(&lines).await;
+            member.book.begins_with(&lines(0..8)).await;
         }
-        let client = SessionClient::open(nodes(&cluster), SessionLimits::default(), PATIENCE);
-        let client = soon(client).await.unwrap();
+        let client = open(&cluster, SessionLimits::default()).await;
         let response = soon(client.execute("line 8", PATIENCE)).await.unwrap();
         assert_eq!(response, "9");
     }
@@ -242,15 +212,13 @@ async fn a_group_that_gets_sessions_keeps_what_was_committed_before() {
 
 #[tokio::test(start_paused = true)]
 async fn a_session_that_was_not_used_is_gone_and_says_so() {
-    let (cluster, _) = cluster(1, Config::default()).await;
+    let (cluster, _) = cluster(1).await;
     cluster.leader().await;
     let limits = SessionLimits {
         lifetime: Duration::from_secs(10),
         ..SessionLimits::default()
     };
-    let client = SessionClient::open(nodes(&cluster), limits, PATIENCE)
-        .await
-        .unwrap();
+    let client = open(&cluster, limits).await;
     client.execute("a", PATIENCE).await.unwrap();
     for _ in 0..3 {
         tokio::time::advance(Duration::from_secs(9)).await;
@@ -272,38 +240,30 @@ async fn a_session_that_was_not_used_is_gone_and_says_so() {
 
 #[tokio::test(start_paused = true)]
 async fn a_restored_backup_brings_its_sessions_and_ends_the_others() {
-    let (cluster, _) = cluster(1, Config::default()).await;
+    let (cluster, _) = cluster(1).await;
     cluster.leader().await;
-    let open = || SessionClient::open(nodes(&cluster), SessionLimits::default(), PATIENCE);
-    let early = soon(open()).await.unwrap();
+    let open = || open(&cluster, SessionLimits::default());
+    let early = open().await;
     soon(early.execute("a", PATIENCE)).await.unwrap();
-    let (meta, mut data) = soon(cluster.node(1).create_backup()).await.unwrap();
-    let mut bytes = Vec::new();
-    data.read_to_end(&mut bytes).unwrap();
-    let late = soon(open()).await.unwrap();
+    let (meta, bytes) = in_memory(soon(cluster.node(1).create_backup()).await.unwrap());
+    let late = open().await;
     soon(late.execute("b", PATIENCE)).await.unwrap();
-    soon(
-        cluster
-            .node(1)
-            .restore_backup(meta, std::io::Cursor::new(bytes)),
-    )
-    .await
-    .unwrap();
+    soon(cluster.node(1).restore_backup(meta, Cursor::new(bytes)))
+        .await
+        .unwrap();
     soon(early.execute("c", PATIENCE)).await.unwrap();
     let error = soon(late.execute("d", PATIENCE)).await.unwrap_err();
     assert!(matches!(error, SessionError::Expired { .. }), "{error}");
-    let another = soon(open()).await.unwrap();
+    let another = open().await;
     soon(another.execute("e", PATIENCE)).await.unwrap();
     assert_eq!(cluster.book(1).lines(), ["a", "c", "e"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn without_a_leader_the_client_learns_that_nothing_was_applied() {
-    let (mut cluster, _) = cluster(3, Config::default()).await;
+    let (mut cluster, _) = cluster(3).await;
     let leader = cluster.leader().await;
-    let limits = SessionLimits::default();
-    let client = SessionClient::open(nodes(&cluster), limits, PATIENCE);
-    let client = soon(client).await.unwrap();
+    let client = open(&cluster, SessionLimits::default()).await;
     for id in [1, 2, 3] {
         if id != leader {
             cluster.stop_node(id).await;
@@ -321,7 +281,7 @@ async fn without_a_leader_the_client_learns_that_nothing_was_applied() {
 
 #[tokio::test(start_paused = true)]
 async fn limits_that_make_no_session_are_refused() {
-    let (cluster, _) = cluster(1, Config::default()).await;
+    let (cluster, _) = cluster(1).await;
     let limits = SessionLimits {
         window_max: 0,
         ..SessionLimits::default()

@@ -63,8 +63,7 @@ async fn every_setting_changes_at_once_or_is_refused_by_name() {
         _ => None,
     });
     assert_eq!(first.await[0].name, "heartbeat_interval");
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..3).await;
+    cluster.write_at_leader(0..3).await;
 }
 
 #[tokio::test(start_paused = true)]

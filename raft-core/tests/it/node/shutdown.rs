@@ -5,38 +5,30 @@ use raft_core::consensus::{LeadershipReason, RoleName};
 use raft_core::node::SnapshotError;
 use tokio::time::Instant;
 
-use crate::node::support::{Book, Cluster, soon};
+use crate::node::support::{BOOKS, Cluster, soon};
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_hands_over_before_it_stops() {
-    let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..5).await;
+    let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
     let began = Instant::now();
     cluster.stop_node(leader).await;
-    let successor = cluster.leader().await;
-    cluster.write(successor, 5..6).await;
+    cluster.write_at_leader(5..6).await;
     let election_timeout = cluster.config.election_timeout;
     assert!(began.elapsed() < election_timeout, "{:?}", began.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_last_handle_that_is_dropped_hands_over_too() {
-    let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..5).await;
+    let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
     let began = Instant::now();
     drop(cluster.members.remove(&leader));
-    let successor = cluster.leader().await;
-    cluster.write(successor, 5..6).await;
+    cluster.write_at_leader(5..6).await;
     assert!(began.elapsed() < cluster.config.election_timeout);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_single_node_stops_at_once() {
-    let mut cluster = Cluster::start(1).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..5).await;
+    let (mut cluster, leader) = Cluster::with_lines(1, 0..5).await;
     let began = Instant::now();
     cluster.stop_node(leader).await;
     assert!(began.elapsed() < cluster.config.heartbeat_interval);
@@ -44,9 +36,7 @@ async fn a_single_node_stops_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_reaches_nobody_stops_within_an_election_timeout() {
-    let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..5).await;
+    let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
     cluster.network.isolate(leader);
     let began = Instant::now();
     let again = cluster.node(leader).clone();
@@ -61,9 +51,7 @@ async fn a_leader_that_reaches_nobody_stops_within_an_election_timeout() {
 async fn the_last_of_three_stops_as_well() {
     let mut cluster = Cluster::start(3).await;
     cluster.leader().await;
-    while let Some(node) = cluster.members.keys().next().copied() {
-        cluster.stop_node(node).await;
-    }
+    cluster.stop_all().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -80,11 +68,10 @@ async fn a_follower_stops_at_once_and_its_leader_stays() {
 /// Both callers are answered, whichever event comes first.
 #[tokio::test(start_paused = true)]
 async fn a_stop_and_a_snapshot_do_not_wait_for_each_other() {
-    for book in [Book::new as fn() -> Book, Book::that_may_block] {
+    for book in BOOKS {
         for yields in 0..10 {
             let cluster = Cluster::start_with(1, Config::default(), book).await;
-            cluster.leader().await;
-            cluster.write(1, 0..1).await;
+            cluster.write_at_leader(0..1).await;
             let node = cluster.node(1).clone();
             let asked = node.clone();
             let snapshot = tokio::spawn(async move { asked.snapshot().await });

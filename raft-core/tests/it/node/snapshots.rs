@@ -7,12 +7,12 @@ use std::time::Duration;
 use raft_core::config::Config;
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
 use raft_core::node::{Node, NodeEvent, SnapshotError, StartError};
-use raft_core::snapshot::SnapshotHeader;
+use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::StoreError;
 use raft_core::time::ClusterTime;
 
 use crate::hooks::{on_snapshot_create, on_snapshot_open};
-use crate::node::support::{Book, Cluster, event, id, members, soon};
+use crate::node::support::{Book, Cluster, event, id, known_leader, members, next_snapshot, soon};
 
 fn often() -> Config {
     let mut config = Config::default();
@@ -23,17 +23,12 @@ fn often() -> Config {
 
 async fn a_lagging_follower_gets_a_snapshot(book: fn() -> Book) {
     let cluster = Cluster::start_with(3, often(), book).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let leader = cluster.write_at_leader(0..1).await;
     let follower = cluster.other_than(leader);
     cluster.network.isolate(follower);
     let mut events = cluster.node(leader).events();
-    let taken = |event: &NodeEvent| match event {
-        NodeEvent::SnapshotTaken(meta) => Some(meta.id()),
-        _ => None,
-    };
     cluster.write(leader, 1..40).await;
-    event(&mut events, taken).await;
+    next_snapshot(&mut events).await;
     let mut received = cluster.node(follower).events();
     cluster.network.heal();
     let from = event(&mut received, |event| match event {
@@ -67,11 +62,7 @@ async fn a_restart_begins_with_the_snapshot_and_goes_on_with_the_log() {
     let mut events = cluster.node(1).events();
     cluster.write(1, 0..25).await;
     let meta = soon(cluster.node(1).snapshot()).await.unwrap();
-    event(&mut events, |event| match event {
-        NodeEvent::SnapshotTaken(taken) => (taken.id() == meta.id()).then_some(()),
-        _ => None,
-    })
-    .await;
+    while next_snapshot(&mut events).await != meta.id() {}
     cluster.write(1, 25..28).await;
     let before = cluster.stop_node(1).await;
     cluster.start_node(1).await;
@@ -86,11 +77,7 @@ async fn a_restart_begins_with_the_snapshot_and_goes_on_with_the_log() {
 
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_on_request_holds_all_that_was_applied() {
-    let mut cluster = Cluster::start(0).await;
-    cluster.disks.insert(1, Default::default());
-    let builder = cluster
-        .builder(1, Book::new())
-        .initial_membership(members(1));
+    let builder = Cluster::unstarted(1).builder(1, Book::new());
     let node = builder.start().await.unwrap();
     let early = node.snapshot().await;
     // Entry one, the membership, is not applied before there is a leader.
@@ -112,8 +99,7 @@ async fn a_follower_behind_the_cache_is_fed_from_the_log() {
     let mut config = Config::default();
     config.cached_bytes_max = 1;
     let cluster = Cluster::start_with(3, config, Book::new).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let leader = cluster.write_at_leader(0..1).await;
     let follower = cluster.other_than(leader);
     cluster.network.isolate(follower);
     cluster.write(leader, 1..40).await;
@@ -125,9 +111,7 @@ async fn a_follower_behind_the_cache_is_fed_from_the_log() {
 /// The node was killed after a leader's snapshot was durable, and before the log was purged.
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_that_overtook_the_log_is_where_the_log_goes_on() {
-    let mut cluster = Cluster::start(1).await;
-    cluster.leader().await;
-    cluster.write(1, 0..5).await;
+    let (mut cluster, _) = Cluster::with_lines(1, 0..5).await;
     let incarnation = cluster.node(1).identity().incarnation;
     cluster.stop_node(1).await;
     let last = ChainLink {
@@ -155,9 +139,7 @@ async fn a_snapshot_that_overtook_the_log_is_where_the_log_goes_on() {
 
 #[tokio::test(start_paused = true)]
 async fn a_damaged_snapshot_gives_way_to_the_log_that_still_has_everything() {
-    let mut cluster = Cluster::start(1).await;
-    cluster.leader().await;
-    cluster.write(1, 0..5).await;
+    let (mut cluster, _) = Cluster::with_lines(1, 0..5).await;
     let meta = soon(cluster.node(1).snapshot()).await.unwrap();
     cluster.stop_node(1).await;
     let (node, book) = start_spoilt(&cluster, vec![meta.id()]).await.unwrap();
@@ -168,15 +150,11 @@ async fn a_damaged_snapshot_gives_way_to_the_log_that_still_has_everything() {
 #[tokio::test(start_paused = true)]
 async fn a_damaged_snapshot_without_which_the_log_is_no_history_is_named() {
     let mut cluster = Cluster::start_with(1, often(), Book::new).await;
-    cluster.leader().await;
-    cluster.write(1, 0..40).await;
+    cluster.write_at_leader(0..40).await;
     soon(cluster.node(1).snapshot()).await.unwrap();
     cluster.stop_node(1).await;
     let list = cluster.disks[&1].open().snapshots.list().unwrap();
-    let spoilt = list
-        .iter()
-        .map(raft_core::snapshot::SnapshotMeta::id)
-        .collect();
+    let spoilt = list.iter().map(SnapshotMeta::id).collect();
     let error = start_spoilt(&cluster, spoilt).await.unwrap_err();
     assert!(
         matches!(&error, StartError::Store(store) if store.is_damage()),
@@ -215,10 +193,7 @@ async fn a_snapshot_that_cannot_be_written_does_not_stop_the_node() {
     cluster.stop_node(1).await;
     let (node, book) = start_spoilt(&cluster, Vec::new()).await.unwrap();
     let mut events = node.events();
-    let mut leadership = node.watch();
-    soon(leadership.wait_for(|now| now.leader.is_some()))
-        .await
-        .unwrap();
+    known_leader(&node).await;
     for line in 0..15 {
         node.propose(line.to_string()).await.unwrap();
     }
@@ -246,10 +221,6 @@ async fn a_group_that_is_seldom_written_takes_its_snapshots_by_time() {
         cluster.write(1, lines).await;
         let last = cluster.node(1).status().await.unwrap().raft.applied;
         tokio::time::advance(minute).await;
-        let taken = event(&mut events, |event| match event {
-            NodeEvent::SnapshotTaken(meta) => Some(meta.id().index),
-            _ => None,
-        });
-        assert_eq!(taken.await, last);
+        assert_eq!(next_snapshot(&mut events).await.index, last);
     }
 }

@@ -12,7 +12,7 @@ use raft_core::store::StoreError;
 
 use crate::hooks::{LogWrite, before_log_write, count_down};
 use crate::node::altered::Altered;
-use crate::node::support::{Book, Cluster, members, soon};
+use crate::node::support::{self, Book, Cluster, members, soon};
 
 /// Blocks threads while it is closed.
 #[derive(Clone, Default)]
@@ -97,11 +97,11 @@ async fn start_three_with(network: &Network, mut config: Config) -> Vec<Member> 
 
 /// The position of a leader other than the member at `not`.
 async fn leader_other_than(members: &[Member], not: usize) -> usize {
-    let leads = |at: usize| {
+    let elected = |at: usize| {
         let mut leadership = members[at].node.watch();
         async move {
-            let leads = leadership.wait_for(|now| at != not && now.role == RoleName::Leader);
-            if leads.await.is_err() {
+            let elected = leadership.wait_for(|now| at != not && now.role == RoleName::Leader);
+            if elected.await.is_err() {
                 std::future::pending::<()>().await; // The node has stopped.
             }
             at
@@ -109,9 +109,9 @@ async fn leader_other_than(members: &[Member], not: usize) -> usize {
     };
     soon(async {
         tokio::select! {
-            at = leads(0) => at,
-            at = leads(1) => at,
-            at = leads(2) => at,
+            at = elected(0) => at,
+            at = elected(1) => at,
+            at = elected(2) => at,
         }
     })
     .await
@@ -257,7 +257,7 @@ async fn a_machine_that_hangs_costs_no_leadership() {
     let (mut machine, at_gate) = (Altered::new(book.clone()), gate.clone());
     machine.before_apply = Box::new(move |_| at_gate.pass());
     let node = cluster.builder(slow, machine).start().await.unwrap();
-    let member = crate::node::support::Member {
+    let member = support::Member {
         node: node.clone(),
         book: book.clone(),
     };

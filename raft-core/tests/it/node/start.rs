@@ -15,20 +15,18 @@ use tokio::runtime::Handle;
 
 use crate::node::altered::Restricted;
 use crate::node::on_disk::Ledger;
-use crate::node::support::{Book, Cluster, members, soon};
+use crate::node::support::{BOOKS, Book, Cluster, lone, members, soon};
 
 #[tokio::test(start_paused = true)]
 async fn stores_of_another_node_or_cluster_are_refused() {
     let mut cluster = Cluster::start(3).await;
     cluster.stop_node(1).await;
     let stores = || cluster.disks[&1].open();
-    let network = Network::new();
-    let other_node = Node::builder(2, stores(), network.transport(2), Book::new());
+    let other_node = lone(2, stores(), Book::new());
     let error = other_node.start().await.unwrap_err();
     assert!(matches!(error, StartError::WrongIdentity { .. }), "{error}");
     assert!(error.to_string().contains("belong to node 1"), "{error}");
-    let other_cluster = Node::builder(1, stores(), network.transport(1), Book::new())
-        .cluster(ClusterId::from_name("another"));
+    let other_cluster = lone(1, stores(), Book::new()).cluster(ClusterId::from_name("another"));
     let error = other_cluster.start().await.unwrap_err();
     assert!(matches!(error, StartError::WrongIdentity { .. }), "{error}");
     cluster.start_node(1).await;
@@ -51,21 +49,10 @@ async fn a_node_keeps_its_incarnation_and_a_wiped_one_gets_another() {
 async fn settings_that_contradict_each_other_are_refused() {
     let mut config = Config::default();
     config.election_timeout = Duration::from_millis(1);
-    let network = Network::new();
-    let builder = Node::builder(
-        1,
-        MemoryStores::new().open(),
-        network.transport(1),
-        Book::new(),
-    );
+    let builder = lone(1, MemoryStores::new().open(), Book::new());
     let error = builder.config(config).start().await.unwrap_err();
     assert!(matches!(error, StartError::Config(_)), "{error}");
-    let builder = Node::builder(
-        9,
-        MemoryStores::new().open(),
-        network.transport(9),
-        Book::new(),
-    );
+    let builder = lone(9, MemoryStores::new().open(), Book::new());
     let error = builder.initial_membership(members(3)).start().await;
     let error = error.unwrap_err();
     assert!(matches!(error, StartError::NotAMember { .. }), "{error}");
@@ -84,21 +71,15 @@ async fn a_transport_that_cannot_start_is_named() {
 async fn data_without_an_identity_is_refused() {
     let disk = MemoryStores::new();
     disk.open().log.append(&[entry(ChainLink::ORIGIN)]).unwrap();
-    let network = Network::new();
-    let builder = Node::builder(1, disk.open(), network.transport(1), Book::new());
+    let builder = lone(1, disk.open(), Book::new());
     let error = builder.start().await.unwrap_err();
     assert!(matches!(error, StartError::NoIdentity { .. }), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_without_a_membership_waits_and_never_campaigns() {
-    let network = Network::new();
-    let stores = MemoryStores::new().open();
-    let node = Node::builder(1, stores, network.transport(1), Book::new())
-        .runtime(Handle::current())
-        .start()
-        .await
-        .unwrap();
+    let builder = lone(1, MemoryStores::new().open(), Book::new());
+    let node = builder.runtime(Handle::current()).start().await.unwrap();
     tokio::time::sleep(Duration::from_secs(60)).await;
     let status = node.status().await.unwrap();
     assert_eq!(status.raft.hard_state.term, Term::ZERO);
@@ -108,9 +89,7 @@ async fn a_node_without_a_membership_waits_and_never_campaigns() {
 /// When the first initial membership has become entry one, a second one changes nothing.
 #[tokio::test(start_paused = true)]
 async fn an_initial_membership_counts_only_on_empty_stores() {
-    let mut cluster = Cluster::start(1).await;
-    cluster.leader().await;
-    cluster.write(1, 0..1).await;
+    let (mut cluster, _) = Cluster::with_lines(1, 0..1).await;
     cluster.stop_node(1).await;
     cluster.disks.insert(2, MemoryStores::new());
     cluster.start_node(1).await;
@@ -153,7 +132,7 @@ async fn a_long_log_is_replayed_in_pieces() {
     let mut config = Config::default();
     config.applying_bytes_max = 4_096;
     config.cached_bytes_max = 8_192;
-    for book in [Book::new as fn() -> Book, Book::that_may_block] {
+    for book in BOOKS {
         let mut cluster = Cluster::start_with(1, config.clone(), book).await;
         cluster.leader().await;
         let lines: Vec<_> = (0..LINES).map(|line| format!("{line}").into()).collect();
@@ -165,8 +144,7 @@ async fn a_long_log_is_replayed_in_pieces() {
         cluster.book(1).has(LINES).await;
         let lines = cluster.book(1).lines();
         assert!((0..LINES).all(|line| lines[line] == line.to_string()));
-        cluster.leader().await;
-        cluster.write(1, 0..1).await;
+        cluster.write_at_leader(0..1).await;
     }
 }
 
@@ -195,9 +173,8 @@ async fn entries_that_the_transport_cannot_carry_are_refused_at_the_start() {
 /// A program uses this to decide whether to found a group or to join one.
 #[tokio::test(start_paused = true)]
 async fn stores_have_a_state_once_a_node_was_founded_or_has_joined() {
-    let mut cluster = Cluster::start(0).await;
+    let cluster = Cluster::unstarted(2);
     for id in 1..=2 {
-        cluster.disks.insert(id, MemoryStores::new());
         assert!(!cluster.disks[&id].open().has_state().unwrap());
     }
     let founds = cluster

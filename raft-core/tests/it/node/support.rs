@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::consensus::{RoleName, TransferTarget};
-use raft_core::id::NodeId;
+use raft_core::id::{LogId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::message::Body;
@@ -64,9 +65,13 @@ impl Book {
             .await
             .unwrap();
     }
-}
 
-impl Book {
+    /// Waits for as many lines as are expected, and asserts that they are these and no more.
+    pub(crate) async fn reaches(&self, expected: &[String]) {
+        self.has(expected.len()).await;
+        assert_eq!(self.lines(), expected);
+    }
+
     /// Waits until these are the first lines.
     pub(crate) async fn begins_with(&self, expected: &[String]) {
         let mut lines = self.lines.subscribe();
@@ -84,6 +89,9 @@ impl Book {
         }
     }
 }
+
+/// A machine on the event loop, and one on a thread of its own.
+pub(crate) const BOOKS: [fn() -> Book; 2] = [Book::new, Book::that_may_block];
 
 impl StateMachine for Book {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
@@ -138,15 +146,35 @@ impl Cluster {
         Self::start_with(size, Config::default(), Book::new).await
     }
 
-    pub(crate) async fn start_with(size: u64, config: Config, book: fn() -> Book) -> Self {
+    /// Starts `size` nodes, and writes these lines. Returns the leader too.
+    pub(crate) async fn with_lines(size: u64, numbers: Range<usize>) -> (Self, u64) {
+        let cluster = Self::start(size).await;
+        let leader = cluster.write_at_leader(numbers).await;
+        (cluster, leader)
+    }
+
+    /// The disks of `size` nodes that have formed a group, and have stopped.
+    pub(crate) async fn stopped(size: u64) -> Self {
+        let mut cluster = Self::start(size).await;
+        cluster.stop_all().await;
+        cluster
+    }
+
+    /// The empty disks of `size` nodes.
+    pub(crate) fn unstarted(size: u64) -> Self {
         clock::wait_for_threads();
-        let mut cluster = Self {
+        Self {
             network: Network::new(),
-            config,
+            config: Config::default(),
             disks: (1..=size).map(|id| (id, MemoryStores::new())).collect(),
             members: BTreeMap::new(),
-            book,
-        };
+            book: Book::new,
+        }
+    }
+
+    pub(crate) async fn start_with(size: u64, config: Config, book: fn() -> Book) -> Self {
+        let mut cluster = Self::unstarted(size);
+        (cluster.config, cluster.book) = (config, book);
         for id in 1..=size {
             cluster.start_node(id).await;
         }
@@ -165,24 +193,37 @@ impl Cluster {
             if has_met_all(&status.raft.membership) {
                 continue;
             }
-            event(&mut events, |event| match event {
-                NodeEvent::MembershipChanged { membership, .. } if has_met_all(membership) => {
-                    Some(())
-                }
-                _ => None,
-            })
+            happens(&mut events, |event| {
+matches!(event, NodeEvent::MembershipChanged { membership, .. } if has_met_all(membership))
+})
             .await;
         }
     }
 
     /// Starts a node on its disk.
     pub(crate) async fn start_node(&mut self, id: u64) {
-        let book = (self.book)();
-        let node = self.builder(id, book.clone()).start().await.unwrap();
+        self.start_by(id, |it, book| it.builder(id, book)).await;
         if self.disks.len() == 1 {
-            found_if_new(&node).await;
+            found_if_new(self.node(id)).await;
         }
+    }
+
+    /// Starts the node that `build` makes with a new book.
+    pub(crate) async fn start_by(
+        &mut self,
+        id: u64,
+        build: impl FnOnce(&Self, Book) -> NodeBuilder,
+    ) {
+        let book = (self.book)();
+        let node = build(self, book.clone()).start().await.unwrap();
         self.members.insert(id, Member { node, book });
+    }
+
+    /// Starts a node without an initial membership, on an empty disk unless it has one.
+    pub(crate) async fn join(&mut self, id: u64) {
+        self.disks.entry(id).or_default();
+        self.start_by(id, |it, book| it.builder_that_joins(id, book))
+            .await;
     }
 
     pub(crate) fn builder(&self, id: u64, machine: impl StateMachine) -> NodeBuilder {
@@ -215,6 +256,13 @@ impl Cluster {
         let member = self.members.remove(&id).unwrap();
         soon(member.node.shutdown()).await.unwrap();
         member.book.lines()
+    }
+
+    /// Stops the nodes in the order of their ids.
+    pub(crate) async fn stop_all(&mut self) {
+        while let Some(id) = self.members.keys().next().copied() {
+            self.stop_node(id).await;
+        }
     }
 
     pub(crate) fn node(&self, id: u64) -> &Node {
@@ -272,16 +320,103 @@ impl Cluster {
     }
 
     /// Proposes lines at `leader`, one after the other.
-    pub(crate) async fn write(&self, leader: u64, lines: std::ops::Range<usize>) {
-        for line in lines {
-            let applied = self.node(leader).propose(format!("line {line}"));
-            soon(applied).await.unwrap();
+    pub(crate) async fn write(&self, leader: u64, numbers: Range<usize>) {
+        write(self.node(leader), numbers).await;
+    }
+
+    /// Waits for a leader, proposes lines there, and returns it.
+    pub(crate) async fn write_at_leader(&self, numbers: Range<usize>) -> u64 {
+        let leader = self.leader().await;
+        self.write(leader, numbers).await;
+        leader
+    }
+
+    /// Waits until every running node has `count` lines.
+    pub(crate) async fn all_have(&self, count: usize) {
+        for member in self.members.values() {
+            member.book.has(count).await;
+        }
+    }
+
+    /// As [`Book::reaches`], for every running node.
+    pub(crate) async fn all_reach(&self, expected: &[String]) {
+        for member in self.members.values() {
+            member.book.reaches(expected).await;
+        }
+    }
+
+    /// As [`Book::holds`], for every running node.
+    pub(crate) async fn all_hold(&self, expected: &[String]) {
+        for member in self.members.values() {
+            member.book.holds(expected).await;
+        }
+    }
+
+    /// Takes a snapshot on every running node.
+    pub(crate) async fn snapshot_all(&self) {
+        for member in self.members.values() {
+            snapshot_of(&member.node).await;
         }
     }
 }
 
 fn has_met_all(membership: &Membership) -> bool {
     membership.unrecorded().next().is_none()
+}
+
+/// The lines that [`write`] proposes for these numbers.
+pub(crate) fn lines(numbers: Range<usize>) -> Vec<String> {
+    numbers.map(|line| format!("line {line}")).collect()
+}
+
+/// Proposes lines, one after the other.
+pub(crate) async fn write(node: &Node, numbers: Range<usize>) {
+    for line in lines(numbers) {
+        soon(node.propose(line)).await.unwrap();
+    }
+}
+
+/// A node on a network of its own, without an initial membership.
+pub(crate) fn lone(id: u64, stores: Stores, machine: impl StateMachine) -> NodeBuilder {
+    Node::builder(id, stores, Network::new().transport(id), machine)
+}
+
+/// The only voter of a group, on a network of its own.
+pub(crate) fn sole_voter(stores: Stores, machine: impl StateMachine) -> NodeBuilder {
+    lone(1, stores, machine).initial_membership(members(1))
+}
+
+/// Waits until the node knows a leader, and returns it.
+pub(crate) async fn known_leader(node: &Node) -> NodeId {
+    let mut leadership = node.watch();
+    let known = soon(leadership.wait_for(|now| now.leader.is_some())).await;
+    known.unwrap().leader.unwrap()
+}
+
+/// Waits until the node leads.
+pub(crate) async fn leads(node: &Node) {
+    let mut leadership = node.watch();
+    let led = leadership.wait_for(|now| now.role == RoleName::Leader);
+    soon(led).await.unwrap();
+}
+
+/// The description and the data of a backup, with the data in memory.
+pub(crate) fn in_memory<T>((description, mut data): (T, impl Read)) -> (T, Vec<u8>) {
+    let mut bytes = Vec::new();
+    data.read_to_end(&mut bytes).unwrap();
+    (description, bytes)
+}
+
+/// A reader that fails or panics.
+pub(crate) struct Unreadable {
+    pub(crate) panics: bool,
+}
+
+impl Read for Unreadable {
+    fn read(&mut self, _: &mut [u8]) -> std::io::Result<usize> {
+        assert!(!self.panics, "told to panic");
+        Err(std::io::Error::other("told to fail"))
+    }
 }
 
 /// Voters 1 to `size`.
@@ -303,6 +438,20 @@ pub(crate) async fn event<T>(
         }
     })
     .await
+}
+
+/// Waits for the first event that is `wanted`.
+pub(crate) async fn happens(events: &mut EventStream, wanted: impl Fn(&NodeEvent) -> bool) {
+    event(events, |event| wanted(event).then_some(())).await;
+}
+
+/// Waits for the next snapshot that the node takes, and returns its last entry.
+pub(crate) async fn next_snapshot(events: &mut EventStream) -> LogId {
+    let taken = |event: &NodeEvent| match event {
+        NodeEvent::SnapshotTaken(meta) => Some(meta.id()),
+        _ => None,
+    };
+    event(events, taken).await
 }
 
 /// A limit in real time, because threads do not use the paused clock.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::config::Config;
-use raft_core::consensus::RoleName;
 use raft_core::id::LogIndex;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, Outcome, StopReason};
@@ -16,7 +15,7 @@ use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachi
 use raft_core::store::{StoreError, Stores};
 
 use crate::hooks::{LogWrite, before_log_write, count_down};
-use crate::node::support::{Book, found_if_new, members, soon};
+use crate::node::support::{Book, found_if_new, leads, members, sole_voter, soon};
 
 /// Stores whose log may block, and fails after this many syncs.
 fn slow(syncs_left: Arc<AtomicUsize>) -> Stores {
@@ -48,10 +47,8 @@ async fn start_three(syncs_left: &Arc<AtomicUsize>) -> (Vec<Node>, Vec<Book>) {
 }
 
 async fn leader(nodes: &[Node]) -> &Node {
-    let mut leadership = nodes[0].watch();
     nodes[0].campaign();
-    let led = leadership.wait_for(|now| now.role == RoleName::Leader);
-    soon(led).await.unwrap();
+    leads(&nodes[0]).await;
     &nodes[0]
 }
 
@@ -106,22 +103,13 @@ async fn a_panicking_store_is_a_reason_to_stop_and_not_a_hang() {
         }
         Ok(())
     });
-    let network = Network::new();
     // To print a backtrace may take seconds, which must not count as a stalled disk.
     let mut config = Config::default();
     config.disk_stall_timeout = Duration::from_secs(600);
-    let builder = Node::builder(1, stores, network.transport(1), Book::new());
-    let node = builder
-        .config(config)
-        .initial_membership(members(1))
-        .start()
-        .await
-        .unwrap();
+    let builder = sole_voter(stores, Book::new()).config(config);
+    let node = builder.start().await.unwrap();
     found_if_new(&node).await;
-    let mut leadership = node.watch();
-    soon(leadership.wait_for(|now| now.role == RoleName::Leader))
-        .await
-        .unwrap();
+    leads(&node).await;
     let error = soon(node.propose("x")).await.unwrap_err();
     assert!(error.to_string().contains("log panicked"), "{error}");
     let reason = soon(node.stopped()).await;
@@ -162,8 +150,7 @@ async fn the_log_thread_runs_the_event_loop_only_if_syncs_may_block_it() {
         let stores = slow(Arc::new(AtomicUsize::new(usize::MAX)));
         let mut config = Config::default();
         config.blocking_sync_timeout = timeout;
-        let builder = Node::builder(1, stores, Network::new().transport(1), ThreadName);
-        let builder = builder.config(config).initial_membership(members(1));
+        let builder = sole_voter(stores, ThreadName).config(config);
         let node = builder.start().await.unwrap();
         found_if_new(&node).await;
         let mut on_log_thread = false;

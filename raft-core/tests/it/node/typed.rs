@@ -11,7 +11,7 @@ use raft_core::state_machine::{SnapshotView, StateMachine as _, StateMachineErro
 use raft_core::typed::{EntryMeta, TypedAdapter, TypedCommands, TypedNode, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 
-use crate::node::support::{Book, Cluster, found_if_new, members, soon};
+use crate::node::support::{Book, Cluster, found_if_new, known_leader, members, soon};
 
 #[derive(Default)]
 struct Accounts {
@@ -77,17 +77,13 @@ async fn start<S: TypedCommands>(cluster: &Cluster, machine: S) -> TypedNode<S> 
         .await
         .unwrap();
     found_if_new(&node).await;
-    let mut leadership = node.watch();
-    soon(leadership.wait_for(|now| now.leader.is_some()))
-        .await
-        .unwrap();
+    known_leader(&node).await;
     node
 }
 
 #[tokio::test(start_paused = true)]
 async fn typed_commands_get_typed_responses_before_and_after_a_restart() {
-    let mut cluster = Cluster::start(1).await;
-    cluster.stop_node(1).await;
+    let cluster = Cluster::stopped(1).await;
     let node = start(&cluster, TypedAdapter(Accounts::default())).await;
     let (first, response) = node.propose(&deposit(3)).await.unwrap();
     assert_eq!(response, Response::Balance(Some(3)));
@@ -124,8 +120,7 @@ async fn a_command_that_cannot_be_decoded_is_not_proposed_and_stops_the_node() {
 
 #[tokio::test(start_paused = true)]
 async fn a_typed_machine_in_sessions_takes_commands_with_and_without_one() {
-    let mut cluster = Cluster::start(1).await;
-    cluster.stop_node(1).await;
+    let cluster = Cluster::stopped(1).await;
     let node = start(&cluster, Sessions::new(TypedAdapter(Accounts::default()))).await;
     let session = node.open_session(SessionLimits::default(), PATIENCE);
     let session = soon(session).await.unwrap();
@@ -141,8 +136,7 @@ async fn a_typed_machine_in_sessions_takes_commands_with_and_without_one() {
 #[tokio::test(start_paused = true)]
 async fn a_typed_machine_without_sessions_refuses_theirs_and_names_the_remedy() {
     for has_snapshot in [false, true] {
-        let mut cluster = Cluster::start(1).await;
-        cluster.stop_node(1).await;
+        let cluster = Cluster::stopped(1).await;
         let node = start(&cluster, Sessions::new(TypedAdapter(Accounts::default()))).await;
         let session = node.open_session(SessionLimits::default(), PATIENCE);
         let session = soon(session).await.unwrap();
@@ -204,8 +198,7 @@ impl TypedStateMachine for Verbose {
 
 #[tokio::test(start_paused = true)]
 async fn a_response_above_the_limit_of_the_codec_reaches_its_proposer() {
-    let mut cluster = Cluster::start(1).await;
-    cluster.stop_node(1).await;
+    let cluster = Cluster::stopped(1).await;
     let node = start(&cluster, TypedAdapter(Verbose)).await;
     let bytes = 2 * codec::CONTROL_BYTES_MAX;
     let (_, response) = node.propose(&bytes).await.unwrap();
@@ -242,8 +235,7 @@ impl<const VERSION: u16> TypedStateMachine for Echo<VERSION> {
 
 #[tokio::test(start_paused = true)]
 async fn a_large_command_is_limited_only_by_the_size_of_an_entry() {
-    let mut cluster = Cluster::start(1).await;
-    cluster.stop_node(1).await;
+    let mut cluster = Cluster::stopped(1).await;
     cluster.config.entry_bytes_max = 2 * codec::CONTROL_BYTES_MAX;
     let node = start(&cluster, Sessions::new(TypedAdapter(Echo::<1>))).await;
     let text = "x".repeat(cluster.config.entry_bytes_max - 8);

@@ -5,7 +5,7 @@ use raft_core::node::{Node, Outcome, ProposeError, ProposeOptions};
 use raft_core::state_machine::CommandVersions;
 
 use crate::node::altered::Altered;
-use crate::node::support::{Book, Cluster, found_if_new, soon};
+use crate::node::support::{Book, Cluster, found_if_new, known_leader, soon};
 
 /// A book in which lines that begin with `new` are commands of version 1.
 fn program(book: Book, knows: u16) -> Altered {
@@ -25,17 +25,11 @@ async fn start(cluster: &Cluster, id: u64, knows: u16) -> (Node, Book) {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_command_is_refused_until_the_last_member_knows_it() {
-    let mut cluster = Cluster::start(3).await;
-    for id in 1..=3 {
-        cluster.stop_node(id).await;
-    }
+    let cluster = Cluster::stopped(3).await;
     let (first, book) = start(&cluster, 1, 1).await;
     let (_second, _) = start(&cluster, 2, 1).await;
     let (third, _) = start(&cluster, 3, 0).await;
-    let mut leadership = first.watch();
-    soon(leadership.wait_for(|now| now.leader.is_some()))
-        .await
-        .unwrap();
+    known_leader(&first).await;
     let forward = ProposeOptions::new().forward();
     let error = soon(first.propose_with("new line", forward)).await;
     let error = error.unwrap_err();
@@ -60,14 +54,10 @@ async fn a_new_command_is_refused_until_the_last_member_knows_it() {
 #[tokio::test(start_paused = true)]
 async fn a_program_that_is_too_old_stops_and_names_entry_and_remedy() {
     for has_snapshot in [false, true] {
-        let mut cluster = Cluster::start(1).await;
-        cluster.stop_node(1).await;
+        let cluster = Cluster::stopped(1).await;
         let lead = async |node: &Node| {
             found_if_new(node).await;
-            let mut leadership = node.watch();
-            soon(leadership.wait_for(|now| now.leader.is_some()))
-                .await
-                .unwrap();
+            known_leader(node).await;
         };
         let (node, _) = start(&cluster, 1, 1).await;
         lead(&node).await;
