@@ -8,3 +8,14 @@ pub(crate) fn assert_says(value: impl Display, words: &str) {
     let text = value.to_string();
     assert!(text.contains(words), "{words:?} is not in: {text}");
 }
+
+/// Asserts that a value matches a pattern.
+macro_rules! assert_matches {
+    ($value:expr, $pattern:pat $(if $guard:expr)? $(,)?) => {{
+        let value = &$value;
+        let pattern = stringify!($pattern $(if $guard)?);
+        assert!(matches!(*value, $pattern $(if $guard)?), "{value:?} is not {pattern}");
+    }};
+}
+
+pub(crate) use assert_matches;

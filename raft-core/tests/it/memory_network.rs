@@ -21,6 +21,8 @@ use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::SnapshotStore;
 use raft_core::transport::{Inbound, Inbox, InboxReceiver, OutboundSnapshot, Transport};
 
+use crate::assertions::assert_matches;
+
 struct End {
     transport: NetworkTransport,
     receiver: InboxReceiver,
@@ -187,7 +189,7 @@ async fn a_restarted_node_receives_in_its_new_inbox_and_its_old_transport_is_dea
     let mut one = End::start(&network, 1);
     let old = End::start(&network, 2);
     let mut new = End::start(&network, 2);
-    assert!(matches!(one.next().await, Inbound::Unreachable(id) if id == NodeId::new(2)));
+    assert_matches!(one.next().await, Inbound::Unreachable(id) if id == NodeId::new(2));
     old.transport.stop();
     old.send(2, 1, 1);
     assert!(network.is_attached(2));
@@ -233,15 +235,12 @@ async fn a_snapshot_arrives_identical_and_both_ends_are_told() {
     stored.read_to_end(&mut arrived).unwrap();
     assert!(arrived == bytes, "the snapshot changed on its way");
     let sent = one.next().await;
-    assert!(
-        matches!(
-            sent,
-            Inbound::SnapshotSent {
-                outcome: Ok(()),
-                ..
-            }
-        ),
-        "{sent:?}"
+    assert_matches!(
+        sent,
+        Inbound::SnapshotSent {
+            outcome: Ok(()),
+            ..
+        }
     );
 }
 

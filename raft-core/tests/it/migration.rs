@@ -22,6 +22,7 @@ use raft_core::store::{LogBounds, MigrationMarker, StableRecord, Stores};
 use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
 
+use crate::assertions::{assert_matches, assert_says};
 use crate::hooks::{failing_after, on_log_read};
 use crate::node::support::{Book, lone};
 
@@ -165,7 +166,7 @@ fn everything_arrives_and_the_node_starts_there_and_here_no_more() {
     assert_eq!(arrived, Some(identity(1)), "the incarnation is the same");
     assert!(is_startable(&to) && !is_startable(&from));
     let error = MigrationMarker::check(from.open().stable.as_ref()).unwrap_err();
-    assert!(error.to_string().contains("the new disk"), "{error}");
+    assert_says(error, "the new disk");
     assert!(
         run(&from, &to).unwrap().was_complete,
         "again changes nothing"
@@ -236,17 +237,11 @@ fn a_source_that_was_moved_elsewhere_completes_no_older_copy() {
     cut_off(&from, &old, 9).unwrap_err();
     run(&from, &new).unwrap();
     let again = run(&from, &old);
-    assert!(
-        matches!(again, Err(MigrateError::Departed { .. })),
-        "{again:?}"
-    );
+    assert_matches!(again, Err(MigrateError::Departed { .. }));
     assert!(is_startable(&new) && !is_startable(&old) && !is_startable(&from));
     // The data can be moved on from there, but not back to the old place.
     let back = run(&new, &from);
-    assert!(
-        matches!(back, Err(MigrateError::Occupied { .. })),
-        "{back:?}"
-    );
+    assert_matches!(back, Err(MigrateError::Occupied { .. }));
     let third = MemoryStores::new();
     run(&new, &third).unwrap();
     assert!(is_startable(&third) && !is_startable(&new));
@@ -259,21 +254,18 @@ fn what_is_no_empty_target_is_refused_and_kept() {
     identity(2).save(other.open().stable.as_mut()).unwrap();
     let kept = contents(&other);
     let refused = run(&from, &other).unwrap_err().to_string();
-    assert!(refused.contains("node 2"), "{refused}");
+    assert_says(&refused, "node 2");
     assert_eq!(contents(&other), kept);
     // An unfinished copy of another node may be the only data that this node has left.
     let half = MemoryStores::new();
     cut_off(&other, &half, 9).unwrap_err();
     let kept = contents(&half);
     let refused = run(&from, &half);
-    assert!(
-        matches!(refused, Err(MigrateError::Occupied { .. })),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(MigrateError::Occupied { .. }));
     assert_eq!(contents(&half), kept);
     assert!(is_startable(&from));
     let nobody = run(&MemoryStores::new(), &MemoryStores::new());
-    assert!(matches!(nobody, Err(MigrateError::NoNode)), "{nobody:?}");
+    assert_matches!(nobody, Err(MigrateError::NoNode));
 }
 
 /// Makes the log return another entry 20 than the stored one, with a valid checksum.
@@ -299,7 +291,7 @@ fn a_copy_that_differs_does_not_count() {
     let mut target = with_another_entry(to.open());
     let differs = migrate(&mut from.open(), &mut target, PLACES, &mut |_| {});
     let error = differs.unwrap_err().to_string();
-    assert!(error.contains("entry 20.3"), "{error}");
+    assert_says(error, "entry 20.3");
     drop(target);
     assert!(is_startable(&from) && !is_startable(&to));
 }
@@ -334,14 +326,14 @@ async fn no_node_starts_on_what_was_moved_away_or_is_an_unfinished_copy() {
         let (from, half) = (used(), MemoryStores::new());
         cut_off(&from, &half, writes).unwrap_err();
         let why = refusal(&half).await;
-        assert!(why.contains("unfinished copy of the old disk"), "{why}");
+        assert_says(&why, "unfinished copy of the old disk");
     }
     let (from, to) = (used(), MemoryStores::new());
     run(&from, &to).unwrap();
     let why = refusal(&from).await;
-    assert!(why.contains("moved to the new disk"), "{why}");
+    assert_says(&why, "moved to the new disk");
     // A recovery would first write a vote.
     let alone = Membership::of_voters([(1, "a:1")]).unwrap();
     let why = plan(&from.open(), alone).unwrap_err().to_string();
-    assert!(why.contains("moved to the new disk"), "{why}");
+    assert_says(why, "moved to the new disk");
 }

@@ -21,6 +21,7 @@ use raft_core::store::{ProtectiveStop, StableKey, StableRecord, StoreError, Stor
 use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
 
+use crate::assertions::{assert_matches, assert_says};
 use crate::hooks::failing_after;
 
 fn voters(ids: &[u64]) -> Membership {
@@ -204,10 +205,7 @@ fn a_snapshot_beyond_the_log_is_what_is_carried_on() {
 fn force_failing(memory: &MemoryStores, plan: &RecoveryPlan, writes: usize) {
     let mut stores = failing_after(memory.open(), &Arc::new(AtomicUsize::new(writes)));
     let stopped = force_membership(&mut stores, plan);
-    assert!(
-        matches!(stopped, Err(RecoverError::Store(StoreError::Io { .. }))),
-        "{stopped:?}"
-    );
+    assert_matches!(stopped, Err(RecoverError::Store(StoreError::Io { .. })));
     memory.crash();
 }
 
@@ -242,10 +240,10 @@ fn a_crash_between_any_two_steps_leaves_nobody_who_decides_and_is_repaired_by_a_
 fn a_membership_without_this_node_or_without_voters_is_refused() {
     let memory = survivor(1, 2);
     let error = plan(&memory.open(), voters(&[2, 3])).unwrap_err();
-    assert!(matches!(error, RecoverError::NotAVoter { .. }), "{error}");
+    assert_matches!(error, RecoverError::NotAVoter { .. });
     let learner = Membership::new([(2, "b:1")], [(1, "a:1")]).unwrap();
     let error = plan(&memory.open(), learner).unwrap_err();
-    assert!(error.to_string().contains("name it as a voter"), "{error}");
+    assert_says(error, "name it as a voter");
     let file: MembershipFile = serde_json::from_str("[]").unwrap();
     file.membership().unwrap_err();
 }
@@ -273,11 +271,11 @@ fn a_file_names_members_and_who_votes() {
 fn empty_foreign_and_damaged_stores_are_refused() {
     let empty = MemoryStores::new();
     let error = plan(&empty.open(), voters(&[1])).unwrap_err();
-    assert!(matches!(error, RecoverError::Empty), "{error}");
+    assert_matches!(error, RecoverError::Empty);
     let memory = MemoryStores::new();
     memory.open().log.append(&entries(1)).unwrap();
     let error = plan(&memory.open(), voters(&[1])).unwrap_err();
-    assert!(matches!(error, RecoverError::NoIdentity), "{error}");
+    assert_matches!(error, RecoverError::NoIdentity);
     let memory = survivor(1, 2);
     memory
         .open()
@@ -285,10 +283,7 @@ fn empty_foreign_and_damaged_stores_are_refused() {
         .set(StableKey::HardState, b"rot")
         .unwrap();
     let error = plan(&memory.open(), voters(&[1])).unwrap_err();
-    assert!(
-        matches!(&error, RecoverError::Store(store) if store.is_damage()),
-        "{error}"
-    );
+    assert_matches!(&error, RecoverError::Store(store) if store.is_damage());
     let memory = survivor(1, 5);
     memory
         .open()
@@ -296,7 +291,7 @@ fn empty_foreign_and_damaged_stores_are_refused() {
         .purge_prefix(entries(5)[1].link())
         .unwrap();
     let error = plan(&memory.open(), voters(&[1])).unwrap_err();
-    assert!(matches!(error, RecoverError::Damaged(_)), "{error}");
+    assert_matches!(error, RecoverError::Damaged(_));
 }
 
 #[test]
@@ -306,15 +301,9 @@ fn stores_in_use_are_refused() {
     let plan_made = plan(&stale, voters(&[1])).unwrap();
     let _node = memory.open();
     let error = plan(&stale, voters(&[1])).unwrap_err();
-    assert!(
-        matches!(error, RecoverError::Store(StoreError::InUse { .. })),
-        "{error}"
-    );
+    assert_matches!(error, RecoverError::Store(StoreError::InUse { .. }));
     let error = force_membership(&mut stale, &plan_made).unwrap_err();
-    assert!(
-        matches!(error, RecoverError::Store(StoreError::InUse { .. })),
-        "{error}"
-    );
+    assert_matches!(error, RecoverError::Store(StoreError::InUse { .. }));
 }
 
 #[test]
@@ -325,11 +314,11 @@ fn a_plan_that_was_overtaken_does_nothing() {
     memory.open().log.append(&more[3..]).unwrap();
     let before = bytes(&memory);
     let error = force_membership(&mut memory.open(), &old).unwrap_err();
-    assert!(matches!(error, RecoverError::Overtaken { .. }), "{error}");
+    assert_matches!(error, RecoverError::Overtaken { .. });
     let elsewhere = survivor(2, 3);
     let other = plan(&elsewhere.open(), voters(&[2])).unwrap();
     let error = force_membership(&mut memory.open(), &other).unwrap_err();
-    assert!(matches!(error, RecoverError::Overtaken { .. }), "{error}");
+    assert_matches!(error, RecoverError::Overtaken { .. });
     assert_eq!(bytes(&memory), before);
     for _ in 0..2 {
         let next = plan(&memory.open(), voters(&[1])).unwrap();
@@ -339,11 +328,10 @@ fn a_plan_that_was_overtaken_does_nothing() {
     }
     // The number of an epoch is random, so the old plan may have the greater one.
     let error = force_membership(&mut memory.open(), &old).unwrap_err();
-    let is_refused = matches!(
+    assert_matches!(
         error,
         RecoverError::OlderEpoch { .. } | RecoverError::Overtaken { .. }
     );
-    assert!(is_refused, "{error}");
 }
 
 /// The plan of a group in which the disk of node 2 was replaced once.
@@ -357,7 +345,7 @@ fn another_survivor_follows_only_a_node_with_as_much_data() {
     let (long, short) = (survivor(1, 5), survivor(2, 3));
     let wrong = plan_with(&short, &[1, 2]);
     let error = follow(&mut long.open(), &wrong).unwrap_err();
-    assert!(matches!(error, RecoverError::Ahead { .. }), "{error}");
+    assert_matches!(error, RecoverError::Ahead { .. });
     let right = plan_with(&long, &[1, 2]);
     force_membership(&mut long.open(), &right).unwrap();
     for _ in 0..2 {
@@ -370,7 +358,7 @@ fn another_survivor_follows_only_a_node_with_as_much_data() {
     }
     let stranger = survivor(3, 1);
     let error = follow(&mut stranger.open(), &right).unwrap_err();
-    assert!(matches!(error, RecoverError::NotAVoter { .. }), "{error}");
+    assert_matches!(error, RecoverError::NotAVoter { .. });
 }
 
 #[test]
@@ -380,10 +368,10 @@ fn a_group_whose_majority_keeps_its_data_is_not_recovered() {
     assert!(needless.kept_can_decide && !needless.lost_can_decide);
     let text = needless.to_string();
     let hint = "1 (memory:1), 2 (memory:2) are a majority of the old membership";
-    assert!(text.contains(hint), "{text}");
+    assert_says(text, hint);
     let before = bytes(&memory);
     let error = force_membership(&mut memory.open(), &needless).unwrap_err();
-    assert!(matches!(error, RecoverError::NotLost { .. }), "{error}");
+    assert_matches!(error, RecoverError::NotLost { .. });
     assert_eq!(bytes(&memory), before);
 
     let needed = needless.with_new_disks([NodeId::new(2)]);
@@ -462,7 +450,7 @@ fn empty_stores_join_the_plan_and_others_do_not() {
     }
     assert_eq!(incarnations.len(), 1);
     let error = join(&mut new.open(), &plan, NodeId::new(5)).unwrap_err();
-    assert!(matches!(error, RecoverError::Stranger { .. }), "{error}");
+    assert_matches!(error, RecoverError::Stranger { .. });
     let error = join(&mut survivor(4, 1).open(), &plan, four).unwrap_err();
-    assert!(matches!(error, RecoverError::NotEmpty(_)), "{error}");
+    assert_matches!(error, RecoverError::NotEmpty(_));
 }

@@ -22,6 +22,8 @@ use raft_core::wire::{
     PROTOCOL_MAX, Refusal, RefusalReason, SnapshotChunk,
 };
 
+use crate::assertions::assert_matches;
+
 const LIMITS: FrameLimits = FrameLimits::of_tail(64 << 20);
 
 fn encode(message: &Message) -> Vec<u8> {
@@ -401,10 +403,7 @@ fn a_frame_over_the_limit_is_refused_before_it_arrives() {
     let frame = encode(&append_of(1_000));
     let mut head = BytesMut::from(&frame[..FRAME_HEADER_BYTES]);
     let error = Frame::take(&mut head, FrameLimits::of_tail(999)).unwrap_err();
-    assert!(
-        matches!(error, FrameError::TooLarge { part: "tail", .. }),
-        "{error}"
-    );
+    assert_matches!(error, FrameError::TooLarge { part: "tail", .. });
 }
 
 #[test]
@@ -453,7 +452,7 @@ fn large_payloads_are_neither_copied_out_nor_copied_in() {
 fn a_stranger_is_known_by_its_first_bytes() {
     let mut buffer = BytesMut::from(&b"GE"[..]);
     let error = Frame::take(&mut buffer, HANDSHAKE_LIMITS).unwrap_err();
-    assert!(matches!(error, FrameError::Magic { .. }), "{error}");
+    assert_matches!(error, FrameError::Magic { .. });
 }
 
 #[test]
@@ -595,5 +594,5 @@ fn a_hello_with_half_an_address_is_refused() {
     // One byte follows the address.
     let control = &bytes[FRAME_HEADER_BYTES..bytes.len() - 2];
     let frame = Frame::decode(&sealed(1, control), LIMITS).unwrap();
-    assert!(matches!(frame.hello(), Err(FrameError::Address)));
+    assert_matches!(frame.hello(), Err(FrameError::Address));
 }

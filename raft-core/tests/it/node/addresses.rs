@@ -8,8 +8,9 @@ use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{ChangeMembershipError, Node, StartError};
 use raft_core::recover::{force_membership, plan};
 
+use crate::assertions::{assert_matches, assert_says};
 use crate::node::altered::Restricted;
-use crate::node::support::{Book, Cluster, members, soon};
+use crate::node::support::{Book, Cluster, members, soon, succeeds};
 
 #[tokio::test(start_paused = true)]
 async fn a_change_with_an_unusable_address_is_rejected_and_writes_go_on() {
@@ -21,10 +22,7 @@ async fn a_change_with_an_unusable_address_is_rejected_and_writes_go_on() {
     };
     for address in ["a".repeat(1_100_000), "a".repeat(5_000), "\u{1b}[2J".into()] {
         let error = add(address).await.unwrap_err();
-        assert!(
-            matches!(error, ChangeMembershipError::Refused(_)),
-            "{error}"
-        );
+        assert_matches!(error, ChangeMembershipError::Refused(_));
     }
     cluster.write(leader, 0..1).await;
     add("any form/that the transport likes".into())
@@ -47,11 +45,8 @@ async fn an_initial_membership_is_checked_only_before_it_is_stored() {
             .start()
     };
     let error = start(AddressForm::HostPort).await.unwrap_err();
-    assert!(matches!(error, StartError::Config(_)), "{error}");
-    assert!(
-        error.to_string().contains("node 2 cannot have the address"),
-        "{error}"
-    );
+    assert_matches!(error, StartError::Config(_));
+    assert_says(error, "node 2 cannot have the address");
     for form in [AddressForm::Opaque, AddressForm::HostPort] {
         start(form).await.unwrap().shutdown().await.unwrap();
     }
@@ -78,10 +73,8 @@ async fn an_empty_disk_learns_the_epoch_of_a_recovered_group_and_joins_it() {
     }
     cluster.write_at_leader(5..6).await;
     let change = MembershipChange::new().add_learner(3, "memory:3");
-    soon(cluster.node(1).change_membership(change))
-        .await
-        .unwrap();
-    assert_eq!(soon(cluster.node(3).later_epoch()).await.unwrap(), epoch);
+    succeeds(cluster.node(1).change_membership(change)).await;
+    assert_eq!(succeeds(cluster.node(3).later_epoch()).await, epoch);
     cluster.stop_node(3).await;
     cluster
         .start_by(3, |it, book| it.builder(3, book).recovery_epoch(epoch))

@@ -10,13 +10,16 @@ use raft_core::node::{BackupMeta, NodeBuilder, Outcome, RestoreError, StartError
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{SnapshotSink, StoreError};
 
+use crate::assertions::{assert_matches, assert_says};
 use crate::hooks::on_snapshot_create;
-use crate::node::support::{Book, Cluster, found_if_new, in_memory, known_leader, lines, soon};
+use crate::node::support::{
+    Book, Cluster, fails, found_if_new, in_memory, known_leader, lines, soon, succeeds,
+};
 
 /// A backup of a group of three after `lines` lines.
 async fn backup_of(lines: usize) -> (BackupMeta, Vec<u8>) {
     let (cluster, leader) = Cluster::with_lines(3, 0..lines).await;
-    let (meta, bytes) = in_memory(soon(cluster.node(leader).backup()).await.unwrap());
+    let (meta, bytes) = in_memory(succeeds(cluster.node(leader).backup()).await);
     assert_eq!(bytes.len() as u64, meta.snapshot.size);
     (meta, bytes)
 }
@@ -67,9 +70,7 @@ async fn a_member_that_joins_later_gets_the_initial_state_as_a_snapshot() {
     let leader = cluster.leader().await;
     cluster.join(4).await;
     let change = MembershipChange::new().add_voter(4, "memory:4");
-    soon(cluster.node(leader).change_membership(change))
-        .await
-        .unwrap();
+    succeeds(cluster.node(leader).change_membership(change)).await;
     cluster.book(4).reaches(&lines(0..5)).await;
 }
 
@@ -82,12 +83,12 @@ async fn a_state_that_is_not_what_it_should_be_is_refused_and_leaves_the_stores_
     for wrong in [&flipped[..], &bytes[1..], &[]] {
         let builder = with_state(cluster.builder(1, Book::new()), &meta, wrong);
         let error = builder.start().await.unwrap_err();
-        assert!(matches!(error, StartError::InitialState(_)), "{error}");
+        assert_matches!(error, StartError::InitialState(_));
     }
     let book = Book::new();
     let builder = with_state(cluster.builder(1, book.clone()), &meta, &bytes);
     let node = builder.start().await.unwrap();
-    soon(node.found()).await.unwrap();
+    succeeds(node.found()).await;
     known_leader(&node).await;
     assert_eq!(book.lines(), lines(0..5));
 }
@@ -102,10 +103,7 @@ async fn a_full_disk_is_not_blamed_on_the_state_that_it_does_not_take() {
     let builder = cluster.builder_on(1, stores, Book::new());
     let error = with_state(builder, &meta, &bytes).start().await;
     let error = error.unwrap_err();
-    assert!(
-        matches!(error, StartError::Store(StoreError::Io { .. })),
-        "{error}"
-    );
+    assert_matches!(error, StartError::Store(StoreError::Io { .. }));
     assert!(!disk.open().has_state().unwrap());
 }
 
@@ -142,7 +140,7 @@ async fn founding_members_with_different_states_do_not_go_on_together() {
         tokio::select! { reason = one => reason, reason = two => reason }
     })
     .await;
-    assert!(reason.to_string().contains("protect its data"), "{reason}");
+    assert_says(reason, "protect its data");
 }
 
 /// This protects against mixing up a production cluster with a test cluster.
@@ -156,7 +154,7 @@ async fn another_cluster_begins_with_a_backup_only_if_that_is_meant() {
         with_state(builder, meta, &bytes).start()
     };
     let error = start(&meta, &Book::new()).await.unwrap_err();
-    assert!(matches!(error, StartError::ForeignState(_)), "{error}");
+    assert_matches!(error, StartError::ForeignState(_));
     assert!(!error.is_damage());
     let said = error.to_string();
     for part in [
@@ -164,7 +162,7 @@ async fn another_cluster_begins_with_a_backup_only_if_that_is_meant() {
         &test.to_string(),
         "for_any_cluster",
     ] {
-        assert!(said.contains(part), "{said}");
+        assert_says(&said, part);
     }
     // The stores are still empty.
     let book = Book::new();
@@ -172,7 +170,7 @@ async fn another_cluster_begins_with_a_backup_only_if_that_is_meant() {
     found_if_new(&node).await;
     known_leader(&node).await;
     assert_eq!(book.lines(), lines(0..5));
-    let (taken, _) = soon(node.backup()).await.unwrap();
+    let (taken, _) = succeeds(node.backup()).await;
     assert_eq!(taken.cluster, Some(test), "from now on it is its own");
 }
 
@@ -182,8 +180,7 @@ async fn a_running_group_takes_a_backup_of_another_cluster_only_if_that_is_meant
     let here = meta.cluster.replace(ClusterId::from_name("elsewhere"));
     let (cluster, leader) = Cluster::with_lines(3, 0..7).await;
     let data = || Cursor::new(bytes.clone());
-    let error = soon(cluster.node(leader).restore(meta.clone(), data())).await;
-    let error = error.unwrap_err();
+    let error = fails(cluster.node(leader).restore(meta.clone(), data())).await;
     let RestoreError::Foreign(foreign) = &error else {
         panic!("{error}");
     };
@@ -193,9 +190,7 @@ async fn a_running_group_takes_a_backup_of_another_cluster_only_if_that_is_meant
     );
     assert_eq!(error.outcome(), Outcome::NeverApplied);
     assert_eq!(cluster.book(leader).lines(), lines(0..7));
-    soon(cluster.node(leader).restore(meta.for_any_cluster(), data()))
-        .await
-        .unwrap();
+    succeeds(cluster.node(leader).restore(meta.for_any_cluster(), data())).await;
     cluster.all_hold(&lines(0..5)).await;
 }
 

@@ -9,9 +9,10 @@ use raft_core::node::{BackupMeta, Node, Outcome, RestoreError, Restored, StartEr
 use raft_core::sessions::Sessions;
 use raft_core::state_machine::{RestoreCheck, StateMachine, StateMachineError};
 
+use crate::assertions::{assert_matches, assert_says};
 use crate::node::altered::Altered;
 use crate::node::support::{
-    Book, Cluster, Unreadable, found_if_new, in_memory, lines, snapshot_of, soon,
+    Book, Cluster, Unreadable, found_if_new, in_memory, lines, snapshot_of, soon, succeeds,
 };
 
 type Check = fn(&mut dyn Read) -> Result<(), StateMachineError>;
@@ -72,7 +73,7 @@ async fn backup_with(content: impl AsRef<[u8]>) -> (BackupMeta, Vec<u8>) {
     let content = content.as_ref();
     let cluster = Cluster::start(1).await;
     cluster.leader().await;
-    let (mut meta, _) = soon(cluster.node(1).backup()).await.unwrap();
+    let (mut meta, _) = succeeds(cluster.node(1).backup()).await;
     meta.snapshot.size = content.len() as u64;
     meta.snapshot.checksum = crc32c::crc32c(content);
     (meta, content.to_vec())
@@ -88,7 +89,7 @@ async fn restore(
 }
 
 fn assert_is_unreadable(error: &RestoreError) {
-    assert!(matches!(error, RestoreError::Unreadable(_)), "{error}");
+    assert_matches!(error, RestoreError::Unreadable(_));
     assert_eq!(error.outcome(), Outcome::NeverApplied);
 }
 
@@ -103,7 +104,7 @@ async fn a_backup_that_the_machine_cannot_restore_is_given_up_and_the_group_goes
     let leader = cluster.write_at_leader(0..3).await;
     let error = restore(&cluster, &bad).await.unwrap_err();
     assert_is_unreadable(&error);
-    assert!(error.to_string().contains("something else"), "{error}");
+    assert_says(error, "something else");
     cluster.write(leader, 3..6).await;
     cluster.all_hold(&lines(0..6)).await;
     cluster.snapshot_all().await;
@@ -163,10 +164,10 @@ async fn sessions_take_a_backup_that_was_taken_without_and_none_of_a_later_versi
     let error = restore(&cluster, &backup_with(later).await).await;
     let error = error.unwrap_err();
     assert_is_unreadable(&error);
-    assert!(error.to_string().contains("format 9"), "{error}");
+    assert_says(error, "format 9");
     let leader = cluster.leader().await;
     snapshot_of(cluster.node(leader)).await;
-    let own = in_memory(soon(cluster.node(leader).backup()).await.unwrap());
+    let own = in_memory(succeeds(cluster.node(leader).backup()).await);
     restore(&cluster, &own).await.unwrap();
 }
 
@@ -191,7 +192,7 @@ async fn begin_by(
     let book = Book::new();
     let machine = strict(book.clone(), check);
     let node = begin(disk, machine, meta, Cursor::new(bytes.clone())).await?;
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
     Ok(book)
 }
 
@@ -254,7 +255,7 @@ async fn an_initial_state_that_is_not_what_it_should_be_is_told_as_such_whatever
             let disk = MemoryStores::new();
             let machine = strict(Book::new(), check);
             let error = begin(&disk, machine, &meta, data).await.unwrap_err();
-            assert!(matches!(error, StartError::InitialState(_)), "{error}");
+            assert_matches!(error, StartError::InitialState(_));
             assert!(!disk.open().has_state().unwrap());
         }
     }
@@ -268,5 +269,5 @@ async fn a_machine_with_sessions_begins_with_a_state_that_was_kept_without() {
     let begun = begin(&disk, machine, &meta, Cursor::new(bytes)).await;
     let node = begun.unwrap();
     book.holds(&lines(100..120)).await;
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
 }

@@ -5,7 +5,8 @@ use raft_core::config::Config;
 use raft_core::id::LogIndex;
 use raft_core::node::{Counters, ProposeError, ReadMode};
 
-use crate::node::support::{BOOKS, Cluster, id, known_leader, leads, lines, soon};
+use crate::assertions::assert_matches;
+use crate::node::support::{BOOKS, Cluster, id, known_leader, leads, lines, soon, succeeds};
 
 #[tokio::test(start_paused = true)]
 async fn a_single_node_applies_and_reads() {
@@ -70,9 +71,7 @@ async fn a_batch_is_applied_in_the_order_it_was_given() {
 async fn every_member_serves_linearizable_reads() {
     let (cluster, _) = Cluster::with_lines(3, 0..3).await;
     for member in cluster.members.values() {
-        soon(member.node.read_barrier(ReadMode::Linearizable))
-            .await
-            .unwrap();
+        succeeds(member.node.read_barrier(ReadMode::Linearizable)).await;
         assert_eq!(member.book.lines().len(), 3);
     }
 }
@@ -91,7 +90,7 @@ async fn a_node_that_does_not_lead_names_the_leader() {
     let follower = cluster.other_than(leader);
     known_leader(cluster.node(follower)).await;
     let error = cluster.node(follower).propose("x").await.unwrap_err();
-    assert!(matches!(error, ProposeError::NotLeader { leader: Some(hint) } if hint == id(leader)));
+    assert_matches!(error, ProposeError::NotLeader { leader: Some(hint) } if hint == id(leader));
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,7 +10,7 @@ use raft_core::node::{Node, NodeEvent};
 use raft_core::store::{FileSnapshotStore, Stores};
 use tempfile::TempDir;
 
-use crate::node::support::{Book, event, sole_voter, soon};
+use crate::node::support::{Book, event, sole_voter, succeeds};
 
 const LINE: &str = "the only line of the state";
 
@@ -21,9 +21,9 @@ async fn with_snapshot(directory: &TempDir) -> (Node, PathBuf) {
         ..MemoryStores::new().open()
     };
     let node = sole_voter(stores, Book::new()).start().await.unwrap();
-    soon(node.found()).await.unwrap();
-    soon(node.propose(LINE)).await.unwrap();
-    soon(node.snapshot()).await.unwrap();
+    succeeds(node.found()).await;
+    succeeds(node.propose(LINE)).await;
+    succeeds(node.snapshot()).await;
     let files = fs::read_dir(directory.path()).unwrap();
     let mut files = files.map(|file| file.unwrap().path());
     let file = files.find(|file| file.extension().is_some_and(|end| end == "snap"));
@@ -48,7 +48,7 @@ async fn a_backup_replaces_a_corrupt_or_missing_snapshot() {
             Some(corrupt) => fs::write(&file, corrupt).unwrap(),
             None => fs::remove_file(&file).unwrap(),
         }
-        let (_, mut data) = soon(node.create_backup()).await.unwrap();
+        let (_, mut data) = succeeds(node.create_backup()).await;
         let mut state = String::new();
         data.read_to_string(&mut state).unwrap();
         assert_eq!(state, LINE);
@@ -69,7 +69,7 @@ async fn an_intact_snapshot_is_not_written_again() {
     let (node, file) = with_snapshot(&directory).await;
     let marked = fs::File::options().write(true).open(&file).unwrap();
     marked.set_modified(std::time::UNIX_EPOCH).unwrap();
-    soon(node.create_backup()).await.unwrap();
+    succeeds(node.create_backup()).await;
     let modified = fs::metadata(&file).unwrap().modified().unwrap();
     assert_eq!(modified, std::time::UNIX_EPOCH);
 }

@@ -10,7 +10,8 @@ use raft_core::node::{Node, NodeEvent, StartError};
 use raft_core::store::{FileSnapshotStore, Stores};
 use tempfile::TempDir;
 
-use crate::node::support::{Book, Cluster, Member, event, lines, next_snapshot, soon};
+use crate::assertions::{assert_matches, assert_says};
+use crate::node::support::{Book, Cluster, Member, event, lines, next_snapshot, succeeds};
 
 fn often() -> Config {
     let mut config = Config::default();
@@ -61,7 +62,7 @@ fn spoil_description(file: &Path) {
 }
 
 async fn snapshot(node: &Node) {
-    soon(node.snapshot()).await.unwrap();
+    succeeds(node.snapshot()).await;
     // The event loop purges the log after it has answered.
     node.status().await.unwrap();
 }
@@ -94,7 +95,7 @@ async fn damaged_data_of_the_newest_snapshot_give_way_to_an_older_one_that_the_l
         spoil(&files(directory.path())[0]);
         let member = start_on(&cluster, 1, directory.path()).await.unwrap();
         member.book.reaches(&lines(0..27)).await;
-        soon(member.node.shutdown()).await.unwrap();
+        succeeds(member.node.shutdown()).await;
     }
 }
 
@@ -115,10 +116,7 @@ async fn without_any_intact_snapshot_a_purged_log_does_not_start_and_the_file_is
                 || text.contains(&files[1].display().to_string()),
             "{text}"
         );
-        assert!(
-            text.contains("as a new member with an empty directory"),
-            "{text}"
-        );
+        assert_says(text, "as a new member with an empty directory");
     }
 }
 
@@ -132,7 +130,7 @@ async fn a_damaged_snapshot_alone_is_no_empty_store() {
     }
     cluster.disks.insert(1, MemoryStores::new());
     let error = start_on(&cluster, 1, directory.path()).await.err().unwrap();
-    assert!(matches!(error, StartError::NoIdentity { .. }), "{error}");
+    assert_matches!(error, StartError::NoIdentity { .. });
     assert!(error.is_damage());
 }
 
@@ -163,7 +161,7 @@ async fn a_leader_whose_snapshot_rots_says_so_and_hands_over() {
     })
     .await;
     assert_eq!(to.get(), 3);
-    assert!(detail.contains("corrupt at"), "{detail}");
+    assert_says(detail, "corrupt at");
     assert_eq!(cluster.leader_other_than(leader).await, successor);
     cluster.book(3).has(20).await;
     // The damaged snapshot was replaced, and the new one is sent like any other.

@@ -12,9 +12,12 @@ use raft_core::sessions::Sessions;
 use raft_core::state_machine::{CommandVersions, StateMachine};
 use raft_core::store::Stores;
 
+use crate::assertions::assert_matches;
 use crate::hooks::with_free_bytes;
 use crate::node::altered::Altered;
-use crate::node::support::{Book, Cluster, id, in_memory, snapshot_of, sole_voter, soon};
+use crate::node::support::{
+    Book, Cluster, fails, id, in_memory, snapshot_of, sole_voter, soon, succeeds,
+};
 
 /// A book of a different type, whose commands have the latest version that it knows.
 fn diary(book: Book, version: u16) -> Altered {
@@ -26,8 +29,8 @@ fn diary(book: Book, version: u16) -> Altered {
 /// A group of one that has applied `line`.
 async fn alone_on(stores: Stores, machine: impl StateMachine, line: &'static str) -> Node {
     let node = sole_voter(stores, machine).start().await.unwrap();
-    soon(node.found()).await.unwrap();
-    soon(node.propose(line)).await.unwrap();
+    succeeds(node.found()).await;
+    succeeds(node.propose(line)).await;
     node
 }
 
@@ -39,7 +42,7 @@ const SAVED: &str = "saved";
 
 async fn backup_of(machine: impl StateMachine) -> (BackupDescription, Cursor<Vec<u8>>) {
     let node = alone_on(MemoryStores::new().open(), machine, SAVED).await;
-    let (description, bytes) = in_memory(soon(node.create_backup()).await.unwrap());
+    let (description, bytes) = in_memory(succeeds(node.create_backup()).await);
     (description, Cursor::new(bytes))
 }
 
@@ -47,8 +50,7 @@ async fn backup_of(machine: impl StateMachine) -> (BackupDescription, Cursor<Vec
 async fn rejection(node: &Node, backup: &BackupDescription) -> BackupRejection {
     let last = async || node.status().await.unwrap().raft.last;
     let before = last().await;
-    let error = soon(node.restore_backup(backup.clone(), io::empty())).await;
-    let error = error.unwrap_err();
+    let error = fails(node.restore_backup(backup.clone(), io::empty())).await;
     assert_eq!(error.outcome(), Outcome::NeverApplied);
     assert_eq!(last().await, before);
     match error {
@@ -69,7 +71,7 @@ async fn a_backup_of_a_different_kind_is_restored_only_with_the_override() {
     assert_eq!(rejection(&node, &backup).await, expected);
     assert_eq!(backup.clone().into_meta_for(&book), Err(expected));
     let restored = node.restore_backup(backup.for_any_kind(), data);
-    soon(restored).await.unwrap();
+    succeeds(restored).await;
     assert_eq!(book.lines(), [SAVED]);
 }
 
@@ -78,7 +80,7 @@ async fn adding_sessions_does_not_change_the_kind() {
     let (backup, data) = backup_of(Book::new()).await;
     let book = Book::new();
     let node = alone(Sessions::new(book.clone())).await;
-    soon(node.restore_backup(backup, data)).await.unwrap();
+    succeeds(node.restore_backup(backup, data)).await;
     assert_eq!(book.lines(), [SAVED]);
 }
 
@@ -95,7 +97,7 @@ async fn stored_descriptions_with_and_without_a_kind_are_read_as_each_other() {
     assert_eq!(without, meta.into());
     let book = Book::new();
     let node = alone(book.clone()).await;
-    soon(node.restore_backup(without, data)).await.unwrap();
+    succeeds(node.restore_backup(without, data)).await;
     assert_eq!(book.lines(), [SAVED]);
 }
 
@@ -114,12 +116,12 @@ async fn a_backup_needs_its_command_version_and_gives_it_to_the_group() {
     let new = || diary(Book::new(), 2);
     let running = sole_voter(MemoryStores::new().open(), new()).start().await;
     let running = running.unwrap();
-    soon(running.found()).await.unwrap();
+    succeeds(running.found()).await;
     let failed = soon(running.restore_backup(backup.clone(), io::empty())).await;
-    assert!(matches!(failed, Err(RestoreError::Data(_))));
+    assert_matches!(failed, Err(RestoreError::Data(_)));
     assert_eq!(version(&running).await, 0);
     let restored = running.restore_backup(backup.clone(), data.clone());
-    soon(restored).await.unwrap();
+    succeeds(restored).await;
     assert_eq!(version(&running).await, 2);
 
     let meta = backup.into_meta_for(&new()).unwrap();
@@ -140,10 +142,8 @@ async fn a_backup_is_rejected_while_one_member_is_too_old_for_it() {
     start(&mut cluster, 2, 1).await;
     let leader = cluster.node(cluster.leader().await).clone();
     // The leader has not heard the version of node 3.
-    let error = soon(leader.restore_backup(backup.clone(), data)).await;
-    let error = error.unwrap_err();
-    let is_too_new = matches!(error, RestoreError::Refused(ProposeError::TooNew { .. }));
-    assert!(is_too_new, "{error}");
+    let error = fails(leader.restore_backup(backup.clone(), data)).await;
+    assert_matches!(error, RestoreError::Refused(ProposeError::TooNew { .. }));
     start(&mut cluster, 3, 0).await;
     let has_heard_all = async || {
         let peers = leader.status().await.unwrap().raft.peers;
@@ -192,7 +192,7 @@ async fn free_space_is_checked_before_the_first_and_the_last_entry() {
 
     // Without a reserve the log accepts every entry, so only the check before the last one can reject.
     config.disk_reserve = 0;
-    soon(node.set_config(config)).await.unwrap();
+    succeeds(node.set_config(config)).await;
     let filling = data.clone().chain(Filling(Arc::clone(&free)));
     let error = soon(node.restore_backup(backup.clone(), filling)).await;
     let Err(RestoreError::Rejected(late)) = error else {
@@ -203,6 +203,6 @@ async fn free_space_is_checked_before_the_first_and_the_last_entry() {
     snapshot_of(&node).await;
 
     free.store(2 * size, Ordering::SeqCst);
-    soon(node.restore_backup(backup, data)).await.unwrap();
+    succeeds(node.restore_backup(backup, data)).await;
     assert_eq!(book.lines(), [SAVED]);
 }

@@ -3,7 +3,7 @@
 use raft_core::consensus::{LeadershipReason, TransferTarget};
 use raft_core::node::NodeEvent;
 
-use crate::node::support::{Cluster, id, soon};
+use crate::node::support::{Cluster, id, soon, succeeds};
 
 /// More events happen than the stream holds, and nobody reads it.
 #[tokio::test(start_paused = true)]
@@ -18,9 +18,7 @@ async fn a_listener_that_does_not_read_holds_up_nobody_and_learns_the_end() {
         let leader = cluster.leader().await;
         let to = TransferTarget::Node(id(successor));
         if leader != successor {
-            soon(cluster.node(leader).transfer_leadership(to))
-                .await
-                .unwrap();
+            succeeds(cluster.node(leader).transfer_leadership(to)).await;
         }
         let now = soon(leadership.wait_for(|now| now.leader == Some(id(successor))))
             .await
@@ -33,7 +31,7 @@ async fn a_listener_that_does_not_read_holds_up_nobody_and_learns_the_end() {
     cluster.write(leader, 0..1).await;
     cluster.book(1).has(1).await;
     let now = *leadership.borrow();
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
     let mut last = None;
     while let Some(event) = soon(events.next()).await {
         if let NodeEvent::LeadershipChanged(leadership) = event {

@@ -14,6 +14,7 @@ use raft_core::message::Message;
 use raft_core::node::{Node, StartError};
 use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
 
+use crate::assertions::assert_matches;
 use crate::node::support::Book;
 
 /// A transport that can be started once. Clones share one port.
@@ -80,7 +81,7 @@ async fn a_failed_start_on_a_clone_leaves_the_transport_of_the_first_node_runnin
         |id| Node::builder(id, MemoryStores::new().open(), port.clone(), Book::new()).start();
     let first = start(1).await.unwrap();
     let error = start(2).await.unwrap_err();
-    assert!(matches!(error, StartError::Transport { .. }), "{error}");
+    assert_matches!(error, StartError::Transport { .. });
     assert!(port.is_open.load(Ordering::SeqCst));
     first.shutdown().await.unwrap();
     assert!(!port.is_open.load(Ordering::SeqCst));

@@ -13,7 +13,10 @@ use raft_core::store::{ProtectiveStop, StableRecord};
 use raft_core::time::ClusterTime;
 use tokio::runtime::Handle;
 
-use crate::node::support::{BOOKS, Book, Cluster, event, known_leader, members, soon};
+use crate::assertions::{assert_matches, assert_says};
+use crate::node::support::{
+    BOOKS, Book, Cluster, event, fails, known_leader, members, soon, succeeds,
+};
 
 #[tokio::test(start_paused = true)]
 async fn a_deposed_leader_says_that_it_does_not_know() {
@@ -25,10 +28,7 @@ async fn a_deposed_leader_says_that_it_does_not_know() {
     cluster.write(new, 1..2).await;
     cluster.network.heal();
     let error = soon(waits).await.unwrap().unwrap_err();
-    assert!(
-        matches!(error, ProposeError::LeadershipLost { .. }),
-        "{error}"
-    );
+    assert_matches!(error, ProposeError::LeadershipLost { .. });
     assert_eq!(error.outcome(), Outcome::Unknown);
     cluster.book(old).has(2).await;
     assert_eq!(cluster.book(old).lines(), ["line 0", "line 1"]);
@@ -54,7 +54,7 @@ async fn every_future_resolves_on_shutdown() {
         tokio::task::yield_now().await;
     }
     let mut events = node.events();
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
     for proposal in proposals {
         // While it tries to transfer its leadership, it may lose the leadership before it stops.
         let error = soon(proposal).await.unwrap().unwrap_err();
@@ -71,10 +71,10 @@ async fn every_future_resolves_on_shutdown() {
     assert!(node.status().await.is_err());
     assert!(node.snapshot().await.is_err());
     let reason = event(&mut events, stop_reason).await;
-    assert!(matches!(reason, StopReason::Shutdown));
+    assert_matches!(reason, StopReason::Shutdown);
     assert!(events.next().await.is_none());
     assert!(node.events().next().await.is_none());
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
 }
 
 /// Requests in the queue of an event loop that is not running are answered, too: they were never applied.
@@ -95,7 +95,7 @@ async fn what_was_queued_behind_the_shutdown_was_never_applied() {
     for proposal in proposals {
         match soon(proposal).await.unwrap() {
             Ok(_) => applied += 1,
-            Err(error) => assert!(matches!(error, ProposeError::Stopped { .. }), "{error}"),
+            Err(error) => assert_matches!(error, ProposeError::Stopped { .. }),
         }
     }
     assert_eq!(cluster.book(1).lines().len(), applied);
@@ -108,21 +108,15 @@ async fn a_failing_store_stops_the_node_and_is_named_to_everybody() {
     let node = cluster.node(1);
     node.propose("a").await.unwrap();
     cluster.disks[&1].fail_writes();
-    let error = soon(node.propose("b")).await.unwrap_err();
+    let error = fails(node.propose("b")).await;
     let ProposeError::Stopped { reason, outcome } = error else {
         panic!("{error}");
     };
     assert_eq!(outcome, Outcome::Unknown);
-    assert!(matches!(reason, StopReason::Store(_)), "{reason}");
-    assert!(
-        reason.to_string().contains("memory store: append failed"),
-        "{reason}"
-    );
-    assert!(matches!(soon(node.stopped()).await, StopReason::Store(_)));
-    assert!(matches!(
-        soon(node.shutdown()).await,
-        Err(StopReason::Store(_))
-    ));
+    assert_matches!(reason, StopReason::Store(_));
+    assert_says(reason, "memory store: append failed");
+    assert_matches!(soon(node.stopped()).await, StopReason::Store(_));
+    assert_matches!(soon(node.shutdown()).await, Err(StopReason::Store(_)));
 }
 
 /// The change was in force from its append on. An append that failed leaves nothing behind.
@@ -131,18 +125,13 @@ async fn a_change_that_could_not_be_written_is_not_in_force_after_a_restart() {
     let (mut cluster, _) = Cluster::with_lines(1, 0..1).await;
     cluster.disks[&1].fail_writes();
     let change = MembershipChange::new().add_learner(2, "memory:2");
-    soon(cluster.node(1).change_membership(change))
-        .await
-        .unwrap_err();
-    assert!(matches!(
-        soon(cluster.node(1).stopped()).await,
-        StopReason::Store(_)
-    ));
+    fails(cluster.node(1).change_membership(change)).await;
+    assert_matches!(soon(cluster.node(1).stopped()).await, StopReason::Store(_));
     cluster.members.clear();
     cluster.disks[&1].crash();
     cluster.start_node(1).await;
     cluster.write_at_leader(1..2).await;
-    let status = soon(cluster.node(1).status()).await.unwrap();
+    let status = succeeds(cluster.node(1).status()).await;
     assert_eq!(status.raft.membership.voters(), members(1).voters());
     assert_eq!(cluster.book(1).lines(), ["line 0", "line 1"]);
 }
@@ -159,10 +148,10 @@ async fn a_failing_or_panicking_machine_stops_the_node_and_answers_everybody() {
             for result in soon(node.propose_many(commands)).await {
                 let error = result.unwrap_err();
                 assert_eq!(error.outcome(), Outcome::Unknown);
-                assert!(error.to_string().contains(said), "{error}");
+                assert_says(error, said);
             }
             let reason = soon(node.stopped()).await;
-            assert!(matches!(reason, StopReason::StateMachine(_)), "{reason}");
+            assert_matches!(reason, StopReason::StateMachine(_));
         }
     }
 }
@@ -176,7 +165,7 @@ async fn dropping_the_last_handle_stops_the_node() {
     other.propose("still here").await.unwrap();
     drop(other);
     let reason = event(&mut events, stop_reason).await;
-    assert!(matches!(reason, StopReason::Shutdown));
+    assert_matches!(reason, StopReason::Shutdown);
     assert!(!cluster.network.is_attached(1));
 }
 
@@ -196,12 +185,10 @@ async fn a_founder_that_was_given_another_initial_membership_takes_that_of_its_l
     }
     let leader = known_leader(&nodes[0]).await;
     for node in nodes.iter().filter(|node| node.id() == leader) {
-        soon(node.propose("x")).await.unwrap();
+        succeeds(node.propose("x")).await;
     }
     for node in &nodes {
-        soon(node.read_barrier(ReadMode::Linearizable))
-            .await
-            .unwrap();
+        succeeds(node.read_barrier(ReadMode::Linearizable)).await;
         let membership = node.status().await.unwrap().raft.membership;
         let second = membership.peer(NodeId::new(2)).unwrap();
         assert_eq!(second.address, format!("as {leader} has it"));
@@ -230,13 +217,10 @@ async fn a_node_that_stopped_to_protect_its_data_starts_again_when_somebody_has_
         }
     });
     let (id, reason) = stopped.await;
-    assert!(matches!(
-        reason,
-        StopReason::Fault(Fault::Divergence { .. })
-    ));
+    assert_matches!(reason, StopReason::Fault(Fault::Divergence { .. }));
     let refused = start(id).await.unwrap_err().to_string();
     for part in ["to protect its data", "entry 2.2 differs", "recover"] {
-        assert!(refused.contains(part), "{refused}");
+        assert_says(&refused, part);
     }
     let mut stores = disks[usize::try_from(id).unwrap() - 1].open();
     let settled = ProtectiveStop::settle(stores.stable.as_mut()).unwrap();
@@ -289,9 +273,9 @@ fn a_runtime_that_ends_first_answers_everybody() {
     drop(inner);
     outer.block_on(async {
         let reason = soon(node.stopped()).await;
-        assert!(matches!(reason, StopReason::RuntimeGone), "{reason}");
+        assert_matches!(reason, StopReason::RuntimeGone);
         assert!(soon(read).await.unwrap().is_err());
-        let error = soon(node.propose("x")).await.unwrap_err();
+        let error = fails(node.propose("x")).await;
         assert_eq!(error.outcome(), Outcome::NeverApplied);
     });
 }

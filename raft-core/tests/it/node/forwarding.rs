@@ -9,7 +9,8 @@ use raft_core::id::Term;
 use raft_core::message::Body;
 use raft_core::node::{Outcome, ProposeError, ProposeOptions, ReadMode};
 
-use crate::node::support::{Book, Cluster, id, soon};
+use crate::assertions::assert_matches;
+use crate::node::support::{Book, Cluster, fails, id, soon, succeeds};
 
 /// A group in which all nodes know the leader. Returns it, the leader, and another node.
 async fn three(config: Config) -> (Cluster, u64, u64) {
@@ -28,10 +29,10 @@ fn forward() -> ProposeOptions {
 async fn a_forwarded_command_is_answered_and_can_be_read_where_it_was_proposed() {
     let (cluster, leader, follower) = three(Config::default()).await;
     let node = cluster.node(follower);
-    let applied = soon(node.propose_with("a", forward())).await.unwrap();
+    let applied = succeeds(node.propose_with("a", forward())).await;
     assert_eq!(applied.response, "2");
     let own = ReadMode::AtLeast(applied.id.index);
-    soon(node.read_barrier(own)).await.unwrap();
+    succeeds(node.read_barrier(own)).await;
     assert_eq!(cluster.book(follower).lines(), ["line 0", "a"]);
     let commands: Vec<Bytes> = (0..100).map(|line| line.to_string().into()).collect();
     let results = soon(node.propose_many_with(commands.clone(), forward())).await;
@@ -55,11 +56,11 @@ async fn a_lost_question_is_unknown_and_is_not_asked_again() {
         .network
         .lose_when(|message| matches!(message.body, Body::Propose { .. }));
     let node = cluster.node(follower);
-    let error = soon(node.propose_with("a", forward())).await.unwrap_err();
-    assert!(matches!(error, ProposeError::ForwardLost), "{error}");
+    let error = fails(node.propose_with("a", forward())).await;
+    assert_matches!(error, ProposeError::ForwardLost);
     assert_eq!(error.outcome(), Outcome::Unknown);
     let hurry = forward().deadline(Duration::from_millis(20));
-    let error = soon(node.propose_with("b", hurry)).await.unwrap_err();
+    let error = fails(node.propose_with("b", hurry)).await;
     assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
     let counters = node.status().await.unwrap().counters;
     assert_eq!(counters.proposals_failed, 2);
@@ -111,7 +112,7 @@ async fn a_node_that_is_cut_off_answers_all_the_same() {
             }
             _ => message.from == id(follower) && !matches!(message.body, Body::Propose { .. }),
         });
-    let error = soon(node.propose_with("a", forward())).await.unwrap_err();
+    let error = fails(node.propose_with("a", forward())).await;
     assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
 }
 
@@ -133,7 +134,7 @@ async fn overload_at_the_leader_comes_back_as_overload() {
     .await;
     assert!(results[0].is_ok() && results[1].is_ok(), "{results:?}");
     let error = results[2].as_ref().unwrap_err();
-    assert!(matches!(error, ProposeError::Overloaded), "{error}");
+    assert_matches!(error, ProposeError::Overloaded);
     assert_eq!(error.outcome(), Outcome::NeverApplied);
 }
 
@@ -142,30 +143,19 @@ async fn an_expected_term_of_the_past_refuses_everywhere() {
     let (cluster, leader, follower) = three(Config::default()).await;
     let term = cluster.node(leader).watch().borrow().term;
     let bound = forward().expected_term(term);
-    soon(cluster.node(leader).propose_with("a", bound))
-        .await
-        .unwrap();
-    soon(cluster.node(follower).propose_with("b", bound))
-        .await
-        .unwrap();
+    succeeds(cluster.node(leader).propose_with("a", bound)).await;
+    succeeds(cluster.node(follower).propose_with("b", bound)).await;
     let successor = cluster
         .node(leader)
         .transfer_leadership(TransferTarget::Best);
-    let successor = soon(successor).await.unwrap().get();
+    let successor = succeeds(successor).await.get();
     cluster.write(successor, 1..2).await;
     for member in cluster.members.values() {
         let mut leadership = member.node.watch();
-        soon(leadership.wait_for(|now| now.term > term))
-            .await
-            .unwrap();
-        let error = soon(member.node.propose_with("c", bound))
-            .await
-            .unwrap_err();
+        succeeds(leadership.wait_for(|now| now.term > term)).await;
+        let error = fails(member.node.propose_with("c", bound)).await;
         let (was, is) = (term, Term::new(term.get() + 1));
-        assert!(
-            matches!(error, ProposeError::TermChanged { expected, current } if (expected, current) == (was, is)),
-            "{error}"
-        );
+        assert_matches!(error, ProposeError::TermChanged { expected, current } if (expected, current) == (was, is));
         assert_eq!(error.outcome(), Outcome::NeverApplied);
     }
 }

@@ -7,8 +7,11 @@ use raft_core::consensus::RoleName;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, NodeEvent, ProposeError};
 
+use crate::assertions::assert_matches;
 use crate::hooks::with_free_bytes;
-use crate::node::support::{Book, event, happens, known_leader, leads, members, soon};
+use crate::node::support::{
+    Book, event, fails, happens, known_leader, leads, members, soon, succeeds,
+};
 
 const MUCH: u64 = 1 << 40;
 
@@ -31,7 +34,7 @@ async fn a_leader_without_room_hands_over_and_comes_back() {
     let leader = known_leader(&group[0].0).await;
     let at = group.iter().position(|(node, ..)| node.id() == leader);
     let (old, book, free) = &group[at.unwrap()];
-    soon(old.propose("before")).await.unwrap();
+    succeeds(old.propose("before")).await;
     let mut events = old.events();
     free.store(0, Ordering::SeqCst);
     let full = event(&mut events, |event| match event {
@@ -43,9 +46,9 @@ async fn a_leader_without_room_hands_over_and_comes_back() {
     let is_replaced = leadership.wait_for(|now| {
         now.role != RoleName::Leader && now.leader.is_some_and(|led| led != leader)
     });
-    let new = soon(is_replaced).await.unwrap().leader.unwrap();
+    let new = succeeds(is_replaced).await.leader.unwrap();
     let new = group.iter().find(|(node, ..)| node.id() == new).unwrap();
-    soon(new.0.propose("meanwhile")).await.unwrap();
+    succeeds(new.0.propose("meanwhile")).await;
     assert_eq!(book.lines(), ["before"]);
     let status = old.status().await.unwrap();
     assert!(status.raft.disk_is_full);
@@ -57,22 +60,19 @@ async fn a_leader_without_room_hands_over_and_comes_back() {
 #[tokio::test]
 async fn a_leader_that_no_other_can_replace_refuses_commands_and_says_why() {
     let (node, _, free) = start(&Network::new(), 1, 1).await;
-    soon(node.found()).await.unwrap();
+    succeeds(node.found()).await;
     leads(&node).await;
-    soon(node.propose("before")).await.unwrap();
+    succeeds(node.propose("before")).await;
     let mut events = node.events();
     free.store(1, Ordering::SeqCst);
     let is_full = |event: &NodeEvent| matches!(event, NodeEvent::DiskFull { .. });
     happens(&mut events, is_full).await;
-    let refused = soon(node.propose("too much")).await.unwrap_err();
-    assert!(
-        matches!(refused, ProposeError::DiskFull { .. }),
-        "{refused}"
-    );
+    let refused = fails(node.propose("too much")).await;
+    assert_matches!(refused, ProposeError::DiskFull { .. });
     free.store(MUCH, Ordering::SeqCst);
     let has_room = |event: &NodeEvent| matches!(event, NodeEvent::DiskHasRoom { .. });
     happens(&mut events, has_room).await;
-    soon(node.propose("after")).await.unwrap();
+    succeeds(node.propose("after")).await;
 }
 
 #[tokio::test]

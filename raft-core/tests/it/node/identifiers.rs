@@ -8,7 +8,8 @@ use raft_core::id::LogIndex;
 use raft_core::node::{BackupDescription, Node, RestoreError};
 use raft_core::sessions::{SessionClient, SessionError, SessionLimits, Sessions};
 
-use crate::node::support::{Book, Cluster, found_if_new, in_memory, soon};
+use crate::assertions::assert_matches;
+use crate::node::support::{Book, Cluster, found_if_new, in_memory, succeeds};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
@@ -44,7 +45,7 @@ async fn no_client_inherits_a_session_of_a_different_group() {
     ours.execute("early", WITHIN).await.unwrap();
     node.restore_backup(meta, data).await.unwrap();
     let error = ours.execute("d", WITHIN).await.unwrap_err();
-    assert!(matches!(error, SessionError::Expired { .. }), "{error}");
+    assert_matches!(error, SessionError::Expired { .. });
     let next = SessionClient::open(node, SessionLimits::default(), WITHIN);
     next.await.unwrap().execute("d", WITHIN).await.unwrap();
     assert_eq!(book.lines(), ["a", "b", "c", "d"]);
@@ -65,7 +66,7 @@ async fn the_log_continues_above_the_backup() {
     assert!(restored.id.index > last, "{restored:?}");
     meta.snapshot.header.last.id.index = LogIndex::new(u64::MAX);
     let error = node.restore_backup(meta, data).await.unwrap_err();
-    assert!(matches!(error, RestoreError::Data(_)), "{error}");
+    assert_matches!(error, RestoreError::Data(_));
 }
 
 #[tokio::test]
@@ -76,7 +77,7 @@ async fn a_flipped_bit_after_a_rewritten_table_is_found() {
     *data.get_mut().last_mut().unwrap() ^= 1;
     let (node, _, _) = group_with_session().await;
     let error = node.restore_backup(meta, data).await.unwrap_err();
-    assert!(matches!(error, RestoreError::Data(_)), "{error}");
+    assert_matches!(error, RestoreError::Data(_));
 }
 
 #[tokio::test(start_paused = true)]
@@ -86,7 +87,7 @@ async fn only_found_bootstraps_a_group_of_one_and_it_then_accepts_changes() {
     let status = node.status().await.unwrap();
     assert_eq!(status.raft.last.index, LogIndex::FIRST);
     assert_eq!(status.raft.hard_state.vote, None);
-    soon(node.found()).await.unwrap();
+    succeeds(node.found()).await;
     let change = MembershipChange::new().add_learner(2, "node-2");
-    soon(node.change_membership(change)).await.unwrap();
+    succeeds(node.change_membership(change)).await;
 }

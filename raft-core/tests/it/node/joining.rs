@@ -15,7 +15,8 @@ use raft_core::{Identity, MemoryStores, Node};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-use crate::node::support::{Book, Cluster, found_if_new, id, members, soon};
+use crate::assertions::assert_matches;
+use crate::node::support::{Book, Cluster, fails, found_if_new, id, members, soon, succeeds};
 
 #[tokio::test(start_paused = true)]
 async fn running_nodes_bootstrap_when_one_or_all_are_told_their_members() {
@@ -25,13 +26,13 @@ async fn running_nodes_bootstrap_when_one_or_all_are_told_their_members() {
             cluster.join(id).await;
         }
         for id in 1..=told {
-            soon(cluster.node(id).bootstrap(members(3))).await.unwrap();
+            succeeds(cluster.node(id).bootstrap(members(3))).await;
         }
         cluster.write_at_leader(0..2).await;
         for member in cluster.members.values() {
             member.book.has(2).await;
             let again = soon(member.node.bootstrap(members(3))).await;
-            assert!(matches!(again, Err(FoundError::Exists)), "{again:?}");
+            assert_matches!(again, Err(FoundError::Exists));
         }
     }
 }
@@ -76,8 +77,8 @@ async fn a_bootstrap_is_checked_and_durable_and_leaves_no_read_waiting() {
     let node = cluster.node(1);
     let others = Membership::of_voters([(2, "b")]).unwrap();
     for invalid in [others, members(1).with_incarnations([(1, 7)])] {
-        let error = soon(node.bootstrap(invalid)).await.unwrap_err();
-        assert!(matches!(error, FoundError::InvalidMembership(_)), "{error}");
+        let error = fails(node.bootstrap(invalid)).await;
+        assert_matches!(error, FoundError::InvalidMembership(_));
     }
     let read = node.read_barrier(ReadMode::AtLeast(LogIndex::new(9)));
     let bootstrap = async {
@@ -86,13 +87,13 @@ async fn a_bootstrap_is_checked_and_durable_and_leaves_no_read_waiting() {
     };
     let (read, bootstrapped) = soon(async { tokio::join!(read, bootstrap) }).await;
     bootstrapped.unwrap();
-    assert!(matches!(read, Err(ReadError::NotLeader { .. })), "{read:?}");
+    assert_matches!(read, Err(ReadError::NotLeader { .. }));
     let again = soon(node.bootstrap(members(1))).await;
-    assert!(matches!(again, Err(FoundError::Exists)), "{again:?}");
+    assert_matches!(again, Err(FoundError::Exists));
     cluster.stop_node(1).await;
     cluster.disks[&1].crash();
     cluster.join(1).await;
-    soon(cluster.node(1).found()).await.unwrap();
+    succeeds(cluster.node(1).found()).await;
     cluster.write(1, 0..1).await;
 }
 
@@ -118,13 +119,13 @@ async fn concurrent_and_repeated_changes_have_the_effect_of_one() {
     }
     assert_eq!(node.status().await.unwrap().raft.last, status.last);
     let remove = || node.ensure_membership(MembershipChange::new().remove(4));
-    let removed = soon(remove()).await.unwrap();
-    assert_eq!(soon(remove()).await.unwrap(), removed);
+    let removed = succeeds(remove()).await;
+    assert_eq!(succeeds(remove()).await, removed);
     // A leader that is cut off cannot know that the node is still no member.
     cluster.network.isolate(leader);
-    let error = soon(remove()).await.unwrap_err();
+    let error = fails(remove()).await;
     let not_leader = ChangeRefusal::NotLeader(None);
-    assert!(matches!(error, ChangeMembershipError::Refused(it) if it == not_leader));
+    assert_matches!(&error, ChangeMembershipError::Refused(it) if *it == not_leader);
 }
 
 const RAW: &str = "one\ntwo";
@@ -155,7 +156,7 @@ async fn a_new_group_with_sessions_begins_with_raw_bytes_at_their_index() {
     let node = builder.initial_state(meta, Cursor::new(RAW)).start().await;
     let node = node.unwrap();
     found_if_new(&node).await;
-    let applied = soon(node.propose("three")).await.unwrap();
+    let applied = succeeds(node.propose("three")).await;
     assert!(applied.id.index > LogIndex::new(1 << 40));
     assert_eq!(applied.response, "3");
 }

@@ -9,10 +9,11 @@ use raft_core::node::{
 };
 use tokio::task::JoinHandle;
 
-use crate::node::support::{Cluster, happens, id, soon};
+use crate::assertions::assert_matches;
+use crate::node::support::{Cluster, happens, id, soon, succeeds};
 
 async fn membership(node: &Node) -> Membership {
-    let status = soon(node.status()).await.unwrap();
+    let status = succeeds(node.status()).await;
     Membership::clone(&status.raft.membership)
 }
 
@@ -58,7 +59,7 @@ async fn an_empty_node_joins_gets_a_vote_and_can_lead() {
     cluster.book(4).has(5).await;
     let to = TransferTarget::Node(id(4));
     let transfer = cluster.node(leader).transfer_leadership(to);
-    assert_eq!(soon(transfer).await.unwrap(), id(4));
+    assert_eq!(succeeds(transfer).await, id(4));
     cluster.write(4, 5..6).await;
 }
 
@@ -73,9 +74,7 @@ async fn several_members_are_replaced_at_once() {
     for leaving in (1..=3).filter(|node| *node != leader) {
         change = change.remove(leaving);
     }
-    soon(cluster.node(leader).change_membership(change))
-        .await
-        .unwrap();
+    succeeds(cluster.node(leader).change_membership(change)).await;
     for leaving in (1..=3).filter(|node| *node != leader) {
         cluster.stop_node(leaving).await;
     }
@@ -88,7 +87,7 @@ async fn a_leader_that_demotes_itself_reports_success() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let node = cluster.node(leader);
     let change = MembershipChange::new().demote(leader);
-    let at = soon(node.change_membership(change)).await.unwrap();
+    let at = succeeds(node.change_membership(change)).await;
     let successor = cluster.leader_other_than(leader).await;
     let status = cluster.node(successor).status().await.unwrap().raft;
     assert_eq!(status.membership_at, at);
@@ -99,9 +98,7 @@ async fn a_leader_that_demotes_itself_reports_success() {
 async fn a_leader_that_removes_itself_hands_over_and_its_successor_completes_the_change() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let change = MembershipChange::new().remove(leader);
-    let at = soon(cluster.node(leader).change_membership(change))
-        .await
-        .unwrap();
+    let at = succeeds(cluster.node(leader).change_membership(change)).await;
     let successor = cluster.leader_other_than(leader).await;
     let status = cluster.node(successor).status().await.unwrap();
     assert_eq!(status.raft.membership_at, at);
@@ -122,18 +119,14 @@ async fn a_change_that_is_given_up_says_so_to_its_caller() {
     cluster.write(leader, 1..2).await; // The first membership is committed.
     let nested = soon(node.change_membership(never_catches_up())).await;
     let nested = nested.unwrap_err();
-    let is_refused = matches!(
+    assert_matches!(
         &nested,
         ChangeMembershipError::Refused(ChangeRefusal::Invalid(ChangeError::InProgress { .. }))
     );
-    assert!(is_refused, "{nested}");
     let abort = MembershipChange::abort();
-    let at = soon(node.change_membership(abort)).await.unwrap();
+    let at = succeeds(node.change_membership(abort)).await;
     let error = soon(change).await.unwrap().unwrap_err();
-    assert!(
-        matches!(error, ChangeMembershipError::Aborted { at: given_up } if given_up == at),
-        "{error}"
-    );
+    assert_matches!(error, ChangeMembershipError::Aborted { at: given_up } if given_up == at);
     assert!(membership(node).await.goal().is_none());
 }
 
@@ -146,12 +139,9 @@ async fn a_change_that_the_leader_aborts_says_so_to_its_caller() {
     let change = begin_endless_change(node).await;
     tokio::time::sleep(2 * node.config().election_timeout).await; // The clock is simulated.
     let removal = MembershipChange::new().remove(dead);
-    let at = soon(node.change_membership(removal)).await.unwrap();
+    let at = succeeds(node.change_membership(removal)).await;
     let error = soon(change).await.unwrap().unwrap_err();
-    assert!(
-        matches!(error, ChangeMembershipError::Aborted { at: aborted } if aborted == at),
-        "{error}"
-    );
+    assert_matches!(error, ChangeMembershipError::Aborted { at: aborted } if aborted == at);
 }
 
 #[tokio::test(start_paused = true)]
@@ -160,10 +150,7 @@ async fn a_change_under_way_resolves_when_leadership_is_lost() {
     let change = begin_endless_change(cluster.node(leader)).await;
     cluster.network.isolate(leader);
     let error = soon(change).await.unwrap().unwrap_err();
-    assert!(
-        matches!(error, ChangeMembershipError::LeadershipLost { .. }),
-        "{error}"
-    );
+    assert_matches!(error, ChangeMembershipError::LeadershipLost { .. });
 }
 
 #[tokio::test(start_paused = true)]
@@ -176,19 +163,19 @@ async fn changes_and_transfers_resolve_on_shutdown() {
     let handle = node.clone();
     let transfer = tokio::spawn(async move { handle.transfer_leadership(to).await });
     tokio::task::yield_now().await;
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
     assert!(soon(change).await.unwrap().is_err());
     assert!(soon(transfer).await.unwrap().is_err());
     let error = node.change_membership(never_catches_up()).await;
-    assert!(matches!(
+    assert_matches!(
         error,
         Err(ChangeMembershipError::Stopped(StopReason::Shutdown))
-    ));
+    );
     let error = node.transfer_leadership(TransferTarget::Best).await;
-    assert!(matches!(
+    assert_matches!(
         error,
         Err(TransferLeadershipError::Stopped(StopReason::Shutdown))
-    ));
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -198,20 +185,14 @@ async fn leadership_goes_where_it_is_sent_and_stays_where_it_cannot() {
     cluster.network.isolate(away);
     let node = cluster.node(leader);
     let error = soon(node.transfer_leadership(TransferTarget::Node(id(away)))).await;
-    assert!(matches!(
-        error,
-        Err(TransferLeadershipError::Failed(TransferError::TargetNotReady(target))) if target == id(away)
-    ));
+    assert_matches!(error,
+        Err(TransferLeadershipError::Failed(TransferError::TargetNotReady(target))) if target == id(away));
     cluster.write(leader, 1..2).await;
     cluster.network.heal();
-    let led = soon(node.transfer_leadership(TransferTarget::Best))
-        .await
-        .unwrap();
+    let led = succeeds(node.transfer_leadership(TransferTarget::Best)).await;
     assert_eq!(led, node.watch().borrow().leader.unwrap());
     cluster.write(led.get(), 2..3).await;
     let error = node.transfer_leadership(TransferTarget::Best).await;
-    assert!(matches!(
-        error,
-        Err(TransferLeadershipError::Failed(TransferError::NotLeader(Some(now)))) if now == led
-    ));
+    assert_matches!(error,
+        Err(TransferLeadershipError::Failed(TransferError::NotLeader(Some(now)))) if now == led);
 }

@@ -11,7 +11,7 @@ use raft_core::memory::MemoryStores;
 use raft_core::node::{Node, NodeEvent, ProposeOptions, ReadMode};
 
 use crate::assertions::assert_says;
-use crate::node::support::{Book, Cluster, happens, id, lone, members, soon};
+use crate::node::support::{Book, Cluster, fails, happens, id, lone, members, soon, succeeds};
 
 async fn refused(node: &Node, change: MembershipChange) -> String {
     let answer = soon(node.change_membership(change)).await;
@@ -29,7 +29,7 @@ async fn a_bad_change_or_transfer_names_the_fix() {
     let node = cluster.node(leader);
     let change = MembershipChange::new;
     let learner = change().add_learner(4, "memory:4");
-    soon(node.change_membership(learner)).await.unwrap();
+    succeeds(node.change_membership(learner)).await;
     let follower = cluster.node(cluster.other_than(leader));
     let elsewhere = format!("ask node {leader}");
     for (node, to, fix) in [
@@ -55,7 +55,7 @@ async fn a_bad_change_or_transfer_names_the_fix() {
         assert_says(refused(node, wrong).await, fix);
     }
     assert_says(refused(follower, change().remove(4)).await, &elsewhere);
-    let status = soon(node.status()).await.unwrap();
+    let status = succeeds(node.status()).await;
     assert_eq!(status.raft.membership.voters().len(), 3);
     assert_eq!(status.raft.membership.members().len(), 4);
     assert!(status.raft.membership.goal().is_none());
@@ -75,12 +75,10 @@ async fn a_change_within_a_change_names_the_fix() {
     .await;
     cluster.write(leader, 1..2).await;
     let said = refused(&node, MembershipChange::new().remove(9)).await;
-    assert!(said.contains("wait for it, or abort it"), "{said}");
-    soon(node.change_membership(MembershipChange::abort()))
-        .await
-        .unwrap();
+    assert_says(&said, "wait for it, or abort it");
+    succeeds(node.change_membership(MembershipChange::abort())).await;
     let said = soon(first).await.unwrap().unwrap_err().to_string();
-    assert!(said.contains("was aborted"), "{said}");
+    assert_says(said, "was aborted");
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,22 +116,18 @@ async fn a_bad_proposal_or_read_names_the_fix() {
     let node = cluster.node(leader);
     let past = ProposeOptions::new().expected_term(Term::new(1));
     for options in [ProposeOptions::new(), ProposeOptions::new().forward()] {
-        let error = soon(node.propose_with("x".repeat(101), options))
-            .await
-            .unwrap_err();
+        let error = fails(node.propose_with("x".repeat(101), options)).await;
         assert_says(error, "split it, or raise entry_bytes_max");
     }
     for options in [past, past.forward()] {
-        let error = soon(node.propose_with("x", options)).await.unwrap_err();
+        let error = fails(node.propose_with("x", options)).await;
         assert_says(error, "read the state again before you retry");
     }
     let commands = vec!["x".repeat(60).into(), "y".repeat(60).into()];
     let results = soon(node.propose_many(commands)).await;
     assert_says(results[1].as_ref().unwrap_err(), "retry with backoff");
     let lag = Duration::ZERO;
-    let error = soon(node.read_barrier(ReadMode::Bounded { lag }))
-        .await
-        .unwrap_err();
+    let error = fails(node.read_barrier(ReadMode::Bounded { lag })).await;
     assert_says(error, "use a linearizable read");
     assert_eq!(cluster.book(leader).lines().len(), 2);
 }

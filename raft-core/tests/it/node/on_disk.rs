@@ -10,7 +10,7 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 
 use crate::node::support::{
-    Cluster, found_if_new, known_leader, lines, next_snapshot, soon, write,
+    Cluster, found_if_new, known_leader, lines, next_snapshot, succeeds, write,
 };
 
 /// The stored state.
@@ -132,7 +132,7 @@ async fn a_machine_behind_the_purged_log_is_restored_and_skips_nothing() {
     write(&node, 3..25).await;
     let taken = next_snapshot(&mut events).await;
     assert!(Some(taken.index) > ledger.disk.lock().unwrap().applied.map(|id| id.index));
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
     let ledger = ledger.restarted();
     assert_eq!(ledger.lines(), lines(0..3));
     let node = start(&cluster, &ledger).await;
@@ -147,11 +147,11 @@ async fn a_machine_ahead_of_its_snapshot_is_given_only_what_it_lacks() {
     write(&node, 0..25).await;
     ledger.sync();
     write(&node, 25..28).await;
-    soon(node.snapshot()).await.unwrap();
+    succeeds(node.snapshot()).await;
     write(&node, 28..30).await;
     ledger.sync();
     write(&node, 30..33).await;
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
     let ledger = ledger.restarted();
     let node = start(&cluster, &ledger).await;
     write(&node, 33..34).await;
@@ -163,8 +163,8 @@ async fn a_machine_ahead_of_its_snapshot_is_given_only_what_it_lacks() {
 async fn a_machine_whose_disk_is_new_begins_with_the_snapshot() {
     let (cluster, node, ledger) = purged().await;
     write(&node, 0..25).await;
-    soon(node.snapshot()).await.unwrap();
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.snapshot()).await;
+    succeeds(node.shutdown()).await;
     drop(ledger);
     let ledger = Ledger::default();
     let node = start(&cluster, &ledger).await;
@@ -178,13 +178,13 @@ async fn a_machine_is_not_restored_from_a_snapshot_that_adds_only_an_election() 
     cluster.config.trailing_entries = 5; // The log shows that no command is missing.
     write(&node, 0..3).await;
     ledger.sync();
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
     let node = start(&cluster, &ledger).await;
     let elected = node.read_barrier(raft_core::ReadMode::Linearizable);
-    soon(elected).await.unwrap();
-    let snapshot = soon(node.snapshot()).await.unwrap();
+    succeeds(elected).await;
+    let snapshot = succeeds(node.snapshot()).await;
     assert!(snapshot.id().index > ledger.last_applied().unwrap().index);
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
     let ledger = ledger.restarted();
     let node = start(&cluster, &ledger).await;
     write(&node, 3..4).await;

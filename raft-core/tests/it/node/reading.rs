@@ -16,7 +16,7 @@ use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use crate::node::support::{Book, members, soon};
+use crate::node::support::{Book, members, soon, succeeds};
 
 /// Passes sent messages to the test, and delivers messages of the test.
 struct Wire {
@@ -161,7 +161,7 @@ async fn entries_that_are_replaced_before_they_are_read_do_not_stop_the_node() {
     for result in soon(proposed).await.unwrap() {
         assert_eq!(result.unwrap_err().outcome(), Outcome::Unknown);
     }
-    let status = soon(node.status()).await.unwrap();
+    let status = succeeds(node.status()).await;
     assert_eq!(status.raft.last, last);
     assert_eq!(last, LogId::new(Term::new(3), LogIndex::new(3)));
     node.shutdown().await.unwrap();

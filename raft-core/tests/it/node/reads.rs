@@ -8,7 +8,7 @@ use raft_core::node::{ReadError, ReadMode};
 use raft_core::time::ClusterTime;
 use tokio::time::{Instant, advance};
 
-use crate::node::support::{Book, Cluster, soon};
+use crate::node::support::{Book, Cluster, fails, soon, succeeds};
 
 const LAG: ReadMode = ReadMode::Bounded {
     lag: Duration::from_millis(200),
@@ -19,16 +19,16 @@ async fn a_bounded_read_asks_the_leader_once_for_all_within_its_lag() {
     let (cluster, leader) = Cluster::with_lines(3, 0..3).await;
     let follower = cluster.other_than(leader);
     let node = cluster.node(follower);
-    soon(node.read_barrier(LAG)).await.unwrap();
+    succeeds(node.read_barrier(LAG)).await;
     assert_eq!(cluster.book(follower).lines().len(), 3);
     let sent = node.status().await.unwrap().counters.messages_sent;
     for _ in 0..10 {
-        soon(node.read_barrier(LAG)).await.unwrap();
+        succeeds(node.read_barrier(LAG)).await;
     }
     assert_eq!(node.status().await.unwrap().counters.messages_sent, sent);
     cluster.network.isolate(follower);
     advance(Duration::from_millis(250)).await;
-    let error = soon(node.read_barrier(LAG)).await.unwrap_err();
+    let error = fails(node.read_barrier(LAG)).await;
     let ReadError::TooStale {
         lag,
         behind: Some(behind),
@@ -44,9 +44,7 @@ async fn a_bounded_read_waits_for_the_next_leader() {
     let (mut cluster, leader) = Cluster::with_lines(3, 0..3).await;
     let follower = cluster.other_than(leader);
     cluster.stop_node(leader).await;
-    soon(cluster.node(follower).read_barrier(LAG))
-        .await
-        .unwrap();
+    succeeds(cluster.node(follower).read_barrier(LAG)).await;
     assert_eq!(cluster.book(follower).lines().len(), 3);
 }
 
@@ -57,9 +55,7 @@ async fn every_member_reads_by_the_leaders_lease() {
     let cluster = Cluster::start_with(3, config, Book::new).await;
     cluster.write_at_leader(0..3).await;
     for member in cluster.members.values() {
-        soon(member.node.read_barrier(ReadMode::Lease))
-            .await
-            .unwrap();
+        succeeds(member.node.read_barrier(ReadMode::Lease)).await;
         assert_eq!(member.book.lines().len(), 3);
     }
 }
@@ -79,9 +75,7 @@ async fn a_read_of_every_mode_resolves_on_a_node_that_is_cut_off() {
             LAG,
             ReadMode::AtLeast(LogIndex::new(1_000)),
         ] {
-            soon(cluster.node(node).read_barrier(mode))
-                .await
-                .unwrap_err();
+            fails(cluster.node(node).read_barrier(mode)).await;
         }
         let local = cluster.node(node).read_barrier(ReadMode::Local).await;
         assert!(local.is_ok());
@@ -100,7 +94,7 @@ async fn a_read_tells_the_groups_time_and_later_ones_never_an_earlier_one() {
             advance(Duration::from_millis(250)).await;
             let within = Duration::from_millis(100);
             let mode = ReadMode::Timed { within };
-            let point = soon(cluster.node(node).read_point(mode)).await.unwrap();
+            let point = succeeds(cluster.node(node).read_point(mode)).await;
             assert!(
                 point.time >= before.plus(Duration::from_millis(100)),
                 "{point:?}"

@@ -7,7 +7,7 @@ use raft_core::node::Node;
 use raft_core::recover::{RecoveryPlan, follow, force_membership, join, plan};
 use tokio::runtime::Handle;
 
-use crate::node::support::{Book, Cluster, Member, lines, members, soon};
+use crate::node::support::{Book, Cluster, Member, lines, members, succeeds};
 
 /// Three stopped nodes with twenty lines. Returns the one that will survive, and the others.
 async fn stopped() -> (Cluster, u64, Vec<u64>) {
@@ -88,7 +88,7 @@ async fn the_old_majority_that_comes_back_is_not_heard() {
     }
     let old = cluster.leader_other_than(survivor).await;
     assert!(lost.contains(&old));
-    soon(cluster.node(old).propose("astray")).await.unwrap();
+    succeeds(cluster.node(old).propose("astray")).await;
     cluster.write(survivor, 21..30).await;
     assert_eq!(cluster.book(survivor).lines(), lines(0..30));
     for id in lost {

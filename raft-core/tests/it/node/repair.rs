@@ -11,9 +11,12 @@ use raft_core::node::{Node, NodeEvent, ReadMode, StartError};
 use raft_core::store::{StableRecord, StoreError, Stores, begin_new_incarnation};
 use raft_core::{FormerIncarnations, Identity};
 
+use crate::assertions::assert_matches;
 use crate::hooks::on_log_read;
 use crate::node::on_disk::Ledger;
-use crate::node::support::{Book, Cluster, Member, event, happens, known_leader, lines, soon};
+use crate::node::support::{
+    Book, Cluster, Member, event, happens, known_leader, lines, soon, succeeds,
+};
 
 /// Replaces the stores of node `id` by new ones, which know whose they are.
 fn rebuild(cluster: &mut Cluster, id: u64) {
@@ -31,7 +34,7 @@ fn rebuild(cluster: &mut Cluster, id: u64) {
 async fn has_all(node: &Node) {
     known_leader(node).await;
     let applied = node.read_barrier(ReadMode::Linearizable);
-    soon(applied).await.unwrap();
+    succeeds(applied).await;
 }
 
 async fn is_repaired(node: &Node) {
@@ -119,7 +122,7 @@ async fn rebuilt_stores_keep_their_owner() {
     let stores = cluster.disks[&3].open();
     let error = cluster.builder_on(2, stores, Book::new()).start().await;
     let error = error.unwrap_err();
-    assert!(matches!(error, StartError::WrongIdentity { .. }), "{error}");
+    assert_matches!(error, StartError::WrongIdentity { .. });
     assert!(!error.is_damage());
 }
 
@@ -129,7 +132,7 @@ async fn rebuilt_stores_with_a_snapshot_stay_in_their_epoch() {
     for keeps in [true, false] {
         let (mut cluster, _) = Cluster::with_lines(3, 0..3).await;
         has_all(cluster.node(3)).await;
-        let (meta, mut bytes) = soon(cluster.node(3).create_backup()).await.unwrap();
+        let (meta, mut bytes) = succeeds(cluster.node(3).create_backup()).await;
         cluster.stop_node(3).await;
         rebuild(&mut cluster, 3);
         let stores = cluster.disks[&3].open();
@@ -143,7 +146,7 @@ async fn rebuilt_stores_with_a_snapshot_stay_in_their_epoch() {
         let node = builder.recovery_epoch(later).start().await.unwrap();
         let epoch = node.status().await.unwrap().identity.epoch;
         assert_eq!(epoch == later, !keeps);
-        soon(node.shutdown()).await.unwrap();
+        succeeds(node.shutdown()).await;
     }
 }
 
@@ -160,7 +163,7 @@ async fn a_machine_that_outlived_its_log_is_given_nothing_twice() {
     has_all(&node).await;
     assert_eq!(ledger.lines(), lines(0..20));
     ledger.sync();
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
     rebuild(&mut cluster, victim);
     let ledger = ledger.restarted();
     let node = ledger.start(&cluster, victim).await;
@@ -200,9 +203,7 @@ async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
     let leader = cluster.leader().await;
     if leader != victim {
         let to = TransferTarget::Node(NodeId::new(victim));
-        soon(cluster.node(leader).transfer_leadership(to))
-            .await
-            .unwrap();
+        succeeds(cluster.node(leader).transfer_leadership(to)).await;
     }
     cluster.stop_node(2).await;
     cluster.write(victim, 0..20).await;

@@ -17,10 +17,11 @@ use raft_core::snapshot::SnapshotMeta;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use crate::assertions::assert_matches;
 use crate::node::on_disk::Ledger;
 use crate::node::support::{
-    BOOKS, Book, Cluster, Unreadable, happens, id, in_memory, known_leader, lines, snapshot_of,
-    soon, time_of,
+    BOOKS, Book, Cluster, Unreadable, fails, happens, id, in_memory, known_leader, lines,
+    snapshot_of, soon, succeeds, time_of,
 };
 
 /// A backup has many pieces, and the log is purged as soon as possible.
@@ -42,7 +43,7 @@ async fn group_with(numbers: Range<usize>) -> (Cluster, u64) {
 }
 
 async fn backup_of(node: &Node) -> (BackupMeta, Vec<u8>) {
-    in_memory(soon(node.backup()).await.unwrap())
+    in_memory(succeeds(node.backup()).await)
 }
 
 /// A backup of a group after these lines.
@@ -161,12 +162,9 @@ async fn a_leader_lost_in_the_middle_leaves_the_old_state_and_says_so() {
     let next = cluster.leader_other_than(leader).await;
     let error = halted.end().await.unwrap_err();
     assert_eq!(error.outcome(), Outcome::NeverApplied, "{error}");
-    assert!(
-        matches!(
-            error,
-            RestoreError::LeadershipLost { end: None } | RestoreError::NotLeader { .. }
-        ),
-        "{error:?}"
+    assert_matches!(
+        error,
+        RestoreError::LeadershipLost { end: None } | RestoreError::NotLeader { .. }
     );
     cluster.network.heal();
     cluster.write(next, 6..7).await;
@@ -195,10 +193,7 @@ async fn an_end_that_was_appended_and_not_committed_leaves_the_outcome_unknown()
         tokio::task::yield_now().await;
     }
     let error = soon(halted.outcome).await.unwrap().unwrap_err();
-    assert!(
-        matches!(error, RestoreError::LeadershipLost { end: Some(_) }),
-        "{error:?}"
-    );
+    assert_matches!(error, RestoreError::LeadershipLost { end: Some(_) });
     assert_eq!(error.outcome(), Outcome::Unknown);
     let next = cluster.leader_other_than(leader).await;
     cluster.network.heal();
@@ -260,9 +255,7 @@ async fn a_member_that_was_cut_off_gets_the_backup_as_a_snapshot() {
 
 /// Waits until the node has applied everything through `index`.
 async fn sees(node: &Node, index: LogIndex) {
-    soon(node.read_barrier(ReadMode::AtLeast(index)))
-        .await
-        .unwrap();
+    succeeds(node.read_barrier(ReadMode::AtLeast(index))).await;
 }
 
 /// The machine has stored the commands between beginning and end, so it does not get them again.
@@ -275,10 +268,10 @@ async fn a_machine_on_disk_goes_on_in_the_middle() {
     let ledger = Ledger::default();
     let node = ledger.start(&cluster, follower).await;
     let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
-    let applied = soon(cluster.node(leader).propose("line 0")).await.unwrap();
+    let applied = succeeds(cluster.node(leader).propose("line 0")).await;
     sees(&node, applied.id.index).await;
     ledger.sync();
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
     let ledger = ledger.restarted();
     assert_eq!(ledger.lines(), lines(0..1));
     let node = ledger.start(&cluster, follower).await;
@@ -288,12 +281,10 @@ async fn a_machine_on_disk_goes_on_in_the_middle() {
     assert_eq!(ledger.restored(), [restored.id]);
     // Its own stored state is the backup now.
     ledger.sync();
-    soon(node.shutdown()).await.unwrap();
+    succeeds(node.shutdown()).await;
     let ledger = ledger.restarted();
     let node = ledger.start(&cluster, follower).await;
-    let applied = soon(cluster.node(leader).propose("line 120"))
-        .await
-        .unwrap();
+    let applied = succeeds(cluster.node(leader).propose("line 120")).await;
     sees(&node, applied.id.index).await;
     assert_eq!(ledger.lines(), lines(100..121));
     assert_eq!(ledger.restored(), []);
@@ -315,9 +306,8 @@ async fn a_backup_that_is_not_what_it_should_be_changes_nothing() {
         Box::new(Cursor::new(bytes[..40].to_vec()).chain(Unreadable { panics: true })),
     ];
     for data in wrong {
-        let error = soon(cluster.node(leader).restore(meta.clone(), data)).await;
-        let error = error.unwrap_err();
-        assert!(matches!(error, RestoreError::Data(_)), "{error}");
+        let error = fails(cluster.node(leader).restore(meta.clone(), data)).await;
+        assert_matches!(error, RestoreError::Data(_));
         assert_eq!(error.outcome(), Outcome::NeverApplied);
     }
     cluster.write(leader, 3..6).await;
@@ -333,10 +323,7 @@ async fn one_backup_is_restored_at_a_time() {
     let (cluster, leader) = group_with(0..0).await;
     let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
     let second = restore(cluster.node(leader), &meta, &bytes).await;
-    assert!(
-        matches!(second, Err(RestoreError::InProgress)),
-        "{second:?}"
-    );
+    assert_matches!(second, Err(RestoreError::InProgress));
     halted.end().await.unwrap();
     restore(cluster.node(leader), &meta, &bytes).await.unwrap();
 }
@@ -349,10 +336,7 @@ async fn only_a_leader_restores_and_not_while_it_hands_over() {
     known_leader(cluster.node(follower)).await;
     let error = restore(cluster.node(follower), &meta, &bytes).await;
     let error = error.unwrap_err();
-    assert!(
-        matches!(error, RestoreError::NotLeader { leader: Some(hint) } if hint == id(leader)),
-        "{error}"
-    );
+    assert_matches!(error, RestoreError::NotLeader { leader: Some(hint) } if hint == id(leader));
     let handing_over = cluster.hand_over_in_vain(leader, follower).await;
     let (node, data) = (cluster.node(leader).clone(), Cursor::new(bytes.clone()));
     let described = meta.clone();
@@ -362,10 +346,7 @@ async fn only_a_leader_restores_and_not_while_it_hands_over() {
         tokio::task::yield_now().await;
     }
     let refused = restoring.await.unwrap();
-    assert!(
-        matches!(refused, Err(RestoreError::Transferring { to }) if to == id(follower)),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(RestoreError::Transferring { to }) if to == id(follower));
     soon(handing_over).await.unwrap().unwrap_err();
     restore(cluster.node(leader), &meta, &bytes).await.unwrap();
 }
@@ -389,7 +370,7 @@ async fn a_restoration_goes_on_after_a_transfer_that_failed() {
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_in_the_middle_is_refused_to_callers_and_delayed_for_the_core() {
     let (meta, bytes) = backup_with(100..120).await;
-    for succeeds in [true, false] {
+    for is_complete in [true, false] {
         let mut config = in_pieces();
         config.snapshot_entries = 10;
         let cluster = Cluster::start_with(3, config, Book::new).await;
@@ -401,23 +382,20 @@ async fn a_snapshot_in_the_middle_is_refused_to_callers_and_delayed_for_the_core
         let begun = cluster.node(leader).status().await.unwrap().raft;
         for member in cluster.members.values() {
             let refused: Result<SnapshotMeta, SnapshotError> = soon(member.node.snapshot()).await;
-            assert!(
-                matches!(refused, Err(SnapshotError::Restoring)),
-                "{refused:?}"
-            );
+            assert_matches!(refused, Err(SnapshotError::Restoring));
         }
         assert!(
             begun
                 .snapshot
                 .is_none_or(|last| last.index < begun.applied.minus(25))
         );
-        let go_on = match succeeds {
+        let go_on = match is_complete {
             true => Ok(()),
             false => Err(io::Error::other("no tape in the drive")),
         };
         halted.go_on.send(go_on).unwrap();
         let ended = soon(halted.outcome).await.unwrap();
-        assert_eq!(ended.is_ok(), succeeds);
+        assert_eq!(ended.is_ok(), is_complete);
         for member in cluster.members.values() {
             let taken = snapshot_of(&member.node).await;
             assert!(taken.id().index >= begun.applied, "{taken}");
@@ -478,7 +456,7 @@ async fn the_time_of_the_group_goes_on_from_the_time_of_the_backup() {
     // The group's time continues at once, on this leader and on the next one.
     for write in 0..3 {
         tokio::time::advance(Duration::from_millis(100)).await;
-        soon(node.propose(format!("{write}"))).await.unwrap();
+        succeeds(node.propose(format!("{write}"))).await;
         let now = time_of(node).await;
         assert!(now > last, "{now} after {last}");
         last = now;
@@ -502,10 +480,7 @@ async fn a_deadline_ends_a_restoration_that_cannot_go_on() {
         tokio::task::yield_now().await;
     }
     let error = soon(restoring).await.unwrap().unwrap_err();
-    assert!(
-        matches!(error, RestoreError::TimedOut { end: None }),
-        "{error}"
-    );
+    assert_matches!(error, RestoreError::TimedOut { end: None });
     cluster.network.heal();
     cluster.write_at_leader(3..4).await;
     cluster.all_hold(&lines(0..4)).await;
@@ -534,11 +509,8 @@ async fn a_node_that_stops_in_the_middle_answers_the_caller() {
     let error = halted.end().await.unwrap_err();
     assert_eq!(error.outcome(), Outcome::NeverApplied, "{error:?}");
     // The node transfers its leadership before it stops, and a piece may notice either.
-    assert!(
-        matches!(
-            error,
-            RestoreError::Stopped { .. } | RestoreError::LeadershipLost { end: None }
-        ),
-        "{error:?}"
+    assert_matches!(
+        error,
+        RestoreError::Stopped { .. } | RestoreError::LeadershipLost { end: None }
     );
 }

@@ -9,6 +9,7 @@ use raft_core::node::StopReason;
 use raft_core::state_machine::StateMachineError;
 use raft_core::store::SnapshotRead;
 
+use crate::assertions::assert_matches;
 use crate::hooks::on_snapshot_open;
 use crate::node::altered::Altered;
 use crate::node::support::{Book, Cluster, next_snapshot, soon};
@@ -66,7 +67,7 @@ async fn a_machine_that_does_not_restore_stops_the_node_and_a_better_one_goes_on
         let said = match cluster.builder_on(follower, stores, machine).start().await {
             Ok(node) => {
                 let reason = soon(node.stopped()).await;
-                assert!(matches!(reason, StopReason::StateMachine(_)), "{reason}");
+                assert_matches!(reason, StopReason::StateMachine(_));
                 reason.to_string()
             }
             Err(error) => error.to_string(),

@@ -11,8 +11,11 @@ use raft_core::message::Body;
 use raft_core::node::{Node, Outcome};
 use raft_core::sessions::{SessionClient, SessionError, SessionLimits, Sessions, execute_once};
 
+use crate::assertions::{assert_matches, assert_says};
 use crate::node::altered::Altered;
-use crate::node::support::{Book, Cluster, Member, found_if_new, in_memory, lines, soon};
+use crate::node::support::{
+    Book, Cluster, Member, fails, found_if_new, in_memory, lines, soon, succeeds,
+};
 
 /// Starts a node with sessions. Returns the number of commands that reach them.
 async fn start(cluster: &mut Cluster, id: u64) -> Arc<AtomicU64> {
@@ -46,7 +49,7 @@ fn nodes(cluster: &Cluster) -> Vec<Node> {
 
 async fn open(cluster: &Cluster, limits: SessionLimits) -> SessionClient<Vec<Node>> {
     let client = SessionClient::open(nodes(cluster), limits, PATIENCE);
-    soon(client).await.unwrap()
+    succeeds(client).await
 }
 
 fn lose_answers_to(cluster: &Cluster, leader: u64) {
@@ -96,7 +99,7 @@ async fn each_command_is_applied_once_across_a_change_of_leaders() {
         let count = committed[id].load(Ordering::Relaxed);
         assert!(count > 31, "nothing was proposed twice: {count}");
     }
-    soon(client.close(PATIENCE)).await.unwrap();
+    succeeds(client.close(PATIENCE)).await;
 }
 
 /// The answer of the leader is lost, and the client proposes the command again at the next leader.
@@ -104,7 +107,7 @@ async fn each_command_is_applied_once_across_a_change_of_leaders() {
 async fn a_single_command_is_applied_once_across_a_change_of_leaders_without_a_session() {
     let (cluster, committed) = cluster(3).await;
     let first = cluster.leader().await;
-    let status = soon(cluster.node(first).status()).await.unwrap();
+    let status = succeeds(cluster.node(first).status()).await;
     let now = status.raft.time;
     lose_answers_to(&cluster, first);
     let (nodes, limits) = (nodes(&cluster), SessionLimits::default());
@@ -116,7 +119,7 @@ async fn a_single_command_is_applied_once_across_a_change_of_leaders_without_a_s
     let (answer, ()) = soon(async { tokio::join!(answer, healed) }).await;
     assert_eq!(answer.unwrap(), "1");
     let another = execute_once(&nodes, "b", limits, now, PATIENCE);
-    assert_eq!(soon(another).await.unwrap(), "2");
+    assert_eq!(succeeds(another).await, "2");
     for (id, member) in &cluster.members {
         member.book.has(2).await;
         assert_eq!(member.book.lines(), ["a", "b"]);
@@ -129,7 +132,7 @@ async fn a_single_command_is_applied_once_across_a_change_of_leaders_without_a_s
     };
     let late = soon(execute_once(&nodes, "c", limits, now, PATIENCE)).await;
     let error = late.unwrap_err();
-    assert!(matches!(error, SessionError::Expired { .. }), "{error}");
+    assert_matches!(error, SessionError::Expired { .. });
     assert_eq!(error.outcome(), Outcome::NeverApplied);
 }
 
@@ -161,7 +164,7 @@ async fn a_session_survives_a_snapshot_and_a_restart() {
     cluster.leader().await;
     let client = open(&cluster, SessionLimits::default()).await;
     client.execute("a", PATIENCE).await.unwrap();
-    soon(cluster.node(1).snapshot()).await.unwrap();
+    succeeds(cluster.node(1).snapshot()).await;
     let id = client.id();
     cluster.stop_node(1).await;
     let committed = start(&mut cluster, 1).await;
@@ -173,7 +176,7 @@ async fn a_session_survives_a_snapshot_and_a_restart() {
         again.extend_from_slice(&number.to_le_bytes());
     }
     again.extend_from_slice(b"a");
-    let applied = soon(cluster.node(1).propose(again)).await.unwrap();
+    let applied = succeeds(cluster.node(1).propose(again)).await;
     assert_eq!(
         applied.response,
         [0xfb, 0xa2, 0x76, 0xed, 0, b'1'].as_slice()
@@ -191,7 +194,7 @@ async fn a_group_that_gets_sessions_keeps_what_was_committed_before() {
         for id in 1..=3 {
             cluster.book(id).has(5).await;
             if has_snapshot {
-                soon(cluster.node(id).snapshot()).await.unwrap();
+                succeeds(cluster.node(id).snapshot()).await;
             }
         }
         cluster.write(leader, 5..8).await;
@@ -205,7 +208,7 @@ async fn a_group_that_gets_sessions_keeps_what_was_committed_before() {
             member.book.begins_with(&lines(0..8)).await;
         }
         let client = open(&cluster, SessionLimits::default()).await;
-        let response = soon(client.execute("line 8", PATIENCE)).await.unwrap();
+        let response = succeeds(client.execute("line 8", PATIENCE)).await;
         assert_eq!(response, "9");
     }
 }
@@ -222,18 +225,15 @@ async fn a_session_that_was_not_used_is_gone_and_says_so() {
     client.execute("a", PATIENCE).await.unwrap();
     for _ in 0..3 {
         tokio::time::advance(Duration::from_secs(9)).await;
-        soon(client.keep_alive(PATIENCE)).await.unwrap();
+        succeeds(client.keep_alive(PATIENCE)).await;
     }
     tokio::time::advance(Duration::from_secs(11)).await;
-    let error = soon(client.execute("b", PATIENCE)).await.unwrap_err();
-    assert!(
-        matches!(
-            error,
-            SessionError::Expired {
-                outcome: Outcome::NeverApplied
-            }
-        ),
-        "{error}"
+    let error = fails(client.execute("b", PATIENCE)).await;
+    assert_matches!(
+        error,
+        SessionError::Expired {
+            outcome: Outcome::NeverApplied
+        }
     );
     assert_eq!(cluster.book(1).lines(), ["a"]);
 }
@@ -244,18 +244,16 @@ async fn a_restored_backup_brings_its_sessions_and_ends_the_others() {
     cluster.leader().await;
     let open = || open(&cluster, SessionLimits::default());
     let early = open().await;
-    soon(early.execute("a", PATIENCE)).await.unwrap();
-    let (meta, bytes) = in_memory(soon(cluster.node(1).create_backup()).await.unwrap());
+    succeeds(early.execute("a", PATIENCE)).await;
+    let (meta, bytes) = in_memory(succeeds(cluster.node(1).create_backup()).await);
     let late = open().await;
-    soon(late.execute("b", PATIENCE)).await.unwrap();
-    soon(cluster.node(1).restore_backup(meta, Cursor::new(bytes)))
-        .await
-        .unwrap();
-    soon(early.execute("c", PATIENCE)).await.unwrap();
-    let error = soon(late.execute("d", PATIENCE)).await.unwrap_err();
-    assert!(matches!(error, SessionError::Expired { .. }), "{error}");
+    succeeds(late.execute("b", PATIENCE)).await;
+    succeeds(cluster.node(1).restore_backup(meta, Cursor::new(bytes))).await;
+    succeeds(early.execute("c", PATIENCE)).await;
+    let error = fails(late.execute("d", PATIENCE)).await;
+    assert_matches!(error, SessionError::Expired { .. });
     let another = open().await;
-    soon(another.execute("e", PATIENCE)).await.unwrap();
+    succeeds(another.execute("e", PATIENCE)).await;
     assert_eq!(cluster.book(1).lines(), ["a", "c", "e"]);
 }
 
@@ -271,12 +269,12 @@ async fn without_a_leader_the_client_learns_that_nothing_was_applied() {
     }
     let mut leadership = cluster.node(leader).watch();
     let deposed = leadership.wait_for(|now| now.leader.is_none());
-    soon(deposed).await.unwrap();
-    let error = soon(client.execute("a", PATIENCE)).await.unwrap_err();
+    succeeds(deposed).await;
+    let error = fails(client.execute("a", PATIENCE)).await;
     assert_eq!(error.outcome(), Outcome::NeverApplied, "{error}");
     cluster.stop_node(leader).await;
-    let error = soon(client.execute("a", PATIENCE)).await.unwrap_err();
-    assert!(matches!(error, SessionError::Unanswered { .. }), "{error}");
+    let error = fails(client.execute("a", PATIENCE)).await;
+    assert_matches!(error, SessionError::Unanswered { .. });
 }
 
 #[tokio::test(start_paused = true)]
@@ -288,6 +286,6 @@ async fn limits_that_make_no_session_are_refused() {
     };
     let refused = SessionClient::open(nodes(&cluster), limits, PATIENCE).await;
     let error = refused.unwrap_err();
-    assert!(error.to_string().contains("window_max"), "{error}");
+    assert_says(&error, "window_max");
     assert_eq!(error.outcome(), Outcome::NeverApplied);
 }

@@ -7,6 +7,7 @@ use raft_core::node::{NodeEvent, ProposeError, SetConfigError};
 use raft_core::units::{ByteSize, HumanDuration};
 use serde_json::{Value, json};
 
+use crate::assertions::{assert_matches, assert_says};
 use crate::node::support::{Book, Cluster, event, soon};
 
 /// The configuration with another value of the setting `name`.
@@ -74,7 +75,7 @@ async fn settings_that_contradict_each_other_change_nothing() {
     config.snapshot_entries = 7;
     config.heartbeat_interval = config.election_timeout;
     let error = node.set_config(config).await.unwrap_err();
-    assert!(error.to_string().contains("heartbeat_interval"), "{error}");
+    assert_says(error, "heartbeat_interval");
     assert_eq!(node.config(), cluster.config);
 }
 
@@ -87,8 +88,7 @@ async fn a_limit_on_commands_counts_from_the_next_one() {
     config.entry_bytes_max = 10;
     node.set_config(config.clone()).await.unwrap();
     let error = node.propose("eleven byte").await.unwrap_err();
-    let is_expected = matches!(error, ProposeError::TooLarge { bytes_max: 10, .. });
-    assert!(is_expected, "{error}");
+    assert_matches!(error, ProposeError::TooLarge { bytes_max: 10, .. });
     config.entry_bytes_max = 11;
     node.set_config(config).await.unwrap();
     node.propose("eleven byte").await.unwrap();

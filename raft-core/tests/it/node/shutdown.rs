@@ -5,7 +5,8 @@ use raft_core::consensus::{LeadershipReason, RoleName};
 use raft_core::node::SnapshotError;
 use tokio::time::Instant;
 
-use crate::node::support::{BOOKS, Cluster, soon};
+use crate::assertions::assert_matches;
+use crate::node::support::{BOOKS, Cluster, fails, soon, succeeds};
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_hands_over_before_it_stops() {
@@ -78,10 +79,10 @@ async fn a_stop_and_a_snapshot_do_not_wait_for_each_other() {
             for _ in 0..yields {
                 tokio::task::yield_now().await;
             }
-            soon(node.shutdown()).await.unwrap();
+            succeeds(node.shutdown()).await;
             match soon(snapshot).await.unwrap() {
                 Ok(meta) => assert!(meta.id().index.get() >= 3, "{meta:?}"),
-                Err(error) => assert!(matches!(error, SnapshotError::Stopped(_)), "{error}"),
+                Err(error) => assert_matches!(error, SnapshotError::Stopped(_)),
             }
         }
     }
@@ -95,7 +96,7 @@ async fn a_leader_that_has_stopped_no_longer_says_that_it_leads() {
         let leadership = node.watch();
         if disk_fails {
             cluster.disks[&1].crash();
-            soon(node.propose("a")).await.unwrap_err();
+            fails(node.propose("a")).await;
         }
         assert_eq!(soon(node.shutdown()).await.is_err(), disk_fails);
         let last = *leadership.borrow();

@@ -11,8 +11,11 @@ use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::StoreError;
 use raft_core::time::ClusterTime;
 
+use crate::assertions::{assert_matches, assert_says};
 use crate::hooks::{on_snapshot_create, on_snapshot_open};
-use crate::node::support::{Book, Cluster, event, id, known_leader, members, next_snapshot, soon};
+use crate::node::support::{
+    Book, Cluster, event, fails, id, known_leader, members, next_snapshot, succeeds,
+};
 
 fn often() -> Config {
     let mut config = Config::default();
@@ -61,7 +64,7 @@ async fn a_restart_begins_with_the_snapshot_and_goes_on_with_the_log() {
     cluster.leader().await;
     let mut events = cluster.node(1).events();
     cluster.write(1, 0..25).await;
-    let meta = soon(cluster.node(1).snapshot()).await.unwrap();
+    let meta = succeeds(cluster.node(1).snapshot()).await;
     while next_snapshot(&mut events).await != meta.id() {}
     cluster.write(1, 25..28).await;
     let before = cluster.stop_node(1).await;
@@ -81,15 +84,12 @@ async fn a_snapshot_on_request_holds_all_that_was_applied() {
     let node = builder.start().await.unwrap();
     let early = node.snapshot().await;
     // Entry one, the membership, is not applied before there is a leader.
-    assert!(
-        matches!(early, Err(SnapshotError::NothingApplied)),
-        "{early:?}"
-    );
-    soon(node.found()).await.unwrap();
+    assert_matches!(early, Err(SnapshotError::NothingApplied));
+    succeeds(node.found()).await;
     let applied = node.propose("a").await.unwrap();
-    let meta = soon(node.snapshot()).await.unwrap();
+    let meta = succeeds(node.snapshot()).await;
     assert_eq!(meta.id(), applied.id);
-    let again = soon(node.snapshot()).await.unwrap();
+    let again = succeeds(node.snapshot()).await;
     assert_eq!(again, meta);
 }
 
@@ -140,7 +140,7 @@ async fn a_snapshot_that_overtook_the_log_is_where_the_log_goes_on() {
 #[tokio::test(start_paused = true)]
 async fn a_damaged_snapshot_gives_way_to_the_log_that_still_has_everything() {
     let (mut cluster, _) = Cluster::with_lines(1, 0..5).await;
-    let meta = soon(cluster.node(1).snapshot()).await.unwrap();
+    let meta = succeeds(cluster.node(1).snapshot()).await;
     cluster.stop_node(1).await;
     let (node, book) = start_spoilt(&cluster, vec![meta.id()]).await.unwrap();
     book.has(5).await;
@@ -151,19 +151,13 @@ async fn a_damaged_snapshot_gives_way_to_the_log_that_still_has_everything() {
 async fn a_damaged_snapshot_without_which_the_log_is_no_history_is_named() {
     let mut cluster = Cluster::start_with(1, often(), Book::new).await;
     cluster.write_at_leader(0..40).await;
-    soon(cluster.node(1).snapshot()).await.unwrap();
+    succeeds(cluster.node(1).snapshot()).await;
     cluster.stop_node(1).await;
     let list = cluster.disks[&1].open().snapshots.list().unwrap();
     let spoilt = list.iter().map(SnapshotMeta::id).collect();
     let error = start_spoilt(&cluster, spoilt).await.unwrap_err();
-    assert!(
-        matches!(&error, StartError::Store(store) if store.is_damage()),
-        "{error}"
-    );
-    assert!(
-        error.to_string().contains(&list[0].id().to_string()),
-        "{error}"
-    );
+    assert_matches!(&error, StartError::Store(store) if store.is_damage());
+    assert_says(error, &list[0].id().to_string());
 }
 
 /// Starts node 1 on stores in which these snapshots cannot be opened, and none can be written.
@@ -202,9 +196,9 @@ async fn a_snapshot_that_cannot_be_written_does_not_stop_the_node() {
         _ => None,
     })
     .await;
-    assert!(detail.contains("spoilt: create failed"), "{detail}");
-    let error = soon(node.snapshot()).await.unwrap_err();
-    assert!(matches!(error, SnapshotError::Failed(_)), "{error}");
+    assert_says(detail, "spoilt: create failed");
+    let error = fails(node.snapshot()).await;
+    assert_matches!(error, SnapshotError::Failed(_));
     node.propose("on").await.unwrap();
     assert_eq!(book.lines().len(), 16);
 }

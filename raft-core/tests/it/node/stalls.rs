@@ -10,9 +10,10 @@ use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, ProposeError, ProposeOptions, ReadMode, StopReason};
 use raft_core::store::StoreError;
 
+use crate::assertions::{assert_matches, assert_says};
 use crate::hooks::{LogWrite, before_log_write, count_down};
 use crate::node::altered::Altered;
-use crate::node::support::{self, Book, Cluster, members, soon};
+use crate::node::support::{self, Book, Cluster, members, soon, succeeds};
 
 /// Blocks threads while it is closed.
 #[derive(Clone, Default)]
@@ -166,15 +167,12 @@ async fn hang_the_disk_of_the_leader(group: Vec<Member>) {
     let node = group[old].node.clone();
     let hanging = tokio::spawn(async move { node.propose("second").await });
     let new = write(&group, old, "third").await;
-    let status = soon(group[old].node.status()).await.unwrap();
+    let status = succeeds(group[old].node.status()).await;
     assert_ne!(status.raft.leadership.role, RoleName::Leader);
     // The status tells how long the disk has not responded, and that the leadership was lost because of it.
     let patience = Config::default().election_timeout;
     let reason = status.raft.leadership.reason;
-    assert!(
-        matches!(reason, LeadershipReason::DiskStalled(time) if time >= patience),
-        "{reason}"
-    );
+    assert_matches!(reason, LeadershipReason::DiskStalled(time) if time >= patience);
     assert!(status.raft.disk_waits >= patience);
     group[old].disk.gate.open();
     let written = soon(hanging).await.unwrap();
@@ -183,7 +181,7 @@ async fn hang_the_disk_of_the_leader(group: Vec<Member>) {
     group[old].book.has(lines.len()).await;
     assert_eq!(group[old].book.lines()[..lines.len()], lines);
     for member in &group {
-        soon(member.node.shutdown()).await.unwrap();
+        succeeds(member.node.shutdown()).await;
     }
 }
 
@@ -211,7 +209,7 @@ async fn a_read_does_not_wait_for_the_disk_of_a_follower() {
         }
     }
     for member in &group {
-        soon(member.node.shutdown()).await.unwrap();
+        succeeds(member.node.shutdown()).await;
     }
 }
 
@@ -233,8 +231,8 @@ async fn fail_a_sync_of_a_follower(group: Vec<Member>) {
     sick.disk.failures.store(1, Ordering::SeqCst);
     write(&group, at, "second").await;
     let reason = soon(sick.node.stopped()).await;
-    assert!(matches!(reason, StopReason::Store(_)), "{reason}");
-    assert!(reason.to_string().contains("disk.log"), "{reason}");
+    assert_matches!(reason, StopReason::Store(_));
+    assert_says(reason, "disk.log");
     let syncs = sick.disk.syncs.load(Ordering::SeqCst);
     for _ in 0..5 {
         write(&group, at, "more").await;
@@ -266,11 +264,9 @@ async fn a_machine_that_hangs_costs_no_leadership() {
     cluster.write(old, 0..1).await;
     book.has(1).await;
     let to = TransferTarget::Node(node.id());
-    soon(cluster.node(old).transfer_leadership(to))
-        .await
-        .unwrap();
+    succeeds(cluster.node(old).transfer_leadership(to)).await;
     gate.close();
-    let term = soon(node.status()).await.unwrap().raft.leadership.term;
+    let term = succeeds(node.status()).await.raft.leadership.term;
     let writers: Vec<_> = (0..20)
         .map(|line| {
             let node = node.clone();
@@ -281,20 +277,18 @@ async fn a_machine_that_hangs_costs_no_leadership() {
     for _ in 0..20 {
         tokio::time::sleep(Duration::from_millis(300)).await;
         let reader = cluster.node(old);
-        soon(reader.read_barrier(ReadMode::Linearizable))
-            .await
-            .unwrap();
+        succeeds(reader.read_barrier(ReadMode::Linearizable)).await;
     }
-    let leadership = soon(node.status()).await.unwrap().raft.leadership;
+    let leadership = succeeds(node.status()).await.raft.leadership;
     assert_eq!((leadership.role, leadership.term), (RoleName::Leader, term));
     gate.open();
     let mut applied = 0;
     for writer in writers {
         match soon(writer).await.unwrap() {
             Ok(_) => applied += 1,
-            Err(error) => assert!(matches!(error, ProposeError::Overloaded), "{error}"),
+            Err(error) => assert_matches!(error, ProposeError::Overloaded),
         }
     }
     assert!((1..20).contains(&applied), "{applied} of 20 fit");
-    soon(node.propose("room again")).await.unwrap();
+    succeeds(node.propose("room again")).await;
 }

@@ -13,9 +13,10 @@ use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
 use tokio::runtime::Handle;
 
+use crate::assertions::{assert_matches, assert_says};
 use crate::node::altered::Restricted;
 use crate::node::on_disk::Ledger;
-use crate::node::support::{BOOKS, Book, Cluster, lone, members, soon};
+use crate::node::support::{BOOKS, Book, Cluster, lone, members, soon, succeeds};
 
 #[tokio::test(start_paused = true)]
 async fn stores_of_another_node_or_cluster_are_refused() {
@@ -24,11 +25,11 @@ async fn stores_of_another_node_or_cluster_are_refused() {
     let stores = || cluster.disks[&1].open();
     let other_node = lone(2, stores(), Book::new());
     let error = other_node.start().await.unwrap_err();
-    assert!(matches!(error, StartError::WrongIdentity { .. }), "{error}");
-    assert!(error.to_string().contains("belong to node 1"), "{error}");
+    assert_matches!(error, StartError::WrongIdentity { .. });
+    assert_says(&error, "belong to node 1");
     let other_cluster = lone(1, stores(), Book::new()).cluster(ClusterId::from_name("another"));
     let error = other_cluster.start().await.unwrap_err();
-    assert!(matches!(error, StartError::WrongIdentity { .. }), "{error}");
+    assert_matches!(error, StartError::WrongIdentity { .. });
     cluster.start_node(1).await;
 }
 
@@ -51,11 +52,11 @@ async fn settings_that_contradict_each_other_are_refused() {
     config.election_timeout = Duration::from_millis(1);
     let builder = lone(1, MemoryStores::new().open(), Book::new());
     let error = builder.config(config).start().await.unwrap_err();
-    assert!(matches!(error, StartError::Config(_)), "{error}");
+    assert_matches!(error, StartError::Config(_));
     let builder = lone(9, MemoryStores::new().open(), Book::new());
     let error = builder.initial_membership(members(3)).start().await;
     let error = error.unwrap_err();
-    assert!(matches!(error, StartError::NotAMember { .. }), "{error}");
+    assert_matches!(error, StartError::NotAMember { .. });
 }
 
 #[tokio::test]
@@ -64,7 +65,7 @@ async fn a_transport_that_cannot_start_is_named() {
     let stores = MemoryStores::new().open();
     let builder = Node::builder(1, stores, network.transport(2), Book::new());
     let error = builder.start().await.unwrap_err();
-    assert!(matches!(error, StartError::Transport { .. }), "{error}");
+    assert_matches!(error, StartError::Transport { .. });
 }
 
 #[tokio::test]
@@ -73,7 +74,7 @@ async fn data_without_an_identity_is_refused() {
     disk.open().log.append(&[entry(ChainLink::ORIGIN)]).unwrap();
     let builder = lone(1, disk.open(), Book::new());
     let error = builder.start().await.unwrap_err();
-    assert!(matches!(error, StartError::NoIdentity { .. }), "{error}");
+    assert_matches!(error, StartError::NoIdentity { .. });
 }
 
 #[tokio::test(start_paused = true)]
@@ -109,7 +110,7 @@ async fn a_machine_that_keeps_its_state_goes_on_where_it_was_or_is_refused() {
     let other = LogId::new(applied.id.term.next(), applied.id.index);
     for wrong in [ahead, other] {
         let error = start(wrong).await.unwrap_err();
-        assert!(matches!(error, StartError::MachineAhead { .. }), "{error}");
+        assert_matches!(error, StartError::MachineAhead { .. });
     }
     let node = start(applied.id).await.unwrap();
     // The only voter leads at once, and applies its first entry.
@@ -165,7 +166,7 @@ async fn entries_that_the_transport_cannot_carry_are_refused_at_the_start() {
     };
     for (entry, append) in [(1 << 20, 1_000), (1_000, 1 << 20)] {
         let error = start(entry, append).await.unwrap_err();
-        assert!(error.to_string().contains("frame_max"), "{error}");
+        assert_says(error, "frame_max");
     }
     start((1 << 20) - 1_000, 1_000).await.unwrap();
 }
@@ -182,7 +183,7 @@ async fn stores_have_a_state_once_a_node_was_founded_or_has_joined() {
         .initial_membership(members(1));
     let waits = cluster.builder_that_joins(2, Book::new());
     for node in [founds.start().await.unwrap(), waits.start().await.unwrap()] {
-        soon(node.shutdown()).await.unwrap();
+        succeeds(node.shutdown()).await;
     }
     assert!(cluster.disks[&1].open().has_state().unwrap());
     // The stores know their owner, and an initial membership would still be used.

@@ -1,8 +1,10 @@
 //! A state machine that records its commands, and a group of nodes that run it.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::io::Read;
 use std::ops::Range;
+use std::panic::Location;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -27,6 +29,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::clock;
+use crate::assertions::assert_matches;
 
 /// A state machine that keeps its commands as lines. Clones share the lines.
 ///
@@ -462,6 +465,27 @@ pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {
     patiently(what).await.expect("it never happened")
 }
 
+/// Waits for an operation that must succeed. A failure names the line of the caller.
+#[track_caller]
+pub(crate) fn succeeds<T, E: Debug>(
+    what: impl Future<Output = Result<T, E>>,
+) -> impl Future<Output = T> {
+    let caller = Location::caller();
+    async move {
+        let result = soon(what).await;
+        result.unwrap_or_else(|error| panic!("{caller}: {error:?}"))
+    }
+}
+
+/// Waits for an operation that must fail, and returns its error.
+#[track_caller]
+pub(crate) fn fails<T: Debug, E>(
+    what: impl Future<Output = Result<T, E>>,
+) -> impl Future<Output = E> {
+    let caller = Location::caller();
+    async move { soon(what).await.expect_err(&caller.to_string()) }
+}
+
 /// While time is paused, hours may pass on it within a real second.
 #[expect(
     clippy::disallowed_methods,
@@ -523,8 +547,5 @@ pub(crate) async fn time_of(node: &Node) -> ClusterTime {
 /// Founds a group of one, unless it exists.
 pub(crate) async fn found_if_new(node: &Node) {
     let result = soon(node.found()).await;
-    assert!(
-        matches!(result, Ok(()) | Err(FoundError::Exists)),
-        "{result:?}"
-    );
+    assert_matches!(result, Ok(()) | Err(FoundError::Exists));
 }

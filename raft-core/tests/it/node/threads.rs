@@ -14,8 +14,9 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_core::store::{StoreError, Stores};
 
+use crate::assertions::{assert_matches, assert_says};
 use crate::hooks::{LogWrite, before_log_write, count_down};
-use crate::node::support::{Book, found_if_new, leads, members, sole_voter, soon};
+use crate::node::support::{Book, fails, found_if_new, leads, members, sole_voter, soon, succeeds};
 
 /// Stores whose log may block, and fails after this many syncs.
 fn slow(syncs_left: Arc<AtomicUsize>) -> Stores {
@@ -73,7 +74,7 @@ async fn concurrent_writers_share_syncs() {
     let counters = leader.status().await.unwrap().counters;
     assert!(counters.log_syncs < 200, "{counters:?}");
     for node in &nodes {
-        soon(node.shutdown()).await.unwrap();
+        succeeds(node.shutdown()).await;
     }
 }
 
@@ -82,17 +83,14 @@ async fn a_failed_sync_on_the_log_thread_stops_the_node_and_names_the_file() {
     let syncs_left = Arc::new(AtomicUsize::new(usize::MAX));
     let (nodes, _) = start_three(&syncs_left).await;
     let leader = leader(&nodes).await;
-    soon(leader.propose("a")).await.unwrap();
+    succeeds(leader.propose("a")).await;
     syncs_left.store(0, Ordering::SeqCst);
-    let error = soon(leader.propose("b")).await.unwrap_err();
+    let error = fails(leader.propose("b")).await;
     assert_eq!(error.outcome(), Outcome::Unknown);
     // The remaining messages decide whether the others begin another sync.
     let reason = soon(leader.stopped()).await;
-    assert!(matches!(reason, StopReason::Store(_)), "{reason}");
-    assert!(
-        reason.to_string().contains("slow.log: fsync failed"),
-        "{reason}"
-    );
+    assert_matches!(reason, StopReason::Store(_));
+    assert_says(reason, "slow.log: fsync failed");
 }
 
 #[tokio::test]
@@ -110,13 +108,10 @@ async fn a_panicking_store_is_a_reason_to_stop_and_not_a_hang() {
     let node = builder.start().await.unwrap();
     found_if_new(&node).await;
     leads(&node).await;
-    let error = soon(node.propose("x")).await.unwrap_err();
-    assert!(error.to_string().contains("log panicked"), "{error}");
+    let error = fails(node.propose("x")).await;
+    assert_says(error, "log panicked");
     let reason = soon(node.stopped()).await;
-    assert!(
-        matches!(reason, StopReason::Panicked { place: "log", .. }),
-        "{reason}"
-    );
+    assert_matches!(reason, StopReason::Panicked { place: "log", .. });
 }
 
 /// Runs on the event loop, and answers each command with the name of the thread.
@@ -155,9 +150,9 @@ async fn the_log_thread_runs_the_event_loop_only_if_syncs_may_block_it() {
         found_if_new(&node).await;
         let mut on_log_thread = false;
         for _ in 0..200 {
-            on_log_thread |= soon(node.propose("x")).await.unwrap().response == "raft-1-log";
+            on_log_thread |= succeeds(node.propose("x")).await.response == "raft-1-log";
         }
         assert_eq!(on_log_thread, timeout.is_some());
-        soon(node.shutdown()).await.unwrap();
+        succeeds(node.shutdown()).await;
     }
 }

@@ -11,7 +11,10 @@ use raft_core::state_machine::{SnapshotView, StateMachine as _, StateMachineErro
 use raft_core::typed::{EntryMeta, TypedAdapter, TypedCommands, TypedNode, TypedStateMachine};
 use serde::{Deserialize, Serialize};
 
-use crate::node::support::{Book, Cluster, found_if_new, known_leader, members, soon};
+use crate::assertions::{assert_matches, assert_says};
+use crate::node::support::{
+    Book, Cluster, fails, found_if_new, known_leader, members, soon, succeeds,
+};
 
 #[derive(Default)]
 struct Accounts {
@@ -104,18 +107,16 @@ async fn typed_commands_get_typed_responses_before_and_after_a_restart() {
 async fn a_command_that_cannot_be_decoded_is_not_proposed_and_stops_the_node() {
     let mut cluster = Cluster::start_with(1, Default::default(), Book::new).await;
     let leader = cluster.leader().await;
-    soon(cluster.node(leader).propose("no such command"))
-        .await
-        .unwrap();
+    succeeds(cluster.node(leader).propose("no such command")).await;
     cluster.stop_node(1).await;
     let machine = TypedAdapter(Accounts::default());
     let node = cluster.builder(1, machine).start().await.unwrap();
-    let error = soon(node.propose("no such command")).await.unwrap_err();
-    assert!(matches!(error, ProposeError::UnknownCommand), "{error}");
+    let error = fails(node.propose("no such command")).await;
+    assert_matches!(error, ProposeError::UnknownCommand);
     assert_eq!(error.outcome(), Outcome::NeverApplied);
     node.campaign();
     let reason = soon(node.stopped()).await.to_string();
-    assert!(reason.contains("malformed command"), "{reason}");
+    assert_says(reason, "malformed command");
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,13 +124,13 @@ async fn a_typed_machine_in_sessions_takes_commands_with_and_without_one() {
     let cluster = Cluster::stopped(1).await;
     let node = start(&cluster, Sessions::new(TypedAdapter(Accounts::default()))).await;
     let session = node.open_session(SessionLimits::default(), PATIENCE);
-    let session = soon(session).await.unwrap();
-    let response = soon(session.execute(&deposit(3), PATIENCE)).await.unwrap();
+    let session = succeeds(session).await;
+    let response = succeeds(session.execute(&deposit(3), PATIENCE)).await;
     assert_eq!(response, Response::Balance(Some(3)));
-    let (_, response) = soon(node.propose(&deposit(4))).await.unwrap();
+    let (_, response) = succeeds(node.propose(&deposit(4))).await;
     assert_eq!(response, Response::Balance(Some(7)));
-    soon(session.keep_alive(PATIENCE)).await.unwrap();
-    soon(session.close(PATIENCE)).await.unwrap();
+    succeeds(session.keep_alive(PATIENCE)).await;
+    succeeds(session.close(PATIENCE)).await;
 }
 
 /// A node is started without sessions, although the group has used them.
@@ -139,12 +140,12 @@ async fn a_typed_machine_without_sessions_refuses_theirs_and_names_the_remedy() 
         let cluster = Cluster::stopped(1).await;
         let node = start(&cluster, Sessions::new(TypedAdapter(Accounts::default()))).await;
         let session = node.open_session(SessionLimits::default(), PATIENCE);
-        let session = soon(session).await.unwrap();
-        soon(session.execute(&deposit(3), PATIENCE)).await.unwrap();
+        let session = succeeds(session).await;
+        succeeds(session.execute(&deposit(3), PATIENCE)).await;
         if has_snapshot {
-            soon(node.snapshot()).await.unwrap();
+            succeeds(node.snapshot()).await;
         }
-        soon(node.shutdown()).await.unwrap();
+        succeeds(node.shutdown()).await;
         let started = cluster
             .builder(1, TypedAdapter(Accounts::default()))
             .start()
@@ -156,12 +157,9 @@ async fn a_typed_machine_without_sessions_refuses_theirs_and_names_the_remedy() 
             },
             Err(error) => error.to_string(),
         };
-        assert!(
-            said.contains("wrap the state machine in Sessions"),
-            "{said}"
-        );
+        assert_says(said, "wrap the state machine in Sessions");
         let node = start(&cluster, Sessions::new(TypedAdapter(Accounts::default()))).await;
-        let (_, response) = soon(node.propose(&deposit(4))).await.unwrap();
+        let (_, response) = succeeds(node.propose(&deposit(4))).await;
         assert_eq!(response, Response::Balance(Some(7)));
     }
 }
@@ -241,7 +239,7 @@ async fn a_large_command_is_limited_only_by_the_size_of_an_entry() {
     let text = "x".repeat(cluster.config.entry_bytes_max - 8);
     assert!(node.propose(&text).await.unwrap().1 == text);
     let error = node.propose(&(text + "x")).await.unwrap_err();
-    assert!(error.to_string().contains("entry_bytes_max"), "{error}");
+    assert_says(error, "entry_bytes_max");
 }
 
 /// A member of an earlier version may be unable to decode it.

@@ -4,8 +4,9 @@ use raft_core::id::NodeId;
 use raft_core::node::{Node, Outcome, ProposeError, ProposeOptions};
 use raft_core::state_machine::CommandVersions;
 
+use crate::assertions::assert_matches;
 use crate::node::altered::Altered;
-use crate::node::support::{Book, Cluster, found_if_new, known_leader, soon};
+use crate::node::support::{Book, Cluster, fails, found_if_new, known_leader, soon, succeeds};
 
 /// A book in which lines that begin with `new` are commands of version 1.
 fn program(book: Book, knows: u16) -> Altered {
@@ -31,21 +32,17 @@ async fn a_new_command_is_refused_until_the_last_member_knows_it() {
     let (third, _) = start(&cluster, 3, 0).await;
     known_leader(&first).await;
     let forward = ProposeOptions::new().forward();
-    let error = soon(first.propose_with("new line", forward)).await;
-    let error = error.unwrap_err();
-    assert!(
-        matches!(error, ProposeError::TooNew { version: 1, member, .. } if member == NodeId::new(3)),
-        "{error}"
-    );
+    let error = fails(first.propose_with("new line", forward)).await;
+    assert_matches!(error, ProposeError::TooNew { version: 1, member, .. } if member == NodeId::new(3));
     assert_eq!(error.outcome(), Outcome::NeverApplied);
     let error = soon(third.propose_with("new line", forward)).await;
-    assert!(matches!(error, Err(ProposeError::UnknownCommand)));
-    soon(third.shutdown()).await.unwrap();
+    assert_matches!(error, Err(ProposeError::UnknownCommand));
+    succeeds(third.shutdown()).await;
     let (_third, last) = start(&cluster, 3, 1).await;
     // The new program tells its version with its first answer to the leader.
-    soon(first.propose_with("a line", forward)).await.unwrap();
+    succeeds(first.propose_with("a line", forward)).await;
     last.has(1).await;
-    soon(first.propose_with("new line", forward)).await.unwrap();
+    succeeds(first.propose_with("new line", forward)).await;
     last.has(2).await;
     assert_eq!(last.lines(), ["a line", "new line"]);
     assert_eq!(book.lines(), last.lines());
@@ -61,11 +58,11 @@ async fn a_program_that_is_too_old_stops_and_names_entry_and_remedy() {
         };
         let (node, _) = start(&cluster, 1, 1).await;
         lead(&node).await;
-        let entry = soon(node.propose("new line")).await.unwrap().id;
+        let entry = succeeds(node.propose("new line")).await.id;
         if has_snapshot {
-            soon(node.snapshot()).await.unwrap();
+            succeeds(node.snapshot()).await;
         }
-        soon(node.shutdown()).await.unwrap();
+        succeeds(node.shutdown()).await;
         let said = match cluster.builder(1, program(Book::new(), 0)).start().await {
             Ok(old) => {
                 old.campaign();
