@@ -4,12 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use raft_core::internal::{WriteSize, with_reserve};
 use raft_core::store::records::StableRecords;
-use raft_core::store::{
-    DirectoryLock, FileSnapshotStore, ReadOnlySnapshots, ReadOnlyStores, StoreError, Stores,
-};
-use raft_storage_common::{Format, Paths, WATERMARK, exists, stores};
+use raft_core::store::{DirectoryLock, ReadOnlySnapshots, ReadOnlyStores, StoreError, Stores};
+use raft_storage_common::{Format, Paths, SingleGroup, WATERMARK, exists, stores};
 use tempfile::TempDir;
 
 use crate::config::RocksdbConfig;
@@ -35,10 +32,7 @@ pub fn open_with(
     directory: impl AsRef<Path>,
     config: &RocksdbConfig,
 ) -> Result<Stores, StoreError> {
-    let directory = directory.as_ref();
-    let open = || open_directory(directory, config);
-    let (database, snapshots) = with_reserve(directory, WriteSize::Small, open)?;
-    stores(Arc::new(database), Arc::new(snapshots))
+    Rocksdb(config).open_stores(directory.as_ref())
 }
 
 /// Opens the stores in `directory` for reading. No node may have them open, or can open them before the
@@ -60,54 +54,13 @@ pub fn open_read_only(
     let lock = DirectoryLock::share(directory)?;
     let original = Paths::new::<Rocksdb<'_>>(directory);
     let (aside, copied) = copy(&original)?;
-    let watermark = |commits, lock: &DirectoryLock| copied.open_watermark(commits, lock);
-    let opened = Database::open(&copied.main, config, lock, watermark);
+    let opened = Rocksdb(config).open(&copied, lock);
     let database = opened.map_err(|error| named(error, aside.path(), directory))?;
     let snapshots = ReadOnlySnapshots::open(&original.snapshots)?;
     Ok(ReadOnlyStores::of(stores(Arc::new(database), Arc::new(snapshots))?)?.keeping(aside))
 }
 
-/// As [`open_with`], but rebuilds the stores if they are corrupt: see [`rebuild`].
-///
-/// # Errors
-/// As [`rebuild`], and [`StoreError::InUse`].
-pub fn open_or_rebuild(
-    directory: impl AsRef<Path>,
-    config: &RocksdbConfig,
-) -> Result<Stores, StoreError> {
-    let directory = directory.as_ref();
-    match open_with(directory, config) {
-        Err(error) if error.is_damage() => rebuild(directory, config, &error.to_string()),
-        opened => opened,
-    }
-}
-
-/// Replaces the stores in `directory` by new ones, for `reason`, and opens them. Use this if the stores
-/// were found corrupt, here or by their node, or if their disk was lost.
-///
-/// The old files are moved into `damaged-1` (then `-2`, `-3`), and none is deleted. The new stores are
-/// empty, apart from intact snapshots, and record that every former incarnation of the node is over. A node
-/// that is started on them abstains from elections, gets the lost data from the leader, and becomes a voter
-/// again without an operator, provided that the others form a quorum without it. It never bootstraps a group:
-/// an initial membership is ignored. So do not call this if no other node has the data.
-///
-/// Stop the node and drop every handle to it first, because a handle keeps the snapshots open.
-///
-/// After a crash at any moment the next opening completes the rebuild, whichever function it calls.
-///
-/// # Errors
-/// [`StoreError::Moved`] or [`StoreError::Unfinished`] for stores whose data was moved away, or did not
-/// arrive completely; [`StoreError::KeepsFailing`] for a directory that was rebuilt three times already;
-/// [`StoreError::InUse`], [`StoreError::Io`].
-#[doc(alias = "repair")]
-pub fn rebuild(
-    directory: impl AsRef<Path>,
-    config: &RocksdbConfig,
-    reason: &str,
-) -> Result<Stores, StoreError> {
-    Rocksdb(config).rebuild(directory.as_ref(), reason)?;
-    open_with(directory, config)
-}
+raft_storage_common::rebuild_functions!(RocksdbConfig, Rocksdb);
 
 /// Shrinks the database in `directory`, which must not be open. Purged entries leave marks and parts of
 /// files, which RocksDB removes only when there are enough of them. Returns whether the database became
@@ -116,22 +69,20 @@ pub fn rebuild(
 /// # Errors
 /// As [`open`].
 pub fn compact(directory: impl AsRef<Path>, config: &RocksdbConfig) -> Result<bool, StoreError> {
-    let (mut database, _) = open_directory(directory.as_ref(), config)?;
+    let (mut database, _) = Rocksdb(config).open_directory(directory.as_ref())?;
     database.compact()
 }
 
-fn open_directory(
-    directory: &Path,
-    config: &RocksdbConfig,
-) -> Result<(Database, FileSnapshotStore), StoreError> {
-    let (paths, lock) = Rocksdb(config).prepare(directory)?;
-    let snapshots = FileSnapshotStore::open(&paths.snapshots)?.within(directory);
-    let open_watermark = |commits, lock: &DirectoryLock| paths.open_watermark(commits, lock);
-    let database = Database::open(&paths.main, config, lock, open_watermark)?;
-    Ok((database, snapshots))
-}
-
 struct Rocksdb<'a>(&'a RocksdbConfig);
+
+impl SingleGroup for Rocksdb<'_> {
+    type Engine = Database;
+
+    fn open(&self, paths: &Paths, lock: DirectoryLock) -> Result<Database, StoreError> {
+        let watermark = |commits, lock: &DirectoryLock| paths.open_watermark(commits, lock);
+        Database::open(&paths.main, self.0, lock, watermark)
+    }
+}
 
 impl Format for Rocksdb<'_> {
     const NAME: &'static str = "raft.rocksdb";
