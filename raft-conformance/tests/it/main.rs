@@ -1,6 +1,8 @@
 //! The integration tests of `raft-conformance`. They are one program, because each program is compiled and linked separately.
 
+#[cfg(test)]
 mod broken_stores;
+#[cfg(test)]
 mod broken_transports;
 mod quiet;
 mod sampled;

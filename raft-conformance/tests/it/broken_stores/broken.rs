@@ -80,6 +80,7 @@ pub(crate) enum Fault {
 #[derive(Clone)]
 pub(crate) struct Remembered(Arc<Mutex<Memory>>);
 
+#[derive(Default)]
 pub(crate) struct Memory {
     pub(crate) fault: Option<Fault>,
     pub(crate) openings: usize,
@@ -101,18 +102,7 @@ impl Remembered {
     pub(crate) fn new(fault: Option<Fault>) -> Self {
         Self(Arc::new(Mutex::new(Memory {
             fault,
-            openings: 0,
-            appended: Vec::new(),
-            removed: Vec::new(),
-            synced: LogBounds::default(),
-            is_dirty: false,
-            moved_back: None,
-            record: None,
-            buffer: Vec::new(),
-            kept: ContentDigest::NOTHING,
-            hidden: BTreeSet::new(),
-            attempts: 0,
-            late: Vec::new(),
+            ..Memory::default()
         })))
     }
 

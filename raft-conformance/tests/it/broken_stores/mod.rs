@@ -1,24 +1,16 @@
 //! The conformance suites find faults. Each property has a store that violates it. The property must fail
 //! on that store, and pass on a correct one.
 
-#[cfg(test)]
 mod broken;
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(target_os = "linux")]
 mod disk;
-#[cfg(test)]
 mod journal;
-#[cfg(test)]
 mod lazy;
-#[cfg(test)]
 mod log;
-#[cfg(test)]
 mod on_files;
-#[cfg(test)]
 mod snapshots;
-#[cfg(test)]
 mod stable;
 
-#[cfg(test)]
 mod table {
     use std::collections::BTreeSet;
 

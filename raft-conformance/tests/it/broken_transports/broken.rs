@@ -22,7 +22,7 @@ use rand_pcg::Pcg32;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex as Turn, mpsc};
 
-use super::copying::{Ending, FromTheBeginning, copy};
+use super::copying::{copy, first_bytes};
 use super::fault::Fault;
 use super::world::{Started, World};
 
@@ -289,10 +289,10 @@ impl Transport for BrokenTransport {
                     return self.memory().readers.push(snapshot);
                 }
             }
-            Some(Fault::StartsOver) => snapshot.data = Box::new(FromTheBeginning(snapshot.data)),
+            Some(Fault::StartsOver) => snapshot.data = first_bytes(snapshot.data, u64::MAX),
             Some(Fault::TruncatesSnapshots) => {
                 let ends_at = snapshot.meta.size.saturating_sub(1);
-                snapshot.data = Box::new(Ending(io::Read::take(snapshot.data, ends_at)));
+                snapshot.data = first_bytes(snapshot.data, ends_at);
             }
             Some(Fault::LosesEmptySnapshots) if snapshot.meta.size == 0 => return,
             Some(Fault::SendsOneSnapshotOnly) if is_second => {

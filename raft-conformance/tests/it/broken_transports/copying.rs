@@ -80,8 +80,12 @@ fn write(
     incoming.finish()
 }
 
-/// A reader that can start only at the beginning.
-pub(crate) struct FromTheBeginning(pub(crate) Box<dyn SnapshotRead>);
+/// Makes the data readable only from the beginning, and for at most this many bytes.
+pub(crate) fn first_bytes(data: Box<dyn SnapshotRead>, count: u64) -> Box<dyn SnapshotRead> {
+    Box::new(FromTheBeginning(data.take(count)))
+}
+
+struct FromTheBeginning(io::Take<Box<dyn SnapshotRead>>);
 
 impl Read for FromTheBeginning {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
@@ -90,14 +94,3 @@ impl Read for FromTheBeginning {
 }
 
 impl SnapshotRead for FromTheBeginning {}
-
-/// A reader that ends after this many bytes.
-pub(crate) struct Ending(pub(crate) io::Take<Box<dyn SnapshotRead>>);
-
-impl Read for Ending {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        self.0.read(out)
-    }
-}
-
-impl SnapshotRead for Ending {}

@@ -1,16 +1,11 @@
 //! The suite for transports finds faults. Each property has a transport that violates it. The property must
 //! fail on that transport for the expected reason, and hold on a correct one.
 
-#[cfg(test)]
 mod broken;
-#[cfg(test)]
 mod copying;
-#[cfg(test)]
 mod fault;
-#[cfg(test)]
 mod world;
 
-#[cfg(test)]
 mod table {
     use std::collections::{BTreeMap, BTreeSet};
     use std::thread;
