@@ -12,7 +12,7 @@ use raft_examples::config::ServerConfig;
 use raft_examples::local::LocalCluster;
 use tempfile::TempDir;
 
-use crate::common::{KV, PATIENCE, http, running};
+use crate::common::{KV, PATIENCE, http};
 
 pub(crate) struct Cluster {
     local: LocalCluster,
@@ -26,22 +26,29 @@ impl Cluster {
     pub(crate) fn create(count: u16, adjust: impl Fn(&mut ServerConfig)) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let local = LocalCluster::create(Path::new(KV), directory.path(), "test", count, adjust);
-        Self::of(local.unwrap(), directory)
+        let local = local.unwrap();
+        Self {
+            client: local.client(),
+            local,
+            directory,
+        }
     }
 
     /// Starts `count` nodes, and waits for their leader.
     pub(crate) async fn running(count: u16, adjust: impl Fn(&mut ServerConfig)) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        Self::of(running(directory.path(), count, adjust).await, directory)
-    }
-
-    fn of(local: LocalCluster, directory: TempDir) -> Self {
-        let client = local.client();
-        Self {
-            local,
-            client,
-            directory,
+        let mut cluster = Self::create(count, adjust);
+        cluster.start_all().unwrap();
+        for id in 1..=u64::from(count) {
+            cluster.until(id, |_| true).await;
         }
+        if count == 1 {
+            // A cluster of one node is founded explicitly.
+            cluster.found().unwrap();
+        }
+        cluster.leader().await;
+        // The test begins with a client that has no connections.
+        cluster.client = cluster.client();
+        cluster
     }
 
     /// A path in the cluster's directory.

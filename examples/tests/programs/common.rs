@@ -5,39 +5,15 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output};
+use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use raft_examples::config::ServerConfig;
-use raft_examples::local::{LocalCluster, NodeProcess, free_ports};
+use raft_examples::local::{NodeProcess, free_ports};
 use tokio::time::Instant;
 
 /// The real `kv` binary.
 pub(crate) const KV: &str = env!("CARGO_BIN_EXE_kv");
-
-/// A cluster of real processes in `directory`. Each node is running.
-pub(crate) async fn running(
-    directory: &Path,
-    count: u16,
-    adjust: impl Fn(&mut ServerConfig),
-) -> LocalCluster {
-    let mut cluster =
-        LocalCluster::create(Path::new(KV), directory, "test", count, adjust).unwrap();
-    cluster.start_all().unwrap();
-    let client = cluster.client();
-    for id in 1..=u64::from(count) {
-        cluster
-            .wait_for(id, &client, PATIENCE, |_| true)
-            .await
-            .unwrap();
-    }
-    if count == 1 {
-        // A cluster of one node is founded explicitly.
-        cluster.found().unwrap();
-    }
-    client.leader(PATIENCE).await.unwrap();
-    cluster
-}
 
 /// Sets a long election timeout, so that a stall of the test machine changes no leader.
 pub(crate) fn unhurried(config: &mut ServerConfig) {
@@ -62,6 +38,15 @@ pub(crate) fn image(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 /// Runs `kv` to its end. The option `--within` limits its time.
 pub(crate) fn kv(arguments: &[&str]) -> Output {
     Command::new(KV).args(arguments).output().unwrap()
+}
+
+/// Prepares a server that stops when its standard input is closed. Its log goes to a pipe.
+pub(crate) fn serve(config: &Path) -> Command {
+    let mut command = Command::new(KV);
+    command.args(["serve", "--stop-with-parent", "--config"]);
+    command.arg(config);
+    command.stdin(Stdio::piped()).stderr(Stdio::piped());
+    command
 }
 
 /// Runs `kv status` with the file of a node until its output begins with these words.

@@ -1,6 +1,6 @@
 //! The demonstration through the real binary, with fewer entries.
 
-use crate::common::{kv, texts};
+use crate::common::{fails, kv, mentions, succeeds};
 use crate::sampled::sampled;
 
 #[test]
@@ -18,15 +18,13 @@ fn the_demonstration_loses_its_leader_and_ends_with_equal_digests() {
         "--directory",
         data,
     ]);
-    let (told, said) = texts(&output);
-    assert!(output.status.success(), "{told}\n{said}");
-    for words in [
+    let told = succeeds(&output);
+    let expected = [
         "time without a leader",
         "latency, p99",
         &format!("{values} values, all as written"),
-    ] {
-        assert!(told.contains(words), "{words:?} is missing: {told}");
-    }
+    ];
+    mentions(&told, &expected);
     let digest = |id: u64| {
         let heading = format!("digest of node {id}");
         let line = told
@@ -44,17 +42,15 @@ fn the_demonstration_loses_its_leader_and_ends_with_equal_digests() {
 fn no_fate_of_the_machines_loses_an_acknowledged_write() {
     let (writes, clients) = sampled(("20", "2"), ("100", "4"));
     let output = kv(&["demo", "machines", "--writes", writes, "--clients", clients]);
-    let (told, said) = texts(&output);
-    assert!(output.status.success(), "{told}\n{said}");
-    for words in [
+    let told = succeeds(&output);
+    let expected = [
         "each machine in turn is replaced",
         "restored from an older copy",
         "two machines at once are replaced",
         "a majority is lost, and comes back",
         "the history is linearizable",
-    ] {
-        assert!(told.contains(words), "{words:?} is missing: {told}");
-    }
+    ];
+    mentions(&told, &expected);
 }
 
 #[test]
@@ -62,14 +58,8 @@ fn the_demonstration_refuses_a_directory_in_use_and_an_input_that_is_not_there()
     let place = tempfile::tempdir().unwrap();
     std::fs::write(place.path().join("precious"), "data").unwrap();
     let output = kv(&["demo", "--directory", place.path().to_str().unwrap()]);
-    assert_eq!(output.status.code(), Some(1));
-    assert!(texts(&output).1.contains("it is not empty"));
+    fails(&output, &["it is not empty"]);
     assert!(place.path().join("precious").exists());
     let output = kv(&["demo", "--input", "/no/such/file"]);
-    assert_eq!(output.status.code(), Some(1));
-    assert!(
-        texts(&output)
-            .1
-            .contains("cannot read --input /no/such/file")
-    );
+    fails(&output, &["cannot read --input /no/such/file"]);
 }

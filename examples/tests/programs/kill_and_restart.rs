@@ -13,6 +13,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::cluster::Cluster;
 use crate::common::PATIENCE;
 use raft_examples::client::Client;
 use raft_examples::config::{StoreKind, TransportKind};
@@ -57,8 +58,7 @@ async fn survive(store: StoreKind) {
     let mut dice = Dice::from_environment();
     let kills = chosen("RAFT_KILLS").unwrap_or(sampled(3, 50));
     let transport = chosen("RAFT_TRANSPORT").unwrap_or(TransportKind::Tcp);
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = crate::common::running(directory.path(), NODES, |config| {
+    let mut cluster = Cluster::running(NODES, |config| {
         config.raft.store = store;
         config.raft.transport = transport;
         // So few that restarted nodes find snapshots, and lagging ones receive them.
@@ -91,21 +91,7 @@ async fn survive(store: StoreKind) {
     for node in 1..=u64::from(NODES) {
         read_back(&cluster, &load, node, &counts).await;
     }
-    let mut digests = Vec::new();
-    for node in 1..=u64::from(NODES) {
-        let address = cluster.url(node);
-        digests.push(
-            load.client
-                .digest_of(&address, PATIENCE)
-                .await
-                .unwrap()
-                .digest,
-        );
-    }
-    assert!(
-        digests.windows(2).all(|pair| pair[0] == pair[1]),
-        "{digests:?}"
-    );
+    cluster.digest().await;
     cluster.stop_all().await.unwrap();
 }
 

@@ -4,19 +4,17 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use serde_json::Value;
 
 use crate::cluster::Cluster;
-use crate::common::{KV, PATIENCE, mentions};
+use crate::common::{PATIENCE, mentions, serve};
 
 fn start(config: &Path) -> Child {
-    let mut command = Command::new(KV);
-    command.args(["serve", "--stop-with-parent", "--log-format", "json"]);
-    command.arg("--config").arg(config);
-    let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-    command.stderr(Stdio::piped()).spawn().unwrap()
+    let mut command = serve(config);
+    command.args(["--log-format", "json"]);
+    command.stdout(Stdio::piped()).spawn().unwrap()
 }
 
 /// The level and the message of a line.
@@ -60,12 +58,9 @@ async fn a_server_runs_while_nobody_reads_its_log() {
     log.set_nonblocking(true).unwrap();
     while log.write(b".").is_ok() {}
     log.set_nonblocking(false).unwrap();
-    let mut server = Command::new(KV)
-        .args(["serve", "--stop-with-parent", "--config"])
-        .arg(cluster.config_path(1))
+    let mut server = serve(&cluster.config_path(1))
         .env("RUST_LOG", "trace")
         .env("KV__ACCESS__READ_TOKEN", "s3cr3t")
-        .stdin(Stdio::piped())
         .stderr(OwnedFd::from(log))
         .spawn()
         .unwrap();

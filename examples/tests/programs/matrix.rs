@@ -1,7 +1,7 @@
 //! The demonstration on every store and over every transport of this build: three processes, the leader
 //! killed half way, and equal digests at the end.
 
-use crate::common::{kv, texts};
+use crate::common::{fails, kv, succeeds};
 use crate::sampled::sampled;
 
 /// Runs the demonstration with this store and this transport.
@@ -9,11 +9,7 @@ fn demonstrate(store: &str, transport: &str) {
     let (entries, values) = sampled(("100", "300"), ("600", "1,800"));
     let entries = ["demo", "--entries", entries, "--writers", "16"];
     let output = kv(&[&entries[..], &["--store", store, "--transport", transport]].concat());
-    let (told, said) = texts(&output);
-    assert!(
-        output.status.success(),
-        "{store}, {transport}: {told}\n{said}"
-    );
+    let told = succeeds(&output);
     let read_back = format!(" {values} values, all as written");
     assert!(told.contains(&read_back), "{told}");
     let digests: Vec<&str> = told
@@ -69,7 +65,5 @@ pairs! {
 #[test]
 fn two_words_for_three_nodes_are_refused() {
     let output = kv(&["demo", "--store", "memory,memory"]);
-    assert_eq!(output.status.code(), Some(1));
-    let (_, said) = texts(&output);
-    assert!(said.contains("three, one for each"), "{said}");
+    fails(&output, &["three, one for each"]);
 }

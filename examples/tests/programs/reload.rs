@@ -8,19 +8,13 @@ use raft_core::units::ByteSize;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::Cluster;
-use crate::common::{KV, kv, succeeds, texts};
+use crate::common::{KV, kv, serve, succeeds, texts};
 
 #[test]
 fn a_server_takes_what_may_change_and_names_the_rest() {
     let cluster = Cluster::create(1, |config| config.https = true);
     let (path, url) = (cluster.config_path(1), cluster.url(1));
-    let mut server = Command::new(KV)
-        .args(["serve", "--stop-with-parent", "--config"])
-        .arg(&path)
-        .stdin(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut server = serve(&path).spawn().unwrap();
     let mut said = BufReader::new(server.stderr.take().unwrap()).lines();
     let mut next_line = || said.next().unwrap().unwrap();
     while !next_line().contains("is up") {}

@@ -3,18 +3,15 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::path::Path;
-use std::process::{Command, Stdio};
 
-use raft_examples::config::ServerConfig;
-use raft_examples::local::LocalCluster;
 use raft_service::config::NoSettings;
 use raft_service::{Failure, ServiceConfig};
 use rustix::process::{Pid, Signal, kill_process};
 use toml::{Table, Value};
 
 use super::text::{page, quoted, rows, section, sections};
-use crate::common::KV;
+use crate::cluster::Cluster;
+use crate::common::serve;
 
 /// Exactly the required keys.
 const MINIMAL: &str = r#"
@@ -151,18 +148,10 @@ fn changed(file: &str, path: &str) -> String {
 
 #[test]
 fn a_server_reloads_exactly_the_keys_that_the_page_says() {
-    let place = tempfile::tempdir().unwrap();
-    let https = |config: &mut ServerConfig| config.https = true;
-    let cluster = LocalCluster::create(Path::new(KV), place.path(), "test", 1, https).unwrap();
+    let cluster = Cluster::create(1, |config| config.https = true);
     let path = cluster.config_path(1);
     let file = fs::read_to_string(&path).unwrap();
-    let mut server = Command::new(KV)
-        .args(["serve", "--stop-with-parent", "--config"])
-        .arg(&path)
-        .stdin(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut server = serve(&path).spawn().unwrap();
     let log = BufReader::new(server.stderr.take().unwrap());
     let mut log = log.lines().map(Result::unwrap);
     log.find(|line| line.contains("is up")).unwrap();

@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use super::routes::documented_for_kv;
 use super::text::page;
-use crate::common::{http, running, unhurried};
+use crate::cluster::Cluster;
+use crate::common::{http, unhurried};
 
 /// The operations with JSON responses whose requests need a body, and those that are not tried.
 const BODIES: [(&str, Option<&str>); 8] = [
@@ -24,8 +25,7 @@ const BODIES: [(&str, Option<&str>); 8] = [
 
 #[tokio::test]
 async fn the_openapi_document_matches_the_routes_and_their_responses() {
-    let place = tempfile::tempdir().unwrap();
-    let mut cluster = running(place.path(), 1, unhurried).await;
+    let mut cluster = Cluster::running(1, unhurried).await;
     let ask = |method: &str, path: &str, body: &str| {
         let (status, _, text) = http((method, &(cluster.url(1) + path)), &[], body);
         assert_eq!(status, 200, "{method} {path}: {text}");

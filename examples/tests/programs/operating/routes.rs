@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use axum::body::Body;
 use axum::extract::Request;
 use raft_admin::http::HttpClient;
-use raft_examples::config::ServerConfig;
 
 use super::text::{code, page, quoted, rows};
-use crate::common::{running, unhurried};
+use crate::cluster::Cluster;
+use crate::common::unhurried;
 
 const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "PATCH"];
 /// In ascending order. Each but the first is also the token that grants it.
@@ -47,8 +47,7 @@ fn the_paths_match() {
 
 #[tokio::test]
 async fn the_methods_and_permissions_of_kv_match() {
-    let place = tempfile::tempdir().unwrap();
-    let mut cluster = running(place.path(), 1, |config| {
+    let mut cluster = Cluster::running(1, |config| {
         unhurried(config);
         config.https = true;
         config.access.read_token = "read".into();
@@ -56,7 +55,7 @@ async fn the_methods_and_permissions_of_kv_match() {
         config.access.operate_token = "operate".into();
     })
     .await;
-    let config = ServerConfig::read(&cluster.config_path(1)).unwrap();
+    let config = cluster.config(1);
     let client = HttpClient::trusting(&config.raft.tls.unwrap().authorities, None).unwrap();
     let status = async |method: &str, path: &str, token: &str| {
         let url = cluster.url(1) + &path.replace(['{', '}'], "");
