@@ -141,7 +141,7 @@ fn a_file_that_cannot_be_created_ends_the_use_of_the_store_and_is_named() {
 #[test]
 fn nothing_is_acknowledged_once_the_directory_is_deleted() {
     let directory = raft_conformance::directory();
-    let mut stores = raft_store_rocksdb::open(directory.path().join("node")).expect("open");
+    let mut stores = open(directory.path().join("node")).expect("open");
     fs::remove_dir_all(directory.path().join("node")).expect("delete");
     let vote = stores.stable.set(StableKey::HardState, b"vote");
     assert!(vote.expect_err("it would be lost").is_damage());
