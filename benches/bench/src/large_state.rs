@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use raft_admin::failure::{Failure, OrFail};
+use raft_admin::terminal::complain;
 use raft_backends::{StoreConfig, StoreKind};
 use raft_core::sessions::Sessions;
 use raft_core::store::SnapshotStore;
@@ -25,7 +26,6 @@ use rand_pcg::Pcg64;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use super::announce;
 use super::cluster::{Shape, applied};
 use super::load::{CallError, Operation};
 use super::options::BenchOptions;
@@ -83,7 +83,7 @@ async fn one_run<M: KeyValues>(
     let start = |id| Member::start(id, root.path(), &config, open);
     let (load, keys) = (SideLoad::of(options), 0..state / VALUE_BYTES as u64);
 
-    announce(format_args!("filling the state"));
+    complain(format_args!("filling the state ..."));
     let leader = start(LEADER).await?;
     leader.node.found().await.or_fail(|| "the group".into())?;
     leader.write(keys.clone().collect(), 0).await?;
@@ -92,7 +92,7 @@ async fn one_run<M: KeyValues>(
     let write = || Write(leader.node.clone(), load.payload());
     let before = load.measure(write(), options.time()).await?;
 
-    announce(format_args!("copying its files"));
+    complain(format_args!("copying its files ..."));
     let (from, to) = (leader.state.clone(), root.path().join("copy"));
     let copied = load.beside(write(), async {
         let copied = spawn_blocking(move || plain_copy(&from, &to)).await;
@@ -103,7 +103,7 @@ async fn one_run<M: KeyValues>(
     let (_, to_copy) = copied.await?;
     fs::remove_dir_all(root.path().join("copy")).or_fail(|| "the copy".into())?;
 
-    announce(format_args!("adding an empty member"));
+    complain(format_args!("adding an empty member ..."));
     let (memory, mut peaks) = (anonymous_bytes(), Peaks::default());
     let member = start(LEARNER).await?;
     let (empty, to_fill) = load
@@ -111,7 +111,9 @@ async fn one_run<M: KeyValues>(
         .await?;
     leader.remove(member).await?;
 
-    announce(format_args!("changing 1 %, and adding the member again"));
+    complain(format_args!(
+        "changing 1 %, and adding the member again ..."
+    ));
     leader.write(keys.step_by(100).collect(), 1).await?;
     let member = start(LEARNER).await?;
     let (lagging, to_catch_up) = load

@@ -54,7 +54,7 @@ use crate::workload::{Clients, Write};
 pub(crate) struct Cluster {
     pub(crate) plan: Plan,
     pub(crate) now: Timestamp,
-    timeline: Timeline,
+    timeline: Timeline<Happening>,
     pub(crate) nodes: BTreeMap<NodeId, SimNode>,
     pub(crate) network: Network,
     /// The addresses of the nodes that have moved.
@@ -261,7 +261,7 @@ impl Cluster {
         let (voters, seed) = (plan.nodes, plan.seed);
         let mut cluster = Self {
             now: Timestamp::ZERO,
-            timeline: Timeline::default(),
+            timeline: Timeline::new(),
             nodes: BTreeMap::new(),
             network: Network::new(seed),
             moved: BTreeMap::new(),

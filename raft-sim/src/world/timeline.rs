@@ -5,43 +5,49 @@ use std::collections::BinaryHeap;
 
 use raft_core::time::Timestamp;
 
-use super::Happening;
-
 /// The heap holds only the number of each event's slot, because events are large and costly to move.
-#[derive(Default)]
-pub(super) struct Timeline {
+pub(super) struct Timeline<T> {
     order: BinaryHeap<Reverse<(Timestamp, u64, usize)>>,
-    slots: Vec<Option<Happening>>,
+    slots: Vec<Option<T>>,
     free: Vec<usize>,
     scheduled: u64,
 }
 
-impl Timeline {
-    pub(super) fn schedule(&mut self, at: Timestamp, happening: Happening) {
+impl<T> Timeline<T> {
+    pub(super) fn new() -> Self {
+        Self {
+            order: BinaryHeap::new(),
+            slots: Vec::new(),
+            free: Vec::new(),
+            scheduled: 0,
+        }
+    }
+
+    pub(super) fn schedule(&mut self, at: Timestamp, event: T) {
         let slot = self.free.pop().unwrap_or(self.slots.len());
         match self.slots.get_mut(slot) {
-            Some(free) => *free = Some(happening),
-            None => self.slots.push(Some(happening)),
+            Some(free) => *free = Some(event),
+            None => self.slots.push(Some(event)),
         }
         self.scheduled += 1;
         self.order.push(Reverse((at, self.scheduled, slot)));
     }
 
     /// Takes the next event, if its time is `end` or earlier.
-    pub(super) fn next_until(&mut self, end: Timestamp) -> Option<(Timestamp, Happening)> {
+    pub(super) fn next_until(&mut self, end: Timestamp) -> Option<(Timestamp, T)> {
         loop {
             let &Reverse((at, _, slot)) = self.order.peek().filter(|first| first.0.0 <= end)?;
             self.order.pop();
             self.free.push(slot);
-            if let Some(happening) = self.slots.get_mut(slot).and_then(Option::take) {
-                return Some((at, happening));
+            if let Some(event) = self.slots.get_mut(slot).and_then(Option::take) {
+                return Some((at, event));
             }
         }
     }
 
-    pub(super) fn cancel(&mut self, mut is_meant: impl FnMut(&Happening) -> bool) {
+    pub(super) fn cancel(&mut self, mut is_meant: impl FnMut(&T) -> bool) {
         for slot in &mut self.slots {
-            slot.take_if(|happening| is_meant(happening));
+            slot.take_if(|event| is_meant(event));
         }
     }
 }
