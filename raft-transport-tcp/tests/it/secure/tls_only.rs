@@ -121,7 +121,7 @@ async fn a_session_is_never_resumed() {
         // A ticket for resuming the session would come with the first answer.
         assert!(stream.read(&mut [0; 64]).await.unwrap() > 0);
         let (_, session) = stream.get_ref();
-        assert_eq!(session.handshake_kind(), Some(HandshakeKind::Full));
+        assert_ne!(session.handshake_kind().unwrap(), HandshakeKind::Resumed);
     }
 }
 
