@@ -63,6 +63,7 @@ pub(super) async fn large_state<M: KeyValues>(
         ("largest state directory", "times the state"),
         ("growth of the process's memory", "MiB"),
         ("p99 of writes before", "ms"),
+        ("p99 of writes with the plain copy", "ms"),
         ("p99 of writes with the empty member", "ms"),
         ("p99 of writes with the lagging member", "ms"),
         ("failed writes", ""),
@@ -74,7 +75,7 @@ pub(super) async fn large_state<M: KeyValues>(
 async fn one_run<M: KeyValues>(
     (state, open): (u64, Open<M>),
     options: &BenchOptions,
-) -> Result<[f64; 12], Failure> {
+) -> Result<[f64; 13], Failure> {
     let root = tempfile::tempdir().or_fail(|| "no temporary directory".into())?;
     let mut config = Shape::new(Setting::Wal, 1, options).config;
     // A change of 1 % is enough to purge the log, so that the member needs a checkpoint again.
@@ -100,7 +101,7 @@ async fn one_run<M: KeyValues>(
             .or_fail(|| "the copy".into())?
             .or_fail(|| "the copy".into())
     });
-    let (_, to_copy) = copied.await?;
+    let (copying, to_copy) = copied.await?;
     fs::remove_dir_all(root.path().join("copy")).or_fail(|| "the copy".into())?;
 
     complain(format_args!("adding an empty member ..."));
@@ -133,9 +134,10 @@ async fn one_run<M: KeyValues>(
         peaks.disk as f64 / state as f64,
         (peaks.memory.saturating_sub(memory) >> 20) as f64,
         before.p99.as_secs_f64() * 1e3,
+        copying.p99.as_secs_f64() * 1e3,
         empty.p99.as_secs_f64() * 1e3,
         lagging.p99.as_secs_f64() * 1e3,
-        (before.failed + empty.failed + lagging.failed) as f64,
+        (before.failed + copying.failed + empty.failed + lagging.failed) as f64,
     ])
 }
 
@@ -272,7 +274,9 @@ fn anonymous_bytes() -> u64 {
 
 /// Sends the files below `from` through a TCP connection, and stores each of them durably in `to`.
 fn plain_copy(from: &Path, to: &Path) -> io::Result<()> {
-    let files = files(from);
+    // The database may remove a file at any time, so all are opened first.
+    let open = |(path, size): (PathBuf, u64)| Some((File::open(path).ok()?, size));
+    let files: Vec<(File, u64)> = files(from).into_values().filter_map(open).collect();
     fs::create_dir(to)?;
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut sender = TcpStream::connect(listener.local_addr()?)?;
@@ -280,15 +284,13 @@ fn plain_copy(from: &Path, to: &Path) -> io::Result<()> {
     thread::scope(|scope| {
         let files = &files;
         let sending = scope.spawn(move || {
-            let mut send = |(path, size): &(PathBuf, u64)| {
-                io::copy(&mut File::open(path)?.take(*size), &mut sender).map(drop)
-            };
-            files.values().try_for_each(&mut send)
+            let send = |(file, size): &(File, u64)| io::copy(&mut file.take(*size), &mut sender);
+            files.iter().map(send).try_for_each(|sent| sent.map(drop))
         });
         // Owned here, so that an error closes the connection and ends the sender.
         let receiver = receiver;
-        for (inode, (_, size)) in files {
-            let mut file = File::create(to.join(inode.to_string()))?;
+        for (number, (_, size)) in files.iter().enumerate() {
+            let mut file = File::create(to.join(number.to_string()))?;
             io::copy(&mut (&receiver).take(*size), &mut file)?;
             file.sync_all()?;
         }

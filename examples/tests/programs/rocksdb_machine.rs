@@ -18,8 +18,6 @@ use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
 use tokio::time::timeout;
 
-use crate::sampled::sampled;
-
 const VALUE_BYTES: u64 = 16 << 10;
 const VALUES_A_COMMAND: usize = 32;
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -104,7 +102,8 @@ fn files(path: &Path) -> BTreeMap<u64, u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lags_receives_little_more_than_what_changed() {
-    let state = sampled(48, 2048) << 20;
+    // Less than a write buffer, so that no compaction decides the counts. `bench --large-state` measures more.
+    let state = 48 << 20;
     let (keys, root) = (0..state / VALUE_BYTES, tempfile::tempdir().unwrap());
     let (stores, path) = ([(); 2].map(|()| MemoryStores::new()), root.path());
     let leader = start(1, &stores[0], &path.join("1")).await;
