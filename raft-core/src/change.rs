@@ -263,6 +263,7 @@ impl Step {
             }
             Self::Remove(_) => {
                 members.remove(&node);
+                voters.remove(&node);
             }
             Self::Promote(_) => {} // The member stays as it is.
             Self::Demote(_) => {
@@ -270,17 +271,11 @@ impl Step {
                 if let Some(member) = members.get_mut(&node) {
                     member.incarnation = None;
                 }
-            }
-        }
-        match self {
-            Self::AddVoter(..) | Self::Promote(_) => {
-                voters.insert(node);
-            }
-            Self::Demote(_) | Self::Remove(_) => {
                 voters.remove(&node);
             }
-            // These change no votes.
-            Self::AddLearner(..) | Self::SetAddress(..) | Self::SetPriority(..) => {}
+        }
+        if matches!(self, Self::AddVoter(..) | Self::Promote(_)) {
+            voters.insert(node);
         }
         Ok(())
     }

@@ -82,7 +82,7 @@ pub enum MembershipError {
 }
 
 /// The decoded form, before its rules are checked.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct Unchecked {
     voters: BTreeSet<NodeId>,
     outgoing: BTreeSet<NodeId>,
@@ -125,13 +125,7 @@ impl Membership {
         let learners = learners
             .into_iter()
             .map(|(id, at)| (id.into(), at.into(), false));
-        let mut unchecked = Unchecked {
-            voters: BTreeSet::new(),
-            outgoing: BTreeSet::new(),
-            members: BTreeMap::new(),
-            goal: None,
-            founding: None,
-        };
+        let mut unchecked = Unchecked::default();
         for (id, address, votes) in voters.chain(learners) {
             let member = Member::new(address);
             if unchecked.members.insert(id, member).is_some() {

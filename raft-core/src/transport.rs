@@ -249,20 +249,16 @@ impl Inbox {
 
     /// Delivers a message if there is room for it now. Returns whether it did.
     pub fn try_deliver(&self, message: Message) -> bool {
-        if message.body.is_control() {
-            return self
-                .control
-                .try_send(Inbound::Message(message, None))
-                .is_ok();
-        }
-        let bytes = Arc::clone(&self.bulk_bytes);
-        match bytes.try_acquire_many_owned(self.permits(&message)) {
-            Ok(permit) => self
-                .bulk
-                .try_send(Inbound::Message(message, Some(permit)))
-                .is_ok(),
-            Err(_) => false,
-        }
+        let (lane, permit) = if message.body.is_control() {
+            (&self.control, None)
+        } else {
+            let bytes = Arc::clone(&self.bulk_bytes);
+            match bytes.try_acquire_many_owned(self.permits(&message)) {
+                Ok(permit) => (&self.bulk, Some(permit)),
+                Err(_) => return false,
+            }
+        };
+        lane.try_send(Inbound::Message(message, permit)).is_ok()
     }
 
     /// Tells the node that messages to `peer` may be lost.

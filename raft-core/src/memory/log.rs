@@ -8,19 +8,11 @@ use crate::id::{ChainLink, LogIndex};
 use crate::store::{LogBounds, LogReader, LogStore, StoreError};
 
 /// Implements [`LogStore`] and [`LogReader`] on the shared disk.
-pub(super) struct MemoryLog {
-    handle: Handle,
-}
-
-impl MemoryLog {
-    pub(super) fn new(handle: Handle) -> Self {
-        Self { handle }
-    }
-}
+pub(super) struct MemoryLog(pub(super) Handle);
 
 impl LogStore for MemoryLog {
     fn bounds(&self) -> Result<LogBounds, StoreError> {
-        Ok(self.handle.read()?.log.bounds())
+        Ok(self.0.read()?.log.bounds())
     }
 
     fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
@@ -28,25 +20,25 @@ impl LogStore for MemoryLog {
     }
 
     fn append_shared(&mut self, entries: &Entries) -> Result<(), StoreError> {
-        self.handle.write("append")?.log.append(entries)
+        self.0.write("append")?.log.append(entries)
     }
 
     fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
-        self.handle.write("truncate")?.log.truncate(from)
+        self.0.write("truncate")?.log.truncate(from)
     }
 
     fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
-        self.handle.write("purge")?.log.purge(through);
+        self.0.write("purge")?.log.purge(through);
         Ok(())
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
-        self.handle.write("sync")?.log.sync();
+        self.0.write("sync")?.log.sync();
         Ok(())
     }
 
     fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
-        Ok(Box::new(Self::new(self.handle.clone())))
+        Ok(Box::new(Self(self.0.clone())))
     }
 
     fn may_block(&self) -> bool {
@@ -56,6 +48,6 @@ impl LogStore for MemoryLog {
 
 impl LogReader for MemoryLog {
     fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
-        self.handle.read()?.log.read(&range, bytes_max)
+        self.0.read()?.log.read(&range, bytes_max)
     }
 }

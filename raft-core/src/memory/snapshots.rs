@@ -10,9 +10,7 @@ use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 
 /// Implements [`SnapshotStore`] on the shared disk.
-pub(super) struct MemorySnapshots {
-    handle: Handle,
-}
+pub(super) struct MemorySnapshots(pub(super) Handle);
 
 /// Collects one snapshot.
 struct MemorySink {
@@ -28,35 +26,25 @@ struct MemoryReceiver {
     kept: ContentDigest,
 }
 
-impl MemorySnapshots {
-    pub(super) fn new(handle: Handle) -> Self {
-        Self { handle }
-    }
-}
-
 impl SnapshotStore for MemorySnapshots {
     fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
-        let disk = self.handle.read()?;
-        let mut found: Vec<SnapshotMeta> = disk
-            .snapshots
-            .values()
-            .map(|(meta, _)| meta.clone())
-            .collect();
+        let disk = self.0.read()?;
+        let mut found = Vec::from_iter(disk.snapshots.values().map(|(meta, _)| meta.clone()));
         found.sort_by_key(|meta| Reverse((meta.id().index, meta.id().term)));
         Ok(found)
     }
 
     fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        drop(self.handle.write("create a snapshot")?);
+        drop(self.0.write("create a snapshot")?);
         Ok(Box::new(MemorySink {
-            handle: self.handle.clone(),
+            handle: self.0.clone(),
             header: header.clone(),
             data: Vec::new(),
         }))
     }
 
     fn receive(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        let mut disk = self.handle.write("receive a snapshot")?;
+        let mut disk = self.0.write("receive a snapshot")?;
         disk.attempts += 1;
         let attempt = disk.attempts;
         let arrived = disk.partial.take().filter(|partial| partial.meta == *meta);
@@ -69,19 +57,17 @@ impl SnapshotStore for MemorySnapshots {
             attempt,
         });
         Ok(Box::new(MemoryReceiver {
-            handle: self.handle.clone(),
+            handle: self.0.clone(),
             attempt,
             kept,
         }))
     }
 
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
-        let disk = self.handle.read()?;
+        let disk = self.0.read()?;
         let Some((meta, data)) = disk.snapshots.get(&last) else {
-            return Err(StoreError::Misuse {
-                place: PLACE.to_owned(),
-                detail: format!("there is no snapshot {last}"),
-            });
+            let detail = format!("there is no snapshot {last}");
+            return Err(StoreError::misuse(PLACE, &detail));
         };
         Ok((meta.clone(), Box::new(Cursor::new(data.clone()))))
     }
@@ -89,7 +75,7 @@ impl SnapshotStore for MemorySnapshots {
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
         let mut listed = self.list()?;
         listed.retain(|meta| meta.id().index <= through);
-        let mut disk = self.handle.write("remove snapshots")?;
+        let mut disk = self.0.write("remove snapshots")?;
         for meta in listed.iter().skip(keep.max(1)) {
             disk.snapshots.remove(&meta.id());
         }
@@ -109,18 +95,13 @@ impl Write for MemorySink {
 
 impl SnapshotSink for MemorySink {
     fn finish(self: Box<Self>) -> Result<SnapshotMeta, StoreError> {
-        let Self {
-            handle,
-            header,
-            data,
-        } = *self;
         let meta = SnapshotMeta {
-            header,
-            size: data.len() as u64,
-            checksum: crc32c::crc32c(&data),
+            header: self.header,
+            size: self.data.len() as u64,
+            checksum: crc32c::crc32c(&self.data),
         };
-        let mut disk = handle.write("finish a snapshot")?;
-        disk.keep(&meta, data);
+        let mut disk = self.handle.write("finish a snapshot")?;
+        disk.keep(&meta, self.data);
         Ok(meta)
     }
 
@@ -162,10 +143,8 @@ impl SnapshotSink for MemoryReceiver {
         let mut all = ContentDigest::NOTHING;
         all.add(&data);
         if !all.is_all_of(&meta) {
-            return Err(StoreError::Misuse {
-                place: PLACE.to_owned(),
-                detail: format!("{meta} is incomplete"),
-            });
+            let detail = format!("{meta} is incomplete");
+            return Err(StoreError::misuse(PLACE, &detail));
         }
         let mut disk = self.handle.write("finish a snapshot")?;
         disk.keep(&meta, data);

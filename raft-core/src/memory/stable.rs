@@ -4,23 +4,15 @@ use super::disk::Handle;
 use crate::store::{StableKey, StableStore, StoreError};
 
 /// Implements [`StableStore`] on the shared disk.
-pub(super) struct MemoryStable {
-    handle: Handle,
-}
-
-impl MemoryStable {
-    pub(super) fn new(handle: Handle) -> Self {
-        Self { handle }
-    }
-}
+pub(super) struct MemoryStable(pub(super) Handle);
 
 impl StableStore for MemoryStable {
     fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
-        Ok(self.handle.read()?.stable.get(&key).cloned())
+        Ok(self.0.read()?.stable.get(&key).cloned())
     }
 
     fn set(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
-        let mut disk = self.handle.write("set a stable record")?;
+        let mut disk = self.0.write("set a stable record")?;
         disk.stable.insert(key, value.to_vec());
         Ok(())
     }

@@ -37,9 +37,9 @@ impl MemoryStores {
             opening: disk.opening,
         };
         Stores {
-            log: Box::new(MemoryLog::new(handle.clone())),
-            stable: Box::new(MemoryStable::new(handle.clone())),
-            snapshots: Arc::new(MemorySnapshots::new(handle)),
+            log: Box::new(MemoryLog(handle.clone())),
+            stable: Box::new(MemoryStable(handle.clone())),
+            snapshots: Arc::new(MemorySnapshots(handle)),
         }
     }
 

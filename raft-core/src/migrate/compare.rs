@@ -34,12 +34,7 @@ fn compare_snapshots(
     if to.snapshots.list()? != found.snapshots || !to.snapshots.damaged()?.is_empty() {
         return differs(&"the list of snapshots");
     }
-    let mut progress = Progress {
-        stage: Stage::CompareSnapshots,
-        done: 0,
-        total: found.snapshot_bytes(),
-    };
-    watch(progress);
+    let mut progress = Progress::begin(Stage::CompareSnapshots, 0, found.snapshot_bytes(), watch);
     for meta in &found.snapshots {
         let (described, mut data) = to.snapshots.open(meta.id())?;
         let (done, mut checksum) = (progress.done, 0);
@@ -68,12 +63,7 @@ fn compare_log(
     }
     let (mut original, mut copy) = (from.log.reader()?, to.log.reader()?);
     let (mut range, mut last) = (found.bounds.range(), found.bounds.purged);
-    let mut progress = Progress {
-        stage: Stage::CompareLog,
-        done: 0,
-        total: found.entries(),
-    };
-    watch(progress);
+    let mut progress = Progress::begin(Stage::CompareLog, 0, found.entries(), watch);
     while !range.is_empty() {
         let expected = original.read(range.clone(), BATCH_BYTES)?;
         let end = range.start.plus(expected.len() as u64);
@@ -103,18 +93,15 @@ fn read_all(
     start: LogIndex,
     end: LogIndex,
 ) -> Result<Vec<Entry>, StoreError> {
-    let mut entries: Vec<Entry> = Vec::new();
-    loop {
-        let next = start.plus(entries.len() as u64);
-        if next >= end {
-            return Ok(entries);
-        }
-        let more = reader.read(next..end, BATCH_BYTES)?;
+    let mut entries = Vec::new();
+    while start.plus(entries.len() as u64) < end {
+        let more = reader.read(start.plus(entries.len() as u64)..end, BATCH_BYTES)?;
         if more.is_empty() {
-            return Ok(entries);
+            break;
         }
         entries.extend(more);
     }
+    Ok(entries)
 }
 
 fn differs<T>(what: &dyn ToString) -> Result<T, MigrateError> {

@@ -36,12 +36,7 @@ fn copy_snapshots(
         let what = stale.to_string();
         return Err(MigrateError::Stale { what });
     }
-    let mut progress = Progress {
-        stage: Stage::CopySnapshots,
-        done: 0,
-        total: found.snapshot_bytes(),
-    };
-    watch(progress);
+    let mut progress = Progress::begin(Stage::CopySnapshots, 0, found.snapshot_bytes(), watch);
     for meta in &found.snapshots {
         if there.contains(meta) {
             progress.done += meta.size;
@@ -121,12 +116,8 @@ fn copy_log(
     let mut reader = from.log.reader()?;
     let mut last = go_on(reader.as_mut(), to, found)?;
     let purged = found.bounds.purged.id.index;
-    let mut progress = Progress {
-        stage: Stage::CopyLog,
-        done: last.distance_from(purged),
-        total: found.entries(),
-    };
-    watch(progress);
+    let done = last.distance_from(purged);
+    let mut progress = Progress::begin(Stage::CopyLog, done, found.entries(), watch);
     let end = found.bounds.last.id.index;
     while last < end {
         let entries = reader.read(last.next()..end.next(), BATCH_BYTES)?;

@@ -38,7 +38,6 @@ mod contents;
 mod copy;
 mod error;
 mod progress;
-mod ticket;
 
 pub use crate::deprecated::migrate::*;
 pub use error::MigrateError;
@@ -47,8 +46,8 @@ pub use progress::{Progress, ProgressFn, Stage};
 use self::compare::compare;
 use self::contents::Contents;
 use self::copy::copy;
-use self::ticket::draw_ticket;
 use crate::hard_state::Identity;
+use crate::store::rng::entropy;
 use crate::store::{LogBounds, MigrationMarker, StableRecord, Stores};
 
 /// The names of the two stores, for the migration markers and for errors.
@@ -104,12 +103,11 @@ pub fn migrate(
     // A retired source is copied again too, in case the copy was damaged or lost.
     copy(from, to, &found, watch)?;
     compare(from, to, &found, watch)?;
-    let to_place = places.to.to_owned();
-    MigrationMarker::Departed {
+    let departed = MigrationMarker::Departed {
         ticket,
-        to: to_place,
-    }
-    .save(from.stable.as_mut())?;
+        to: places.to.to_owned(),
+    };
+    departed.save(from.stable.as_mut())?;
     found.identity.save(to.stable.as_mut())?;
     let from = places.from.to_owned();
     MigrationMarker::Arrived { ticket, from }.save(to.stable.as_mut())?;
@@ -164,7 +162,7 @@ fn begin(
     if let Some(what) = contents::occupied_by(to)? {
         return Err(MigrateError::Occupied { what });
     }
-    let ticket = draw_ticket();
+    let ticket = entropy();
     let arriving = MigrationMarker::Arriving {
         ticket,
         identity: *identity,

@@ -26,3 +26,12 @@ pub enum Stage {
 
 /// Is called with the progress of a migration.
 pub type ProgressFn<'a> = &'a mut dyn FnMut(Progress);
+
+impl Progress {
+    /// Reports the beginning of a stage, of which an earlier attempt has `done` a part.
+    pub(super) fn begin(stage: Stage, done: u64, total: u64, watch: ProgressFn<'_>) -> Self {
+        let progress = Self { stage, done, total };
+        watch(progress);
+        progress
+    }
+}

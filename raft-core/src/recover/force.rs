@@ -6,7 +6,7 @@ use super::print::nodes;
 use super::survey::{Found, survey};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
-use crate::id::{ChainLink, Incarnation, NodeId, RecoveryEpoch};
+use crate::id::{Incarnation, NodeId, RecoveryEpoch};
 use crate::store::rng::entropy;
 use crate::store::{ProtectiveStop, StableRecord, Stores};
 
@@ -57,12 +57,7 @@ pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), 
     };
     // No earlier entry may look like one of the new epoch.
     check_epoch(now.identity.epoch, plan)?;
-    if plan.epoch < earliest_epoch(&plan.found) {
-        return Err(RecoverError::OlderEpoch {
-            planned: plan.epoch,
-            found: earliest_epoch(&plan.found),
-        });
-    }
+    check_epoch(earliest_epoch(&plan.found), plan)?;
     let (planned, is_appended) = (&plan.found, now.last == entry.link());
     // Each step is done only after all earlier ones.
     let is_fenced = now.identity == identity;
@@ -87,7 +82,9 @@ pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), 
     }
     settle_repair(stores)?;
     if stores.log.bounds()?.last != planned.last {
-        purge(stores, planned.last)?;
+        // The log ends before the snapshot, and must continue right after it.
+        stores.log.purge_prefix(planned.last)?;
+        stores.log.sync()?;
     }
     stores.log.append(&[entry])?;
     finish(stores)?;
@@ -232,22 +229,8 @@ fn settle_repair(stores: &mut Stores) -> Result<(), RecoverError> {
     Ok(())
 }
 
-/// Purges a log that ends before the snapshot, so that it continues right after the snapshot.
-fn purge(stores: &mut Stores, base: ChainLink) -> Result<(), RecoverError> {
-    stores.log.purge_prefix(base)?;
-    stores.log.sync()?;
-    Ok(())
-}
-
 fn summary(found: &Found) -> String {
-    let Found {
-        identity,
-        hard_state,
-        last,
-        ..
-    } = found;
-    format!(
-        "{identity} (epoch {}, {hard_state}, last entry {last})",
-        identity.epoch
-    )
+    let (identity, hard_state, last) = (found.identity, found.hard_state, found.last);
+    let epoch = identity.epoch;
+    format!("{identity} (epoch {epoch}, {hard_state}, last entry {last})")
 }

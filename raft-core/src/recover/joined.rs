@@ -151,8 +151,7 @@ impl JoinedLog {
         let owner = |identity: Identity| (identity.cluster, identity.group, identity.node);
         if self.needs_rebuild || found.is_some_and(|found| owner(found) != owner(self.identity)) {
             let detail = "the log was not joined for these stores: rebuild them if they are corrupt, and join again";
-            let (place, detail) = ("the joined log".to_owned(), detail.to_owned());
-            return Err(StoreError::Misuse { place, detail }.into());
+            return Err(StoreError::misuse("the joined log", detail).into());
         }
         let new = || Incarnation::new(entropy().max(1));
         let identity = Identity {

@@ -72,12 +72,9 @@ impl Remains {
     fn of_files(directory: PathBuf) -> Result<Self, StoreError> {
         let _lock = DirectoryLock::share(&directory)?;
         if !list(&directory, |name| name.starts_with("snapshots-"))?.is_empty() {
-            return Err(StoreError::Misuse {
-                place: place(&directory),
-                detail: "the log is corrupt, and several groups share it, so a scan cannot tell their entries apart. \
-                         Keep the directory, and use a different node's"
-                    .to_owned(),
-            });
+            let detail = "the log is corrupt, and several groups share it, so a scan cannot tell their entries apart. \
+                          Keep the directory, and use a different node's";
+            return Err(StoreError::misuse(place(&directory), detail));
         }
         let mut records = Records::scan(&directory)?;
         // The watermark may be lost, too. It only adds to the list of missing entries.
@@ -121,19 +118,15 @@ impl Remains {
     /// [`StoreError`] if the snapshots cannot be opened.
     pub fn into_stores(self) -> Result<ReadOnlyStores, StoreError> {
         let snapshots = self.snapshots();
-        let Records {
-            entries,
-            bounds,
-            identity,
-            hard_state,
-        } = self.records;
+        let records = self.records;
         let mut candidates = Candidates::default();
-        for entry in entries {
+        for entry in records.entries {
             // Of two entries that contradict each other, the first is shown.
             candidates.add(entry);
         }
+        let bounds = records.bounds;
         let chain = candidates.chain(place(&self.directory), bounds.purged, [bounds.last]);
-        view(chain, identity, hard_state, &snapshots)
+        view(chain, records.identity, records.hard_state, &snapshots)
     }
 
     /// The directory of the snapshots. A rebuild moves those that it does not keep right beside the database.
@@ -161,11 +154,6 @@ pub(super) fn view(
         records.insert(HardState::KEY, hard_state.to_record()?);
     }
     let snapshots = Arc::new(ReadOnlySnapshots::open(snapshots)?);
-    let bounds = chain.bounds;
-    Ok(ReadOnlyStores::new(
-        bounds,
-        Box::new(chain),
-        records,
-        snapshots,
-    ))
+    let (bounds, log) = (chain.bounds, Box::new(chain));
+    Ok(ReadOnlyStores::new(bounds, log, records, snapshots))
 }

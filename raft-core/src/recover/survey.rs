@@ -70,13 +70,10 @@ impl Found {
 pub(super) fn survey(stores: &Stores) -> Result<Found, RecoverError> {
     let stable = stores.stable.as_ref();
     MigrationMarker::check(stable)?;
-    look(Sources {
-        hard_state: HardState::load(stable)?,
-        identity: Identity::load(stable)?,
-        bounds: stores.log.bounds()?,
-        reader: stores.log.reader()?.as_mut(),
-        snapshots: stores.snapshots.as_ref(),
-    })
+    let (hard_state, identity) = (HardState::load(stable)?, Identity::load(stable)?);
+    let (bounds, mut reader) = (stores.log.bounds()?, stores.log.reader()?);
+    let snapshots = stores.snapshots.as_ref();
+    look(hard_state, identity, bounds, reader.as_mut(), snapshots)
 }
 
 /// The same for stores that were opened for reading only.
@@ -85,32 +82,16 @@ pub(super) fn survey_read_only(stores: &mut ReadOnlyStores) -> Result<Found, Rec
     relocation.map_or(Ok(()), MigrationMarker::permit)?;
     let (hard_state, identity, bounds) = (stores.record()?, stores.record()?, stores.bounds());
     let (reader, snapshots) = stores.parts();
-    look(Sources {
-        hard_state,
-        identity,
-        bounds,
-        reader,
-        snapshots,
-    })
+    look(hard_state, identity, bounds, reader, snapshots)
 }
 
-/// The parts of the stores that a survey reads.
-struct Sources<'a> {
+fn look(
     hard_state: Option<HardState>,
     identity: Option<Identity>,
     bounds: LogBounds,
-    reader: &'a mut dyn LogReader,
-    snapshots: &'a dyn SnapshotStore,
-}
-
-fn look(sources: Sources<'_>) -> Result<Found, RecoverError> {
-    let Sources {
-        hard_state,
-        identity,
-        bounds,
-        reader,
-        snapshots,
-    } = sources;
+    reader: &mut dyn LogReader,
+    snapshots: &dyn SnapshotStore,
+) -> Result<Found, RecoverError> {
     let list = snapshots.list()?;
     let is_empty = list.is_empty() && hard_state.is_none() && bounds.last == ChainLink::ORIGIN;
     let identity = match identity {
@@ -133,7 +114,8 @@ fn look(sources: Sources<'_>) -> Result<Found, RecoverError> {
         membership: header.map(|header| (header.membership_at, (*header.membership).clone())),
         uncertain: VecDeque::new(),
     };
-    scan.read_all(reader, &bounds)?;
+    for_each_entry(reader, bounds.range(), |entry| scan.see(entry))?;
+    check_last(&bounds, scan.recovery.last())?;
     let Some((membership_at, membership)) = scan.membership else {
         return Err(RecoverError::NoMembership(identity.node));
     };
@@ -234,15 +216,6 @@ impl Uncertain {
 }
 
 impl Scan {
-    fn read_all(
-        &mut self,
-        reader: &mut dyn LogReader,
-        bounds: &LogBounds,
-    ) -> Result<(), RecoverError> {
-        for_each_entry(reader, bounds.range(), |entry| self.see(entry))?;
-        Ok(check_last(bounds, self.recovery.last())?)
-    }
-
     fn see(&mut self, entry: Entry) -> Result<(), RecoverError> {
         let mut uncertain = Uncertain {
             bytes: entry.record_bytes() as u64,

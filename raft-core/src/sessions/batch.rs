@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ::bytes::Bytes;
+use bytes::Bytes;
 
 use super::reply::{Answer, Reply};
 use super::request::{Once, Request, USAGE};

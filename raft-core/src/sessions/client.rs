@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ::bytes::Bytes;
+use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use ::bytes::Bytes;
+use bytes::Bytes;
 
 use super::SessionId;
 use crate::id::LogId;

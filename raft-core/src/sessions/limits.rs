@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use bytes::{Buf, BufMut};
+
 /// The limits of one session. They are part of the command that opens it, so that every replica uses the
 /// same numbers, even while a new version of the program is rolled out.
 ///
@@ -91,6 +93,24 @@ impl SessionLimits {
 
     pub(super) fn lifetime_micros(&self) -> u64 {
         u64::try_from(self.lifetime.as_micros()).unwrap_or(u64::MAX)
+    }
+
+    /// Appends the fields, as requests and saved tables have them.
+    pub(super) fn encode_into(&self, out: &mut Vec<u8>) {
+        out.put_u64_le(self.lifetime_micros());
+        out.put_u32_le(self.sessions_max);
+        out.put_u32_le(self.window_max);
+        out.put_u32_le(self.response_bytes_max);
+    }
+
+    /// Takes the fields from the front of `bytes`, and does not validate them.
+    pub(super) fn take(bytes: &mut &[u8]) -> Option<Self> {
+        Some(Self {
+            lifetime: Duration::from_micros(bytes.try_get_u64_le().ok()?),
+            sessions_max: bytes.try_get_u32_le().ok()?,
+            window_max: bytes.try_get_u32_le().ok()?,
+            response_bytes_max: bytes.try_get_u32_le().ok()?,
+        })
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::Read;
 
-use ::bytes::Bytes;
+use bytes::Bytes;
 
 use super::batch::Batch;
 use super::durable::{DurableSessions, RecordsOf, SessionRecord};

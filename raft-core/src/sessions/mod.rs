@@ -77,7 +77,6 @@
 //! [`Sessions::new`] stops the node if the machine reports a stored state.
 
 mod batch;
-mod bytes;
 mod client;
 mod durable;
 mod limits;

@@ -9,7 +9,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use ::bytes::Bytes;
+use bytes::Bytes;
 
 use super::SessionId;
 use super::limits::NAMED_BYTES;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ::bytes::Bytes;
+use bytes::Bytes;
 
 use super::client::{SessionError, ask};
 use super::limits::{NamedLimits, SessionLimits};

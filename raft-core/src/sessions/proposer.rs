@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use ::bytes::Bytes;
+use bytes::Bytes;
 
 use crate::consensus::RoleName;
 use crate::node::{Applied, Node, Outcome, ProposeError, ProposeOptions, StopReason};

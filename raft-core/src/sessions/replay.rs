@@ -5,7 +5,7 @@
 
 use std::io::{self, Read};
 
-use ::bytes::Bytes;
+use bytes::Bytes;
 
 use super::batch::Batch;
 use super::request::Request;

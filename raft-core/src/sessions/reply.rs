@@ -1,9 +1,8 @@
 //! The reply to a session's request: four bytes with which no machine begins a response, a byte for the
 //! outcome, and the machine's response. A plain command gets the machine's response alone.
 
-use ::bytes::Bytes;
+use bytes::{Buf, Bytes};
 
-use super::bytes::Fields;
 use crate::node::SessionUsage;
 
 /// The answer to one request.
@@ -99,11 +98,11 @@ impl Reply {
             [6] => Self::TooManySessions,
             [7] => Self::NameReused,
             [8, numbers @ ..] if numbers.len() == 24 => {
-                let mut fields = Fields(numbers);
+                let mut fields = numbers;
                 Self::Usage(SessionUsage {
-                    sessions: fields.u64()?,
-                    named_requests: fields.u64()?,
-                    named_bytes: fields.u64()?,
+                    sessions: fields.try_get_u64_le().ok()?,
+                    named_requests: fields.try_get_u64_le().ok()?,
+                    named_bytes: fields.try_get_u64_le().ok()?,
                 })
             }
             _ => return None,

@@ -23,10 +23,9 @@
 
 use std::time::Duration;
 
-use ::bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use super::SessionId;
-use super::bytes::Fields;
 use super::limits::{LIMIT_STEP, SessionLimits};
 use crate::id::LogIndex;
 use crate::time::ClusterTime;
@@ -153,12 +152,7 @@ impl Request {
         }
         let mut bytes = [&MAGIC[..], &[VERSION, self.kind()]].concat();
         match self {
-            Self::Open(limits) => {
-                bytes.extend_from_slice(&limits.lifetime_micros().to_le_bytes());
-                bytes.extend_from_slice(&limits.sessions_max.to_le_bytes());
-                bytes.extend_from_slice(&limits.window_max.to_le_bytes());
-                bytes.extend_from_slice(&limits.response_bytes_max.to_le_bytes());
-            }
+            Self::Open(limits) => limits.encode_into(&mut bytes),
             Self::Execute { call, command } => {
                 bytes.extend_from_slice(&call.session.index().get().to_le_bytes());
                 bytes.extend_from_slice(&call.sequence.0.to_le_bytes());
@@ -212,44 +206,39 @@ impl Request {
     }
 
     fn decode_fields(kind: u8, rest: &Bytes) -> Option<Self> {
-        let mut fields = Fields(rest);
+        let mut fields = rest.as_ref();
         let request = match kind {
             OPEN => {
-                let limits = SessionLimits {
-                    lifetime: Duration::from_micros(fields.u64()?),
-                    sessions_max: fields.u32()?,
-                    window_max: fields.u32()?,
-                    response_bytes_max: fields.u32()?,
-                };
+                let limits = SessionLimits::take(&mut fields)?;
                 limits.validate().ok()?;
                 Self::Open(limits)
             }
             EXECUTE => {
                 let call = Call {
                     session: session(&mut fields)?,
-                    sequence: Sequence(fields.u64()?),
-                    acknowledged_below: Sequence(fields.u64()?),
+                    sequence: Sequence(fields.try_get_u64_le().ok()?),
+                    acknowledged_below: Sequence(fields.try_get_u64_le().ok()?),
                 };
                 let makes_sense = call.acknowledged_below <= call.sequence;
-                let command = rest.slice_ref(fields.0);
+                let command = rest.slice_ref(fields);
                 return makes_sense.then_some(Self::Execute { call, command });
             }
             ONCE => {
                 let once = Once {
-                    token: fields.u128()?,
-                    until: ClusterTime::from_micros(fields.u64()?),
-                    sessions_max: fields.u32()?,
-                    response_bytes_max: fields.u32()?,
+                    token: fields.try_get_u128_le().ok()?,
+                    until: ClusterTime::from_micros(fields.try_get_u64_le().ok()?),
+                    sessions_max: fields.try_get_u32_le().ok()?,
+                    response_bytes_max: fields.try_get_u32_le().ok()?,
                 };
                 let makes_sense = once.limits().validate().is_ok();
-                let command = rest.slice_ref(fields.0);
+                let command = rest.slice_ref(fields);
                 return makes_sense.then_some(Self::Once { once, command });
             }
             KEEP_ALIVE => Self::KeepAlive(session(&mut fields)?),
             CLOSE => Self::Close(session(&mut fields)?),
             _ => return Some(Self::Plain(rest.clone())),
         };
-        fields.0.is_empty().then_some(request)
+        fields.is_empty().then_some(request)
     }
 
     fn kind(&self) -> u8 {
@@ -287,8 +276,8 @@ impl Once {
     }
 }
 
-fn session(fields: &mut Fields<'_>) -> Option<SessionId> {
-    Some(SessionId::new(LogIndex::new(fields.u64()?)))
+fn session(fields: &mut &[u8]) -> Option<SessionId> {
+    Some(SessionId::new(LogIndex::new(fields.try_get_u64_le().ok()?)))
 }
 
 #[cfg(test)]

@@ -20,9 +20,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::time::Duration;
 
-use ::bytes::Bytes;
+use bytes::{Buf, Bytes};
 
-use super::bytes::Fields;
 use super::limits::SessionLimits;
 use super::named::{Fingerprint, Named};
 use super::reply::Answer;
@@ -68,7 +67,7 @@ pub(super) fn read_snapshot(
     let (is_table, mut first) = begins_with_table(from)?;
     let (mut table, mut table_bytes) = (Table::default(), 0);
     if is_table {
-        (table, table_bytes) = read_table(&mut first.as_slice().chain(from))?;
+        (table, table_bytes) = read_table(&mut Read::chain(first.as_slice(), from))?;
         first.clear();
     }
     Ok((table, MachinePart { table_bytes, first }))
@@ -97,7 +96,7 @@ impl MachinePart {
 
     /// The machine's own bytes. `rest` has those that were not read yet.
     pub(super) fn bytes<'a>(&'a self, rest: &'a mut dyn Read) -> impl Read + 'a {
-        self.first.as_slice().chain(rest)
+        Read::chain(self.first.as_slice(), rest)
     }
 }
 
@@ -105,7 +104,7 @@ impl MachinePart {
 /// sessions.
 pub(crate) fn refuse_sessions(from: &mut dyn Read) -> Result<impl Read, StateMachineError> {
     match begins_with_table(from)? {
-        (false, first) => Ok(io::Cursor::new(first).chain(from)),
+        (false, first) => Ok(Read::chain(io::Cursor::new(first), from)),
         (true, _) => Err(StateMachineError::new(
             "the snapshot holds sessions: wrap the state machine in Sessions, and start again",
         )),
@@ -273,13 +272,8 @@ pub(super) fn from_records(records: Vec<SessionRecord>) -> Result<Table, StateMa
 }
 
 fn encode(id: SessionId, session: &Session) -> io::Result<Vec<u8>> {
-    let limits = &session.limits;
-    let mut out = Vec::new();
-    out.extend_from_slice(&id.index().get().to_le_bytes());
-    out.extend_from_slice(&limits.lifetime_micros().to_le_bytes());
-    out.extend_from_slice(&limits.sessions_max.to_le_bytes());
-    out.extend_from_slice(&limits.window_max.to_le_bytes());
-    out.extend_from_slice(&limits.response_bytes_max.to_le_bytes());
+    let mut out = id.index().get().to_le_bytes().to_vec();
+    session.limits.encode_into(&mut out);
     out.extend_from_slice(&session.deadline.as_micros().to_le_bytes());
     out.extend_from_slice(&session.floor.0.to_le_bytes());
     out.extend_from_slice(&length(session.answers.len())?.to_le_bytes());
@@ -315,30 +309,25 @@ fn encode_named(named: &Named) -> io::Result<Vec<u8>> {
 }
 
 fn decode(record: &Bytes) -> Option<(SessionId, Saved)> {
-    let mut fields = Fields(record);
-    let id = SessionId::new(LogIndex::new(fields.u64()?));
-    let limits = SessionLimits {
-        lifetime: Duration::from_micros(fields.u64()?),
-        sessions_max: fields.u32()?,
-        window_max: fields.u32()?,
-        response_bytes_max: fields.u32()?,
-    };
-    let deadline = ClusterTime::from_micros(fields.u64()?);
-    let floor = Sequence(fields.u64()?);
+    let mut fields = record.as_ref();
+    let id = SessionId::new(LogIndex::new(fields.try_get_u64_le().ok()?));
+    let limits = SessionLimits::take(&mut fields)?;
+    let deadline = ClusterTime::from_micros(fields.try_get_u64_le().ok()?);
+    let floor = Sequence(fields.try_get_u64_le().ok()?);
     let mut answers = BTreeMap::new();
-    for _ in 0..fields.u32()? {
-        let sequence = Sequence(fields.u64()?);
-        let answer = match fields.u32()? {
+    for _ in 0..fields.try_get_u32_le().ok()? {
+        let sequence = Sequence(fields.try_get_u64_le().ok()?);
+        let answer = match fields.try_get_u32_le().ok()? {
             TOO_LARGE => Answer::TooLarge,
             length => {
-                let response = fields.take(usize::try_from(length).ok()?)?;
+                let response = fields.split_off(..usize::try_from(length).ok()?)?;
                 // Copied, because otherwise one answer would hold the memory of the whole record.
                 Answer::Response(Bytes::copy_from_slice(response))
             }
         };
         answers.insert(sequence, answer);
     }
-    if fields.0.is_empty() {
+    if fields.is_empty() {
         let session = Session {
             limits,
             deadline,
@@ -349,7 +338,7 @@ fn decode(record: &Bytes) -> Option<(SessionId, Saved)> {
     }
     let named = Named {
         id,
-        name: fields.u128()?,
+        name: fields.try_get_u128_le().ok()?,
         fingerprint: Fingerprint(limits.lifetime_micros()),
         deadline,
         sessions_max: limits.sessions_max,
@@ -357,7 +346,7 @@ fn decode(record: &Bytes) -> Option<(SessionId, Saved)> {
         answer: answers.remove(&Sequence(1)),
     };
     // A named request has one command, and no client that could acknowledge it.
-    (floor == Sequence(1) && fields.0.is_empty()).then_some((id, Saved::Named(named)))
+    (floor == Sequence(1) && fields.is_empty()).then_some((id, Saved::Named(named)))
 }
 
 fn array<const N: usize>(from: &mut dyn Read) -> io::Result<[u8; N]> {

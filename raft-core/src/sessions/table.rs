@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ::bytes::Bytes;
+use bytes::Bytes;
 
 use super::limits::SessionLimits;
 use super::named::{Fingerprint, Named, NamedRequests, NamedTable};

@@ -146,6 +146,12 @@ impl StoreError {
         }
     }
 
+    /// Makes a [`Self::Misuse`].
+    pub(crate) fn misuse(place: impl Into<String>, detail: &(impl ToString + ?Sized)) -> Self {
+        let (place, detail) = (place.into(), detail.to_string());
+        Self::Misuse { place, detail }
+    }
+
     /// Whether the error says that stored data is corrupt.
     #[doc(alias = "is_corrupt")]
     pub fn is_damage(&self) -> bool {

@@ -142,14 +142,12 @@ impl LogBounds {
         let mut last = self.last;
         for entry in entries {
             if !entry.follows(last) {
-                return Err(StoreError::Misuse {
-                    place: place.to_owned(),
-                    detail: format!(
-                        "entry {} names predecessor #{:08x}, and cannot follow {last}",
-                        entry.link(),
-                        entry.previous_checksum()
-                    ),
-                });
+                let detail = format!(
+                    "entry {} names predecessor #{:08x}, and cannot follow {last}",
+                    entry.link(),
+                    entry.previous_checksum()
+                );
+                return Err(StoreError::misuse(place, &detail));
             }
             last = entry.link();
         }
@@ -173,12 +171,10 @@ impl LogBounds {
 
     /// For readers: the error for a requested entry `index` that is after the end.
     pub fn missing(&self, index: LogIndex, place: &str) -> StoreError {
-        StoreError::Misuse {
-            place: place.to_owned(),
-            detail: format!(
-                "entry {index} was asked for, the log ends with {}",
-                self.last
-            ),
-        }
+        let detail = format!(
+            "entry {index} was asked for, the log ends with {}",
+            self.last
+        );
+        StoreError::misuse(place, &detail)
     }
 }

@@ -31,11 +31,8 @@ pub fn begin_new_incarnation(
         return Ok(finished);
     }
     let Some(identity) = Identity::load(stable)? else {
-        return Err(StoreError::Misuse {
-            place: "stable store".to_owned(),
-            detail: "the stores do not belong to a node yet, so there is no incarnation to end"
-                .to_owned(),
-        });
+        let detail = "the stores do not belong to a node yet, so there is no incarnation to end";
+        return Err(StoreError::misuse("stable store", detail));
     };
     let before = FormerIncarnations::load(stable)?;
     FormerIncarnations::new(Some(identity), before, reason).save(stable)?;

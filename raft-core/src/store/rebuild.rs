@@ -21,9 +21,8 @@
 //! Nothing is deleted. A disk that has damaged three databases will probably damage a fourth, so then the
 //! rebuild is refused.
 
-use std::fs;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
@@ -232,10 +231,8 @@ impl<'a> Rebuild<'a> {
         let path = self.path(MARKER);
         let aside = path.with_extension("tmp");
         let place = aside.display().to_string();
-        let encoded = codec::encode("marker", marker).map_err(|error| StoreError::Misuse {
-            place: place.clone(),
-            detail: error.to_string(),
-        })?;
+        let encoded = codec::encode("marker", marker);
+        let encoded = encoded.map_err(|error| StoreError::misuse(&place, &error))?;
         let mut bytes = [MAGIC, &encoded].concat();
         bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
         with_reserve(self.directory, WriteSize::Small, || {
@@ -314,7 +311,7 @@ impl FileSnapshotStore {
 
     /// Verifies the snapshot by reading it to its end.
     fn is_intact(&self, meta: &SnapshotMeta) -> Result<bool, StoreError> {
-        let mut data = match self.open_data(meta) {
+        let (_, mut data) = match self.open(meta.id()) {
             Err(error) if error.is_damage() => return Ok(false),
             opened => opened?,
         };
@@ -326,11 +323,6 @@ impl FileSnapshotStore {
                 Err(StoreError::io(place, "read")(error))
             }
         }
-    }
-
-    fn open_data(&self, meta: &SnapshotMeta) -> Result<impl Read, StoreError> {
-        let (_, data) = self.open(meta.id())?;
-        Ok(data)
     }
 }
 

@@ -54,10 +54,8 @@ pub trait StableRecord: Serialize + DeserializeOwned {
     /// # Errors
     /// [`StoreError::Misuse`] if the value cannot be encoded.
     fn to_record(&self) -> Result<Vec<u8>, StoreError> {
-        let value = codec::encode(Self::KEY.name(), self).map_err(|error| StoreError::Misuse {
-            place: PLACE.to_owned(),
-            detail: error.to_string(),
-        })?;
+        let value = codec::encode(Self::KEY.name(), self);
+        let value = value.map_err(|error| StoreError::misuse(PLACE, &error))?;
         let mut record = vec![Self::VERSION, tag(Self::KEY), 0, 0];
         record.extend_from_slice(&value);
         record.extend_from_slice(&crc32c::crc32c(&record).to_le_bytes());

@@ -51,10 +51,7 @@ impl Inbox {
         term: Term,
         meta: SnapshotMeta,
     ) -> Result<SnapshotReceiver, StoreError> {
-        let refuse = |detail: String| {
-            let place = format!("node {from}");
-            Err(StoreError::Misuse { place, detail })
-        };
+        let refuse = |detail: String| Err(StoreError::misuse(format!("node {from}"), &detail));
         let now = self.term_and_commit.term();
         if term < now {
             return refuse(format!("its term {term} is over, this is term {now}"));

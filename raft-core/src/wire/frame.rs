@@ -307,11 +307,8 @@ impl Header {
             return Err(FrameError::Flags { found: flags });
         }
         let length_at = |at: usize, part: &'static str, bytes_max: u32| {
-            let length = u32::from_le_bytes(array_at(bytes, at));
-            if length > bytes_max {
-                return Err(too_large(part, length as usize, bytes_max));
-            }
-            Ok(length as usize)
+            let found = u32::from_le_bytes(array_at(bytes, at));
+            length(part, found as usize, bytes_max).map(|found| found as usize)
         };
         Ok(Self {
             kind,
@@ -378,15 +375,11 @@ fn want(buffer: &mut BytesMut, frame_bytes: usize) -> Option<Frame> {
 fn length(part: &'static str, bytes: usize, bytes_max: u32) -> Result<u32, FrameError> {
     match u32::try_from(bytes) {
         Ok(length) if length <= bytes_max => Ok(length),
-        _ => Err(too_large(part, bytes, bytes_max)),
-    }
-}
-
-fn too_large(part: &'static str, bytes: usize, bytes_max: u32) -> FrameError {
-    FrameError::TooLarge {
-        part,
-        bytes: bytes as u64,
-        bytes_max: u64::from(bytes_max),
+        _ => Err(FrameError::TooLarge {
+            part,
+            bytes: bytes as u64,
+            bytes_max: u64::from(bytes_max),
+        }),
     }
 }
 

@@ -143,25 +143,7 @@ impl Frame {
     pub fn message(&self) -> Result<Message, FrameError> {
         self.expect_kind(FrameKind::Message)?;
         let control: Control = codec::decode_grown("message", self.control())?;
-        let body = match control.body {
-            ControlBody::Append {
-                previous,
-                commit,
-                entries,
-            } => Body::Append {
-                previous,
-                entries: split_entries(&self.tail(), entries as usize)?,
-                commit,
-            },
-            ControlBody::Propose { forward, commands } => Body::Propose {
-                forward: ForwardId(forward),
-                commands: split_commands(&self.tail(), &commands)?,
-            },
-            other => {
-                self.expect_no_tail()?;
-                plain_body(&other)
-            }
-        };
+        let body = body_of(&control.body, self)?;
         Ok(Message {
             group: self.group(),
             from: control.from,
@@ -331,13 +313,22 @@ fn control_responses(responses: &[(LogId, Bytes)]) -> ControlBody {
     }
 }
 
-fn plain_body(body: &ControlBody) -> Body {
-    translated! { *body, ControlBody => Body,
+/// The body with this control part, and with the entries or commands in the tail of `frame`.
+fn body_of(body: &ControlBody, frame: &Frame) -> Result<Body, FrameError> {
+    if !matches!(
+        body,
+        ControlBody::Append { .. } | ControlBody::Propose { .. }
+    ) {
+        frame.expect_no_tail()?;
+    }
+    Ok(translated! { *body, ControlBody => Body,
         ControlBody::Append {
-            previous, commit, ..
+            previous,
+            commit,
+            entries,
         } => Body::Append {
             previous,
-            entries: Entries::default(),
+            entries: split_entries(&frame.tail(), entries as usize)?,
             commit,
         },
         ControlBody::Heartbeat {
@@ -377,9 +368,9 @@ fn plain_body(body: &ControlBody) -> Body {
             read: ReadId(read),
             index,
         },
-        ControlBody::Propose { forward, .. } => Body::Propose {
+        ControlBody::Propose { forward, ref commands } => Body::Propose {
             forward: ForwardId(forward),
-            commands: Vec::new(),
+            commands: split_commands(&frame.tail(), commands)?,
         },
         ControlBody::ProposeReply {
             forward,
@@ -398,7 +389,7 @@ fn plain_body(body: &ControlBody) -> Body {
                 .map(|(id, response)| (*id, Bytes::copy_from_slice(response)))
                 .collect(),
         },
-    }
+    })
 }
 
 #[cfg(test)]

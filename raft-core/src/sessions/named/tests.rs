@@ -4,7 +4,7 @@ use std::io::Read;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ::bytes::Bytes;
+use bytes::Bytes;
 
 use crate::id::{LogId, LogIndex, Term};
 use crate::node::{Applied, ProposeError, SessionUsage};

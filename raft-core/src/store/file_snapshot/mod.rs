@@ -92,9 +92,7 @@ impl FileSnapshotStore {
         self.data = data.into();
         self
     }
-}
 
-impl FileSnapshotStore {
     /// The file of a finished snapshot.
     pub(super) fn file_of(&self, meta: &SnapshotMeta) -> PathBuf {
         self.directory.files.finished_path(meta.id())
@@ -152,10 +150,8 @@ impl SnapshotStore for FileSnapshotStore {
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
         let path = self.directory.files.path.join(finished_name(last));
         if !path.exists() {
-            return Err(StoreError::Misuse {
-                place: self.directory.files.place(),
-                detail: format!("there is no snapshot {last}"),
-            });
+            let detail = format!("there is no snapshot {last}");
+            return Err(StoreError::misuse(self.directory.files.place(), &detail));
         }
         let (meta, file) = format::open(&path)?;
         check_name(&path, last, &meta)?;
@@ -182,8 +178,7 @@ impl SnapshotStore for FileSnapshotStore {
         listed.retain(|meta| meta.id().index <= through);
         let superfluous = listed.get(keep.max(1)..).unwrap_or_default();
         for meta in superfluous {
-            let path = self.directory.files.path.join(finished_name(meta.id()));
-            remove(&path)?;
+            remove(&self.file_of(meta))?;
         }
         if superfluous.is_empty() {
             return Ok(());

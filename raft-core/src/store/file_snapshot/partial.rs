@@ -17,7 +17,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Seek, SeekFrom, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::files::{Files, parse_stem, remove, stem};
 use super::format;
@@ -64,10 +64,7 @@ impl Partial {
     pub(super) fn open(files: &Files, meta: &SnapshotMeta, owner: u64) -> Result<Self, StoreError> {
         let paths = Paths::of(files, meta.id());
         let place = paths.data.display().to_string();
-        let misuse = |error: codec::CodecError| StoreError::Misuse {
-            place: place.clone(),
-            detail: error.to_string(),
-        };
+        let misuse = |error: codec::CodecError| StoreError::misuse(&place, &error);
         let (head, head_check) = format::head(&meta.header).map_err(misuse)?;
         let marks_head = marks_head(meta).map_err(misuse)?;
         let found = paths.found(&head, &marks_head);
@@ -123,10 +120,8 @@ impl Partial {
     pub(super) fn complete(&mut self) -> Result<PathBuf, StoreError> {
         let place = self.paths.data.display().to_string();
         if self.has_failed || !self.kept.is_all_of(&self.meta) {
-            return Err(StoreError::Misuse {
-                place,
-                detail: format!("{} is incomplete", self.meta),
-            });
+            let detail = format!("{} is incomplete", self.meta);
+            return Err(StoreError::misuse(place, &detail));
         }
         let trailer = format::trailer(self.head_check, self.kept.size, self.kept.checksum);
         self.data
@@ -208,19 +203,11 @@ impl Paths {
     /// The data that agree with their marks. `None` if there are none, or if they belong to another
     /// snapshot.
     fn found(&self, head: &[u8], marks_head: &[u8]) -> io::Result<Option<Found>> {
-        let (Some(mut marks), Some(mut data)) = (self.existing_marks()?, self.existing_data()?)
-        else {
+        let (Some(marks), Some(mut data)) = (existing(&self.marks)?, existing(&self.data)?) else {
             return Ok(None);
         };
+        let mut marks = io::BufReader::new(marks);
         Found::read((&mut marks, marks_head), (&mut data, head))
-    }
-
-    fn existing_data(&self) -> io::Result<Option<File>> {
-        existing(File::open(&self.data))
-    }
-
-    fn existing_marks(&self) -> io::Result<Option<io::BufReader<File>>> {
-        Ok(existing(File::open(&self.marks))?.map(io::BufReader::new))
     }
 
     /// Opens both files, cut off after the data that were found, to continue there.
@@ -253,8 +240,8 @@ impl Paths {
     }
 }
 
-fn existing(opened: io::Result<File>) -> io::Result<Option<File>> {
-    match opened {
+fn existing(path: &Path) -> io::Result<Option<File>> {
+    match File::open(path) {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),

@@ -38,10 +38,8 @@ impl ReadOnlySnapshots {
     }
 
     fn refused<T>(&self) -> Result<T, StoreError> {
-        Err(StoreError::Misuse {
-            place: self.place.clone(),
-            detail: "the snapshots are open for reading only".to_owned(),
-        })
+        let detail = "the snapshots are open for reading only";
+        Err(StoreError::misuse(&self.place, detail))
     }
 }
 
@@ -66,13 +64,8 @@ impl SnapshotStore for ReadOnlySnapshots {
     }
 
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
-        match &self.store {
-            Some(store) => SnapshotStore::open(store, last),
-            None => Err(StoreError::Misuse {
-                place: self.place.clone(),
-                detail: format!("there is no snapshot {last}"),
-            }),
-        }
+        let missing = || StoreError::misuse(&self.place, &format!("there is no snapshot {last}"));
+        SnapshotStore::open(self.store.as_ref().ok_or_else(missing)?, last)
     }
 
     fn retain(&self, _: usize, _: LogIndex) -> Result<(), StoreError> {

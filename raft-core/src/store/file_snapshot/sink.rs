@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::directory::Directory;
 use super::format;
-use crate::snapshot::{SnapshotHeader, SnapshotMeta};
+use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::store::{SnapshotSink, StoreError};
 
 /// An unfinished snapshot. Its file is removed if this is dropped.
@@ -17,8 +17,7 @@ pub(super) struct FileSink {
     file: BufWriter<File>,
     header: SnapshotHeader,
     head_check: u32,
-    size: u64,
-    checksum: u32,
+    written: ContentDigest,
     /// The number of bytes since the last sync.
     unsynced: u64,
     state: State,
@@ -39,10 +38,8 @@ impl FileSink {
     ) -> Result<Self, StoreError> {
         let path = directory.files.unfinished_path(header.last.id);
         let place = path.display().to_string();
-        let (head, head_check) = format::head(header).map_err(|error| StoreError::Misuse {
-            place: place.clone(),
-            detail: error.to_string(),
-        })?;
+        let head = format::head(header);
+        let (head, head_check) = head.map_err(|error| StoreError::misuse(&place, &error))?;
         let file = File::create_new(&path).map_err(StoreError::io(&place, "create"))?;
         let mut sink = Self {
             directory,
@@ -50,8 +47,7 @@ impl FileSink {
             file: BufWriter::with_capacity(BUFFER_BYTES, file),
             header: header.clone(),
             head_check,
-            size: 0,
-            checksum: 0,
+            written: ContentDigest::NOTHING,
             unsynced: 0,
             state: State::Writing,
         };
@@ -67,7 +63,8 @@ impl FileSink {
             let source = io::Error::other("an earlier write failed");
             return Err(StoreError::io(place, "finish")(source));
         }
-        let trailer = format::trailer(self.head_check, self.size, self.checksum);
+        let ContentDigest { size, checksum } = self.written;
+        let trailer = format::trailer(self.head_check, size, checksum);
         self.file
             .write_all(&trailer)
             .and_then(|()| self.file.flush())
@@ -76,8 +73,8 @@ impl FileSink {
         self.state = State::Finished;
         Ok(SnapshotMeta {
             header: self.header.clone(),
-            size: self.size,
-            checksum: self.checksum,
+            size,
+            checksum,
         })
     }
 }
@@ -90,8 +87,7 @@ impl Write for FileSink {
             }
         })?;
         let taken = bytes.get(..written).unwrap_or_default();
-        self.checksum = crc32c::crc32c_append(self.checksum, taken);
-        self.size += taken.len() as u64;
+        self.written.add(taken);
         self.unsynced += taken.len() as u64;
         if self.unsynced >= SYNC_EVERY_BYTES {
             self.unsynced = 0;

@@ -13,6 +13,8 @@
 
 use std::collections::BTreeMap;
 
+use bytes::{Buf, BufMut};
+
 use crate::codec;
 use crate::id::{ChainLink, GroupId, LogId, LogIndex, Term};
 use crate::store::{LogBounds, StoreError};
@@ -54,9 +56,8 @@ pub fn encode_store(version: u32, commits: u64) -> Vec<u8> {
 /// [`StoreError::Damaged`], and [`StoreError::Format`] if the intact record has a different version than
 /// `known`.
 pub fn decode_store(place: &str, known: u32, sealed: &[u8]) -> Result<u64, StoreError> {
-    let value = unseal(place, STORE, sealed)?;
-    let mut rest = Fields(value);
-    let version = rest.u32().unwrap_or(0);
+    let mut rest = unseal(place, STORE, sealed)?;
+    let version = rest.try_get_u32_le().unwrap_or(0);
     if version != known {
         return Err(StoreError::Format {
             place: place.to_owned(),
@@ -64,19 +65,15 @@ pub fn decode_store(place: &str, known: u32, sealed: &[u8]) -> Result<u64, Store
             known: known.to_string(),
         });
     }
-    rest.u64()
-        .filter(|_| rest.0.is_empty())
-        .ok_or_else(|| wrong_size(place, STORE))
+    let commits = rest.try_into().map_err(|_| wrong_size(place, STORE))?;
+    Ok(u64::from_le_bytes(commits))
 }
 
 /// The value of [`log_name`], with its checksum.
 pub fn encode_log(group: GroupId, bounds: LogBounds) -> Vec<u8> {
     let mut value = Vec::new();
-    for link in [bounds.purged, bounds.last] {
-        value.extend_from_slice(&link.id.index.get().to_le_bytes());
-        value.extend_from_slice(&link.id.term.get().to_le_bytes());
-        value.extend_from_slice(&link.checksum.to_le_bytes());
-    }
+    put_link(&mut value, bounds.purged);
+    put_link(&mut value, bounds.last);
     seal(&log_name(group), value)
 }
 
@@ -86,8 +83,8 @@ pub fn encode_log(group: GroupId, bounds: LogBounds) -> Vec<u8> {
 /// [`StoreError::Damaged`].
 pub fn decode_log(place: &str, group: GroupId, sealed: &[u8]) -> Result<LogBounds, StoreError> {
     let name = log_name(group);
-    let mut rest = Fields(unseal(place, &name, sealed)?);
-    let (Some(purged), Some(last), []) = (rest.link(), rest.link(), rest.0) else {
+    let mut rest = unseal(place, &name, sealed)?;
+    let (Some(purged), Some(last), []) = (take_link(&mut rest), take_link(&mut rest), rest) else {
         return Err(wrong_size(place, &name));
     };
     // The range of a log ends with the index after its last entry, so that index must exist.
@@ -108,10 +105,8 @@ pub fn encode_stable(
     group: GroupId,
     records: &StableRecords,
 ) -> Result<Vec<u8>, StoreError> {
-    let value = codec::encode("stable records", records).map_err(|error| StoreError::Misuse {
-        place: place.to_owned(),
-        detail: error.to_string(),
-    })?;
+    let value = codec::encode("stable records", records);
+    let value = value.map_err(|error| StoreError::misuse(place, &error))?;
     Ok(seal(&stable_name(group), value))
 }
 
@@ -159,33 +154,19 @@ fn wrong_size(place: &str, name: &str) -> StoreError {
     StoreError::damaged(place, name, &"the record has the wrong size")
 }
 
-/// Reads numbers from the front of a value.
-struct Fields<'a>(&'a [u8]);
+/// Appends a link: its index, term and checksum.
+pub(super) fn put_link(out: &mut Vec<u8>, link: ChainLink) {
+    out.put_u64_le(link.id.index.get());
+    out.put_u64_le(link.id.term.get());
+    out.put_u32_le(link.checksum);
+}
 
-impl Fields<'_> {
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (array, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(*array)
-    }
-
-    fn u32(&mut self) -> Option<u32> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    fn u64(&mut self) -> Option<u64> {
-        self.array().map(u64::from_le_bytes)
-    }
-
-    fn link(&mut self) -> Option<ChainLink> {
-        let index = LogIndex::new(self.u64()?);
-        let term = Term::new(self.u64()?);
-        let checksum = self.u32()?;
-        Some(ChainLink {
-            id: LogId::new(term, index),
-            checksum,
-        })
-    }
+/// Takes a link from the front of `bytes`.
+pub(super) fn take_link(bytes: &mut &[u8]) -> Option<ChainLink> {
+    let index = LogIndex::new(bytes.try_get_u64_le().ok()?);
+    let id = LogId::new(Term::new(bytes.try_get_u64_le().ok()?), index);
+    let checksum = bytes.try_get_u32_le().ok()?;
+    Some(ChainLink { id, checksum })
 }
 
 #[cfg(test)]

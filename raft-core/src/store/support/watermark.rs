@@ -26,9 +26,12 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
+use bytes::Buf;
+
 use super::directory::publish;
+use super::records::{put_link, take_link};
 use super::reserve::{WriteSize, with_reserve};
-use crate::id::{ChainLink, LogId, LogIndex, Term};
+use crate::id::ChainLink;
 use crate::store::{DirectoryLock, StoreError};
 
 /// The open file. One thread owns it; calls may block.
@@ -174,9 +177,7 @@ fn slot(mark: WatermarkRecord) -> Vec<u8> {
     slot.extend_from_slice(&MAGIC);
     slot.extend_from_slice(&VERSION.to_le_bytes());
     slot.extend_from_slice(&mark.commits.to_le_bytes());
-    slot.extend_from_slice(&mark.last.id.index.get().to_le_bytes());
-    slot.extend_from_slice(&mark.last.id.term.get().to_le_bytes());
-    slot.extend_from_slice(&mark.last.checksum.to_le_bytes());
+    put_link(&mut slot, mark.last);
     slot.extend_from_slice(&crc32c::crc32c(&slot).to_le_bytes());
     slot
 }
@@ -234,28 +235,13 @@ fn parse_slot(bytes: &[u8; MARK_BYTES]) -> Option<Result<WatermarkRecord, u32>> 
     if crc32c::crc32c(checked) != u32::from_le_bytes(*check) {
         return None;
     }
-    let (magic, rest) = checked.split_first_chunk::<8>()?;
-    let (version, rest) = rest.split_first_chunk::<4>()?;
-    let (commits, rest) = rest.split_first_chunk::<8>()?;
-    let (index, rest) = rest.split_first_chunk::<8>()?;
-    let (term, checksum) = rest.split_first_chunk::<8>()?;
-    let version = u32::from_le_bytes(*version);
-    if *magic != MAGIC {
-        return None;
-    }
+    let mut rest = checked.strip_prefix(&MAGIC)?;
+    let version = rest.try_get_u32_le().ok()?;
     if version != VERSION {
         return Some(Err(version));
     }
-    Some(Ok(WatermarkRecord {
-        commits: u64::from_le_bytes(*commits),
-        last: ChainLink {
-            id: LogId::new(
-                Term::new(u64::from_le_bytes(*term)),
-                LogIndex::new(u64::from_le_bytes(*index)),
-            ),
-            checksum: u32::from_le_bytes(*checksum.first_chunk()?),
-        },
-    }))
+    let (commits, last) = (rest.try_get_u64_le().ok()?, take_link(&mut rest)?);
+    Some(Ok(WatermarkRecord { commits, last }))
 }
 
 const _: () = assert!(MARK_BYTES == 44, "the slot's size is part of the format");
@@ -265,6 +251,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
+    use crate::id::{LogId, LogIndex, Term};
 
     fn mark(commits: u64) -> WatermarkRecord {
         let id = LogId::new(Term::new(3), LogIndex::new(commits * 10));
