@@ -218,20 +218,15 @@ mod tests {
     use super::*;
     use crate::entry::Proposal;
     use crate::id::{ChainLink, Term};
+    use crate::memory::fixtures::commands;
     use crate::time::ClusterTime;
 
     /// Batches of these sizes.
     fn batches(sizes: &[usize]) -> Batches {
-        let mut last = ChainLink::ORIGIN;
         let mut batches = Batches::default();
         for size in sizes {
-            let next = |_| {
-                let proposal = Proposal::command("x");
-                let entry = Entry::new(last, Term::new(1), ClusterTime::ZERO, proposal);
-                last = entry.link();
-                entry
-            };
-            batches.push((0..*size).map(next).collect());
+            let last = batches.last().map_or(ChainLink::ORIGIN, Entry::link);
+            batches.push(commands(last, 1, *size).into());
         }
         batches
     }

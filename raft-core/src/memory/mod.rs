@@ -5,6 +5,8 @@
 //! disk. [`Network`] connects the nodes of one process.
 
 mod disk;
+#[cfg(test)]
+pub(crate) mod fixtures;
 mod log;
 mod log_image;
 mod network;

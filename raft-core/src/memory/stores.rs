@@ -77,21 +77,11 @@ impl fmt::Debug for MemoryStores {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::{Entry, Proposal};
-    use crate::id::{ChainLink, LogIndex, Term};
+    use crate::id::{ChainLink, LogIndex};
+    use crate::memory::fixtures::commands;
     use crate::store::{StableKey, StoreError};
-    use crate::time::ClusterTime;
 
-    fn entries(count: u64) -> Vec<Entry> {
-        let mut last = ChainLink::ORIGIN;
-        let next = |_| {
-            let proposal = Proposal::command(vec![7; 10]);
-            let entry = Entry::new(last, Term::new(1), ClusterTime::ZERO, proposal);
-            last = entry.link();
-            entry
-        };
-        (0..count).map(next).collect()
-    }
+    const ORIGIN: ChainLink = ChainLink::ORIGIN;
 
     fn last(stores: &Stores) -> LogIndex {
         stores.log.bounds().unwrap().last.id.index
@@ -101,7 +91,7 @@ mod tests {
     fn a_crash_undoes_unsynced_calls_in_reverse() {
         let memory = MemoryStores::new();
         let mut stores = memory.open();
-        let all = entries(9);
+        let all = commands(ORIGIN, 1, 9);
         stores.log.append(&all[..5]).unwrap();
         stores.log.sync().unwrap();
         stores.log.append(&all[5..]).unwrap();
@@ -110,7 +100,7 @@ mod tests {
         memory.crash();
         let stores = memory.open();
         let bounds = stores.log.bounds().unwrap();
-        assert_eq!(bounds.purged, ChainLink::ORIGIN);
+        assert_eq!(bounds.purged, ORIGIN);
         assert_eq!(bounds.last, all[4].link());
     }
 
@@ -118,7 +108,7 @@ mod tests {
     fn a_crash_keeps_a_prefix_of_the_unsynced_calls() {
         let memory = MemoryStores::new();
         let mut stores = memory.open();
-        let all = entries(6);
+        let all = commands(ORIGIN, 1, 6);
         stores.log.append(&all[..4]).unwrap();
         stores.log.truncate_suffix(LogIndex::new(3)).unwrap();
         stores.log.append(&all[2..]).unwrap();
@@ -129,7 +119,7 @@ mod tests {
     #[test]
     fn unsynced_calls_outlive_a_restart_without_a_crash() {
         let memory = MemoryStores::new();
-        memory.open().log.append(&entries(3)).unwrap();
+        memory.open().log.append(&commands(ORIGIN, 1, 3)).unwrap();
         assert_eq!(last(&memory.open()), LogIndex::new(3));
     }
 
@@ -138,23 +128,23 @@ mod tests {
         let memory = MemoryStores::new();
         let mut old = memory.open();
         let mut new = memory.open();
-        let refused = old.log.append(&entries(1));
+        let refused = old.log.append(&commands(ORIGIN, 1, 1));
         assert!(matches!(refused, Err(StoreError::InUse { .. })));
-        new.log.append(&entries(1)).unwrap();
+        new.log.append(&commands(ORIGIN, 1, 1)).unwrap();
     }
 
     #[test]
     fn a_broken_device_fails_writes_and_a_crash_mends_it() {
         let memory = MemoryStores::new();
         let mut stores = memory.open();
-        stores.log.append(&entries(1)).unwrap();
+        stores.log.append(&commands(ORIGIN, 1, 1)).unwrap();
         memory.fail_writes();
         assert!(matches!(stores.log.sync(), Err(StoreError::Io { .. })));
         assert!(stores.stable.set(StableKey::HardState, b"x").is_err());
         memory.crash();
         let mut stores = memory.open();
         assert_eq!(last(&stores), LogIndex::ZERO);
-        stores.log.append(&entries(1)).unwrap();
+        stores.log.append(&commands(ORIGIN, 1, 1)).unwrap();
         stores.log.sync().unwrap();
     }
 }

@@ -128,19 +128,12 @@ pub(super) fn name(entries: &Range<LogIndex>) -> String {
 mod tests {
     use super::*;
     use crate::entry::Proposal;
-    use crate::id::Term;
-    use crate::time::ClusterTime;
+    use crate::memory::fixtures::chained;
 
     /// A log whose entries have these terms.
     fn log(terms: &[u64]) -> Vec<Entry> {
-        let mut last = ChainLink::ORIGIN;
-        let next = |term: &u64| {
-            let (term, command) = (Term::new(*term), Proposal::command("x"));
-            let entry = Entry::new(last, term, ClusterTime::ZERO, command);
-            last = entry.link();
-            entry
-        };
-        terms.iter().map(next).collect()
+        let command = |term: &u64| (*term, 0, Proposal::command("x"));
+        chained(ChainLink::ORIGIN, terms.iter().map(command))
     }
 
     fn chain(parts: &[&[Entry]], ends: &[ChainLink]) -> Chain {

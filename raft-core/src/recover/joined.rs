@@ -349,22 +349,13 @@ mod tests {
 
     use super::*;
     use crate::checkpoint::store::NodeSnapshots;
-    use crate::id::LogId;
-    use crate::membership::Membership;
-    use crate::snapshot::SnapshotHeader;
+    use crate::memory::fixtures::{header, link};
     use crate::store::FileSnapshotStore;
-    use crate::time::ClusterTime;
 
     #[test]
     fn the_placeholder_of_a_different_node_is_no_snapshot() {
         let root = tempfile::tempdir().unwrap();
-        let header = SnapshotHeader {
-            last: ChainLink::ORIGIN,
-            time: ClusterTime::ZERO,
-            membership: Arc::new(Membership::of_voters([(1, "a")]).unwrap()),
-            membership_at: LogId::ORIGIN,
-            command_version: 0,
-        };
+        let header = header(link(1, 1, 0));
         let store = Arc::new(FileSnapshotStore::open(root.path()).unwrap());
         let stored = NodeSnapshots::new(store, None).store_placeholder(&header, &[]);
         let listed = vec![(stored.unwrap(), root.path().to_owned())];

@@ -202,16 +202,8 @@ mod tests {
         let sealed = records::encode_log(GroupId::default(), bounds);
         for zeros in (0..300).map(|count| vec![0; count]) {
             let mut found = Records::default();
-            found.add(
-                &[
-                    &zeros[..],
-                    &sealed,
-                    &zeros,
-                    &outer_record,
-                    &outer_record[..60],
-                ]
-                .concat(),
-            );
+            let cut = &outer_record[..60];
+            found.add(&[&zeros[..], &sealed, &zeros, &outer_record, cut].concat());
             assert_eq!(found.entries, std::slice::from_ref(&outer));
             assert_eq!(found.bounds, bounds);
         }

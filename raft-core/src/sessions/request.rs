@@ -313,13 +313,6 @@ mod tests {
         ]
     }
 
-    #[test]
-    fn every_request_survives_its_encoding() {
-        for request in requests() {
-            assert_eq!(Request::decode(&request.encode()), Ok(request));
-        }
-    }
-
     const PREFIX: [u8; 9] = [0xf9, 0xca, 0xdd, 0x19, 0x41, 0x3a, 0x15, 0x3d, 2];
 
     #[test]

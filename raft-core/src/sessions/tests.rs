@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,9 +12,9 @@ use super::reply::Reply;
 use super::request::{Call, Once, Request};
 use super::table::Table;
 use super::*;
-use crate::id::{ChainLink, LogId, Term};
-use crate::membership::Membership;
-use crate::snapshot::{SnapshotHeader, SnapshotMeta};
+use crate::id::LogId;
+use crate::memory::fixtures::{link, log_id, meta_of};
+use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use crate::time::ClusterTime;
 
@@ -63,7 +62,7 @@ impl StateMachine for Counter {
 
 fn committed(index: u64, seconds: u64, request: &Request) -> Committed {
     Committed {
-        id: LogId::new(Term::new(1), LogIndex::new(index)),
+        id: log_id(1, index),
         time: ClusterTime::ZERO.plus(Duration::from_secs(seconds)),
         command: request.encode(),
     }
@@ -108,11 +107,21 @@ fn apply(machine: &mut impl StateMachine, index: u64, requests: &[Request]) -> V
         .zip(requests)
         .map(|(index, request)| committed(index, index, request))
         .collect();
-    let replies = machine.apply(&batch).unwrap();
-    replies
-        .iter()
-        .map(|reply| Reply::decode(reply).unwrap())
-        .collect()
+    replies(machine, &batch)
+}
+
+pub(super) fn replies(machine: &mut impl StateMachine, batch: &[Committed]) -> Vec<Reply> {
+    let decode = |reply| Reply::decode(reply).unwrap();
+    machine.apply(batch).unwrap().iter().map(decode).collect()
+}
+
+/// A machine with the session 1, which has then applied these requests. Returns their replies too.
+fn opened(requests: &[Request]) -> (Sessions<Counter>, Vec<Reply>) {
+    let mut machine = Sessions::new(Counter::default());
+    let open = [Request::Open(limits())];
+    let mut replies = apply(&mut machine, 1, &[&open, requests].concat());
+    assert_eq!(replies.remove(0), Reply::Done);
+    (machine, replies)
 }
 
 fn applied(text: &'static str) -> Reply {
@@ -126,25 +135,7 @@ fn snapshot_of(machine: &mut impl StateMachine) -> Vec<u8> {
 }
 
 pub(super) fn meta(bytes: &[u8]) -> SnapshotMeta {
-    meta_at(1_000, bytes)
-}
-
-fn meta_at(index: u64, bytes: &[u8]) -> SnapshotMeta {
-    let header = SnapshotHeader {
-        command_version: 0,
-        last: ChainLink {
-            id: LogId::new(Term::new(1), LogIndex::new(index)),
-            checksum: 0,
-        },
-        time: ClusterTime::ZERO,
-        membership: Arc::new(Membership::of_voters([(1, "a")]).unwrap()),
-        membership_at: LogId::ORIGIN,
-    };
-    SnapshotMeta {
-        header,
-        size: bytes.len() as u64,
-        checksum: 0,
-    }
+    meta_of(link(1, 1_000, 0), bytes)
 }
 
 fn restored(bytes: &[u8]) -> Result<Sessions<Counter>, StateMachineError> {
@@ -164,49 +155,25 @@ fn a_session_beyond_the_end_of_a_restored_state_is_ended() {
     }
     let mut bytes = Vec::new();
     saved::write_table(&table.frozen(), &mut bytes).unwrap();
-    Counter::default()
-        .snapshot()
-        .unwrap()
-        .write(&mut bytes)
-        .unwrap();
+    bytes.extend(snapshot_of(&mut Counter::default()));
     for (index, expected) in [(9, 3), (8, 2), (5, 2), (4, 1), (1, 0)] {
         let mut machine = Sessions::new(Counter::default());
-        machine
-            .restore(&meta_at(index, &bytes), &mut &*bytes)
-            .unwrap();
+        let meta = meta_of(link(1, index, 0), &bytes);
+        machine.restore(&meta, &mut &*bytes).unwrap();
         assert_eq!(machine.count(), expected, "restored at {index}");
     }
 }
 
 #[test]
 fn a_repeated_command_is_answered_and_not_applied() {
-    let mut machine = Sessions::new(Counter::default());
-    let replies = apply(
-        &mut machine,
-        1,
-        &[
-            Request::Open(limits()),
-            execute(1, 1, 1, "a"),
-            execute(1, 1, 1, "a"),
-            execute(1, 2, 1, "b"),
-        ],
-    );
-    let expected = [Reply::Done, applied("1"), applied("1"), applied("2")];
-    assert_eq!(replies, expected);
-    let again = [
-        execute(1, 2, 1, "b"),
-        execute(1, 1, 1, "a"),
-        execute(1, 1, 2, "a"),
-    ];
-    assert_eq!(
-        apply(&mut machine, 5, &again[..2]),
-        [applied("2"), applied("1")]
-    );
-    assert_eq!(
-        apply(&mut machine, 7, &[execute(1, 3, 2, "c")]),
-        [applied("3")]
-    );
-    assert_eq!(apply(&mut machine, 8, &again[1..2]), [Reply::Settled]);
+    let (a, b) = (execute(1, 1, 1, "a"), execute(1, 2, 1, "b"));
+    let (mut machine, replies) = opened(&[a.clone(), a.clone(), b.clone()]);
+    assert_eq!(replies, [applied("1"), applied("1"), applied("2")]);
+    let again = [b, a];
+    assert_eq!(apply(&mut machine, 5, &again), [applied("2"), applied("1")]);
+    let next = [execute(1, 3, 2, "c")];
+    assert_eq!(apply(&mut machine, 7, &next), [applied("3")]);
+    assert_eq!(apply(&mut machine, 8, &again[1..]), [Reply::Settled]);
     assert_eq!(machine.machine().applied, ["a", "b", "c"]);
 }
 
@@ -234,16 +201,9 @@ fn a_command_that_brings_its_own_session_is_applied_once_and_never_after_its_tim
 
 #[test]
 fn two_sessions_may_use_the_same_sequences() {
-    let mut machine = Sessions::new(Counter::default());
-    let requests = [
-        Request::Open(limits()),
-        Request::Open(limits()),
-        execute(1, 1, 1, "a"),
-        execute(2, 1, 1, "b"),
-        execute(1, 1, 1, "a"),
-    ];
-    let replies = apply(&mut machine, 1, &requests);
-    assert_eq!(replies[2..], [applied("1"), applied("2"), applied("1")]);
+    let (a, b) = (execute(1, 1, 1, "a"), execute(2, 1, 1, "b"));
+    let (_, replies) = opened(&[Request::Open(limits()), a.clone(), b, a]);
+    assert_eq!(replies[1..], [applied("1"), applied("2"), applied("1")]);
 }
 
 #[test]
@@ -254,8 +214,7 @@ fn a_session_expires_by_the_time_in_the_log_and_is_not_opened_again_by_itself() 
     let kept = committed(3, 18, &Request::KeepAlive(SessionId::new(LogIndex::new(1))));
     let late = committed(4, 28, &execute(1, 1, 1, "a"));
     let later = committed(5, 29, &execute(1, 2, 2, "b"));
-    let replies = machine.apply(&[open, used, kept, late, later]).unwrap();
-    let replies: Vec<Reply> = replies.iter().filter_map(Reply::decode).collect();
+    let replies = replies(&mut machine, &[open, used, kept, late, later]);
     let expected = [
         Reply::Done,
         applied("1"),
@@ -310,8 +269,7 @@ fn members_with_and_without_sessions_are_equal_until_one_is_opened() {
 
 #[test]
 fn a_machines_own_bytes_are_never_taken_for_a_table() {
-    let mut machine = Sessions::new(Counter::default());
-    apply(&mut machine, 1, &[Request::Open(limits())]);
+    let (mut machine, _) = opened(&[]);
     let magic = Bytes::from(snapshot_of(&mut machine)).slice(..8);
     for length in 0..=8 {
         let text = [&magic[..length], b" and more"].concat();
@@ -327,8 +285,7 @@ fn a_machines_own_bytes_are_never_taken_for_a_table() {
 
 #[test]
 fn a_response_is_kept_only_once_its_command_is_applied() {
-    let mut machine = Sessions::new(Counter::default());
-    apply(&mut machine, 1, &[Request::Open(limits())]);
+    let (mut machine, _) = opened(&[]);
     let failing = committed(2, 2, &execute(1, 1, 1, "fail"));
     machine.apply(&[failing]).unwrap_err();
     let answers = |table: &Table| {
@@ -340,27 +297,16 @@ fn a_response_is_kept_only_once_its_command_is_applied() {
 
 #[test]
 fn a_long_response_is_given_once_and_then_known_to_be_lost() {
-    let mut machine = Sessions::new(Counter::default());
     let long = execute(1, 1, 1, "long");
-    let replies = apply(
-        &mut machine,
-        1,
-        &[Request::Open(limits()), long.clone(), long.clone()],
-    );
-    assert_eq!(replies[1], Reply::Applied(vec![b'x'; 100].into()));
-    assert_eq!(replies[2], Reply::NotKept);
+    let (mut machine, replies) = opened(&[long.clone(), long.clone()]);
+    assert_eq!(replies[0], Reply::Applied(vec![b'x'; 100].into()));
+    assert_eq!(replies[1], Reply::NotKept);
     assert_eq!(apply(&mut machine, 4, &[long]), [Reply::NotKept]);
 }
 
 #[test]
 fn a_snapshot_keeps_what_was_answered() {
-    let mut machine = Sessions::new(Counter::default());
-    let requests = [
-        Request::Open(limits()),
-        execute(1, 1, 1, "a"),
-        execute(1, 2, 1, "long"),
-    ];
-    apply(&mut machine, 1, &requests);
+    let (mut machine, _) = opened(&[execute(1, 1, 1, "a"), execute(1, 2, 1, "long")]);
     let mut other = restored(&snapshot_of(&mut machine)).unwrap();
     assert_eq!(*other.table_for_tests(), *machine.table_for_tests());
     for machine in [&mut machine, &mut other] {
@@ -376,12 +322,7 @@ fn a_snapshot_keeps_what_was_answered() {
 
 #[test]
 fn every_flipped_bit_of_a_saved_table_is_noticed() {
-    let mut machine = Sessions::new(Counter::default());
-    apply(
-        &mut machine,
-        1,
-        &[Request::Open(limits()), execute(1, 1, 1, "a")],
-    );
+    let (mut machine, _) = opened(&[execute(1, 1, 1, "a")]);
     let bytes = snapshot_of(&mut machine);
     let table = bytes.len() - 1;
     // A change in the magic hides the table. The checksum of the whole snapshot protects it.
@@ -397,12 +338,7 @@ fn every_flipped_bit_of_a_saved_table_is_noticed() {
 
 #[test]
 fn the_format_of_the_saved_table_is_pinned() {
-    let mut machine = Sessions::new(Counter::default());
-    apply(
-        &mut machine,
-        1,
-        &[Request::Open(limits()), execute(1, 1, 1, "a")],
-    );
+    let (mut machine, _) = opened(&[execute(1, 1, 1, "a")]);
     let record = [
         &1_u64.to_le_bytes()[..],
         &10_000_000_u64.to_le_bytes(),
@@ -434,9 +370,8 @@ fn the_format_of_the_saved_table_is_pinned() {
 
 #[test]
 fn a_machine_that_keeps_its_state_alone_is_refused() {
-    let id = LogId::new(Term::new(1), LogIndex::new(1));
     let mut machine = Sessions::new(Counter {
-        kept: Some(id),
+        kept: Some(log_id(1, 1)),
         ..Counter::default()
     });
     let error = machine

@@ -70,17 +70,15 @@ fn renew(stable: &mut dyn StableStore, identity: Identity) -> Result<Identity, S
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
-    use crate::memory::MemoryStores;
+    use crate::id::RecoveryEpoch;
+    use crate::memory::{MemoryStores, fixtures};
     use crate::store::StableKey;
 
     fn identity() -> Identity {
+        let epoch = RecoveryEpoch::new(2);
         Identity {
-            cluster: ClusterId::new(1),
-            group: GroupId::new(0),
-            node: NodeId::new(3),
-            incarnation: Incarnation::new(7),
-            epoch: RecoveryEpoch::new(2),
+            epoch,
+            ..fixtures::identity(3)
         }
     }
 

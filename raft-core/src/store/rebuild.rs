@@ -348,43 +348,19 @@ mod tests {
     use std::io::Write;
     use std::sync::Arc;
 
-    use crate::hard_state::Identity;
-    use crate::id::{
-        ChainLink, ClusterId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
-    };
-    use crate::membership::Membership;
-    use crate::snapshot::SnapshotHeader;
-    use crate::time::ClusterTime;
+    use crate::memory::fixtures::{header, identity, link};
     use tempfile::TempDir;
 
     fn former(is_readable: bool) -> FormerIncarnations {
-        let identity = Identity {
-            cluster: ClusterId::new(1),
-            group: GroupId::new(0),
-            node: NodeId::new(3),
-            incarnation: Incarnation::new(7),
-            epoch: RecoveryEpoch::default(),
-        };
-        FormerIncarnations::new(Some(identity).filter(|_| is_readable), None, "rot")
+        FormerIncarnations::new(is_readable.then(|| identity(3)), None, "rot")
     }
 
     fn keep_snapshot(directory: &Path, index: u64, is_founding: bool) -> PathBuf {
         let store = FileSnapshotStore::open(directory.join(SNAPSHOTS)).unwrap();
-        let membership = Membership::of_voters([(1, "a:1")]).unwrap();
-        let membership = match is_founding {
-            true => membership,
-            false => membership.with_incarnations([(1, 1)]),
-        };
-        let header = SnapshotHeader {
-            command_version: 0,
-            last: ChainLink {
-                id: LogId::new(Term::new(1), LogIndex::new(index)),
-                checksum: 0,
-            },
-            time: ClusterTime::ZERO,
-            membership: Arc::new(membership),
-            membership_at: LogId::new(Term::new(1), LogIndex::new(1)),
-        };
+        let mut header = header(link(1, index, 0));
+        if !is_founding {
+            header.membership = Arc::new(header.membership.with_incarnations([(1, 1)]));
+        }
         let mut sink = store.create(&header).unwrap();
         sink.write_all(b"state").unwrap();
         store.file_of(&sink.finish().unwrap())
@@ -423,12 +399,8 @@ mod tests {
         let lock = DirectoryLock::acquire(directory).unwrap();
         let beginning = Rebuild::new(directory, &lock, "db", &["floor"]);
         beginning.announce(former(true)).unwrap();
-        let mut steps = 0..steps;
-        steps.all(|_| {
-            beginning
-                .step(|records| create(directory, records))
-                .unwrap()
-        })
+        let create = |records: &StableRecords| create(directory, records);
+        (0..steps).all(|_| beginning.step(create).unwrap())
     }
 
     fn finish(directory: &Path) {

@@ -147,6 +147,26 @@ mod tests {
         }
     }
 
+    fn identity() -> Identity {
+        Identity {
+            cluster: ClusterId::new(5),
+            group: GroupId::new(1),
+            node: NodeId::new(2),
+            incarnation: Incarnation::new(3),
+            epoch: RecoveryEpoch::new(4),
+        }
+    }
+
+    /// The parts, followed by their checksum.
+    fn sealed(parts: &[&[u8]]) -> Vec<u8> {
+        let bytes = parts.concat();
+        [&bytes[..], &crc32c::crc32c(&bytes).to_le_bytes()].concat()
+    }
+
+    fn numbers(numbers: &[u64]) -> Vec<u8> {
+        numbers.iter().flat_map(|it| it.to_le_bytes()).collect()
+    }
+
     #[test]
     fn a_record_is_read_back_as_it_was_saved() {
         let mut stores = MemoryStores::new().open();
@@ -156,13 +176,7 @@ mod tests {
             HardState::load(&*stores.stable).unwrap(),
             Some(hard_state())
         );
-        let identity = Identity {
-            cluster: ClusterId::from_name("tests"),
-            group: GroupId::new(1),
-            node: NodeId::new(2),
-            incarnation: Incarnation::new(3),
-            epoch: RecoveryEpoch::new(4),
-        };
+        let identity = identity();
         identity.save(&mut *stores.stable).unwrap();
         assert_eq!(Identity::load(&*stores.stable).unwrap(), Some(identity));
     }
@@ -175,51 +189,21 @@ mod tests {
         expected.extend_from_slice(&3_u64.to_le_bytes());
         expected.extend_from_slice(&0x413b_d88c_u32.to_le_bytes());
         assert_eq!(hard_state().to_record().unwrap(), expected);
-        let identity = Identity {
-            cluster: ClusterId::new(5),
-            group: GroupId::new(1),
-            node: NodeId::new(2),
-            incarnation: Incarnation::new(3),
-            epoch: RecoveryEpoch::new(4),
-        };
-        let mut expected = vec![2, 2, 0, 0];
-        expected.extend_from_slice(&5_u128.to_le_bytes());
-        for number in 1..=4_u64 {
-            expected.extend_from_slice(&number.to_le_bytes());
-        }
-        expected.extend_from_slice(&crc32c::crc32c(&expected).to_le_bytes());
-        assert_eq!(identity.to_record().unwrap(), expected);
+        let owner = [&5_u128.to_le_bytes()[..], &numbers(&[1, 2, 3, 4])].concat();
+        let expected = sealed(&[&[2, 2, 0, 0], &owner]);
+        assert_eq!(identity().to_record().unwrap(), expected);
         let departed = MigrationMarker::Departed {
             ticket: 9,
             to: "b".into(),
         };
-        let mut expected = vec![1, 4, 0, 0, 1, 0, 0, 0];
-        for number in [9_u64, 1] {
-            expected.extend_from_slice(&number.to_le_bytes());
-        }
-        expected.push(b'b');
-        expected.extend_from_slice(&crc32c::crc32c(&expected).to_le_bytes());
+        let expected = sealed(&[&[1, 4, 0, 0, 1, 0, 0, 0], &numbers(&[9, 1]), b"b"]);
         assert_eq!(departed.to_record().unwrap(), expected);
-        let mut former = FormerIncarnations::new(Some(identity), None, "rot");
+        let mut former = FormerIncarnations::new(Some(identity()), None, "rot");
         former.earlier.push(Incarnation::new(6));
-        let mut expected = vec![2, 3, 0, 0, 1];
-        expected.extend_from_slice(&5_u128.to_le_bytes());
-        for number in 1..=4_u64 {
-            expected.extend_from_slice(&number.to_le_bytes());
-        }
-        for number in [1_u64, 6] {
-            expected.extend_from_slice(&number.to_le_bytes());
-        }
-        expected.push(0);
-        expected.extend_from_slice(&3_u64.to_le_bytes());
-        expected.extend_from_slice(b"rot");
-        expected.extend_from_slice(&[0, 0]);
-        expected.extend_from_slice(&crc32c::crc32c(&expected).to_le_bytes());
+        let (earlier, reason) = (numbers(&[1, 6]), [&numbers(&[3])[..], b"rot"].concat());
+        let expected = sealed(&[&[2, 3, 0, 0, 1], &owner, &earlier, &[0], &reason, &[0, 0]]);
         assert_eq!(former.to_record().unwrap(), expected);
-        let mut expected = vec![1, 5, 0, 0];
-        expected.extend_from_slice(&3_u64.to_le_bytes());
-        expected.extend_from_slice(b"why\0");
-        expected.extend_from_slice(&crc32c::crc32c(&expected).to_le_bytes());
+        let expected = sealed(&[&[1, 5, 0, 0], &numbers(&[3]), b"why\0"]);
         assert_eq!(ProtectiveStop::new("why").to_record().unwrap(), expected);
     }
 
@@ -254,19 +238,15 @@ mod tests {
     #[test]
     fn former_incarnations_of_version_1_are_read() {
         let former = FormerIncarnations::new(None, None, "rot");
-        let mut record = former.to_record().unwrap();
-        record[0] = 1;
-        record.truncate(record.len() - 5);
-        record.extend_from_slice(&crc32c::crc32c(&record).to_le_bytes());
+        let record = former.to_record().unwrap();
+        let record = sealed(&[&[1], &record[1..record.len() - 5]]);
         assert_eq!(FormerIncarnations::from_record(&record).unwrap(), former);
     }
 
     #[test]
     fn a_newer_version_is_no_damage() {
-        let mut record = hard_state().to_record().unwrap();
-        record[0] = 2;
-        record.truncate(record.len() - 4);
-        record.extend_from_slice(&crc32c::crc32c(&record).to_le_bytes());
+        let record = hard_state().to_record().unwrap();
+        let record = sealed(&[&[2], &record[1..record.len() - 4]]);
         let loaded = HardState::from_record(&record);
         assert!(matches!(loaded, Err(StoreError::Format { .. })));
     }

@@ -141,12 +141,8 @@ impl fmt::Debug for SnapshotParts {
 mod tests {
     use super::*;
     use std::io::Cursor;
-    use std::sync::Arc;
 
-    use crate::id::{ChainLink, LogId};
-    use crate::membership::Membership;
-    use crate::snapshot::SnapshotHeader;
-    use crate::time::ClusterTime;
+    use crate::memory::fixtures::{link, meta_of};
 
     const DATA: &[u8] = b"the whole state";
 
@@ -184,22 +180,19 @@ mod tests {
     }
 
     fn outbound(data: impl SnapshotRead + 'static) -> OutboundSnapshot {
-        let header = SnapshotHeader {
-            command_version: 0,
-            last: ChainLink::ORIGIN,
-            time: ClusterTime::ZERO,
-            membership: Arc::new(Membership::nobody()),
-            membership_at: LogId::ORIGIN,
-        };
         OutboundSnapshot {
             term: Term::new(1),
-            meta: SnapshotMeta {
-                header,
-                size: DATA.len() as u64,
-                checksum: crc32c::crc32c(DATA),
-            },
+            meta: meta_of(link(1, 1, 0), DATA),
             data: Box::new(data),
         }
+    }
+
+    fn verified(can_start_over: bool) -> OutboundSnapshot {
+        outbound(Verified {
+            rest: Cursor::new(Bytes::from_static(DATA)),
+            began_at: 0,
+            can_start_over,
+        })
     }
 
     fn kept(bytes: &[u8]) -> ContentDigest {
@@ -225,12 +218,7 @@ mod tests {
 
     #[test]
     fn an_earlier_report_of_the_receiver_skips_nothing_after_a_new_start() {
-        let data = Verified {
-            rest: Cursor::new(Bytes::from_static(DATA)),
-            began_at: 0,
-            can_start_over: true,
-        };
-        let mut parts = outbound(data).parts(kept(b"the wrong"), 6).unwrap();
+        let mut parts = verified(true).parts(kept(b"the wrong"), 6).unwrap();
         assert_eq!(parts.nth(1).unwrap().unwrap().offset, 0);
         parts.skip_to(9).unwrap();
         assert_eq!(parts.next().unwrap().unwrap().offset, 6);
@@ -239,12 +227,7 @@ mod tests {
     #[test]
     fn a_kept_part_that_does_not_fit_makes_the_sender_start_over() {
         for can_start_over in [true, false] {
-            let data = Verified {
-                rest: Cursor::new(Bytes::from_static(DATA)),
-                began_at: 0,
-                can_start_over,
-            };
-            let parts = parts(outbound(data), kept(b"the wrong"));
+            let parts = parts(verified(can_start_over), kept(b"the wrong"));
             let offsets: Vec<_> = parts
                 .iter()
                 .map(|part| part.as_ref().map(|p| p.0))

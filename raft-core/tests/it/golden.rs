@@ -2,11 +2,8 @@
 //!
 //! `REGENERATE=1 cargo test -p raft-core --test it golden::` writes the files again.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
-
 use std::fmt::Write as _;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -19,12 +16,14 @@ use raft_core::id::{
 use raft_core::membership::Membership;
 use raft_core::message::{Acknowledged, Body, ForwardId, Message, ReadId, Rejection, Round};
 use raft_core::restoration::Restoration;
-use raft_core::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
+use raft_core::snapshot::ContentDigest;
 use raft_core::time::ClusterTime;
 use raft_core::wire::{
     Frame, FrameLimits, Hello, Lane, OutBuffer, Refusal, RefusalReason, SnapshotChunk,
     SnapshotOffer,
 };
+
+use crate::fixtures::{chained, link, meta_of};
 
 /// Names and bytes, in the order of the file.
 type Cases = Vec<(String, Vec<u8>)>;
@@ -60,15 +59,8 @@ fn entries() -> Vec<Entry> {
         Payload::Command(Bytes::from_static(b"set x = 1")),
         Payload::Command(Bytes::new()),
     ];
-    let mut previous = ChainLink::ORIGIN;
-    let place = |(at, payload): (usize, Payload)| {
-        let time = ClusterTime::from_micros(1_000 * at as u64);
-        let term = Term::new(1 + at as u64 / 2);
-        let entry = Entry::new(previous, term, time, Proposal::new(payload));
-        previous = entry.link();
-        entry
-    };
-    payloads.into_iter().enumerate().map(place).collect()
+    let place = |(at, payload): (u64, Payload)| (1 + at / 2, 1_000 * at, Proposal::new(payload));
+    chained(ChainLink::ORIGIN, (0..).zip(payloads).map(place))
 }
 
 fn restorations() -> Vec<Entry> {
@@ -89,19 +81,8 @@ fn restorations() -> Vec<Entry> {
         },
         Restoration::Abort { begin },
     ];
-    let mut previous = ChainLink::ORIGIN;
-    let place = |part: &Restoration| {
-        let proposal = Proposal::new(Payload::restoration(part));
-        let entry = Entry::new(
-            previous,
-            Term::new(2),
-            ClusterTime::from_micros(1),
-            proposal,
-        );
-        previous = entry.link();
-        entry
-    };
-    parts.iter().map(place).collect()
+    let place = |part| (2, 1, Proposal::new(Payload::restoration(&part)));
+    chained(ChainLink::ORIGIN, parts.map(place))
 }
 
 fn bodies() -> Vec<Body> {
@@ -199,10 +180,7 @@ fn forwards() -> Vec<Body> {
 
 fn heartbeats() -> Vec<Body> {
     let (round, index) = (Round(9), LogIndex::new(16));
-    let commit = ChainLink {
-        id: LogId::new(Term::new(3), index),
-        checksum: 5,
-    };
+    let commit = link(3, 16, 5);
     vec![
         Body::Heartbeat {
             round,
@@ -269,24 +247,14 @@ fn hello() -> Hello {
 }
 
 fn offer() -> SnapshotOffer {
-    let header = SnapshotHeader {
-        command_version: 0,
-        last: entries().last().unwrap().link(),
-        time: ClusterTime::from_micros(3_000),
-        membership: Arc::new(Membership::of_voters([(1, "a:7000")]).unwrap()),
-        membership_at: LogId::new(Term::new(1), LogIndex::FIRST),
-    };
-    SnapshotOffer {
-        term: Term::new(4),
-        meta: SnapshotMeta {
-            header,
-            size: 5,
-            checksum: crc32c::crc32c(b"state"),
-        },
-    }
+    let mut meta = meta_of(entries().last().unwrap().link(), b"state");
+    meta.header.time = ClusterTime::from_micros(3_000);
+    let term = Term::new(4);
+    SnapshotOffer { term, meta }
 }
 
-fn bytes_of(fill: impl FnOnce(&mut OutBuffer)) -> Vec<u8> {
+/// The frames that `fill` puts into a buffer.
+pub(crate) fn bytes_of(fill: impl FnOnce(&mut OutBuffer)) -> Vec<u8> {
     let mut out = OutBuffer::new();
     fill(&mut out);
     out.copy_to_bytes(out.remaining()).to_vec()
@@ -311,17 +279,14 @@ fn entry_records_keep_their_format() {
 
 #[test]
 fn message_frames_keep_their_format() {
-    let cases = bodies()
-        .into_iter()
-        .chain(forwards())
-        .chain(heartbeats())
-        .map(|body| {
-            let message = message(body);
-            let bytes = bytes_of(|out| out.put_message(&message).unwrap());
-            let frame = Frame::decode(&bytes, FrameLimits::of_tail(1 << 20)).unwrap();
-            assert_eq!(frame.message().unwrap(), message);
-            (message.body.name().to_string(), bytes)
-        });
+    let bodies = [bodies(), forwards(), heartbeats()].concat();
+    let cases = bodies.into_iter().map(|body| {
+        let message = message(body);
+        let bytes = bytes_of(|out| out.put_message(&message).unwrap());
+        let frame = Frame::decode(&bytes, FrameLimits::of_tail(1 << 20)).unwrap();
+        assert_eq!(frame.message().unwrap(), message);
+        (message.body.name().to_string(), bytes)
+    });
     compare("messages.hex", &cases.collect());
 }
 
@@ -377,10 +342,6 @@ fn handshake_and_snapshot_frames_keep_their_format() {
     assert_eq!(frames[6].snapshot_outcome().unwrap(), Ok(()));
     assert_eq!(frames[7].snapshot_outcome().unwrap(), failed);
     assert_eq!(frames[8].snapshot_kept().unwrap(), kept);
-    compare(
-        "connection.hex",
-        &cases
-            .map(|(name, bytes)| (name.to_string(), bytes))
-            .to_vec(),
-    );
+    let cases = cases.map(|(name, bytes)| (name.to_string(), bytes));
+    compare("connection.hex", &cases.into());
 }

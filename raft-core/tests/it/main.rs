@@ -1,15 +1,21 @@
 //! The integration tests of `raft-core`. They are one program, because each program is compiled and linked separately.
 
+#![cfg(test)] // Tells Clippy that the helpers are test code too.
+
 mod agreement;
 mod assertions;
+#[path = "../../src/memory/fixtures.rs"]
+mod fixtures;
 mod fuzzing;
 mod golden;
 mod hooks;
 mod memory_network;
 mod migration;
-#[cfg(test)]
 mod node;
 mod recover;
 mod round_trips;
 mod tidy;
 mod wire;
+
+// The fixtures find these in `crate`, as they do in the library.
+use raft_core::{Identity, entry, id, membership, snapshot, time};

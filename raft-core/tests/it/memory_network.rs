@@ -1,27 +1,19 @@
 //! The network in memory: which messages arrive and which are lost, also after a restart.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "helpers of tests fail by panicking"
-)]
-
 use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::Identity;
-use raft_core::id::{
-    ChainLink, ClusterId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
-};
-use raft_core::membership::{Membership, Peer};
+use raft_core::id::{ChainLink, ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch, Term};
+use raft_core::membership::Peer;
 use raft_core::memory::{MemoryStores, Network, NetworkTransport};
 use raft_core::message::{Body, Message, Round};
-use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::SnapshotStore;
 use raft_core::transport::{Inbound, Inbox, InboxReceiver, OutboundSnapshot, Transport};
 
 use crate::assertions::assert_matches;
+use crate::fixtures::{identity, link, meta_of};
 
 struct End {
     transport: NetworkTransport,
@@ -31,24 +23,13 @@ struct End {
 
 impl End {
     fn start(network: &Network, node: u64) -> Self {
-        Self::start_in(network, node, ClusterId::from_name("test"))
+        Self::start_as(network, identity(node))
     }
 
-    fn start_in(network: &Network, node: u64, cluster: ClusterId) -> Self {
-        Self::start_of(network, node, cluster, 0)
-    }
-
-    fn start_of(network: &Network, node: u64, cluster: ClusterId, epoch: u64) -> Self {
+    fn start_as(network: &Network, local: Identity) -> Self {
         let snapshots = MemoryStores::new().open().snapshots;
         let (inbox, receiver) = Inbox::new(1 << 20, Arc::clone(&snapshots));
-        let transport = network.transport(node);
-        let local = Identity {
-            cluster,
-            group: GroupId::new(0),
-            node: NodeId::new(node),
-            incarnation: Incarnation::new(1),
-            epoch: RecoveryEpoch::new(epoch),
-        };
+        let transport = network.transport(local.node);
         transport.start(local, inbox).unwrap();
         Self {
             transport,
@@ -79,6 +60,13 @@ impl End {
     }
 }
 
+/// A network with the nodes 1 and 2.
+fn pair() -> (Network, End, End) {
+    let network = Network::new();
+    let [one, two] = [1, 2].map(|node| End::start(&network, node));
+    (network, one, two)
+}
+
 fn peer(id: u64) -> Peer {
     Peer {
         id: NodeId::new(id),
@@ -102,40 +90,17 @@ fn heartbeat(from: u64, to: u64, round: u64) -> Message {
     }
 }
 
-fn header() -> SnapshotHeader {
-    SnapshotHeader {
-        command_version: 0,
-        last: ChainLink {
-            id: LogId::new(Term::new(1), LogIndex::new(5)),
-            checksum: 7,
-        },
-        time: Default::default(),
-        membership: Arc::new(Membership::of_voters([(1, "a")]).unwrap()),
-        membership_at: LogId::ORIGIN,
-    }
-}
-
-fn meta_of(header: SnapshotHeader, bytes: &[u8]) -> SnapshotMeta {
-    SnapshotMeta {
-        header,
-        size: bytes.len() as u64,
-        checksum: crc32c::crc32c(bytes),
-    }
-}
-
 fn outbound(bytes: &[u8]) -> OutboundSnapshot {
     OutboundSnapshot {
         term: Term::new(1),
-        meta: meta_of(header(), bytes),
+        meta: meta_of(link(1, 5, 7), bytes),
         data: Box::new(std::io::Cursor::new(bytes::Bytes::copy_from_slice(bytes))),
     }
 }
 
 #[tokio::test]
 async fn a_message_arrives_as_it_was_sent() {
-    let network = Network::new();
-    let one = End::start(&network, 1);
-    let mut two = End::start(&network, 2);
+    let (network, one, mut two) = pair();
     one.send(1, 2, 7);
     assert_eq!(two.next_message().await, heartbeat(1, 2, 7));
     assert_eq!(network.counts().delivered, 1);
@@ -143,9 +108,7 @@ async fn a_message_arrives_as_it_was_sent() {
 
 #[tokio::test]
 async fn a_cut_link_loses_one_direction_until_it_is_healed() {
-    let network = Network::new();
-    let mut one = End::start(&network, 1);
-    let mut two = End::start(&network, 2);
+    let (network, mut one, mut two) = pair();
     network.cut_one_way(1, 2);
     one.send(1, 2, 1);
     two.send(2, 1, 2);
@@ -170,9 +133,7 @@ async fn an_isolated_node_neither_sends_nor_receives() {
 
 #[tokio::test]
 async fn chosen_messages_are_lost() {
-    let network = Network::new();
-    let one = End::start(&network, 1);
-    let mut two = End::start(&network, 2);
+    let (network, one, mut two) = pair();
     network.lose_when(
         |message| matches!(message.body, Body::Heartbeat { round, .. } if round.0 % 2 == 1),
     );
@@ -203,7 +164,9 @@ async fn a_restarted_node_receives_in_its_new_inbox_and_its_old_transport_is_dea
 async fn another_cluster_on_the_same_switch_hears_nothing() {
     let network = Network::new();
     let one = End::start(&network, 1);
-    let _two = End::start_in(&network, 2, ClusterId::from_name("other"));
+    let mut stranger = identity(2);
+    stranger.cluster = ClusterId::from_name("other");
+    let _two = End::start_as(&network, stranger);
     one.send(1, 2, 1);
     assert_eq!(network.counts().dropped, 1);
 }
@@ -212,7 +175,9 @@ async fn another_cluster_on_the_same_switch_hears_nothing() {
 async fn a_node_of_the_time_before_a_recovery_hears_nothing_and_is_not_heard() {
     let network = Network::new();
     let one = End::start(&network, 1);
-    let two = End::start_of(&network, 2, ClusterId::from_name("test"), 1);
+    let mut recovered = identity(2);
+    recovered.epoch = RecoveryEpoch::new(1);
+    let two = End::start_as(&network, recovered);
     one.send(1, 2, 1);
     two.send(2, 1, 1);
     assert_eq!(network.counts().dropped, 2);
@@ -221,9 +186,7 @@ async fn a_node_of_the_time_before_a_recovery_hears_nothing_and_is_not_heard() {
 
 #[tokio::test]
 async fn a_snapshot_arrives_identical_and_both_ends_are_told() {
-    let network = Network::new();
-    let mut one = End::start(&network, 1);
-    let mut two = End::start(&network, 2);
+    let (_, mut one, mut two) = pair();
     let bytes: Vec<u8> = (0..700_000_u32).map(|i| i.to_le_bytes()[0]).collect();
     one.transport.send_snapshot(&peer(2), outbound(&bytes));
     let Inbound::SnapshotReceived { from, meta, .. } = two.next().await else {

@@ -1,28 +1,22 @@
 //! A node's data is moved from one store to another, whatever interrupts the move.
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
-#![expect(
-    clippy::indexing_slicing,
-    reason = "helpers of tests fail by panicking"
-)]
 
 use std::io::{Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use raft_core::entry::{Entry, Proposal};
-use raft_core::id::{
-    ChainLink, ClusterId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
-};
+use raft_core::id::{ChainLink, LogIndex, NodeId, Term};
 use raft_core::membership::Membership;
 use raft_core::memory::MemoryStores;
 use raft_core::migrate::{MigrateError, MigrationPaths, MigrationReport, migrate};
 use raft_core::recover::plan;
-use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
+use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{LogBounds, MigrationMarker, StableRecord, Stores};
 use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
 
 use crate::assertions::{assert_matches, assert_says};
+use crate::fixtures::{commands, header, identity, link};
 use crate::hooks::{failing_after, on_log_read};
 use crate::node::support::{Book, lone};
 
@@ -31,46 +25,14 @@ const PLACES: MigrationPaths<'static> = MigrationPaths {
     to: "the new disk",
 };
 
-fn identity(node: u64) -> Identity {
-    Identity {
-        cluster: ClusterId::from_name("tests"),
-        group: GroupId::new(0),
-        node: NodeId::new(node),
-        incarnation: Incarnation::new(77),
-        epoch: RecoveryEpoch::new(0),
-    }
-}
-
-fn entries_after(mut last: ChainLink, count: u64) -> Vec<Entry> {
-    let next = |number| {
-        let payload = format!("command {number}");
-        let entry = Entry::new(
-            last,
-            Term::new(3),
-            ClusterTime::ZERO,
-            Proposal::command(payload),
-        );
-        last = entry.link();
-        entry
-    };
-    (0..count).map(next).collect()
-}
-
-fn append(stores: &mut Stores, count: u64) {
+fn append(stores: &mut Stores, count: usize) {
     let last = stores.log.bounds().unwrap().last;
-    stores.log.append(&entries_after(last, count)).unwrap();
+    stores.log.append(&commands(last, 3, count)).unwrap();
     stores.log.sync().unwrap();
 }
 
 fn take_snapshot(stores: &Stores, last: ChainLink) {
-    let header = SnapshotHeader {
-        command_version: 0,
-        last,
-        time: ClusterTime::ZERO,
-        membership: Arc::new(Membership::of_voters([(1, "a:1")]).unwrap()),
-        membership_at: LogId::new(Term::new(1), LogIndex::new(1)),
-    };
-    let mut sink = stores.snapshots.create(&header).unwrap();
+    let mut sink = stores.snapshots.create(&header(last)).unwrap();
     let state = format!("the state at {last}");
     sink.write_all(state.repeat(100).as_bytes()).unwrap();
     sink.finish().unwrap();
@@ -86,7 +48,7 @@ fn used() -> MemoryStores {
         vote: Some(NodeId::new(2)),
     };
     vote.save(stores.stable.as_mut()).unwrap();
-    let entries = entries_after(ChainLink::ORIGIN, 30);
+    let entries = commands(ChainLink::ORIGIN, 3, 30);
     stores.log.append(&entries).unwrap();
     stores.log.sync().unwrap();
     take_snapshot(&stores, entries[9].link());
@@ -144,13 +106,11 @@ fn contents(memory: &MemoryStores) -> Contents {
 
 /// Stores that fail after this many writes, and return only a few entries for each read.
 fn fragile(memory: &MemoryStores, left: &Arc<AtomicUsize>) -> Stores {
-    on_log_read(
-        failing_after(memory.open(), left),
-        |reader, range, bytes_max| {
-            let end = range.end.min(range.start.plus(7));
-            reader.read(range.start..end, bytes_max)
-        },
-    )
+    let stores = failing_after(memory.open(), left);
+    on_log_read(stores, |reader, range, bytes_max| {
+        let end = range.end.min(range.start.plus(7));
+        reader.read(range.start..end, bytes_max)
+    })
 }
 
 #[test]
@@ -274,10 +234,7 @@ fn with_another_entry(stores: Stores) -> Stores {
         let mut entries = reader.read(range, bytes_max)?;
         let at = LogIndex::new(20);
         if let Some(entry) = entries.iter_mut().find(|entry| entry.index() == at) {
-            let before = ChainLink {
-                id: LogId::new(Term::new(3), LogIndex::new(19)),
-                checksum: entry.previous_checksum(),
-            };
+            let before = link(3, 19, entry.previous_checksum());
             let proposal = Proposal::command("another command");
             *entry = Entry::new(before, Term::new(3), ClusterTime::ZERO, proposal);
         }
@@ -315,8 +272,7 @@ fn progress_rises_to_its_end_in_every_stage() {
 
 /// The reason why no node starts with these stores.
 async fn refusal(memory: &MemoryStores) -> String {
-    let builder = lone(1, memory.open(), Book::new());
-    let node = builder.cluster(ClusterId::from_name("tests")).start().await;
+    let node = lone(1, memory.open(), Book::new()).start().await;
     node.unwrap_err().to_string()
 }
 

@@ -1,27 +1,23 @@
 //! Recovery of a lost quorum, on the stores of one node.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use raft_core::entry::{Entry, Payload, Proposal};
-use raft_core::id::{
-    ChainLink, ClusterId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
-};
+use raft_core::id::{ChainLink, LogIndex, NodeId, RecoveryEpoch, Term};
 use raft_core::membership::Membership;
 use raft_core::memory::MemoryStores;
 use raft_core::recover::{
     MembershipFile, RecoverError, RecoveryPlan, follow, force_membership, join, plan,
 };
-use raft_core::snapshot::SnapshotHeader;
 use raft_core::store::{ProtectiveStop, StableKey, StableRecord, StoreError, Stores};
 use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
 
 use crate::assertions::{assert_matches, assert_says};
+use crate::fixtures::{chained, header, identity, link, log_id};
 use crate::hooks::failing_after;
 
 fn voters(ids: &[u64]) -> Membership {
@@ -33,31 +29,15 @@ fn named(ids: &[u64]) -> BTreeMap<NodeId, String> {
     ids.iter().map(named).collect()
 }
 
-fn identity(node: u64) -> Identity {
-    Identity {
-        cluster: ClusterId::from_name("lost"),
-        group: GroupId::new(0),
-        node: NodeId::new(node),
-        incarnation: Incarnation::new(node),
-        epoch: RecoveryEpoch::default(),
-    }
-}
-
 /// The membership 1, 2, 3, and then `commands` commands. Term 5 begins at entry 4.
 fn entries(commands: u64) -> Vec<Entry> {
-    let mut last = ChainLink::ORIGIN;
-    let payloads = std::iter::once(Payload::membership(voters(&[1, 2, 3])).unwrap())
-        .chain((0..commands).map(|at| Payload::Command(format!("command {at}").into())));
-    (1_u64..)
-        .zip(payloads)
-        .map(|(index, payload)| {
-            let term = Term::new(if index < 4 { 1 } else { 5 });
-            let time = ClusterTime::from_micros(index);
-            let entry = Entry::new(last, term, time, Proposal::new(payload));
-            last = entry.link();
-            entry
-        })
-        .collect()
+    let first = Proposal::new(Payload::membership(voters(&[1, 2, 3])).unwrap());
+    let rest = (0..commands).map(|at| Proposal::command(format!("command {at}")));
+    let place = |(index, proposal)| (if index < 4 { 1 } else { 5 }, index, proposal);
+    chained(
+        ChainLink::ORIGIN,
+        (1..).zip([first].into_iter().chain(rest)).map(place),
+    )
 }
 
 /// The data of a surviving node of a group of three.
@@ -99,19 +79,10 @@ fn log(stores: &Stores) -> Vec<Entry> {
     reader.read(range, usize::MAX).unwrap()
 }
 
-fn id(term: u64, index: u64) -> LogId {
-    LogId::new(Term::new(term), LogIndex::new(index))
-}
-
 /// Takes a snapshot. Snapshots contain only committed entries.
 fn take_snapshot(memory: &MemoryStores, last: ChainLink) {
-    let header = SnapshotHeader {
-        command_version: 0,
-        last,
-        time: ClusterTime::from_micros(last.id.index.get()),
-        membership: Arc::new(voters(&[1, 2, 3])),
-        membership_at: id(1, 1),
-    };
+    let mut header = header(last);
+    header.membership = Arc::new(voters(&[1, 2, 3]));
     let mut sink = memory.open().snapshots.create(&header).unwrap();
     sink.write_all(b"state").unwrap();
     sink.finish().unwrap();
@@ -143,8 +114,8 @@ fn a_dry_run_says_what_is_there_and_changes_nothing() {
     let before = bytes(&memory);
     let plan = plan(&memory.open(), voters(&[1])).unwrap();
     assert_eq!(bytes(&memory), before);
-    assert_eq!(plan.found.last.id, id(5, 6));
-    assert_eq!(plan.found.snapshot, Some(id(1, 3)));
+    assert_eq!(plan.found.last.id, log_id(5, 6));
+    assert_eq!(plan.found.snapshot, Some(log_id(1, 3)));
     assert_eq!(plan.found.membership, voters(&[1, 2, 3]));
     assert!(plan.term() >= Term::new(8), "{}", plan.term());
     assert_eq!(plan.lost, named(&[2, 3]));
@@ -182,10 +153,7 @@ fn a_forced_membership_keeps_every_entry_and_is_done_once() {
 #[test]
 fn a_snapshot_beyond_the_log_is_what_is_carried_on() {
     let memory = survivor(1, 2);
-    let last = ChainLink {
-        id: id(6, 90),
-        checksum: 9,
-    };
+    let last = link(6, 90, 9);
     take_snapshot(&memory, last);
     let before = bytes(&memory);
     let plan = plan(&memory.open(), voters(&[1])).unwrap();
@@ -197,7 +165,7 @@ fn a_snapshot_beyond_the_log_is_what_is_carried_on() {
     }
     force_membership(&mut memory.open(), &plan).unwrap();
     assert_recovered(&memory, &plan);
-    let at = id(plan.epoch.get(), 91);
+    let at = log_id(plan.epoch.get(), 91);
     assert_eq!(log(&memory.open()).last().unwrap().id(), at);
 }
 
@@ -277,19 +245,13 @@ fn empty_foreign_and_damaged_stores_are_refused() {
     let error = plan(&memory.open(), voters(&[1])).unwrap_err();
     assert_matches!(error, RecoverError::NoIdentity);
     let memory = survivor(1, 2);
-    memory
-        .open()
-        .stable
-        .set(StableKey::HardState, b"rot")
-        .unwrap();
+    let mut stores = memory.open();
+    stores.stable.set(StableKey::HardState, b"rot").unwrap();
     let error = plan(&memory.open(), voters(&[1])).unwrap_err();
     assert_matches!(&error, RecoverError::Store(store) if store.is_damage());
     let memory = survivor(1, 5);
-    memory
-        .open()
-        .log
-        .purge_prefix(entries(5)[1].link())
-        .unwrap();
+    let second = entries(5)[1].link();
+    memory.open().log.purge_prefix(second).unwrap();
     let error = plan(&memory.open(), voters(&[1])).unwrap_err();
     assert_matches!(error, RecoverError::Damaged(_));
 }

@@ -1,7 +1,5 @@
 //! The codec with hostile and damaged bytes. It returns an error or the original value, and never panics.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
-
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -23,17 +21,13 @@ use raft_core::wire::{
 };
 
 use crate::assertions::assert_matches;
+use crate::fixtures::{chained, identity};
+use crate::golden::bytes_of;
 
 const LIMITS: FrameLimits = FrameLimits::of_tail(64 << 20);
 
 fn encode(message: &Message) -> Vec<u8> {
-    let mut out = OutBuffer::new();
-    out.put_message(message).unwrap();
-    drain(&mut out)
-}
-
-fn drain(out: &mut OutBuffer) -> Vec<u8> {
-    out.copy_to_bytes(out.remaining()).to_vec()
+    bytes_of(|out| out.put_message(message).unwrap())
 }
 
 fn decode(bytes: &[u8]) -> Result<Message, FrameError> {
@@ -76,17 +70,12 @@ fn restoration() -> impl Strategy<Value = Restoration> {
 }
 
 fn entries() -> impl Strategy<Value = Entries> {
-    let parts = (any::<u64>(), any::<u64>(), payload());
-    prop::collection::vec(parts, 0..6).prop_map(|parts| {
-        let mut previous = ChainLink::ORIGIN;
-        let place = |(term, time, payload)| {
-            let time = ClusterTime::from_micros(time);
-            let entry = Entry::new(previous, Term::new(term), time, Proposal::new(payload));
-            previous = entry.link();
-            entry
-        };
-        parts.into_iter().map(place).collect()
-    })
+    let parts = (
+        any::<u64>(),
+        any::<u64>(),
+        payload().prop_map(Proposal::new),
+    );
+    prop::collection::vec(parts, 0..6).prop_map(|parts| chained(ChainLink::ORIGIN, parts).into())
 }
 
 fn body() -> impl Strategy<Value = Body> {
@@ -262,12 +251,9 @@ proptest! {
         messages in prop::collection::vec(message(), 1..5),
         piece in 1_usize..700,
     ) {
-        let mut out = OutBuffer::new();
-        for message in &messages {
-            out.put_message(message).unwrap();
-        }
+        let sent = bytes_of(|out| messages.iter().for_each(|it| out.put_message(it).unwrap()));
         let (mut buffer, mut arrived) = (BytesMut::new(), Vec::new());
-        for bytes in drain(&mut out).chunks(piece) {
+        for bytes in sent.chunks(piece) {
             buffer.extend_from_slice(bytes);
             while let Some(frame) = Frame::take(&mut buffer, LIMITS).unwrap() {
                 arrived.push(frame.message().unwrap());
@@ -316,13 +302,8 @@ fn sealed(kind: u8, control: &[u8]) -> Vec<u8> {
 }
 
 fn append_of(payload_bytes: usize) -> Message {
-    let payload = Payload::Command(vec![0x5a; payload_bytes].into());
-    let entry = Entry::new(
-        ChainLink::ORIGIN,
-        Term::new(1),
-        ClusterTime::ZERO,
-        Proposal::new(payload),
-    );
+    let proposal = Proposal::command(vec![0x5a; payload_bytes]);
+    let entry = Entry::new(ChainLink::ORIGIN, Term::new(1), ClusterTime::ZERO, proposal);
     Message {
         group: GroupId::new(0),
         from: NodeId::new(1),
@@ -339,46 +320,31 @@ fn append_of(payload_bytes: usize) -> Message {
 }
 
 fn hello() -> Hello {
-    let local = Identity {
-        cluster: ClusterId::from_name("a"),
-        group: GroupId::new(0),
-        node: NodeId::new(1),
-        incarnation: Incarnation::new(1),
-        epoch: RecoveryEpoch::new(0),
-    };
-    Hello::new(local, NodeId::new(2), Lane::Control)
+    Hello::new(identity(1), NodeId::new(2), Lane::Control)
 }
 
 #[test]
 fn every_truncation_and_every_flipped_byte_is_an_error() {
     let group = GroupId::new(0);
-    let mut out = OutBuffer::new();
-    let commands = vec![
-        Proposal::command("one"),
-        Proposal::command(""),
-        Proposal::command("3"),
-    ];
+    let commands = ["one", "", "3"].map(Proposal::command).into();
     let forward = ForwardId(1);
     let propose = Message {
         body: Body::Propose { forward, commands },
         ..append_of(0)
     };
-    let mut frames = vec![encode(&append_of(40)), encode(&propose)];
-    out.put_hello(&hello());
-    frames.push(drain(&mut out));
-    out.put_refusal(group, &Refusal::new(RefusalReason::WrongNode, "who?"));
-    frames.push(drain(&mut out));
-    let data = Bytes::from_static(b"state");
-    out.put_snapshot_chunk(
-        group,
-        SnapshotChunk {
-            offer: 1,
-            offset: 0,
-            data,
-        },
-    )
-    .unwrap();
-    frames.push(drain(&mut out));
+    let refusal = Refusal::new(RefusalReason::WrongNode, "who?");
+    let chunk = SnapshotChunk {
+        offer: 1,
+        offset: 0,
+        data: Bytes::from_static(b"state"),
+    };
+    let frames = [
+        encode(&append_of(40)),
+        encode(&propose),
+        bytes_of(|out| out.put_hello(&hello())),
+        bytes_of(|out| out.put_refusal(group, &refusal)),
+        bytes_of(|out| out.put_snapshot_chunk(group, chunk).unwrap()),
+    ];
     let is_refused = |bytes: &[u8]| match Frame::decode(bytes, LIMITS) {
         Err(_) => true,
         // The parts outside the header have their own checksums.
@@ -435,7 +401,7 @@ fn large_payloads_are_neither_copied_out_nor_copied_in() {
     let filled = out.chunks_vectored(&mut slices);
     let sent = entries[0].payload().bytes().as_ptr();
     assert!(slices[..filled].iter().any(|slice| slice.as_ptr() == sent));
-    let mut buffer = BytesMut::from(&drain(&mut out)[..]);
+    let mut buffer = BytesMut::from(&out.copy_to_bytes(out.remaining())[..]);
     let memory = buffer.as_ptr() as usize..buffer.as_ptr() as usize + buffer.len();
     let frame = Frame::take(&mut buffer, LIMITS).unwrap().unwrap();
     let Body::Append { entries, .. } = frame.message().unwrap().body else {
@@ -457,52 +423,30 @@ fn a_stranger_is_known_by_its_first_bytes() {
 
 #[test]
 fn each_kind_of_stranger_is_refused_for_its_own_reason() {
-    let mine = hello().from;
-    let other = |change: &dyn Fn(&mut Hello)| {
-        let local = Identity {
-            node: NodeId::new(2),
-            ..mine
-        };
+    use RefusalReason::*;
+    let reason = |change: fn(&mut Hello)| {
         let mut hello = hello();
         change(&mut hello);
-        hello
-            .answer(local)
-            .map(|_| ())
-            .map_err(|refusal| refusal.reason)
+        hello.answer(identity(2)).err().map(|it| it.reason)
     };
-    assert_eq!(other(&|_| ()), Ok(()));
-    assert_eq!(
-        other(&|hello| hello.from.cluster = ClusterId::from_name("b")),
-        Err(RefusalReason::WrongCluster)
-    );
-    assert_eq!(
-        other(&|hello| hello.from.group = GroupId::new(9)),
-        Err(RefusalReason::WrongGroup)
-    );
-    assert_eq!(
-        other(&|hello| hello.from.epoch = RecoveryEpoch::new(1)),
-        Err(RefusalReason::WrongEpoch)
-    );
-    assert_eq!(
-        other(&|hello| hello.to = NodeId::new(3)),
-        Err(RefusalReason::WrongNode)
-    );
-    assert_eq!(
-        other(&|hello| hello.from.node = NodeId::new(2)),
-        Err(RefusalReason::SameNode)
-    );
-    assert_eq!(
-        other(&|hello| (hello.protocol_min, hello.protocol_max) = (7, 9)),
-        Err(RefusalReason::UnsupportedProtocol)
-    );
+    assert_eq!(reason(|_| ()), None);
+    let cluster = reason(|it| it.from.cluster = ClusterId::from_name("b"));
+    assert_eq!(cluster, Some(WrongCluster));
+    let group = reason(|it| it.from.group = GroupId::new(9));
+    assert_eq!(group, Some(WrongGroup));
+    let epoch = reason(|it| it.from.epoch = RecoveryEpoch::new(1));
+    assert_eq!(epoch, Some(WrongEpoch));
+    assert_eq!(reason(|it| it.to = NodeId::new(3)), Some(WrongNode));
+    assert_eq!(reason(|it| it.from.node = NodeId::new(2)), Some(SameNode));
+    let protocol = reason(|it| (it.protocol_min, it.protocol_max) = (7, 9));
+    assert_eq!(protocol, Some(UnsupportedProtocol));
 }
 
 #[test]
 fn nodes_of_two_recovery_epochs_say_the_same_of_each_other() {
     let identity = |node, epoch| Identity {
-        node: NodeId::new(node),
         epoch: RecoveryEpoch::new(epoch),
-        ..hello().from
+        ..identity(node)
     };
     let text = |from: Identity, to: Identity| {
         let refusal = Hello::new(from, to.node, Lane::Control)
@@ -524,21 +468,10 @@ fn nodes_of_two_recovery_epochs_say_the_same_of_each_other() {
 
 #[test]
 fn a_dialer_notices_that_another_node_answers() {
-    let answerer = Identity {
-        node: NodeId::new(3),
-        ..hello().from
-    };
-    let answer = Hello::new(answerer, NodeId::new(1), Lane::Control);
-    assert_eq!(
-        hello().confirm(&answer).unwrap_err().reason,
-        RefusalReason::WrongNode
-    );
-    let right = Identity {
-        node: NodeId::new(2),
-        ..hello().from
-    };
-    let answer = Hello::new(right, NodeId::new(1), Lane::Control);
-    assert_eq!(hello().confirm(&answer).unwrap(), PROTOCOL_MAX);
+    let answer = |node| Hello::new(identity(node), NodeId::new(1), Lane::Control);
+    let refusal = hello().confirm(&answer(3)).unwrap_err();
+    assert_eq!(refusal.reason, RefusalReason::WrongNode);
+    assert_eq!(hello().confirm(&answer(2)).unwrap(), PROTOCOL_MAX);
 }
 
 #[test]
@@ -554,18 +487,12 @@ fn a_refusal_cannot_write_into_the_log_of_its_reader() {
 
 #[test]
 fn a_longer_hello_of_a_newer_build_is_understood() {
-    let mut out = OutBuffer::new();
-    out.put_hello(&hello());
-    let bytes = drain(&mut out);
+    let bytes = bytes_of(|out| out.put_hello(&hello()));
     let mut control = bytes[FRAME_HEADER_BYTES..].to_vec();
     control.extend_from_slice(b"something new");
-    let mut frame = sealed(1, &control);
-    let group = frame[8..16].to_vec();
-    assert_eq!(group, 7_u64.to_le_bytes());
-    let read = Frame::decode(&std::mem::take(&mut frame), LIMITS)
-        .unwrap()
-        .hello()
-        .unwrap();
+    let frame = sealed(1, &control);
+    assert_eq!(frame[8..16], 7_u64.to_le_bytes());
+    let read = Frame::decode(&frame, LIMITS).unwrap().hello().unwrap();
     assert_eq!((read.from.node, read.to), (NodeId::new(1), NodeId::new(2)));
 }
 
@@ -578,9 +505,8 @@ fn a_hello_says_where_its_speaker_is_reached() {
         ("a\n:1", "a\\n:1"),
         (&longest, &longest),
     ] {
-        let mut out = OutBuffer::new();
-        out.put_hello(&hello().reached_at(said));
-        let frame = Frame::decode(&drain(&mut out), HANDSHAKE_LIMITS).unwrap();
+        let bytes = bytes_of(|out| out.put_hello(&hello().reached_at(said)));
+        let frame = Frame::decode(&bytes, HANDSHAKE_LIMITS).unwrap();
         assert_eq!(frame.hello().unwrap().address, read);
     }
     assert_eq!(hello().reached_at(&format!("{longest}x")).address, "");
@@ -588,9 +514,7 @@ fn a_hello_says_where_its_speaker_is_reached() {
 
 #[test]
 fn a_hello_with_half_an_address_is_refused() {
-    let mut out = OutBuffer::new();
-    out.put_hello(&hello().reached_at("a:7000"));
-    let bytes = drain(&mut out);
+    let bytes = bytes_of(|out| out.put_hello(&hello().reached_at("a:7000")));
     // One byte follows the address.
     let control = &bytes[FRAME_HEADER_BYTES..bytes.len() - 2];
     let frame = Frame::decode(&sealed(1, control), LIMITS).unwrap();

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::id::{LogId, LogIndex, Term};
+use crate::memory::fixtures::log_id;
 use crate::node::{Applied, ProposeError, SessionUsage};
 use crate::sessions::reply::Reply;
 use crate::sessions::request::{Once, Request, USAGE};
 use crate::sessions::room::Room;
-use crate::sessions::tests::meta;
+use crate::sessions::tests::{meta, replies};
 use crate::sessions::*;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
@@ -103,9 +103,16 @@ const SMALL: NamedLimits = NamedLimits {
     table_bytes_max: 300_000,
 };
 
+fn one_session() -> SessionLimits {
+    SessionLimits {
+        sessions_max: 1,
+        ..SessionLimits::default()
+    }
+}
+
 fn committed(index: u64, micros: u64, command: Bytes) -> Committed {
     Committed {
-        id: LogId::new(Term::new(1), LogIndex::new(index)),
+        id: log_id(1, index),
         time: ClusterTime::from_micros(micros),
         command,
     }
@@ -128,14 +135,6 @@ fn log(requests: &[Request]) -> Vec<Committed> {
     (1..).zip(requests).map(entry).collect()
 }
 
-fn replies(machine: &mut Sessions<Echo>, log: &[Committed]) -> Vec<Reply> {
-    let replies = machine.apply(log).unwrap();
-    replies
-        .iter()
-        .map(|reply| Reply::decode(reply).unwrap())
-        .collect()
-}
-
 fn bytes_of(view: SnapshotView) -> Vec<u8> {
     let mut bytes = Vec::new();
     view.write(&mut bytes).unwrap();
@@ -154,10 +153,7 @@ async fn a_full_table_rejects_new_names_and_nothing_else() {
     );
     assert!(usage.named_bytes <= SMALL.table_bytes_max);
     assert_eq!(group.named(0, "12345678", SMALL).await.unwrap(), "12345678");
-    let limits = SessionLimits {
-        sessions_max: 1,
-        ..SessionLimits::default()
-    };
+    let limits = one_session();
     let session = SessionClient::open(group.clone(), limits, WITHIN)
         .await
         .unwrap();
@@ -179,10 +175,7 @@ async fn sessions_take_no_room_of_named_requests() {
 #[tokio::test]
 async fn the_number_of_sessions_does_not_limit_named_requests() {
     let group = Group::new();
-    let limits = SessionLimits {
-        sessions_max: 1,
-        ..SessionLimits::default()
-    };
+    let limits = one_session();
     for name in 0..3 {
         let executed = execute_named(&group, name, "a", limits, ClusterTime::ZERO, WITHIN);
         executed.await.unwrap();
@@ -234,10 +227,7 @@ async fn a_name_with_a_different_command_is_an_error_also_after_a_snapshot() {
 /// Such requests count both tables, and do not compare commands.
 #[test]
 fn requests_of_a_released_client_get_the_released_replies_and_the_released_snapshot() {
-    let open = Request::Open(SessionLimits {
-        sessions_max: 1,
-        ..SessionLimits::default()
-    });
+    let open = Request::Open(one_session());
     let requests = [
         once(7, 9, 1, "a"),
         once(7, 9, 1, "b"),
@@ -274,10 +264,7 @@ async fn a_released_replica_admits_the_same_requests_of_a_new_client() {
     let group = Group::new();
     group.fill(SMALL).await;
     group.named(0, "different", SMALL).await.unwrap_err();
-    let limits = SessionLimits {
-        sessions_max: 1,
-        ..SessionLimits::default()
-    };
+    let limits = one_session();
     SessionClient::open(group.clone(), limits, WITHIN)
         .await
         .unwrap();

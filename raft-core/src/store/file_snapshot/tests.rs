@@ -8,22 +8,17 @@ use tempfile::TempDir;
 
 use super::files::{UNFINISHED, stem};
 use super::*;
-use crate::id::{ChainLink, Term};
-use crate::membership::Membership;
+use crate::memory::fixtures::{self, link, log_id, meta_of};
 use crate::snapshot::ContentDigest;
-use crate::time::ClusterTime;
 
 fn header(index: u64) -> SnapshotHeader {
-    SnapshotHeader {
-        command_version: 0,
-        last: ChainLink {
-            id: LogId::new(Term::new(2), LogIndex::new(index)),
-            checksum: 0xfeed,
-        },
-        time: ClusterTime::from_micros(index),
-        membership: Arc::new(Membership::of_voters([(1, "a:7000"), (2, "b:7000")]).unwrap()),
-        membership_at: LogId::new(Term::new(1), LogIndex::new(1)),
-    }
+    fixtures::header(link(2, index, 0xfeed))
+}
+
+fn empty_store() -> (TempDir, FileSnapshotStore) {
+    let directory = TempDir::new().unwrap();
+    let store = FileSnapshotStore::open(directory.path()).unwrap();
+    (directory, store)
 }
 
 fn write(store: &FileSnapshotStore, index: u64, data: &[u8]) -> SnapshotMeta {
@@ -62,8 +57,7 @@ fn names(directory: &Path) -> Vec<String> {
 
 #[test]
 fn a_crash_while_writing_leaves_nothing_after_the_next_open() {
-    let live = TempDir::new().unwrap();
-    let store = FileSnapshotStore::open(live.path()).unwrap();
+    let (live, store) = empty_store();
     write(&store, 3, b"older");
     let mut sink = store.create(&header(8)).unwrap();
     for step in 0..4 {
@@ -82,10 +76,9 @@ fn a_crash_while_writing_leaves_nothing_after_the_next_open() {
 
 #[test]
 fn a_file_aside_is_absent_at_every_length_and_complete_under_its_name() {
-    let live = TempDir::new().unwrap();
-    let store = FileSnapshotStore::open(live.path()).unwrap();
+    let (_live, store) = empty_store();
     let meta = write(&store, 5, b"all of it");
-    let whole = fs::read(store.directory.files.finished_path(meta.id())).unwrap();
+    let whole = fs::read(store.file_of(&meta)).unwrap();
     for length in 0..=whole.len() {
         let crashed = TempDir::new().unwrap();
         let aside = format!("{}.0{UNFINISHED}", stem(meta.id()));
@@ -103,10 +96,9 @@ fn a_file_aside_is_absent_at_every_length_and_complete_under_its_name() {
 
 #[test]
 fn every_flipped_byte_and_every_cut_is_damage() {
-    let directory = TempDir::new().unwrap();
-    let store = FileSnapshotStore::open(directory.path()).unwrap();
+    let (_directory, store) = empty_store();
     let meta = write(&store, 5, b"the state of the machine");
-    let path = store.directory.files.finished_path(meta.id());
+    let path = store.file_of(&meta);
     let whole = fs::read(&path).unwrap();
     for at in 0..whole.len() {
         let mut flipped = whole.clone();
@@ -126,14 +118,9 @@ fn every_flipped_byte_and_every_cut_is_damage() {
 
 #[test]
 fn a_reader_of_exactly_the_size_is_told_of_damage() {
-    let directory = TempDir::new().unwrap();
-    let store = FileSnapshotStore::open(directory.path()).unwrap();
+    let (directory, store) = empty_store();
     let meta = write(&store, 5, &[1; 4096]);
-    let path = store.directory.files.finished_path(meta.id());
-    let mut whole = fs::read(&path).unwrap();
-    let middle = whole.len() / 2;
-    whole[middle] ^= 1;
-    fs::write(&path, whole).unwrap();
+    spoil(directory.path(), ".snap", |bytes| bytes[2_000] ^= 1);
     let (_, mut reader) = store.open(meta.id()).unwrap();
     let mut data = vec![0; 4096];
     assert!(reader.read_exact(&mut data).is_err());
@@ -141,31 +128,25 @@ fn a_reader_of_exactly_the_size_is_told_of_damage() {
 
 #[test]
 fn a_snapshot_under_another_name_is_damage() {
-    let directory = TempDir::new().unwrap();
-    let store = FileSnapshotStore::open(directory.path()).unwrap();
+    let (directory, store) = empty_store();
     let meta = write(&store, 5, b"x");
-    let other = LogId::new(Term::new(2), LogIndex::new(6));
+    let other = log_id(2, 6);
     let to = store.directory.files.finished_path(other);
-    fs::rename(store.directory.files.finished_path(meta.id()), to).unwrap();
+    fs::rename(store.file_of(&meta), &to).unwrap();
     assert_eq!(store.list().unwrap(), []);
     assert_eq!(store.damaged().unwrap().len(), 1);
     assert!(store.open(other).err().unwrap().is_damage());
-    fs::rename(
-        store.directory.files.finished_path(other),
-        directory.path().join("copy.snap"),
-    )
-    .unwrap();
+    fs::rename(to, directory.path().join("copy.snap")).unwrap();
     assert_eq!(store.list().unwrap(), []);
     assert_eq!(store.damaged().unwrap().len(), 1);
 }
 
 #[test]
 fn one_damaged_description_hides_no_other_snapshot() {
-    let directory = TempDir::new().unwrap();
-    let store = FileSnapshotStore::open(directory.path()).unwrap();
+    let (_directory, store) = empty_store();
     let metas = [3, 7, 9].map(|index| write(&store, index, b"state"));
     let [old, damaged, new] = &metas;
-    let path = store.directory.files.finished_path(damaged.id());
+    let path = store.file_of(damaged);
     let mut whole = fs::read(&path).unwrap();
     whole[20] ^= 1;
     fs::write(&path, whole).unwrap();
@@ -181,8 +162,7 @@ fn one_damaged_description_hides_no_other_snapshot() {
 
 #[test]
 fn a_second_opening_is_refused_until_the_first_is_dropped() {
-    let directory = TempDir::new().unwrap();
-    let first = FileSnapshotStore::open(directory.path()).unwrap();
+    let (directory, first) = empty_store();
     let sink = first.create(&header(1)).unwrap();
     drop(first);
     let second = FileSnapshotStore::open(directory.path());
@@ -193,8 +173,7 @@ fn a_second_opening_is_refused_until_the_first_is_dropped() {
 
 #[test]
 fn a_removed_snapshot_is_read_on_by_its_open_reader() {
-    let directory = TempDir::new().unwrap();
-    let store = FileSnapshotStore::open(directory.path()).unwrap();
+    let (_directory, store) = empty_store();
     let old = write(&store, 1, &[9; 100_000]);
     let (_, mut reader) = store.open(old.id()).unwrap();
     write(&store, 2, b"newer");
@@ -219,8 +198,7 @@ fn other_files_in_the_directory_are_left_alone() {
 
 #[test]
 fn the_format_is_pinned() {
-    let directory = TempDir::new().unwrap();
-    let store = FileSnapshotStore::open(directory.path()).unwrap();
+    let (directory, store) = empty_store();
     let meta = write(&store, 5, b"data");
     let name = "00000000000000000005-00000000000000000002.snap";
     let found = fs::read(directory.path().join(name)).unwrap();
@@ -256,11 +234,7 @@ fn pattern(bytes: usize) -> Vec<u8> {
 }
 
 fn announced(index: u64, data: &[u8]) -> SnapshotMeta {
-    SnapshotMeta {
-        header: header(index),
-        size: data.len() as u64,
-        checksum: crc32c::crc32c(data),
-    }
+    meta_of(header(index).last, data)
 }
 
 /// Receives the first `bytes` of `data`, then is cut off.
@@ -286,10 +260,9 @@ fn spoil(directory: &Path, ending: &str, change: impl FnOnce(&mut Vec<u8>)) {
 
 #[test]
 fn a_part_is_kept_to_the_byte_through_a_break_and_a_restart() {
-    let directory = TempDir::new().unwrap();
+    let (directory, store) = empty_store();
     let data = pattern(3 * MIB + 17);
     let meta = announced(9, &data);
-    let store = FileSnapshotStore::open(directory.path()).unwrap();
     receive_part(&store, &meta, &data[..2 * MIB + 5]);
     assert_eq!(kept(&store, &meta), 2 * MIB + 5);
     drop(store);
@@ -319,8 +292,7 @@ fn a_part_is_gone_on_with_only_as_far_as_it_is_intact() {
         (".marks", Vec::clear, 0),
     ];
     for (ending, change, left) in cases {
-        let directory = TempDir::new().unwrap();
-        let store = FileSnapshotStore::open(directory.path()).unwrap();
+        let (directory, store) = empty_store();
         let mut sink = store.receive(&meta).unwrap();
         for part in data[..3 * MIB + 77].chunks(MIB / 4) {
             sink.write_all(part).unwrap();
@@ -339,9 +311,8 @@ fn a_part_is_gone_on_with_only_as_far_as_it_is_intact() {
 
 #[test]
 fn a_part_goes_when_a_newer_snapshot_is_finished_or_another_is_received() {
-    let directory = TempDir::new().unwrap();
+    let (directory, store) = empty_store();
     let data = pattern(MIB);
-    let store = FileSnapshotStore::open(directory.path()).unwrap();
     receive_part(&store, &announced(9, &data), &data[..1_000]);
     write(&store, 8, b"older");
     assert_eq!(names(directory.path()).len(), 3);
@@ -379,8 +350,7 @@ fn an_open_removes_parts_that_are_overtaken_or_too_many() {
 
 #[test]
 fn a_receiver_with_damage_in_its_part_learns_it_from_the_reader() {
-    let directory = TempDir::new().unwrap();
-    let store = FileSnapshotStore::open(directory.path()).unwrap();
+    let (_directory, store) = empty_store();
     let data = pattern(MIB);
     let meta = write(&store, 3, &data);
     let (_, mut reader) = store.open(meta.id()).unwrap();

@@ -174,26 +174,7 @@ mod records_tests {
     use super::*;
 
     fn link(index: u64) -> ChainLink {
-        ChainLink {
-            id: LogId::new(Term::new(5), LogIndex::new(index)),
-            checksum: 0x0102_0304,
-        }
-    }
-
-    #[test]
-    fn records_are_read_back() {
-        let bounds = LogBounds {
-            purged: link(7),
-            last: link(900),
-        };
-        let group = GroupId::new(3);
-        let sealed = encode_log(group, bounds);
-        assert_eq!(decode_log("file", group, &sealed).unwrap(), bounds);
-        let store = decode_store("file", 1, &encode_store(1, 77));
-        assert_eq!(store.unwrap(), 77);
-        let records = StableRecords::from([("a".to_owned(), vec![1, 2, 3])]);
-        let sealed = encode_stable("file", group, &records).unwrap();
-        assert_eq!(decode_stable("file", group, &sealed).unwrap(), records);
+        crate::memory::fixtures::link(5, index, 0x0102_0304)
     }
 
     #[test]
@@ -204,11 +185,8 @@ mod records_tests {
         greatest.id.index = LogIndex::new(u64::MAX);
         for last in [link(6), other, greatest] {
             let (group, purged) = (GroupId::new(3), link(7));
-            let read = decode_log(
-                "file",
-                group,
-                &encode_log(group, LogBounds { purged, last }),
-            );
+            let sealed = encode_log(group, LogBounds { purged, last });
+            let read = decode_log("file", group, &sealed);
             assert!(read.unwrap_err().is_damage(), "{last}");
         }
     }

@@ -147,12 +147,11 @@ mod commits_tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::id::{LogId, LogIndex, Term};
+    use crate::memory::fixtures::link;
     use crate::store::DirectoryLock;
 
     fn mark(commits: u64) -> WatermarkRecord {
-        let id = LogId::new(Term::new(1), LogIndex::new(commits));
-        let last = ChainLink { id, checksum: 9 };
+        let last = link(1, commits, 9);
         WatermarkRecord { commits, last }
     }
 
@@ -164,11 +163,14 @@ mod commits_tests {
         (directory, path)
     }
 
+    fn open(floor: &Path, found: WatermarkRecord) -> Result<SyncCounter, StoreError> {
+        SyncCounter::open("database", Watermark::open(floor).unwrap(), found)
+    }
+
     #[test]
     fn each_commit_has_its_number_and_raises_the_floor() {
         let (_directory, path) = floor();
-        let opened = Watermark::open(&path).unwrap();
-        let mut commits = SyncCounter::open("database", opened, mark(4)).unwrap();
+        let mut commits = open(&path, mark(4)).unwrap();
         for number in 5..8 {
             let change = SyncMark {
                 last: Some(mark(number).last),
@@ -186,7 +188,7 @@ mod commits_tests {
     #[test]
     fn a_database_below_its_floor_is_damaged_and_one_above_it_is_not() {
         let (_directory, path) = floor();
-        let open = |found| SyncCounter::open("database", Watermark::open(&path).unwrap(), found);
+        let open = |found| open(&path, found);
         drop(open(mark(4)).unwrap());
         assert!(open(mark(3)).unwrap_err().is_damage());
         let other = WatermarkRecord {
@@ -201,8 +203,7 @@ mod commits_tests {
     #[test]
     fn a_commit_that_failed_is_the_last() {
         let (_directory, path) = floor();
-        let opened = Watermark::open(&path).unwrap();
-        let mut commits = SyncCounter::open("database", opened, mark(4)).unwrap();
+        let mut commits = open(&path, mark(4)).unwrap();
         let full = || StoreError::io("database", "write")(io::ErrorKind::StorageFull.into());
         let failed = commits.commit("write", SyncMark::default(), |_| Err(full()));
         assert!(failed.unwrap_err().to_string().contains("no storage space"));
@@ -229,8 +230,7 @@ mod commits_tests {
         ];
         for change in changes {
             let (_directory, path) = floor();
-            let opened = Watermark::open(&path).unwrap();
-            let mut commits = SyncCounter::open("database", opened, mark(4)).unwrap();
+            let mut commits = open(&path, mark(4)).unwrap();
             change(&path);
             let failed = commits.commit("write", SyncMark::default(), |_| Ok(()));
             assert!(failed.unwrap_err().is_damage());
@@ -243,8 +243,7 @@ mod commits_tests {
         let reserved = directory.path().join("reserve/0");
         std::fs::create_dir(reserved.parent().unwrap()).unwrap();
         std::fs::write(&reserved, "").unwrap();
-        let opened = Watermark::open(&path).unwrap();
-        let mut commits = SyncCounter::open("database", opened, mark(4)).unwrap();
+        let mut commits = open(&path, mark(4)).unwrap();
         let full = StoreError::io("database", "write")(io::ErrorKind::QuotaExceeded.into());
         let failed = commits.commit("write", SyncMark::default(), |_| Err(full));
         assert!(failed.unwrap_err().is_disk_full() && !reserved.exists());
@@ -253,8 +252,7 @@ mod commits_tests {
     #[test]
     fn files_that_could_not_be_tidied_end_the_use_of_the_store_too() {
         let (_directory, path) = floor();
-        let opened = Watermark::open(&path).unwrap();
-        let mut commits = SyncCounter::open("database", opened, mark(4)).unwrap();
+        let mut commits = open(&path, mark(4)).unwrap();
         commits.tidy("drop", || Ok(())).unwrap();
         let full = || StoreError::io("database", "drop")(io::ErrorKind::StorageFull.into());
         assert!(commits.tidy::<()>("drop", || Err(full())).is_err());

@@ -251,14 +251,11 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::id::{LogId, LogIndex, Term};
+    use crate::memory::fixtures::link;
 
     fn mark(commits: u64) -> WatermarkRecord {
-        let id = LogId::new(Term::new(3), LogIndex::new(commits * 10));
-        WatermarkRecord {
-            commits,
-            last: ChainLink { id, checksum: 7 },
-        }
+        let last = link(3, commits * 10, 7);
+        WatermarkRecord { commits, last }
     }
 
     fn new_floor() -> (TempDir, PathBuf, Watermark) {

@@ -1,11 +1,5 @@
 //! The bodies of the fuzz targets in `fuzz/`, their seeds, and the replay of their inputs.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "helpers of tests fail by panicking"
-)]
-
 mod entry;
 mod harness;
 mod inputs;

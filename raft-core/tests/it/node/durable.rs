@@ -12,7 +12,7 @@ use raft_core::time::ClusterTime;
 use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records, TypedNode};
 use raft_core::{MemoryStores, ReadMode, SnapshotView, codec};
 
-use crate::node::support::{Cluster, event, found_if_new, members, soon};
+use crate::node::support::{Cluster, event, found_if_new, in_memory, known_leader, members, soon};
 
 #[derive(Clone, Debug, Default)]
 struct Disk {
@@ -121,9 +121,7 @@ async fn start(cluster: &Cluster, till: &Till) -> TillNode {
         .initial_membership(members(1));
     let node = node.start().await.unwrap();
     found_if_new(&node).await;
-    let mut leadership = node.watch();
-    let elected = leadership.wait_for(|now| now.leader.is_some());
-    drop(soon(elected).await.unwrap());
+    known_leader(&node).await;
     let caught_up = node.read_barrier(ReadMode::Linearizable);
     soon(caught_up).await.unwrap();
     node
@@ -138,14 +136,7 @@ async fn pay_once(node: &TillNode, name: u128, amount: u64) -> u64 {
 
 #[tokio::test(start_paused = true)]
 async fn a_retry_is_applied_once_after_a_restart_with_any_state_of_the_disk() {
-    for (kept, has_snapshot) in [
-        (2, false),
-        (1, false),
-        (0, false),
-        (2, true),
-        (1, true),
-        (0, true),
-    ] {
+    for (kept, has_snapshot) in (0..3).flat_map(|kept| [(kept, false), (kept, true)]) {
         let (cluster, till) = (place().await, Till::default());
         let node = start(&cluster, &till).await;
         let mut disks = vec![till.disk().clone()];
@@ -193,9 +184,7 @@ async fn a_node_restarts_after_the_backup_of_a_longer_log_was_restored() {
     for name in 0..20 {
         pay_once(&other, name, 1).await;
     }
-    let (description, mut reader) = soon(other.create_backup()).await.unwrap();
-    let mut backup = Vec::new();
-    reader.read_to_end(&mut backup).unwrap();
+    let (description, backup) = in_memory(soon(other.create_backup()).await.unwrap());
 
     let (cluster, till) = (place().await, Till::default());
     let node = start(&cluster, &till).await;

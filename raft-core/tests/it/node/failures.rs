@@ -1,19 +1,18 @@
 //! Every caller gets an answer, whatever happens to the node.
 
-use raft_core::Identity;
 use raft_core::change::MembershipChange;
 use raft_core::config::Config;
 use raft_core::consensus::Fault;
-use raft_core::entry::{Entry, Payload, Proposal};
-use raft_core::id::{ChainLink, ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch, Term};
+use raft_core::entry::{Payload, Proposal};
+use raft_core::id::{ChainLink, NodeId};
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, NodeEvent, Outcome, ProposeError, ReadMode, StopReason};
 use raft_core::store::{ProtectiveStop, StableRecord};
-use raft_core::time::ClusterTime;
 use tokio::runtime::Handle;
 
 use crate::assertions::{assert_matches, assert_says};
+use crate::fixtures::{chained, identity};
 use crate::node::support::{
     BOOKS, Book, Cluster, event, fails, known_leader, members, soon, succeeds,
 };
@@ -233,22 +232,12 @@ async fn a_node_that_stopped_to_protect_its_data_starts_again_when_somebody_has_
 /// command.
 fn write_history(id: u64, disk: &MemoryStores, command: &str) {
     let mut stores = disk.open();
-    let identity = Identity {
-        cluster: ClusterId::from_name("default"),
-        group: GroupId::default(),
-        node: NodeId::new(id),
-        incarnation: Incarnation::new(id),
-        epoch: RecoveryEpoch::default(),
-    };
-    identity.save(stores.stable.as_mut()).unwrap();
+    identity(id).save(stores.stable.as_mut()).unwrap();
     let known = members(2).with_incarnations([(1, 1), (2, 2)]);
-    let (first, second) = (Payload::membership(known).unwrap(), command.to_owned());
-    let place = |previous, term, proposal| {
-        Entry::new(previous, Term::new(term), ClusterTime::ZERO, proposal)
-    };
-    let first = place(ChainLink::ORIGIN, 1, Proposal::new(first));
-    let second = place(first.link(), 2, Proposal::command(second));
-    stores.log.append(&[first, second]).unwrap();
+    let first = Proposal::new(Payload::membership(known).unwrap());
+    let second = Proposal::command(command.to_owned());
+    let entries = chained(ChainLink::ORIGIN, [(1, 0, first), (2, 0, second)]);
+    stores.log.append(&entries).unwrap();
     stores.log.sync().unwrap();
 }
 

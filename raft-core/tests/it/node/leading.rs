@@ -75,10 +75,8 @@ async fn a_leader_task_runs_once_in_each_leadership_and_ends_with_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_task_waits_for_the_entries_of_earlier_terms() {
-    let cluster = Cluster::start(3).await;
-    let first = cluster.leader().await;
+    let (cluster, first) = Cluster::with_lines(3, 0..3).await;
     let second = cluster.other_than(first);
-    cluster.write(first, 0..3).await;
     // The next leader is elected, and cannot commit.
     cluster.network.lose_when(move |message| {
         message.to == id(second) && matches!(message.body, Body::AppendAccepted { .. })
@@ -99,9 +97,7 @@ async fn a_leader_task_waits_for_the_entries_of_earlier_terms() {
 
 #[tokio::test(start_paused = true)]
 async fn only_a_leader_with_a_quorum_is_verified() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let (node, follower) = (
         cluster.node(leader),
         cluster.node(cluster.other_than(leader)),
@@ -125,9 +121,7 @@ async fn only_a_leader_with_a_quorum_is_verified() {
 
 #[tokio::test(start_paused = true)]
 async fn a_barrier_waits_for_commands_that_are_still_queued() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let (node, network) = (cluster.node(leader), &cluster.network);
     network.lose_when(|message| matches!(message.body, Body::Append { .. }));
     let barrier = async {

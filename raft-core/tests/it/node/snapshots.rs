@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::config::Config;
-use raft_core::id::{ChainLink, LogId, LogIndex, Term};
+use raft_core::id::LogId;
 use raft_core::node::{Node, NodeEvent, SnapshotError, StartError};
-use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
+use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::StoreError;
-use raft_core::time::ClusterTime;
 
 use crate::assertions::{assert_matches, assert_says};
+use crate::fixtures::{header, link};
 use crate::hooks::{on_snapshot_create, on_snapshot_open};
 use crate::node::support::{
     Book, Cluster, event, fails, id, known_leader, members, next_snapshot, succeeds,
@@ -114,17 +114,9 @@ async fn a_snapshot_that_overtook_the_log_is_where_the_log_goes_on() {
     let (mut cluster, _) = Cluster::with_lines(1, 0..5).await;
     let incarnation = cluster.node(1).identity().incarnation;
     cluster.stop_node(1).await;
-    let last = ChainLink {
-        id: LogId::new(Term::new(7), LogIndex::new(100)),
-        checksum: 5,
-    };
-    let header = SnapshotHeader {
-        command_version: 0,
-        last,
-        time: ClusterTime::from_micros(9),
-        membership: Arc::new(members(1).with_incarnations([(1, incarnation)])),
-        membership_at: LogId::new(Term::new(1), LogIndex::new(1)),
-    };
+    let last = link(7, 100, 5);
+    let mut header = header(last);
+    header.membership = Arc::new(members(1).with_incarnations([(1, incarnation)]));
     let mut sink = cluster.disks[&1].open().snapshots.create(&header).unwrap();
     sink.write_all(b"far\nahead").unwrap();
     sink.finish().unwrap();

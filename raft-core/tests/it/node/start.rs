@@ -4,16 +4,15 @@ use std::time::Duration;
 
 use raft_core::address::AddressForm;
 use raft_core::config::Config;
-use raft_core::entry::{Entry, Proposal};
 use raft_core::id::{ChainLink, ClusterId, LogId, LogIndex, Term};
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, StartError};
 use raft_core::store::StableRecord;
-use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
 use tokio::runtime::Handle;
 
 use crate::assertions::{assert_matches, assert_says};
+use crate::fixtures::commands;
 use crate::node::altered::Restricted;
 use crate::node::on_disk::Ledger;
 use crate::node::support::{BOOKS, Book, Cluster, lone, members, soon, succeeds};
@@ -71,7 +70,9 @@ async fn a_transport_that_cannot_start_is_named() {
 #[tokio::test]
 async fn data_without_an_identity_is_refused() {
     let disk = MemoryStores::new();
-    disk.open().log.append(&[entry(ChainLink::ORIGIN)]).unwrap();
+    let entries = commands(ChainLink::ORIGIN, 1, 1);
+    assert_eq!(entries[0].index(), LogIndex::FIRST);
+    disk.open().log.append(&entries).unwrap();
     let builder = lone(1, disk.open(), Book::new());
     let error = builder.start().await.unwrap_err();
     assert_matches!(error, StartError::NoIdentity { .. });
@@ -116,13 +117,6 @@ async fn a_machine_that_keeps_its_state_goes_on_where_it_was_or_is_refused() {
     // The only voter leads at once, and applies its first entry.
     let status = node.status().await.unwrap();
     assert_eq!(status.raft.applied, applied.id.index.next());
-}
-
-fn entry(previous: ChainLink) -> Entry {
-    let proposal = Proposal::command("x");
-    let entry = Entry::new(previous, Term::new(1), ClusterTime::ZERO, proposal);
-    assert_eq!(entry.index(), LogIndex::new(previous.id.index.get() + 1));
-    entry
 }
 
 /// Far more entries than any queue of the node holds, without a snapshot. The test runs in real time,

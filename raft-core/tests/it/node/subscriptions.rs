@@ -1,6 +1,6 @@
 //! Subscriptions to the applied commands.
 
-use std::io::{Cursor, Read};
+use std::io::Cursor;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use raft_core::node::{Node, StopReason, Subscription, SubscriptionError};
 use raft_core::sessions::{SessionId, SessionLimits, Sessions, plain};
 use tokio::time::{sleep, timeout};
 
-use crate::node::support::{Book, Cluster, Member, found_if_new, snapshot_of, soon};
+use crate::node::support::{Book, Cluster, Member, found_if_new, in_memory, snapshot_of, soon};
 
 const MUCH: u64 = 1 << 30;
 
@@ -108,9 +108,7 @@ async fn a_subscriber_advances_although_it_cancels_every_call_that_would_wait() 
 
 #[tokio::test(start_paused = true)]
 async fn every_member_has_the_same_commands_from_the_past_and_as_they_come() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.write(leader, 0..1).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let from = propose(cluster.node(leader), "past".into()).await;
     let members = cluster.members.values();
     let mut all: Vec<_> = members.map(|it| it.node.subscribe(from, MUCH)).collect();
@@ -238,9 +236,7 @@ async fn a_restore_ends_the_subscriptions_from_before_it_and_from_within_it() {
             true => start_with_sessions(&mut cluster).await,
             false => cluster.node(1).clone(),
         };
-        let (backup, mut data) = soon(node.create_backup()).await.unwrap();
-        let mut bytes = Vec::new();
-        data.read_to_end(&mut bytes).unwrap();
+        let (backup, bytes) = in_memory(soon(node.create_backup()).await.unwrap());
         let session = match has_sessions {
             true => Some(open(&node).await),
             false => None,

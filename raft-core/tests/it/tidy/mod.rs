@@ -1,28 +1,20 @@
 //! Reads the workspace's own sources and checks the habits that a machine can check: which module
 //! may know which, sizes, words that must not appear, and tables that name files.
 
-#[cfg(test)]
 mod loops;
-#[cfg(test)]
 mod manual;
-#[cfg(test)]
 mod planted;
-#[cfg(test)]
 mod rings;
-#[cfg(test)]
 mod rules;
-#[cfg(test)]
 mod source;
-#[cfg(test)]
 mod style;
-#[cfg(test)]
 mod words;
 
-#[cfg(test)]
 mod workspace {
     use std::fs;
     use std::path::{Path, PathBuf};
 
+    use super::manual::root;
     use super::source::Source;
     use super::{loops, manual, rings, rules, style, words};
 
@@ -34,8 +26,8 @@ mod workspace {
         let root = root();
         let mut findings = Vec::new();
         let (mut sources, mut seen_rules) = (Vec::new(), false);
-        for path in folders(&root).iter().flat_map(|folder| files(folder)) {
-            let name = relative(&root, &path);
+        for path in folders(root).iter().flat_map(|folder| files(folder)) {
+            let name = relative(root, &path);
             let Ok(text) = fs::read_to_string(&path) else {
                 continue; // Not text: a golden file, a store of a test.
             };
@@ -110,12 +102,6 @@ mod workspace {
         let mut folders: Vec<PathBuf> = entries.filter(is_ours).collect();
         folders.sort();
         folders
-    }
-
-    fn root() -> PathBuf {
-        let mut root = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-        assert!(root.pop(), "raft-core lies in the workspace");
-        root
     }
 
     fn relative(root: &Path, path: &Path) -> String {

@@ -3,16 +3,15 @@
 use super::source::Source;
 use super::{loops, manual, rings, rules, style, words};
 
-fn findings(path: &str, text: &str) -> Vec<String> {
+#[track_caller]
+fn assert_found(path: &str, text: &str, expected: &[&str]) {
     let source = Source::new(path, text);
-    let mut findings = style::check(&source);
-    findings.extend(rings::check(&source));
-    findings
+    let found = [style::check(&source), rings::check(&source)].concat();
+    assert_findings(&found, expected);
 }
 
 #[track_caller]
-fn assert_found(path: &str, text: &str, expected: &[&str]) {
-    let found = findings(path, text);
+fn assert_findings(found: &[String], expected: &[&str]) {
     assert_eq!(found.len(), expected.len(), "{found:#?}");
     for (found, expected) in found.iter().zip(expected) {
         assert!(found.contains(expected), "{found} does not say {expected}");
@@ -31,41 +30,24 @@ fn clean_code_has_no_findings() {
 #[test]
 fn an_import_from_an_outer_ring_is_found() {
     let text = "use crate::id::Term;\nuse crate::node::Node;\n";
-    assert_found(
-        CORE_FILE,
-        text,
-        &["a.rs:2: `consensus` may not import `node`"],
-    );
-    assert_found(
-        "raft-core/src/id.rs",
-        "use crate::consensus::Raft;",
-        &["`id` may not"],
-    );
-    assert_found(
-        "raft-core/src/store/log.rs",
-        "use crate::consensus::Raft;",
-        &["`store` may"],
-    );
-    assert_found(
-        "raft-core/src/node/mod.rs",
-        "use crate::consensus::Raft;",
-        &[],
-    );
-    assert_found(
-        "raft-core/src/node/mod.rs",
-        "use crate::typed::Typed;",
-        &["`node` may not"],
-    );
+    let expected = "a.rs:2: `consensus` may not import `node`";
+    assert_found(CORE_FILE, text, &[expected]);
+    for (file, import, expected) in [
+        ("id.rs", "consensus::Raft", &["`id` may not"][..]),
+        ("store/log.rs", "consensus::Raft", &["`store` may"]),
+        ("node/mod.rs", "consensus::Raft", &[]),
+        ("node/mod.rs", "typed::Typed", &["`node` may not"]),
+    ] {
+        let path = format!("raft-core/src/{file}");
+        assert_found(&path, &format!("use crate::{import};"), expected);
+    }
 }
 
 #[test]
 fn an_import_that_hides_its_module_is_found() {
-    assert_found(CORE_FILE, "use crate::Config;", &["module that defines it"]);
-    assert_found(
-        CORE_FILE,
-        "use crate::{id, node};",
-        &["module that defines it"],
-    );
+    for text in ["use crate::Config;", "use crate::{id, node};"] {
+        assert_found(CORE_FILE, text, &["module that defines it"]);
+    }
     assert_found(CORE_FILE, "use crate::HardState;", &[]);
 }
 
@@ -104,11 +86,7 @@ fn modules_that_import_each_other_are_found() {
         ),
         ("node/c.rs", "fn c() { super::a::a() }\n"),
     ]);
-    assert_eq!(found.len(), 1, "{found:?}");
-    assert!(
-        found[0].contains("src/node: a -> b -> c -> a import"),
-        "{found:?}"
-    );
+    assert_findings(&found, &["src/node: a -> b -> c -> a import"]);
 }
 
 #[test]
@@ -137,22 +115,14 @@ fn a_folder_that_imports_what_needs_it_is_found() {
         ("node/a.rs", "use super::Node;\n"),
         ("node/b.rs", "use super::Node;\n"),
     ]);
-    assert_eq!(found.len(), 1, "{found:?}");
-    assert!(
-        found[0].contains("src/node: a -> mod -> a import"),
-        "{found:?}"
-    );
+    assert_findings(&found, &["src/node: a -> mod -> a import"]);
     let files = [
         ("wire/mod.rs", "use crate::store::log::Log;\n"),
         ("store/mod.rs", "pub mod log;\npub mod error;\n"),
         ("store/error.rs", "use crate::wire::Frame;\n"),
         ("store/log.rs", "pub struct Log;\n"),
     ];
-    let found = circles(&files);
-    assert!(
-        found[0].contains("src/: store -> wire -> store import"),
-        "{found:?}"
-    );
+    assert_findings(&circles(&files), &["src/: store -> wire -> store import"]);
 }
 
 #[test]
@@ -219,22 +189,19 @@ fn a_rule_applies_only_to_its_files() {
 
 #[test]
 fn a_manifest_that_names_what_it_must_not_know_is_found() {
-    let check = style::check_manifest;
-    assert_eq!(
-        check("raft-core/Cargo.toml", "bincode.workspace = true").len(),
-        0
-    );
-    assert_eq!(
-        check("examples/Cargo.toml", "bincode.workspace = true").len(),
-        1
-    );
-    let sibling = "raft-transport-tcp.workspace = true";
-    assert_eq!(check("raft-store-redb/Cargo.toml", sibling).len(), 1);
-    assert_eq!(check("raft-transport-stream/Cargo.toml", sibling).len(), 1);
-    assert_eq!(check("examples/Cargo.toml", sibling).len(), 0);
-    let shared = "raft-transport-stream.workspace = true";
-    assert_eq!(check("raft-transport-quic/Cargo.toml", shared).len(), 0);
-    assert_eq!(check("raft-store-redb/Cargo.toml", shared).len(), 1);
+    for (folder, dependency, findings) in [
+        ("raft-core", "bincode", 0),
+        ("examples", "bincode", 1),
+        ("raft-store-redb", "raft-transport-tcp", 1),
+        ("raft-transport-stream", "raft-transport-tcp", 1),
+        ("examples", "raft-transport-tcp", 0),
+        ("raft-transport-quic", "raft-transport-stream", 0),
+        ("raft-store-redb", "raft-transport-stream", 1),
+    ] {
+        let text = format!("{dependency}.workspace = true");
+        let found = style::check_manifest(&format!("{folder}/Cargo.toml"), &text);
+        assert_eq!(found.len(), findings, "{folder}: {text}");
+    }
 }
 
 #[test]
@@ -305,8 +272,7 @@ fn a_quote_that_is_not_the_program_s_code_is_found() {
     let check = |text: &str| manual::check_quotes(path, text, &read);
     assert!(check("```ignore\nb();\nc();\n```\nText.\n```ignore\nfn a() {\n```\n").is_empty());
     let found = check("Text.\n```ignore\nfn a() {\nc();\n```\n");
-    assert_eq!(found.len(), 1, "{found:?}");
-    assert!(found[0].contains("md:2: this is not the code"), "{found:?}");
+    assert_findings(&found, &["md:2: this is not the code"]);
 }
 
 #[test]
