@@ -66,7 +66,7 @@ fn check_crate(root: &str, files: &BTreeMap<Path, File>) -> Vec<String> {
 /// The parts of a file that matter here.
 struct File {
     /// Every path in the code, as it is written there, but for those of a `pub use`.
-    imports: Vec<Path>,
+    imports: BTreeSet<Path>,
     /// Every path that a `pub use` gives out again.
     given_out: Vec<Path>,
 }
@@ -79,7 +79,7 @@ impl File {
             module.pop();
         }
         let mut file = Self {
-            imports: Vec::new(),
+            imports: BTreeSet::new(),
             given_out: Vec::new(),
         };
         let lines = source.lines.iter().filter(|line| !line.is_test);
@@ -92,7 +92,11 @@ impl File {
 
     /// Takes in what ends with a semicolon. A `use` is the last thing in it.
     fn read(&mut self, statement: &str) {
-        let (code, tree) = match statement.rsplit_once("use ") {
+        // Most statements have no import, and most lines no path. `contains` finds that out much faster than a split.
+        let split = statement
+            .contains("use ")
+            .then(|| statement.rsplit_once("use "));
+        let (code, tree) = match split.flatten() {
             Some((before, tree)) if is_visibility(before) => (before, tree),
             Some(_) | None => (statement, ""),
         };
@@ -103,9 +107,11 @@ impl File {
         } else {
             self.imports.extend(used);
         }
-        let ends_path = |char: char| !(char.is_alphanumeric() || "_:$".contains(char));
-        let paths = code.split(ends_path).filter(|path| path.contains("::"));
-        self.imports.extend(paths.map(names));
+        let ends_path = |char: char| !(char.is_alphanumeric() || matches!(char, '_' | ':' | '$'));
+        for line in code.lines().filter(|line| line.contains("::")) {
+            let paths = line.split(ends_path).filter(|path| path.contains("::"));
+            self.imports.extend(paths.map(names));
+        }
     }
 }
 

@@ -36,13 +36,11 @@ pub(crate) fn check(path: &str, text: &str, read: &dyn Fn(&str) -> Option<String
             find(format!("rule {number} follows rule {last}"));
         }
         last = number;
-        let names: Vec<&str> = held.split('`').skip(1).step_by(2).collect();
-        let holds = names.iter().filter(|name| runs(name, read)).count();
-        for name in names
-            .iter()
-            .filter(|name| name.contains(".rs::") || name.contains(".txt::"))
-        {
-            if !runs(name, read) {
+        let mut holds = 0;
+        for name in held.split('`').skip(1).step_by(2) {
+            if runs(name, read) {
+                holds += 1;
+            } else if name.contains(".rs::") || name.contains(".txt::") {
                 find(format!("nothing runs `{name}`"));
             }
         }
@@ -104,12 +102,11 @@ fn runs(name: &str, read: &dyn Fn(&str) -> Option<String>) -> bool {
 
 /// Whether what stands right before the function says that it is a test.
 fn is_test(text: &str, function: &str) -> bool {
-    let declared = format!("fn {function}(");
-    let lines: Vec<&str> = text.lines().map(str::trim).collect();
-    lines.iter().enumerate().any(|(at, line)| {
-        let before = lines[..at].iter().rev();
-        let mut above = before.take_while(|line| line.starts_with("#[") || line.starts_with("//"));
-        line.contains(&declared)
-            && above.any(|line| line.starts_with("#[") && line.contains("test"))
-    })
+    text.match_indices(&format!("fn {function}("))
+        .any(|(at, _)| {
+            let before = text[..at].rsplit('\n').skip(1).map(str::trim);
+            let mut above =
+                before.take_while(|line| line.starts_with("#[") || line.starts_with("//"));
+            above.any(|line| line.starts_with("#[") && line.contains("test"))
+        })
 }

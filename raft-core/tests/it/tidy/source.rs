@@ -105,10 +105,9 @@ fn split(text: &str) -> (String, String) {
         let (skipped, after) = rest.split_at(length);
         let is_text = matches!(first, '"' | 'r');
         out.push_str(if is_text { "\"\"" } else { "" });
-        out.extend(skipped.chars().filter(|char| *char == '\n'));
-        let is_comment = first == '/';
-        let kept = skipped.chars().filter(|char| is_comment || *char == '\n');
-        comments.extend(kept);
+        let breaks = "\n".repeat(skipped.matches('\n').count());
+        out.push_str(&breaks);
+        comments.push_str(if first == '/' { skipped } else { &breaks });
         rest = after;
     }
     (trim_line_ends(&out), comments)

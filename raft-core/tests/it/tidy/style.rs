@@ -1,5 +1,7 @@
 //! Sizes, and habits that no lint of the workspace covers.
 
+use std::collections::BTreeMap;
+
 use super::source::{Line, Source};
 
 const FILE_LINES_MAX: usize = 800;
@@ -118,12 +120,11 @@ fn is_ruler(text: &str) -> bool {
 
 /// Every module file that no `mod` item declares. The compiler ignores such a file, so it is dead code.
 pub(crate) fn check_declared(sources: &[Source]) -> Vec<String> {
+    let by_path = BTreeMap::from_iter(sources.iter().map(|it| (it.path.as_str(), it)));
     let is_declared = |folder: &str, name: &str| {
         let item = format!("mod {name};");
-        let roots = ["lib", "main", "mod"].map(|root| format!("{folder}/{root}.rs"));
-        let parents = sources.iter().filter(|source| {
-            roots.contains(&source.path) || source.path.strip_suffix(".rs") == Some(folder)
-        });
+        let paths = ["/lib", "/main", "/mod", ""].map(|end| format!("{folder}{end}.rs"));
+        let parents = paths.iter().filter_map(|path| by_path.get(path.as_str()));
         let mut lines = parents.flat_map(|parent| &parent.lines);
         lines.any(|line| line.code.ends_with(&item))
     };

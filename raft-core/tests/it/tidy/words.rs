@@ -1,6 +1,6 @@
 //! Names and sentences that a reader of the Raft literature would not understand.
 
-use super::source::Source;
+use super::source::{Line, Source};
 
 /// Private words, in prose and in names, and the words to use instead.
 const WORDS: &[(&str, &str)] = &[
@@ -66,7 +66,20 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
     });
     let mut findings = check_prose(&source.path, &prose(comments));
     let has_former_names = source.path.ends_with("/src/deprecated.rs");
-    for line in source.lines.iter().filter(|_| !has_former_names) {
+    // To take names apart is slow, so only lines that have the letters of a private word are searched.
+    let code: String = source.lines.iter().map(|line| line.code.as_str()).collect();
+    let code = code.to_lowercase();
+    let suspects = Vec::from_iter(WORDS.iter().filter(|(word, _)| code.contains(word)));
+    let is_suspect = |line: &&Line| {
+        suspects
+            .iter()
+            .any(|(word, _)| line.code.to_lowercase().contains(word))
+    };
+    for line in source
+        .lines
+        .iter()
+        .filter(|line| !has_former_names && is_suspect(line))
+    {
         for name in private_names(line.code.trim()) {
             findings.push(source.at(line, &name));
         }
