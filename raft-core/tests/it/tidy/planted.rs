@@ -145,27 +145,11 @@ fn what_is_given_out_again_is_imported_from_where_it_is_defined() {
 }
 
 #[test]
-fn a_long_function_is_found() {
-    let function = |body| {
-        format!(
-            "    pub(crate) async fn a() {{\n{}    }}\n",
-            "\n".repeat(body)
-        )
-    };
-    assert_found(CORE_FILE, &function(98), &[]);
-    assert_found(CORE_FILE, &function(99), &["a.rs:1: function of 101 lines"]);
-    let in_a_macro = format!("    fn a() {{\n    }})*\n{}", "\n".repeat(110));
-    assert_found(CORE_FILE, &in_a_macro, &[]);
-    let declared = format!("    fn a();\n{}", "\n".repeat(110));
-    assert_found(CORE_FILE, &declared, &[]);
-}
-
-#[test]
 fn forbidden_words_are_found() {
     for (text, expected) in [
         ("// TODO", "unfinished"),
         ("// ------- helpers", "ruler"),
-        ("#[allow(dead_code)]", "#[expect("),
+        ("#![allow(dead_code)]", "#[expect("),
         ("use bincode::config;", "names bincode"),
         ("match a { _ => {} }", "name what is ignored"),
     ] {

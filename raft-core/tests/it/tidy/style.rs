@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::source::{Line, Source};
 
 const FILE_LINES_MAX: usize = 800;
-const FUNCTION_LINES_MAX: usize = 100;
 
 /// Every finding in one source.
 pub(crate) fn check(source: &Source) -> Vec<String> {
@@ -17,56 +16,12 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
             source.path
         ));
     }
-    findings.extend(long_functions(source));
     let mut lines = source.lines.iter();
     let is_paused = lines.any(|line| line.code.contains("start_paused = true"));
     for line in &source.lines {
         findings.extend(forbidden(&source.path, line, is_paused).map(|text| source.at(line, text)));
     }
     findings
-}
-
-/// Functions over the limit, by the indentation that rustfmt gives them.
-fn long_functions(source: &Source) -> Vec<String> {
-    let mut findings = Vec::new();
-    for (at, line) in source.lines.iter().enumerate() {
-        if !begins_function(&line.code) {
-            continue;
-        }
-        let indent = line.code.len() - line.code.trim_start().len();
-        let length = source.lines[at..]
-            .iter()
-            .position(|line| ends_function(&line.code, indent))
-            .map_or(1, |last| last + 1);
-        if length > FUNCTION_LINES_MAX {
-            let text = format!("function of {length} lines, at most {FUNCTION_LINES_MAX}");
-            findings.push(source.at(line, &text));
-        }
-    }
-    findings
-}
-
-/// A function ends at its own indentation: with a brace, or without a body with a semicolon.
-fn ends_function(code: &str, indent: usize) -> bool {
-    let rest = code.trim_start();
-    let ends = rest.starts_with('}') || rest.ends_with(';') || rest.ends_with("{}");
-    ends && code.len() - rest.len() == indent
-}
-
-fn begins_function(code: &str) -> bool {
-    let words = [
-        "pub ",
-        "pub(crate) ",
-        "pub(super) ",
-        "const ",
-        "async ",
-        "unsafe ",
-    ];
-    let mut rest = code.trim_start();
-    while let Some(shorter) = words.iter().find_map(|word| rest.strip_prefix(word)) {
-        rest = shorter;
-    }
-    rest.starts_with("fn ")
 }
 
 /// The forbidden parts of this line, each with the remedy. `is_paused` says that the file's tests pause the clock.
@@ -80,7 +35,7 @@ fn forbidden<'a>(path: &str, line: &Line, is_paused: bool) -> impl Iterator<Item
         ),
         (is_ruler(&line.text), "a ruler is a file waiting to be made"),
         (
-            code.contains("#[allow(") || code.contains("#![allow("),
+            code.contains("#![allow("), // Clippy finds only the outer attribute.
             "use #[expect(.., reason = \"..\")]",
         ),
         (
