@@ -73,30 +73,16 @@ impl Problem {
 
     /// The refusal of a request to which several rules apply, none of which grants it. A client that has
     /// proved its name learns what is missing; any other client learns all ways to do so.
-    pub(crate) fn of_all(refusals: Vec<Self>) -> Self {
-        let mut refusals = refusals;
-        if let Some(known) = refusals
-            .iter()
-            .position(|refusal| refusal.code == "no_right")
-        {
-            return refusals.swap_remove(known);
+    pub(crate) fn of_all(refusals: &[Self]) -> Self {
+        if let Some(known) = refusals.iter().find(|it| it.code == "no_right") {
+            return known.clone();
         }
-        let texts: Vec<&str> = refusals
-            .iter()
-            .map(|refusal| refusal.message.as_str())
-            .collect();
-        let text = texts.join("; or ");
-        match refusals.pop() {
-            Some(last) => Self {
-                message: text,
-                ..last
-            },
-            None => Self::new(
-                StatusCode::FORBIDDEN,
-                "no_right",
-                &"nobody may use this API",
-            ),
-        }
+        let Some(last) = refusals.last() else {
+            let text = "nobody may use this API";
+            return Self::new(StatusCode::FORBIDDEN, "no_right", &text);
+        };
+        let texts: Vec<&str> = refusals.iter().map(|it| it.message.as_str()).collect();
+        Self::new(last.status(), &last.code, &texts.join("; or "))
     }
 
     /// The HTTP status of the response.

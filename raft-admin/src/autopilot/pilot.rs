@@ -21,7 +21,7 @@ pub(crate) const CHANGE_WITHIN: Duration = Duration::from_secs(30);
 pub(crate) struct Pilot {
     settings: Autopilot,
     watch: Watch,
-    told: Told,
+    pub(crate) told: Told,
 }
 
 /// A look at the group that has found a dead member.
@@ -105,12 +105,6 @@ impl Pilot {
         let change = Some(change);
         Action { news, change, dead }
     }
-
-    /// The text for the outcome of a change that was to remove the node `dead`. `None` if the change has failed for
-    /// the same reason as the last time.
-    pub(crate) fn outcome(&mut self, dead: u64, done: Result<LogId, String>) -> Option<String> {
-        self.told.outcome(dead, done)
-    }
 }
 
 /// The silence that this autopilot has observed itself. The leader's own figure includes the time for which its process
@@ -145,7 +139,7 @@ impl Watch {
 
 /// The texts about the present decision that were told already, so that none is repeated.
 #[derive(Default)]
-struct Told {
+pub(crate) struct Told {
     commands: Option<String>,
     failure: Option<String>,
 }
@@ -164,7 +158,9 @@ impl Told {
         true
     }
 
-    fn outcome(&mut self, dead: u64, done: Result<LogId, String>) -> Option<String> {
+    /// The text for the outcome of a change that was to remove the node `dead`. `None` if the change has failed for
+    /// the same reason as the last time.
+    pub(crate) fn outcome(&mut self, dead: u64, done: Result<LogId, String>) -> Option<String> {
         match done {
             Ok(at) => Some(format!("node {dead} is no longer a member, by entry {at}")),
             Err(reason) if self.failure.as_ref() == Some(&reason) => None,

@@ -14,8 +14,6 @@ pub(crate) mod file;
 #[cfg(test)]
 mod fuzzing;
 #[cfg(feature = "server")]
-pub(crate) mod meter;
-#[cfg(feature = "server")]
 mod name;
 #[cfg(feature = "server")]
 pub(crate) mod stream;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use indicatif::{HumanCount, ProgressBar, ProgressStyle};
 
+use super::failure::{Failure, OrFail as _};
 use crate::printable;
 
 /// Columns of text under their headings, each as wide as its widest cell. Control characters in cells are escaped.
@@ -23,6 +24,13 @@ pub fn say(words: fmt::Arguments<'_>) {
 /// As [`say`], with control characters other than line feeds escaped.
 pub(crate) fn say_text(text: &dyn fmt::Display) {
     say(format_args!("{}", printable::lines(&text.to_string())));
+}
+
+/// As [`say`], for a value as indented JSON.
+pub(crate) fn say_json(value: &impl serde::Serialize) -> Result<(), Failure> {
+    let json = serde_json::to_string_pretty(value).or_fail(|| "cannot write JSON".into())?;
+    say(format_args!("{json}"));
+    Ok(())
 }
 
 /// Writes a line to the standard error, with control characters other than line feeds escaped.
@@ -45,29 +53,26 @@ pub fn program() -> String {
 
 /// A progress bar for `total` steps. It is drawn on the standard error, and only at a terminal.
 pub fn progress(what: &'static str, total: u64) -> ProgressBar {
-    styled(ProgressBar::new(total).with_message(what), STEPS)
+    let bar = ProgressBar::new(total).with_message(what);
+    bar.with_style(style(STEPS))
 }
 
 /// As [`progress`], for `total` bytes, with their speed.
 pub fn progress_of_bytes(what: &'static str, total: u64) -> ProgressBar {
-    styled(ProgressBar::new(total).with_message(what), BYTES)
+    progress(what, total).with_style(style(BYTES))
 }
 
 /// A text on the standard output that each message replaces. It is hidden unless that is a terminal.
 #[cfg(feature = "client")]
 pub(crate) fn redrawn_text() -> ProgressBar {
     let screen = indicatif::ProgressDrawTarget::stdout();
-    styled(ProgressBar::with_draw_target(None, screen), "{msg}")
+    ProgressBar::with_draw_target(None, screen).with_style(style("{msg}"))
 }
 
 /// Replaces the bar by a text, for work whose end cannot be foreseen.
 pub fn show_text(bar: &ProgressBar, text: String) {
     bar.set_style(style(TEXT));
     bar.set_message(text);
-}
-
-fn styled(bar: ProgressBar, template: &str) -> ProgressBar {
-    bar.with_style(style(template))
 }
 
 /// A test checks the templates. If one were wrong, the bar would have the default look.

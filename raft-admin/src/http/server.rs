@@ -74,13 +74,6 @@ impl<S: Sync> FromRequestParts<S> for OpenConnections {
     }
 }
 
-/// The other end of a connection.
-#[derive(Clone)]
-struct Client {
-    address: SocketAddr,
-    certificate: Option<ClientCertificate>,
-}
-
 /// The time that a new client has for its first request when the server stops, and for its handshake when others wait.
 const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
 /// The first byte of a TLS record that begins a handshake.
@@ -197,11 +190,7 @@ impl Shared {
     async fn connected(self: &Arc<Self>, stream: TcpStream, address: SocketAddr) -> io::Result<()> {
         socket::prepare(&stream)?;
         let Some(credentials) = &self.tls else {
-            let client = Client {
-                address,
-                certificate: None,
-            };
-            return self.converse(stream, client).await;
+            return self.converse(stream, address, None).await;
         };
         let within = self.limits.borrow().handshake_timeout.0;
         let must_make_room = async {
@@ -223,19 +212,17 @@ impl Shared {
                 .boxed(),
             None => std::future::pending().boxed(),
         };
-        let client = Client {
-            address,
-            certificate,
-        };
-        self.converse(WhileTrusted::new(stream, distrusted), client)
-            .await
+        let stream = WhileTrusted::new(stream, distrusted);
+        self.converse(stream, address, certificate).await
     }
 
     /// Serves the requests of a connection, one after the other.
-    async fn converse<S>(self: &Arc<Self>, stream: S, client: Client) -> io::Result<()>
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
+    async fn converse(
+        self: &Arc<Self>,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        address: SocketAddr,
+        certificate: Option<ClientCertificate>,
+    ) -> io::Result<()> {
         let limits = self.limits.borrow().clone();
         let stream = WriteLimit::new(stream, limits.unread_timeout.0);
         let connections = OpenConnections(Arc::downgrade(self));
@@ -248,8 +235,8 @@ impl Shared {
             let extensions = request.extensions_mut();
             extensions.insert(connections.clone());
             extensions.insert(self.streams.clone());
-            extensions.insert(ConnectInfo(client.address));
-            if let Some(certificate) = &client.certificate {
+            extensions.insert(ConnectInfo(address));
+            if let Some(certificate) = &certificate {
                 extensions.insert(certificate.clone());
             }
             let answered = self.router.clone().call(request);

@@ -135,7 +135,7 @@ impl Access {
                         Err(refusal) => refusals.push(refusal),
                     }
                 }
-                Err(Problem::of_all(refusals))
+                Err(Problem::of_all(&refusals))
             }
         }
     }
@@ -286,24 +286,14 @@ fn check_site(right: Right, request: &Request) -> Result<(), Problem> {
 /// that they send `Sec-Fetch-Site`, and older ones only `Referer`.
 fn is_of_another_site(request: &Request) -> bool {
     let headers = request.headers();
-    let differs = |name: &HeaderName| {
-        headers.contains_key(name) && authority(request, name) != authority(request, &HOST)
-    };
-    differs(&ORIGIN)
+    // An authority is HOST:PORT, and compares without regard to case.
+    let authority = |name: &HeaderName| url(headers.get(name))?.into_parts().authority;
+    let differs = |name| headers.contains_key(&name) && authority(&name) != authority(&HOST);
+    differs(ORIGIN)
         || match headers.get("sec-fetch-site") {
             Some(site) => site != "same-origin" && site != "none",
-            None => differs(&REFERER),
+            None => differs(REFERER),
         }
-}
-
-/// HOST:PORT in a header.
-fn authority(request: &Request, header: &HeaderName) -> Option<String> {
-    Some(
-        url(request.headers().get(header))?
-            .authority()?
-            .as_str()
-            .to_lowercase(),
-    )
 }
 
 fn url(header: Option<&HeaderValue>) -> Option<Uri> {
@@ -424,23 +414,16 @@ impl AccessConfig {
                 false => Err(NeedsTls),
             };
         }
-        let Self {
-            writers,
-            operators,
-            read_token: read,
-            write_token: write,
-            operate_token: operate,
-        } = self.clone();
         Ok(Access::Any(vec![
             Access::Certificates(Certificates {
                 cluster,
-                writers,
-                operators,
+                writers: self.writers.clone(),
+                operators: self.operators.clone(),
             }),
             Access::Tokens(Tokens {
-                read,
-                write,
-                operate,
+                read: self.read_token.clone(),
+                write: self.write_token.clone(),
+                operate: self.operate_token.clone(),
             }),
         ]))
     }

@@ -38,7 +38,8 @@ impl RecentEvents {
                     return;
                 };
                 if !lost.is_repeated(&event) {
-                    recent.add(EventReport::new(id, &event));
+                    let (kind, text) = told(&event);
+                    recent.add(id, kind, text);
                 }
             }
         });
@@ -50,12 +51,18 @@ impl RecentEvents {
         self.events().iter().cloned().collect()
     }
 
-    pub(super) fn add(&self, event: EventReport) {
+    /// Adds an event that happens now.
+    pub(super) fn add(&self, node: u64, kind: &str, text: String) {
         let mut events = self.events();
         if events.len() == RECENT_EVENTS {
             events.pop_front();
         }
-        events.push_back(event);
+        events.push_back(EventReport {
+            at: now(),
+            node,
+            kind: kind.to_owned(),
+            text,
+        });
         self.added.send_modify(|added| *added += 1);
     }
 
@@ -74,8 +81,9 @@ impl RecentEvents {
                 while added.changed().await.is_ok() {
                     let (new, all) = recent.after(seen);
                     seen = all;
+                    // The node's stop is its last event.
+                    let is_last = recent.events().back().is_some_and(|it| it.kind == STOPPED);
                     let new: Vec<u8> = new.iter().flat_map(EventReport::line).collect();
-                    let is_last = recent.has_stopped();
                     if lines.send(Ok(new.into())).await.is_err() || is_last {
                         return;
                     }
@@ -88,12 +96,6 @@ impl RecentEvents {
             }
         });
         body
-    }
-
-    /// Whether the node has stopped, which is its last event.
-    fn has_stopped(&self) -> bool {
-        let events = self.events();
-        events.back().is_some_and(|last| last.kind == STOPPED)
     }
 
     /// The events after the first `seen` ones, as far as they are still here, and the number of all events.
@@ -125,21 +127,6 @@ impl LostPeers {
 }
 
 impl EventReport {
-    fn new(node: u64, event: &NodeEvent) -> Self {
-        let (kind, text) = told(event);
-        Self::told(node, kind, text)
-    }
-
-    /// An event that happens now.
-    pub(super) fn told(node: u64, kind: &str, text: String) -> Self {
-        Self {
-            at: now(),
-            node,
-            kind: kind.to_owned(),
-            text,
-        }
-    }
-
     fn line(&self) -> Vec<u8> {
         // Numbers and strings can always be encoded.
         let mut line = serde_json::to_vec(self).unwrap_or_default();

@@ -49,7 +49,7 @@ pub use crate::health::cluster::ClusterReport;
 pub use access::{Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens};
 pub use fence::Fence;
 pub use options::AdminOptions;
-pub use routes::openapi::OPENAPI;
+pub use routes::OPENAPI;
 
 use axum::Router;
 use raft_core::node::Node;

@@ -1,7 +1,7 @@
 //! The state that the handlers of the admin API share.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
@@ -14,7 +14,7 @@ use raft_core::node::{Node, Status, StopReason};
 use raft_transport_stream::tls::Credentials;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -25,7 +25,6 @@ use super::fence::Fence;
 use super::history::{self, History};
 use super::options::AdminOptions;
 use crate::api::{About, Clock, Extended, NodeReport, NodeView, Problem, now};
-use crate::backup::meter::BackupMeter;
 use crate::http::watchdog::while_alive;
 use crate::http::{ConnectTo, HttpClient, OpenConnections};
 
@@ -40,14 +39,14 @@ pub(crate) struct Shared {
     /// The version of this program.
     pub(super) version: String,
     /// The last known description of each other node.
-    abouts: std::sync::Mutex<BTreeMap<u64, About>>,
+    abouts: watch::Sender<BTreeMap<u64, About>>,
     /// The views of the other nodes in the last survey, and its time.
-    pub(super) last_survey: std::sync::Mutex<Option<(Instant, Vec<NodeView>)>>,
+    pub(super) last_survey: watch::Sender<Option<(Instant, Vec<NodeView>)>>,
     pub(super) history: History,
     /// The URLs of the other nodes' APIs.
     pub(super) directory: Directory,
     pub(super) recent: Arc<RecentEvents>,
-    pub(super) backups: BackupMeter,
+    pub(super) backups: watch::Sender<BackupMeter>,
     /// Whether the node asks to be added to the group.
     pub(super) joins: bool,
     pub(super) fence: Fence,
@@ -61,6 +60,16 @@ pub(crate) struct Shared {
     _follows_files: JoinSet<()>,
     /// It has the token for requests to other nodes.
     access: Access,
+}
+
+/// The state of the backup schedule, for the metrics.
+#[derive(Default)]
+pub(super) struct BackupMeter {
+    /// The interval between backups. `None` if there is no schedule.
+    pub(super) every: Option<Duration>,
+    /// The time of the newest known backup, in seconds since 1970.
+    pub(super) newest: Option<u64>,
+    pub(super) failures: u64,
 }
 
 /// Learns from the first request which server serves this API.
@@ -119,14 +128,17 @@ impl Api {
         Self(Arc::new(Shared {
             directory: Directory::new(node.id(), options.url, options.others),
             recent: RecentEvents::of(&node),
-            backups: BackupMeter::new(&options.backups),
+            backups: watch::Sender::new(BackupMeter {
+                every: (!options.backups.is_default()).then_some(options.backups.every.0),
+                ..BackupMeter::default()
+            }),
             joins: options.joins_at.is_some(),
             fence: options.fence,
             node,
             cluster_name: options.cluster_name,
             version: options.version,
-            abouts: std::sync::Mutex::default(),
-            last_survey: std::sync::Mutex::default(),
+            abouts: watch::Sender::default(),
+            last_survey: watch::Sender::default(),
             history: History::default(),
             measuring: Arc::default(),
             connections: OnceLock::new(),
@@ -159,13 +171,9 @@ impl Shared {
 
     /// The last known description of each node, including this one.
     pub(super) fn abouts(&self) -> BTreeMap<u64, About> {
-        let mut abouts = self.abouts_of_others().clone();
+        let mut abouts = self.abouts.borrow().clone();
         abouts.insert(self.node.id().get(), self.about());
         abouts
-    }
-
-    fn abouts_of_others(&self) -> MutexGuard<'_, BTreeMap<u64, About>> {
-        self.abouts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Asks node `id` for its view, and remembers its version and its clock.
@@ -186,7 +194,7 @@ impl Shared {
                 clock_ahead,
                 ..more.base
             };
-            self.abouts_of_others().insert(id, about);
+            self.abouts.send_modify(|all| drop(all.insert(id, about)));
         }
         Ok(base)
     }
@@ -255,11 +263,11 @@ impl Shared {
             request.headers_mut().insert(AUTHORIZATION, token);
         }
         self.client.send(request).await.map_err(|error| {
-            let (status, code) = match error.is_unsent {
-                true => (StatusCode::BAD_GATEWAY, "not_leader"),
-                false => (StatusCode::BAD_GATEWAY, "unknown"),
+            let code = match error.is_unsent {
+                true => "not_leader",
+                false => "unknown",
             };
-            Problem::new(status, code, &error)
+            Problem::new(StatusCode::BAD_GATEWAY, code, &error)
         })
     }
 

@@ -1,7 +1,6 @@
 //! Collects the reports of all nodes.
 
 use std::collections::BTreeSet;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -42,20 +41,14 @@ pub(super) async fn survey(api: &Shared) -> ClusterReport {
     ids.remove(&own.id);
     let others = join_all(ids.into_iter().map(|id| view_of(api, id))).await;
     let last = Some((Instant::now(), others.clone()));
-    *api.last_survey
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner) = last;
+    api.last_survey.send_replace(last);
     ClusterReport::new(others.into_iter().chain([own]).collect())
 }
 
 /// As [`survey`], but takes the views of the other nodes from a recent survey, if there is one. The view of this node is
 /// current, so a leader still notices a silent follower at once.
 pub(super) async fn recent_survey(api: &Shared) -> ClusterReport {
-    let last = api
-        .last_survey
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .clone();
+    let last = api.last_survey.borrow().clone();
     match last.filter(|(at, _)| at.elapsed() < RECENT) {
         Some((_, others)) => {
             ClusterReport::new(others.into_iter().chain([own_view(api).await]).collect())
@@ -101,7 +94,7 @@ mod tests {
         let (stores, network) = (MemoryStores::new().open(), Network::new());
         let node = Node::builder(1, stores, network.transport(1), Nothing).start();
         let api = Api::new(node.await.unwrap(), Access::Loopback.into());
-        let surveyed_at = || api.last_survey.lock().unwrap().as_ref().unwrap().0;
+        let surveyed_at = || api.last_survey.borrow().as_ref().unwrap().0;
         survey(&api).await;
         for (passes, is_reused) in [(RECENT / 2, true), (RECENT / 2, false), (RECENT / 2, true)] {
             let before = surveyed_at();

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use indicatif::ProgressBar;
-use raft_core::migrate::{MigrationPaths, MigrationReport, Progress, Stage, migrate};
+use raft_core::migrate::{MigrationPaths, Progress, Stage, migrate};
 use serde::Serialize;
 
 use crate::cli::failure::{Failure, OrFail};
-use crate::cli::terminal::{progress, say};
+use crate::cli::terminal::{progress, say, say_json};
 use raft_backends::{StoreConfig, StoreKind};
 
 /// The data to move, and its new place.
@@ -78,22 +78,18 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
         from: &places.0,
         to: &places.1,
     };
-    let mut bars = Bars::default();
-    let watch = &mut |progress| bars.show(progress);
+    let mut shown: Option<(Stage, ProgressBar)> = None;
+    let watch = &mut |now: Progress| {
+        // A bar that is dropped is cleared.
+        shown.take_if(|(stage, _)| *stage != now.stage);
+        let begin = || (now.stage, progress(name_of(now.stage), now.total));
+        shown.get_or_insert_with(begin).1.set_position(now.done);
+    };
     let moved = migrate(&mut source, &mut target, places, watch);
-    bars.end();
+    drop(shown);
     let moved = moved.or_fail(|| format!("cannot move {} to {}", from.display(), to.display()))?;
     // The stores are closed before the user is told to start the node.
     drop((source, target));
-    told(options, from, to, &moved)
-}
-
-fn told(
-    options: &MigrateOptions,
-    from: PathBuf,
-    to: PathBuf,
-    moved: &MigrationReport,
-) -> Result<(), Failure> {
     let report = Report {
         node: moved.identity.node.get(),
         from,
@@ -106,12 +102,7 @@ fn told(
         was_complete: moved.was_complete,
     };
     if options.json {
-        let json = serde_json::to_string_pretty(&report);
-        say(format_args!(
-            "{}",
-            json.or_fail(|| "cannot write JSON".into())?
-        ));
-        return Ok(());
+        return say_json(&report);
     }
     say(format_args!(
         "{}: node {} is in {}, a {} store: entries {} to {}, {} snapshots, all read back and compared\n\
@@ -135,33 +126,11 @@ fn told(
     Ok(())
 }
 
-/// One progress bar for each stage.
-#[derive(Default)]
-struct Bars {
-    current: Option<(Stage, ProgressBar)>,
-}
-
-impl Bars {
-    fn show(&mut self, now: Progress) {
-        let is_new = |(stage, _): &(Stage, ProgressBar)| *stage != now.stage;
-        if self.current.as_ref().is_none_or(is_new) {
-            self.end();
-            let what = match now.stage {
-                Stage::CopySnapshots => "copying snapshots",
-                Stage::CopyLog => "copying the log",
-                Stage::CompareSnapshots => "comparing snapshots",
-                Stage::CompareLog => "comparing the log",
-            };
-            self.current = Some((now.stage, progress(what, now.total)));
-        }
-        if let Some((_, bar)) = &self.current {
-            bar.set_position(now.done);
-        }
-    }
-
-    fn end(&mut self) {
-        if let Some((_, bar)) = self.current.take() {
-            bar.finish_and_clear();
-        }
+fn name_of(stage: Stage) -> &'static str {
+    match stage {
+        Stage::CopySnapshots => "copying snapshots",
+        Stage::CopyLog => "copying the log",
+        Stage::CompareSnapshots => "comparing snapshots",
+        Stage::CompareLog => "comparing the log",
     }
 }

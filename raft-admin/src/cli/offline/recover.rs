@@ -88,17 +88,7 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
     if options.resume {
         return resume(options, &store);
     }
-    let membership = match &options.membership {
-        Some(path) => Some(read::<MembershipFile>(path)?.membership()),
-        None => None,
-    };
-    let membership = membership.transpose();
-    let membership = membership.or_fail(|| "the new membership is invalid".into())?;
-    if let Some(membership) = &membership {
-        // The transport is not known here, so only the rules for every address apply.
-        let checked = AddressForm::Opaque.check_members(membership, None);
-        checked.or_fail(|| "the new membership is invalid".into())?;
-    }
+    let membership = options.membership.as_deref().map(membership).transpose()?;
     let joined = joined_log(options, &store)?;
     let mut new_disks: Vec<NodeId> = options.new_disks.iter().copied().map(NodeId::new).collect();
     new_disks.extend(joined.iter().flat_map(JoinedLog::new_disks));
@@ -120,6 +110,15 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
         options.json,
         "nothing was changed: repeat with --yes to do it. That chooses a new epoch",
     )
+}
+
+fn membership(file: &Path) -> Result<Membership, Failure> {
+    let invalid = || "the new membership is invalid".into();
+    let membership = read::<MembershipFile>(file)?.membership();
+    let membership = membership.or_fail(invalid)?;
+    // The transport is not known here, so only the rules for every address apply.
+    let checked = AddressForm::Opaque.check_members(&membership, None);
+    checked.map(|()| membership).or_fail(invalid)
 }
 
 /// The joined log, if there are directories to join, or the node's own store cannot be used as it is.
@@ -229,23 +228,18 @@ fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreKind) -> String {
     steps
 }
 
-/// Writes bytes unchanged.
-fn put_out(bytes: &[u8]) -> Result<(), Failure> {
-    let mut out = std::io::stdout().lock();
-    out.write_all(bytes)
-        .and_then(|()| out.flush())
-        .or_fail(|| "cannot write the output".into())
-}
-
 fn cannot_recover() -> String {
     "cannot recover".into()
 }
 
 fn print(plan: &RecoveryPlan, joined: Option<&JoinedLog>, as_json: bool) -> Result<(), Failure> {
-    match as_json {
-        true => put_out(&json(plan, joined)?),
-        false => put_out(printable::lines(&plan.to_string()).as_bytes()),
-    }
+    let bytes = match as_json {
+        true => json(plan, joined)?,
+        false => printable::lines(&plan.to_string()).into_bytes(),
+    };
+    let mut out = std::io::stdout().lock();
+    let written = out.write_all(&bytes).and_then(|()| out.flush());
+    written.or_fail(|| "cannot write the output".into())
 }
 
 fn json(plan: &RecoveryPlan, joined: Option<&JoinedLog>) -> Result<Vec<u8>, Failure> {

@@ -97,8 +97,9 @@ struct Views {
 }
 
 /// The result of one request to one node.
-enum Answer<T> {
-    Done(T),
+type Answer<T> = Result<T, Miss>;
+
+enum Miss {
     /// The request failed here, but another node may carry it out.
     Elsewhere(Failure),
     /// As `Elsewhere`, and nothing responds at this URL.
@@ -107,22 +108,10 @@ enum Answer<T> {
     Refused(Failure),
 }
 
-impl<T> Answer<T> {
-    fn into_result(self) -> Result<T, Failure> {
-        match self {
-            Self::Done(value) => Ok(value),
-            Self::Elsewhere(failure) | Self::Down(failure) | Self::Refused(failure) => Err(failure),
-        }
-    }
-
-    /// Goes on with the value, if there is one.
-    async fn and_then<U>(self, next: impl AsyncFnOnce(T) -> Answer<U>) -> Answer<U> {
-        match self {
-            Self::Done(value) => next(value).await,
-            Self::Elsewhere(failure) => Answer::Elsewhere(failure),
-            Self::Down(failure) => Answer::Down(failure),
-            Self::Refused(failure) => Answer::Refused(failure),
-        }
+impl Miss {
+    fn failure(self) -> Failure {
+        let (Self::Elsewhere(failure) | Self::Down(failure) | Self::Refused(failure)) = self;
+        failure
     }
 }
 
@@ -237,17 +226,13 @@ impl Session<'_> {
             (node.as_str(), report)
         });
         let answers = join_all(asked).await;
-        let is_known = answers.iter().any(|(_, it)| matches!(it, Answer::Done(_)));
+        let is_known = answers.iter().any(|(_, it)| it.is_ok());
         let (mut views, mut failures) = (Vec::new(), Vec::new());
         for (node, answer) in answers {
             match answer {
-                Answer::Done(report) => views.extend(report.nodes),
-                Answer::Elsewhere(failure) | Answer::Refused(failure) if !is_known => {
-                    return Err(failure);
-                }
-                Answer::Elsewhere(failure) | Answer::Down(failure) | Answer::Refused(failure) => {
-                    failures.push((node, failure));
-                }
+                Ok(report) => views.extend(report.nodes),
+                Err(Miss::Elsewhere(it) | Miss::Refused(it)) if !is_known => return Err(it),
+                Err(miss) => failures.push((node, miss.failure())),
             }
         }
         // A node that does not reach another one remembers its former version. An older node passes no version on.
@@ -311,10 +296,8 @@ impl Session<'_> {
         path: &str,
         request: &impl Serialize,
     ) -> Result<T, Failure> {
-        let body = serde_json::to_vec(request).or_fail(|| "cannot encode the request".into())?;
-        let body = Bytes::from(body);
-        self.at_the_leader(async |node| self.exchange(node, path, body.clone()).await)
-            .await
+        let exchange = async |node: &str| self.exchange(node, path, request).await;
+        self.at_the_leader(exchange).await
     }
 
     /// Lets one node carry out `request`.
@@ -324,10 +307,8 @@ impl Session<'_> {
         path: &str,
         request: &impl Serialize,
     ) -> Result<T, Failure> {
-        let body = serde_json::to_vec(request).or_fail(|| "cannot encode the request".into())?;
-        self.exchange(node, path, Bytes::from(body))
-            .await
-            .into_result()
+        let answer = self.exchange(node, path, request).await;
+        answer.map_err(Miss::failure)
     }
 
     /// Sends JSON to one node, and waits for the whole answer.
@@ -335,10 +316,12 @@ impl Session<'_> {
         &self,
         node: &str,
         path: &str,
-        body: Bytes,
+        request: &impl Serialize,
     ) -> Answer<T> {
+        let body = serde_json::to_vec(request).or_fail(|| "cannot encode the request".into());
         let request = Request::post(path).header(CONTENT_TYPE, "application/json");
-        self.change(node, request, Body::from(body)).await
+        let body = body.map_err(Miss::Refused)?;
+        self.change(node, request, body.into()).await
     }
 
     /// Sends a request that changes something, and waits for the whole answer.
@@ -349,12 +332,8 @@ impl Session<'_> {
         body: Body,
     ) -> Answer<T> {
         let exchange = async {
-            let read = async |answer| {
-                json(node, answer)
-                    .await
-                    .map_or_else(Answer::Refused, Answer::Done)
-            };
-            self.send(node, request, body).await.and_then(read).await
+            let answer = self.send(node, request, body).await?;
+            json(node, answer).await.map_err(Miss::Refused)
         };
         // A new member may need hours for all data.
         let Some(HumanDuration(within)) = self.options.within else {
@@ -363,7 +342,7 @@ impl Session<'_> {
         let answer = timeout(within, exchange).await;
         answer.unwrap_or_else(|_| {
             let text = format!("{node} has not answered within {within:?}. {MAY_BE_DONE}");
-            Answer::Refused(Failure::new(text))
+            Err(Miss::Refused(Failure::new(text)))
         })
     }
 
@@ -375,18 +354,14 @@ impl Session<'_> {
     ) -> Result<T, Failure> {
         let finds_leader = async |node: &str| {
             // Only the leader itself, and a node that can pass requests on to it, have its report.
-            let reaches = async |cluster: ClusterReport| match cluster.leader() {
-                Some(_) => Answer::Done(node.to_owned()),
-                None => {
-                    Answer::Elsewhere(Failure::new(format!("{node} does not reach the leader")))
-                }
-            };
-            self.get(node, "/cluster").await.and_then(reaches).await
+            let cluster: ClusterReport = self.get(node, "/cluster").await?;
+            let failure = || Failure::new(format!("{node} does not reach the leader"));
+            cluster.leader().ok_or_else(|| Miss::Elsewhere(failure()))?;
+            Ok(node.to_owned())
         };
         let node = self.at_the_leader(finds_leader).await?;
-        self.change(&node, Request::post(path), body)
-            .await
-            .into_result()
+        let answer = self.change(&node, Request::post(path), body).await;
+        answer.map_err(Miss::failure)
     }
 
     /// Lets `receive` read the answer of the first node that gives one. Fails if that node freezes meanwhile.
@@ -397,9 +372,7 @@ impl Session<'_> {
     ) -> Result<T, Failure> {
         let begin = async |node: &str| {
             let answer = self.send(node, Request::get(path), Body::empty()).await;
-            answer
-                .and_then(async |answer| Answer::Done((node.to_owned(), answer)))
-                .await
+            Ok((node.to_owned(), answer?))
         };
         let (node, answer) = self.at_the_leader(begin).await?;
         let received = while_alive(&self.http, &node, receive(answer)).await;
@@ -412,41 +385,28 @@ impl Session<'_> {
         node: &str,
         path: &str,
     ) -> Result<T, Failure> {
-        self.get(node, path).await.into_result()
+        self.get(node, path).await.map_err(Miss::failure)
     }
 
     /// Returns what one node shows as plain text.
     pub(super) async fn look_at_text(&self, node: &str, path: &str) -> Result<String, Failure> {
-        let body = self.get_with(node, path, async |answer| body(node, answer).await);
-        Ok(String::from_utf8_lossy(&body.await.into_result()?).into_owned())
+        let body = self.get_body(node, path).await.map_err(Miss::failure)?;
+        Ok(String::from_utf8_lossy(&body).into_owned())
     }
 
     async fn get<T: DeserializeOwned>(&self, node: &str, path: &str) -> Answer<T> {
-        self.get_with(node, path, async |answer| json(node, answer).await)
-            .await
+        parse(node, &self.get_body(node, path).await?).map_err(Miss::Elsewhere)
     }
 
-    async fn get_with<T>(
-        &self,
-        node: &str,
-        path: &str,
-        read: impl AsyncFnOnce(Response) -> Result<T, Failure>,
-    ) -> Answer<T> {
+    async fn get_body(&self, node: &str, path: &str) -> Answer<Bytes> {
         let exchange = async {
-            let read = async |answer| {
-                read(answer)
-                    .await
-                    .map_or_else(Answer::Elsewhere, Answer::Done)
-            };
-            self.send(node, Request::get(path), Body::empty())
-                .await
-                .and_then(read)
-                .await
+            let answer = self.send(node, Request::get(path), Body::empty()).await?;
+            body(node, answer).await.map_err(Miss::Elsewhere)
         };
         let answer = timeout(LOOK_WITHIN, exchange).await;
         answer.unwrap_or_else(|_| {
             let text = format!("{node} has not answered within {LOOK_WITHIN:?}");
-            Answer::Down(Failure::new(text))
+            Err(Miss::Down(Failure::new(text)))
         })
     }
 
@@ -491,9 +451,9 @@ impl Session<'_> {
             let mut last = None;
             for node in self.nodes_of_newest_epoch().await? {
                 match act(node).await {
-                    Answer::Done(value) => return Ok(value),
-                    Answer::Refused(failure) => return Err(failure),
-                    Answer::Elsewhere(failure) | Answer::Down(failure) => last = Some(failure),
+                    Ok(value) => return Ok(value),
+                    Err(Miss::Refused(failure)) => return Err(failure),
+                    Err(miss) => last = Some(miss.failure()),
                 }
             }
             if began.elapsed() >= within {
@@ -514,48 +474,42 @@ impl Session<'_> {
         let url = format!("{}{path}", node.trim_end_matches('/'));
         // This client retries by itself, at all its nodes and within its own timeout.
         let request = request.header("prefer", "wait=0");
-        let mut request = match request.uri(url).body(body) {
-            Ok(request) => request,
-            Err(error) => return Answer::Refused(Failure::new(format!("{node}: {error}"))),
-        };
+        let invalid = |error| Miss::Refused(Failure::new(format!("{node}: {error}")));
+        let mut request = request.uri(url).body(body).map_err(invalid)?;
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
         }
         let only_reads = request.method() == Method::GET;
         let lost = match while_alive(&self.http, node, Box::pin(self.http.send(request))).await {
-            Ok(Ok(answer)) if answer.status() == StatusCode::OK => return Answer::Done(answer),
-            Ok(Ok(answer)) => return refusal(node, answer, only_reads).await,
-            Ok(Err(error)) if error.is_unreachable() => return Answer::Down(Failure::of(&error)),
-            Ok(Err(error)) if error.is_unsent => return Answer::Elsewhere(Failure::of(&error)),
+            Ok(Ok(answer)) if answer.status() == StatusCode::OK => return Ok(answer),
+            Ok(Ok(answer)) => return Err(refusal(node, answer, only_reads).await),
+            Ok(Err(error)) if error.is_unreachable() => {
+                return Err(Miss::Down(Failure::of(&error)));
+            }
+            Ok(Err(error)) if error.is_unsent => return Err(Miss::Elsewhere(Failure::of(&error))),
             Ok(Err(error)) => Failure::of(&error),
             Err(frozen) => Failure::of(&frozen),
         };
-        match only_reads {
-            true => Answer::Elsewhere(lost),
-            false => Answer::Refused(Failure::new(format!("{lost}. {MAY_BE_DONE}"))),
-        }
+        Err(match only_reads {
+            true => Miss::Elsewhere(lost),
+            false => Miss::Refused(Failure::new(format!("{lost}. {MAY_BE_DONE}"))),
+        })
     }
 }
 
 const MAY_BE_DONE: &str = "The request may still be carried out: see `status`";
 
-async fn refusal<T>(node: &str, answer: Response, only_reads: bool) -> Answer<T> {
+async fn refusal(node: &str, answer: Response, only_reads: bool) -> Miss {
     let status = answer.status();
     // One node may be unable to show what another one can. Rights are the same everywhere.
     let lacks_right = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
     let failed = match only_reads && !lacks_right {
-        true => Answer::Elsewhere,
-        false => Answer::Refused,
+        true => Miss::Elsewhere,
+        false => Miss::Refused,
     };
+    let had_no_effect = |code: &str| matches!(code, "not_leader" | "stopped" | "unavailable");
     match json::<Problem>(node, answer).await {
-        Ok(problem)
-            if matches!(
-                problem.code.as_str(),
-                "not_leader" | "stopped" | "unavailable"
-            ) =>
-        {
-            Answer::Elsewhere(Failure::of(&problem))
-        }
+        Ok(problem) if had_no_effect(&problem.code) => Miss::Elsewhere(Failure::of(&problem)),
         Ok(problem) => failed(Failure::of(&problem)),
         Err(_) => {
             let text =
@@ -572,8 +526,11 @@ async fn body(node: &str, answer: Response) -> Result<Bytes, Failure> {
 }
 
 async fn json<T: DeserializeOwned>(node: &str, answer: Response) -> Result<T, Failure> {
-    let body = body(node, answer).await?;
-    serde_json::from_slice(&body).or_fail(|| format!("{node} sent an unexpected response"))
+    parse(node, &body(node, answer).await?)
+}
+
+fn parse<T: DeserializeOwned>(node: &str, body: &[u8]) -> Result<T, Failure> {
+    serde_json::from_slice(body).or_fail(|| format!("{node} sent an unexpected response"))
 }
 
 /// Runs a command to its end, also if the caller is within a Tokio runtime.

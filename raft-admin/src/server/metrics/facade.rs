@@ -10,7 +10,7 @@ use metrics::{
 use raft_core::node::Histogram;
 use tokio::time::sleep;
 
-use super::catalog::{Labels, Metric, Sample, Value, measure};
+use super::catalog::{Labels, Metric, Value, measure};
 use crate::server::state::Shared;
 
 /// A metric with the labels of one sample.
@@ -49,13 +49,9 @@ pub(crate) async fn publish(api: Weak<Shared>, every: Duration) {
 impl Published {
     fn update(&mut self, metrics: Vec<Metric>) {
         let mut gauges = BTreeSet::new();
-        for Metric {
-            name,
-            help,
-            samples,
-        } in metrics
-        {
-            for Sample { labels: own, value } in samples {
+        for metric in metrics {
+            let (name, help) = (metric.name, metric.help);
+            for (own, value) in metric.samples {
                 let labels = self.labels(&own);
                 match value {
                     Value::Gauge(value) => {

@@ -1,6 +1,6 @@
 //! The metrics of a node in the text format of Prometheus, version 0.0.4.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
@@ -21,34 +21,27 @@ pub(crate) async fn metrics(State(api): State<Api>) -> Result<impl IntoResponse,
 /// All samples. Each has these labels.
 fn text(metrics: &[Metric], labels: &str) -> String {
     let mut text = String::new();
-    for Metric {
-        name,
-        help,
-        samples,
-    } in metrics
-    {
-        let Some(first) = samples.first() else {
+    for metric in metrics {
+        let (name, help) = (metric.name, metric.help);
+        let Some((_, first)) = metric.samples.first() else {
             continue;
         };
-        let kind = match first.value {
+        let kind = match first {
             Value::Gauge(_) => "gauge",
             Value::Counter(_) => "counter",
             Value::Histogram(_) => "histogram",
         };
         // Writing to a string cannot fail.
         let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        for sample in samples {
+        for (own, value) in &metric.samples {
             let mut labels = labels.to_owned();
-            for (name, value) in &sample.labels {
+            for (name, value) in own {
                 let _ = write!(labels, ",{name}=\"{}\"", escaped(value));
             }
-            let _ = match &sample.value {
+            let _ = match value {
                 Value::Gauge(value) => writeln!(text, "{name}{{{labels}}} {value}"),
                 Value::Counter(count) => writeln!(text, "{name}{{{labels}}} {count}"),
-                Value::Histogram(histogram) => {
-                    text += &buckets(name, &labels, histogram);
-                    Ok(())
-                }
+                Value::Histogram(all) => write_buckets(&mut text, name, &labels, all),
             };
         }
     }
@@ -60,16 +53,11 @@ fn escaped(label: &str) -> String {
     label.replace('\n', r"\n")
 }
 
-fn buckets(name: &str, labels: &str, histogram: &Histogram) -> String {
-    let mut text = String::new();
-    for (end, count) in histogram.buckets() {
+fn write_buckets(text: &mut String, name: &str, labels: &str, all: &Histogram) -> fmt::Result {
+    for (end, count) in all.buckets() {
         let end = end.map_or("+Inf".to_owned(), |end| end.as_secs_f64().to_string());
-        let _ = writeln!(text, "{name}_bucket{{{labels},le=\"{end}\"}} {count}");
+        writeln!(text, "{name}_bucket{{{labels},le=\"{end}\"}} {count}")?;
     }
-    let (sum, count) = (histogram.sum().as_secs_f64(), histogram.count());
-    let _ = writeln!(
-        text,
-        "{name}_sum{{{labels}}} {sum}\n{name}_count{{{labels}}} {count}"
-    );
-    text
+    writeln!(text, "{name}_sum{{{labels}}} {}", all.sum().as_secs_f64())?;
+    writeln!(text, "{name}_count{{{labels}}} {}", all.count())
 }

@@ -29,7 +29,7 @@ const PROBLEM_BYTES_MAX: usize = 1 << 20;
 
 /// Repeats a request for as long as it has no effect for lack of a leader that is ready.
 pub(super) async fn retry(State(api): State<Api>, request: Request, next: Next) -> Response {
-    let retry = Hops::of(&request).retry();
+    let retry = Hops::of(request.headers()).retry();
     let (head, body) = request.into_parts();
     let body = match Bytes::from_request(Request::from_parts(head.clone(), body), &()).await {
         Ok(body) => body,
@@ -56,7 +56,7 @@ pub(super) async fn retry(State(api): State<Api>, request: Request, next: Next) 
 /// Holds a request back until a leader confirms a read. This takes the place of [`retry`] for an upload, which can be
 /// sent only once.
 pub(super) async fn await_leader(State(api): State<Api>, request: Request, next: Next) -> Response {
-    let retry = Hops::of(&request).retry();
+    let retry = Hops::of(request.headers()).retry();
     while !retry.left().is_zero()
         && let Err(ReadError::NotLeader { .. } | ReadError::TimedOut) =
             api.node.read_barrier(ReadMode::Linearizable).await
@@ -78,7 +78,8 @@ fn may_succeed_later(api: &Api, problem: &Problem) -> bool {
 /// Passes the request on if another node leads.
 pub(super) async fn to_leader(State(api): State<Api>, request: Request, next: Next) -> Response {
     let leader = api.node.watch().borrow().leader;
-    match leader.and_then(|leader| Hops::of(&request).url(&api, leader, request.uri().path())) {
+    let hops = Hops::of(request.headers());
+    match leader.and_then(|leader| hops.url(&api, leader, request.uri().path())) {
         Some(url) => pass_on(&api, request, leader, &url).await,
         // This node leads, or its answer says what it knows about the leader.
         None => next.run(request).await,
@@ -92,7 +93,7 @@ pub(super) async fn to_named(State(api): State<Api>, request: Request, next: Nex
         Ok(_) => return next.run(request).await,
         Err(problem) => return problem.into_response(),
     };
-    match Hops::of(&request).url(&api, named, request.uri().path()) {
+    match Hops::of(request.headers()).url(&api, named, request.uri().path()) {
         Some(url) => pass_on(&api, request, None, &url).await,
         None => {
             let text = "the URL of that node's admin API is not known here";
@@ -116,7 +117,7 @@ pub(super) fn named_node(uri: &Uri) -> Result<Option<NodeId>, Problem> {
 }
 
 async fn pass_on(api: &Api, mut request: Request, leader: Option<NodeId>, url: &str) -> Response {
-    let next = Hops::of(&request).next();
+    let next = Hops::of(request.headers()).next();
     match url.parse() {
         Ok(url) => *request.uri_mut() = url,
         Err(_) => {
@@ -129,11 +130,7 @@ async fn pass_on(api: &Api, mut request: Request, leader: Option<NodeId>, url: &
 }
 
 impl Hops {
-    fn of(request: &Request) -> Self {
-        Self::in_headers(request.headers())
-    }
-
-    fn in_headers(headers: &HeaderMap) -> Self {
+    fn of(headers: &HeaderMap) -> Self {
         let value = headers.get(HEADER).and_then(|value| value.to_str().ok());
         // A header that nobody can read ends the chain.
         Self(value.map_or(0, |value| value.parse().unwrap_or(HOPS_MAX)))
@@ -181,6 +178,6 @@ impl<S: Sync> FromRequestParts<S> for Hops {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(Self::in_headers(&parts.headers))
+        Ok(Self::of(&parts.headers))
     }
 }

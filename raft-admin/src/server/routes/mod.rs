@@ -3,12 +3,12 @@
 mod backup;
 mod changes;
 mod forward;
-pub(super) mod openapi;
 mod page;
 mod probes;
 mod reports;
 
 use axum::Router;
+use axum::http::header::CONTENT_TYPE;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{get, post};
 
@@ -18,6 +18,9 @@ use super::state::{Api, learn_server};
 use super::tasks::announce;
 use crate::api::Problem;
 use crate::http::{Retry, without_entity_tags};
+
+/// The OpenAPI 3.1 document of the admin API, as JSON. Its paths are relative to the place where the API is mounted.
+pub const OPENAPI: &str = include_str!("openapi.json");
 
 pub(super) fn all(api: Api, access: &Access) -> Router {
     let read = Router::new()
@@ -53,8 +56,9 @@ pub(super) fn all(api: Api, access: &Access) -> Router {
     let operate = Router::new()
         .route("/found", post(changes::found))
         .route("/nodes", post(announce::answer));
+    let openapi = ([(CONTENT_TYPE, "application/json")], OPENAPI);
     let open = Router::new()
-        .route("/openapi.json", get(openapi::document))
+        .route("/openapi.json", get(openapi))
         .route("/healthz", get(probes::is_running))
         .route("/readyz", get(probes::is_ready));
     let guard = |routes, right| access.guard(without_entity_tags(routes), right);

@@ -122,14 +122,9 @@ pub(super) async fn announce_once(api: &Shared) -> (Vec<Location>, Vec<String>) 
     let others = api.directory.others.iter().filter(is_new);
     let others = others.map(|url| tell_all_at(api, own, url));
     let (known, others) = join(join_all(known), join_all(others)).await;
+    let known = known.into_iter().map(|answer| answer.map(Vec::from_iter));
     let (mut nodes, mut errors) = (Vec::new(), Vec::new());
-    for answer in known {
-        match answer {
-            Ok(node) => nodes.extend(node),
-            Err(error) => errors.push(error),
-        }
-    }
-    for answers in others {
+    for answers in known.chain(others) {
         match answers {
             Ok(found) => nodes.extend(found),
             Err(error) => errors.push(error),
@@ -156,16 +151,9 @@ async fn tell(
 async fn tell_all_at(api: &Shared, own: &Announcement, url: &str) -> Result<Vec<Location>, String> {
     let nodes = Location::all_of(url).await?;
     let told = join_all(nodes.into_iter().map(|node| tell(api, own, node))).await;
-    let (mut answers, mut last) = (Vec::new(), Err(format!("{url}: the name has no address")));
-    for answer in told {
-        match answer {
-            Ok(node) => {
-                answers.extend(node);
-                last = Ok(());
-            }
-            Err(error) if last.is_err() => last = Err(error),
-            Err(_) => {} // Another node with this name has answered.
-        }
+    if told.iter().any(Result::is_ok) {
+        return Ok(told.into_iter().flatten().flatten().collect());
     }
-    last.map(|()| answers)
+    let last = told.into_iter().rev().find_map(Result::err);
+    Err(last.unwrap_or_else(|| format!("{url}: the name has no address")))
 }

@@ -8,7 +8,7 @@ use raft_core::id::LogId;
 use raft_core::node::Node;
 use tokio::time::{sleep, timeout};
 
-use crate::api::{EventReport, NodeReport};
+use crate::api::NodeReport;
 use crate::autopilot::{Autopilot, CHANGE_WITHIN, LOOK_EVERY, Mode, Pilot};
 use crate::server::state::Shared;
 use crate::server::survey::survey;
@@ -29,7 +29,8 @@ pub(crate) async fn run(api: Weak<Shared>, settings: Autopilot) {
             tell(&api, action.news);
             if let Some(change) = action.change {
                 let done = carry_out(&api.node, change.change(), CHANGE_WITHIN).await;
-                tell(&api, action.dead.and_then(|dead| pilot.outcome(dead, done)));
+                let outcome = action.dead.and_then(|dead| pilot.told.outcome(dead, done));
+                tell(&api, outcome);
             }
         }
         drop(api);
@@ -60,8 +61,7 @@ fn tell(api: &Shared, text: Option<String>) {
         return;
     };
     tracing::warn!(node = %api.node.id(), "autopilot: {text}");
-    api.recent
-        .add(EventReport::told(api.node.id().get(), "autopilot", text));
+    api.recent.add(api.node.id().get(), "autopilot", text);
 }
 
 #[cfg(test)]

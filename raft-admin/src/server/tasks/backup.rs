@@ -9,7 +9,7 @@ use raft_core::node::ReadMode;
 use raft_core::store::SnapshotRead;
 use tokio::time::sleep;
 
-use crate::api::{EventReport, Problem, now};
+use crate::api::{Problem, now};
 use crate::backup::archive::{Archive, Author, Source};
 use crate::backup::file::Header;
 use crate::backup::{BackupConfig, destination};
@@ -36,15 +36,15 @@ pub(crate) async fn run(api: Weak<Shared>, config: BackupConfig) {
         let Some(outcome) = api.while_running(round).await else {
             return;
         };
-        api.backups
-            .set_newest(archive.as_ref().and_then(Archive::newest));
+        let newest = archive.as_ref().and_then(Archive::newest);
+        api.backups.send_modify(|meter| meter.newest = newest);
         match outcome {
             Ok(()) => failures = 0,
             Err(error) => {
                 failures += 1;
                 tracing::warn!(node = %id, %error, "a scheduled backup failed, and will be retried");
-                report(&api, "backup_failed", error.to_string());
-                api.backups.count_failure();
+                api.recent.add(id.get(), "backup_failed", error.to_string());
+                api.backups.send_modify(|meter| meter.failures += 1);
             }
         }
         drop(api);
@@ -89,7 +89,7 @@ async fn round(
     };
     if let Some(location) = archive.back_up(now, source).await? {
         tracing::info!(node = %identity.node, %location, "wrote and verified a scheduled backup");
-        report(api, "backup_written", location);
+        api.recent.add(own.id, "backup_written", location);
     }
     archive.prune().await
 }
@@ -105,11 +105,6 @@ pub(crate) async fn take(api: &Shared) -> Result<(Header, Box<dyn SnapshotRead>)
         scheduled_as: None,
     };
     Ok((header, state))
-}
-
-fn report(api: &Shared, kind: &str, text: String) {
-    let event = EventReport::told(api.node.id().get(), kind, text);
-    api.recent.add(event);
 }
 
 /// The time until the next round, after one from `began` to `now` in milliseconds since 1970.

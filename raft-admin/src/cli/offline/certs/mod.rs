@@ -89,24 +89,14 @@ pub fn run(options: &CertsOptions) -> Result<(), Failure> {
     let file = |name| options.directory.join(name).display().to_string();
     let (trusted, key) = (file(AUTHORITY_PEM), file(AUTHORITY_KEY));
     let everywhere = format!("copy {trusted} to every node and client");
-    let next = match options {
-        CertsOptions {
-            rotate_ca: true, ..
-        } => {
-            format!("{everywhere}. When all have loaded it, renew all certificates with --renew")
-        }
-        CertsOptions {
-            revoke: true,
-            renew: true,
-            ..
-        } => {
-            format!("give each holder its own two files, and then {everywhere}")
-        }
-        CertsOptions { revoke: true, .. }
-        | CertsOptions {
-            retire_ca: true, ..
-        } => everywhere,
-        _ => format!("give each node its own two files and {trusted}; keep {key} off the servers"),
+    let next = if options.rotate_ca {
+        format!("{everywhere}. When all have loaded it, renew all certificates with --renew")
+    } else if options.revoke && options.renew {
+        format!("give each holder its own two files, and then {everywhere}")
+    } else if options.revoke || options.retire_ca {
+        everywhere
+    } else {
+        format!("give each node its own two files and {trusted}; keep {key} off the servers")
     };
     say(format_args!("{next}"));
     Ok(())

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::backup::file::{Header, Verifier};
 use crate::cli::backup_input::BackupInput;
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::terminal::{Table, say, thousands};
+use crate::cli::terminal::{Table, say, say_json, thousands};
 
 #[derive(Serialize)]
 struct Report<'a> {
@@ -27,10 +27,7 @@ pub(super) fn inspect(path: &Path, json: bool) -> Result<(), Failure> {
         let intact = verified.is_ok();
         let report = Report { header, intact };
         match json {
-            true => say(format_args!(
-                "{}",
-                serde_json::to_string_pretty(&report).or_fail(|| "cannot write JSON".into())?
-            )),
+            true => say_json(&report)?,
             false => say(format_args!("{}", table(&report))),
         }
     }

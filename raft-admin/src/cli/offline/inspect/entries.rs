@@ -10,7 +10,7 @@ use raft_core::store::ReadOnlyStores;
 use serde::Serialize;
 
 use crate::cli::failure::{Failure, OrFail};
-use crate::cli::terminal::{Table, say};
+use crate::cli::terminal::{Table, say, say_json};
 
 /// Describes a command of a service in a few words, for `inspect --entries`. `None` if the bytes are not a command
 /// of the service.
@@ -78,9 +78,7 @@ pub(super) fn say_entries(
         }
     }
     if json {
-        let json = serde_json::to_string_pretty(&lines).or_fail(|| "cannot write JSON".into())?;
-        say(format_args!("{json}"));
-        return Ok(());
+        return say_json(&lines);
     }
     let mut table = Table::new([
         "index", "term", "time us", "checksum", "bytes", "kind", "what",
@@ -131,18 +129,12 @@ fn told(payload: &Bytes, describe: DescribeCommand) -> String {
 fn preview(command: &[u8]) -> String {
     let shown = command.get(..PREVIEW_BYTES).unwrap_or(command);
     let is_text = shown.iter().all(|byte| matches!(byte, b' '..=b'~'));
-    let rest = if shown.len() < command.len() {
-        "..."
-    } else {
-        ""
+    let mut text = match is_text {
+        true => String::from_utf8_lossy(shown).into_owned(),
+        false => format!("0x{:x}", Bytes::copy_from_slice(shown)),
     };
-    match is_text {
-        true => format!("{}{rest}", String::from_utf8_lossy(shown)),
-        false => {
-            let digits = shown.iter().map(|byte| format!("{byte:02x}"));
-            format!("0x{}{rest}", digits.collect::<String>())
-        }
-    }
+    text.extend((shown.len() < command.len()).then_some("..."));
+    text
 }
 
 const PREVIEW_BYTES: usize = 24;

@@ -15,10 +15,10 @@ use raft_core::{HardState, Identity};
 
 use self::entries::{DescribeCommand, Range, say_entries};
 use self::report::{Damage, Report, Whose};
-use self::scan::{Scan, look_at_snapshots, scan};
+use self::scan::{look_at_snapshots, scan};
 use crate::cli::backup_input::is_standard_stream;
 use crate::cli::failure::{Failure, OrFail};
-use crate::cli::terminal::{say, say_text};
+use crate::cli::terminal::{say_json, say_text};
 use raft_backends::{OpenError, StoreConfig, StoreKind};
 
 /// The directory, and what to show.
@@ -80,13 +80,7 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
     }
     let report = look(options, store.kind, &mut stores, damage)?;
     match options.json {
-        true => {
-            let json = serde_json::to_string_pretty(&report);
-            say(format_args!(
-                "{}",
-                json.or_fail(|| "cannot write JSON".into())?
-            ));
-        }
+        true => say_json(&report)?,
         false => say_text(&report),
     }
     match report.damage.len() {
@@ -116,11 +110,7 @@ fn look(
         false => None,
     };
     let bounds = stores.bounds();
-    let Scan {
-        counts,
-        terms,
-        membership,
-    } = scan(stores, &mut damage).or_fail(cannot)?;
+    let scan = scan(stores, &mut damage).or_fail(cannot)?;
     let newest = snapshots.first().map(|snapshot| snapshot.members.clone());
     Ok(Report {
         directory: options.directory.clone(),
@@ -132,9 +122,9 @@ fn look(
         purged: bounds.purged.into(),
         last: bounds.last.into(),
         floor: floor.map(Into::into),
-        counts,
-        terms,
-        membership: membership.or(newest),
+        counts: scan.counts,
+        terms: scan.terms,
+        membership: scan.membership.or(newest),
         snapshots,
         verified: options.verify,
         damage,

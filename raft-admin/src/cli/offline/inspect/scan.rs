@@ -1,6 +1,6 @@
 //! Reads the log and the snapshots once, and continues after corrupt data.
 
-use std::io::{self, Read as _};
+use std::io::{self, BufReader};
 
 use indicatif::ProgressBar;
 use raft_core::entry::{Entry, Payload};
@@ -12,6 +12,7 @@ use super::report::{Counts, Damage, Members, SnapshotReport, TermRange};
 use crate::cli::terminal::progress;
 
 /// The contents of the log.
+#[derive(Default)]
 pub(super) struct Scan {
     pub(super) counts: Counts,
     pub(super) terms: Vec<TermRange>,
@@ -25,11 +26,7 @@ pub(super) fn scan(
     damage: &mut Vec<Damage>,
 ) -> Result<Scan, StoreError> {
     let bounds = stores.bounds();
-    let mut scan = Scan {
-        counts: Counts::default(),
-        terms: Vec::new(),
-        membership: None,
-    };
+    let mut scan = Scan::default();
     let bar = progress(
         "reading the log",
         bounds.last.id.index.distance_from(bounds.purged.id.index),
@@ -142,9 +139,7 @@ pub(super) fn look_at_snapshots(
     if verify {
         let bar = progress("reading snapshots", list.iter().map(|meta| meta.size).sum());
         for meta in &list {
-            if let Some(found) = read(stores, meta, &bar)? {
-                damage.push(found);
-            }
+            damage.extend(read(stores, meta, &bar)?);
         }
         bar.finish_and_clear();
     }
@@ -166,26 +161,21 @@ fn read(
     meta: &SnapshotMeta,
     bar: &ProgressBar,
 ) -> Result<Option<Damage>, StoreError> {
-    let mut data = match stores.open_snapshot(meta.id()) {
+    let data = match stores.open_snapshot(meta.id()) {
         Ok((_, data)) => data,
         Err(error) if error.is_damage() => return Ok(Some(Damage::of(&error))),
         Err(error) => return Err(error),
     };
-    let mut buffer = vec![0; PIECE_BYTES];
-    loop {
-        match data.read(&mut buffer) {
-            Ok(0) => return Ok(None),
-            Ok(count) => bar.inc(count as u64),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                let named = error.downcast::<StoreError>();
-                return Ok(Some(match named {
-                    Ok(named) => Damage::of(&named),
-                    Err(error) => Damage::new("snapshots", meta.to_string(), error.to_string()),
-                }));
-            }
-            Err(error) => return Err(StoreError::io("snapshots", "read")(error)),
+    let mut data = BufReader::with_capacity(PIECE_BYTES, bar.wrap_read(data));
+    match io::copy(&mut data, &mut io::sink()) {
+        Ok(_) => Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            Ok(Some(match error.downcast::<StoreError>() {
+                Ok(named) => Damage::of(&named),
+                Err(error) => Damage::new("snapshots", meta.to_string(), error.to_string()),
+            }))
         }
+        Err(error) => Err(StoreError::io("snapshots", "read")(error)),
     }
 }
 
