@@ -246,37 +246,9 @@ impl fmt::Display for Decision {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{MemberReport, NodeView, ProgressReport};
+    use crate::api::samples::{follower, leader_with as leader, views};
 
     const DEAD: u64 = 700_000;
-
-    /// The report of node 1, which leads. Each other member has an id, whether it votes, how long it was silent in
-    /// milliseconds, and how many entries it lacks.
-    fn leader(others: &[(u64, bool, u64, u64)]) -> NodeReport {
-        let member = |&(id, voter, last_contact, lag): &(u64, bool, u64, u64)| MemberReport {
-            id,
-            voter,
-            progress: Some(ProgressReport {
-                matched: 10_000 - lag,
-                last_contact,
-                vote_counts: voter,
-                ..ProgressReport::default()
-            }),
-            ..MemberReport::default()
-        };
-        let own = member(&(1, true, 0, 0));
-        let voters = others.iter().filter(|other| other.1).map(|other| other.0);
-        NodeReport {
-            id: 1,
-            voter_sets: vec![voters.chain([1]).collect()],
-            role: "leader".into(),
-            last: 10_000,
-            members: std::iter::once(own)
-                .chain(others.iter().map(member))
-                .collect(),
-            ..NodeReport::default()
-        }
-    }
 
     fn decide(others: &[(u64, bool, u64, u64)]) -> Option<String> {
         let decision = Autopilot::default().decide(&leader(others))?;
@@ -344,15 +316,9 @@ mod tests {
             (5, true, DEAD, 0),
             (6, false, 0, 0),
         ]);
-        let full = [2, 6].map(|id| NodeView {
-            id,
-            report: Some(NodeReport {
-                disk_is_full: true,
-                ..NodeReport::default()
-            }),
-            ..NodeView::default()
-        });
-        let decision = Autopilot::default().decide_by(&Verdict::new(&group, &full));
+        let mut full = [2, 6].map(follower);
+        full.iter_mut().for_each(|it| it.disk_is_full = true);
+        let decision = Autopilot::default().decide_by(&Verdict::new(&group, &views(&full)));
         assert!(
             matches!(decision, Some(Decision::NeedsSpare { dead: 5, .. })),
             "{decision:?}"

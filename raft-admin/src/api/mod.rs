@@ -4,6 +4,8 @@ mod about;
 mod members;
 mod node;
 mod problem;
+#[cfg(test)]
+pub(crate) mod samples;
 mod settings;
 
 pub(crate) use about::{About, Clock, Extended};

@@ -176,29 +176,16 @@ impl Told {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{MemberReport, ProgressReport};
+    use crate::api::samples::leader;
 
     #[test]
     fn silence_during_a_pause_of_the_leader_does_not_count() {
         let mut watch = Watch::default();
         let mut look = |term, last_contact| {
-            let member = MemberReport {
-                progress: Some(ProgressReport {
-                    last_contact,
-                    ..ProgressReport::default()
-                }),
-                ..MemberReport::default()
-            };
-            let report = NodeReport {
-                term,
-                members: vec![member],
-                ..NodeReport::default()
-            };
-            watch.observe(report).members[0]
-                .progress
-                .as_ref()
-                .unwrap()
-                .last_contact
+            let mut report = leader([last_contact, 0]);
+            report.term = term;
+            let observed = watch.observe(report).members.remove(1);
+            observed.progress.unwrap().last_contact
         };
         assert_eq!(
             [look(1, 40), look(1, 700_000), look(1, 702_000)],
@@ -215,24 +202,16 @@ mod tests {
             silent: Duration::from_secs(700),
         };
         let mut told = Told::default();
-        let mut fail = |dead, reason: &str| {
-            let is_news = told.is_new_decision(Some(&remove(dead)));
-            (is_news, told.outcome(dead, Err(reason.to_owned())))
-        };
-        let text = |text: &str| Some(text.to_owned());
-        assert_eq!(
-            fail(3, "busy"),
-            (true, text("node 3 is still a member: busy"))
-        );
-        assert_eq!(fail(3, "busy"), (false, None));
-        assert_eq!(
-            fail(3, "lost"),
-            (false, text("node 3 is still a member: lost"))
-        );
-        assert_eq!(
-            fail(2, "lost"),
-            (true, text("node 2 is still a member: lost"))
-        );
+        for (dead, reason, is_news, is_told) in [
+            (3, "busy", true, true),
+            (3, "busy", false, false),
+            (3, "lost", false, true),
+            (2, "lost", true, true),
+        ] {
+            assert_eq!(told.is_new_decision(Some(&remove(dead))), is_news);
+            let text = is_told.then(|| format!("node {dead} is still a member: {reason}"));
+            assert_eq!(told.outcome(dead, Err(reason.to_owned())), text);
+        }
         assert!(told.is_new_decision(None), "node 2 is back");
         assert!(told.is_new_decision(Some(&remove(2))), "and dead again");
     }

@@ -179,6 +179,7 @@ fn corrupt(fault: &str) -> io::Error {
 #[cfg(feature = "server")]
 pub(super) mod tests {
     use super::*;
+    use crate::backup::fuzzing::verified;
 
     /// A first line as release `ffeac9a` writes it.
     const OLDEST: &str = r#"{"cluster":"0532a9790d3c64bf6f16e4e4b3a8a83f","snapshot":{"header":{"last":{"id":{"term":3,"index":228},"checksum":832665776},"time":25952736,"membership":{"voters":[2],"outgoing":[],"members":{"2":{"address":"127.0.0.1:25102","priority":100,"incarnation":17149775729599072182}},"goal":null,"founding":5147132567049871240},"membership_at":{"term":2,"index":226},"command_version":0},"size":9,"checksum":3808858755}}"#;
@@ -193,13 +194,6 @@ pub(super) mod tests {
 
     fn file(line: &str) -> Vec<u8> {
         [line.as_bytes(), b"\n", STATE].concat()
-    }
-
-    fn verified(file: &[u8], piece_bytes: usize) -> io::Result<Header> {
-        let mut verifier = Verifier::default();
-        let mut pieces = file.chunks(piece_bytes);
-        pieces.try_for_each(|piece| verifier.add(piece))?;
-        verifier.finish()
     }
 
     #[test]

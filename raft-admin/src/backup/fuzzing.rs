@@ -1,15 +1,10 @@
 //! The body of the fuzz target `backup`. The input is a backup file.
 
-use super::file::Verifier;
+use super::file::{Header, Verifier};
 
 /// Returns whether the file is valid. The verdict must not depend on the pieces in which it arrives.
 pub(crate) fn run(input: &[u8]) -> bool {
-    let verdicts = [usize::MAX, 1, 7].map(|piece_bytes| {
-        let mut verifier = Verifier::default();
-        let mut pieces = input.chunks(piece_bytes);
-        let added = pieces.try_for_each(|piece| verifier.add(piece));
-        added.and_then(|()| verifier.finish()).ok()
-    });
+    let verdicts = [usize::MAX, 1, 7].map(|piece_bytes| verified(input, piece_bytes).ok());
     let [whole, others @ ..] = &verdicts;
     assert!(others.iter().all(|other| other == whole), "{verdicts:?}");
     whole.as_ref().is_some_and(|header| {
@@ -18,6 +13,13 @@ pub(crate) fn run(input: &[u8]) -> bool {
         assert_eq!(header.backup.snapshot.size, size);
         true
     })
+}
+
+pub(super) fn verified(file: &[u8], piece_bytes: usize) -> std::io::Result<Header> {
+    let mut verifier = Verifier::default();
+    let mut pieces = file.chunks(piece_bytes);
+    pieces.try_for_each(|piece| verifier.add(piece))?;
+    verifier.finish()
 }
 
 #[test]

@@ -289,50 +289,16 @@ impl fmt::Display for Health {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::samples::{follower, leader, views, views_without_third};
     use crate::api::{EventReport, ProgressReport};
     use crate::health::ClusterReport;
     use crate::health::verdict::{LAG_MAX, readiness};
 
-    /// Node 1 of three, which leads and has heard the others so long ago.
-    fn leader(heard: [u64; 2]) -> NodeReport {
-        let member = |(id, last_contact)| MemberReport {
-            id,
-            address: format!("node-{id}:7000"),
-            voter: true,
-            priority: 100,
-            progress: Some(ProgressReport {
-                matched: 7,
-                state: "replicate".into(),
-                last_contact,
-                incarnation: Some(0),
-                vote_counts: true,
-            }),
-        };
-        NodeReport {
-            id: 1,
-            role: "leader".into(),
-            voter_sets: vec![vec![1, 2, 3]],
-            members: [(1, 0), (2, heard[0]), (3, heard[1])].map(member).into(),
-            ..NodeReport::default()
-        }
-    }
-
-    fn follower(id: u64) -> NodeReport {
-        NodeReport {
-            id,
-            role: "follower".into(),
-            leader: Some(1),
-            ..leader([0, 0])
-        }
-    }
-
-    fn views(reports: &[NodeReport]) -> Vec<NodeView> {
-        let views = reports.iter().map(|report| NodeView {
-            id: report.id,
-            report: Some(report.clone()),
-            ..NodeView::default()
-        });
-        views.collect()
+    /// A follower in a group of three that knows no leader.
+    fn leaderless(id: u64) -> NodeReport {
+        let mut report = follower(id);
+        report.leader = None;
+        report
     }
 
     /// The health of a group in which only these nodes have answered.
@@ -511,20 +477,14 @@ mod tests {
     #[test]
     fn a_voter_that_is_far_behind_or_starting_keeps_the_group_from_being_healthy() {
         let mut leads = leader([0, 0]);
-        leads.last = 7 + LAG_MAX;
+        leads.last += LAG_MAX;
         assert_eq!(health(&[leads.clone()]).tolerance, 1);
         leads.last += 1;
         let text = health(&[leads]).to_string();
         assert!(text.contains("works, cannot lose another node"), "{text}");
         assert!(text.contains("is 100001 entries behind"), "{text}");
 
-        let view = |id, report| NodeView {
-            id,
-            report,
-            url: Some(format!("http://node-{id}:8000/raft")),
-            ..NodeView::default()
-        };
-        let mut nodes = vec![view(1, Some(leader([0, 0]))), view(3, None)];
+        let mut nodes = views_without_third(&[leader([0, 0])]);
         let health = Health::of(&nodes);
         assert_eq!(health.state, HealthState::Degraded, "{health}");
         nodes[1].url = None; // It has never told one.
@@ -534,8 +494,8 @@ mod tests {
     #[test]
     fn a_node_that_has_just_started_or_failed_keeps_the_group_from_being_healthy() {
         let mut leads = leader([0, 0]);
-        let mut starts = leader([0, 0]);
-        (starts.id, starts.role, starts.incarnation) = (3, "follower".into(), 8);
+        let mut starts = follower(3);
+        starts.incarnation = 8;
         let text = health(&[leads.clone(), starts]).to_string();
         assert!(text.contains("its disk is new"), "{text}");
         leads.members[2].progress.as_mut().unwrap().state = "probe".into();
@@ -550,8 +510,8 @@ mod tests {
     fn an_old_disk_gets_no_vote_by_waiting() {
         let mut leads = leader([0, 0]);
         leads.members[2].progress.as_mut().unwrap().vote_counts = false;
-        let mut old = leader([0, 0]);
-        (old.id, old.role, old.superseded_by) = (3, "follower".into(), Some(9));
+        let mut old = follower(3);
+        old.superseded_by = Some(9);
         let health = health(&[leads, old]);
         assert_eq!(health.troubles.len(), 1, "{health}");
         assert!(
@@ -579,32 +539,20 @@ mod tests {
         let mut lags = leader([0, 0]);
         lags.last = 500_000;
         lags.members[1].progress.as_mut().unwrap().state = "probe".into();
-        let mut removed = leader([0, 0]);
-        (removed.id, removed.role) = (8, "follower".into());
-        let mut follows = leader([0, 0]);
-        follows.role = "follower".into();
-        let mut names_leader = follows.clone();
-        names_leader.leader = Some(3);
-        let mut alone = follows.clone();
+        let mut alone = leaderless(1);
         alone.members.truncate(1);
         let answers: [&[NodeReport]; 6] = [
-            &[leads, follows.clone()],
-            &[lags, removed],
-            &[names_leader],
-            &[follows],
+            &[leads, leaderless(1)],
+            &[lags, follower(8)],
+            &[follower(2)],
+            &[leaderless(1)],
             &[alone],
             &[],
         ];
-        let starting = NodeView {
-            id: 3,
-            url: Some("http://node-3:8000/raft".into()),
-            ..NodeView::default()
-        };
         let mut troubles = answers.map(|reports| health(reports).troubles).concat();
-        let mut old = leader([0, 0]);
-        (old.id, old.role, old.superseded_by) = (2, "follower".into(), Some(9));
-        let mut nodes = views(&[leader([0, 0]), old]);
-        nodes.push(starting);
+        let mut old = follower(2);
+        old.superseded_by = Some(9);
+        let nodes = views_without_third(&[leader([0, 0]), old]);
         troubles.extend(Health::of(&nodes).troubles);
         troubles
     }
@@ -646,12 +594,9 @@ mod tests {
 
     #[test]
     fn a_leader_that_was_not_asked_is_not_missing() {
-        let mut follower = leader([0, 0]);
-        follower.role = "follower".into();
-        follower.leader = Some(2);
-        let health = health(&[follower]);
+        let health = health(&[follower(2)]);
         assert!(health.is_available());
-        assert!(health.troubles[0].contains("node 2 leads"), "{health}");
+        assert!(health.troubles[0].contains("node 1 leads"), "{health}");
     }
 
     #[test]
@@ -668,9 +613,7 @@ mod tests {
 
     #[test]
     fn without_a_leader_the_voters_that_do_not_answer_are_named() {
-        let mut alone = leader([0, 0]);
-        alone.role = "follower".into();
-        let health = health(&[alone]);
+        let health = health(&[leaderless(1)]);
         assert!(!health.is_available());
         let text = health.to_string();
         assert!(text.contains("2 (node-2:7000), 3 (node-3:7000)"), "{text}");

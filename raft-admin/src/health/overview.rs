@@ -137,41 +137,16 @@ impl Effect {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use super::*;
-    use crate::api::{MemberReport, NodeReport, ProgressReport};
+    use crate::api::samples::{follower, leader, views_without_third};
 
     /// Three voters, of which node 1 has this role. Node 3 does not answer, and was heard so long ago.
-    pub(crate) fn three_voters(role: &str, heard: u64) -> ClusterReport {
-        let member = |(id, last_contact)| MemberReport {
-            id,
-            voter: true,
-            progress: Some(ProgressReport {
-                state: "replicate".into(),
-                last_contact,
-                vote_counts: true,
-                ..ProgressReport::default()
-            }),
-            ..MemberReport::default()
-        };
-        let view = |id| NodeView {
-            id,
-            url: Some(format!("http://node-{id}/raft")),
-            report: (id != 3).then(|| NodeReport {
-                id,
-                role: if id == 1 { role } else { "follower" }.into(),
-                leader: Some(1),
-                voter_sets: vec![vec![1, 2, 3]],
-                members: [(1, 0), (2, 0), (3, heard)].map(member).into(),
-                ..NodeReport::default()
-            }),
-            ..NodeView::default()
-        };
-        ClusterReport::new([1, 2, 3].map(view).into())
-    }
-
     fn overview(role: &str, heard: u64) -> Overview {
-        Overview::new(three_voters(role, heard), &BTreeMap::new())
+        let mut first = leader([0, heard]);
+        first.role = role.into();
+        let nodes = views_without_third(&[first, follower(2)]);
+        Overview::new(ClusterReport::new(nodes), &BTreeMap::new())
     }
 
     #[test]

@@ -166,14 +166,11 @@ mod tests {
             }
         };
         let large = async |buffers: Buffers| buffers.hold(vec![0; 300 * KIB]);
-        let routes = [
-            ("/collect", post(collect)),
-            ("/wait", post(wait)),
-            ("/stream", post(stream)),
-            ("/large", post(large)),
-        ];
-        let add = |router: Router, (path, route)| router.route(path, route);
-        let router = routes.into_iter().fold(Router::new(), add);
+        let router = Router::new()
+            .route("/collect", post(collect))
+            .route("/wait", post(wait))
+            .route("/stream", post(stream))
+            .route("/large", post(large));
         metered(router, watch::channel(limits).1)
     }
 

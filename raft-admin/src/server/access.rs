@@ -448,81 +448,64 @@ mod tests {
 
     use super::*;
 
-    fn code(
-        access: &Access,
-        right: Right,
-        change: impl FnOnce(&mut Request),
-    ) -> Option<StatusCode> {
-        let mut request = Request::new(Body::empty());
-        change(&mut request);
-        let refusal = access.check(right, &request).err();
+    const FORBIDDEN: Option<StatusCode> = Some(StatusCode::FORBIDDEN);
+    const UNAUTHORIZED: Option<StatusCode> = Some(StatusCode::UNAUTHORIZED);
+
+    /// The status of the rejection. `None` if the request is granted.
+    fn code(access: &Access, right: Right, request: &Request) -> Option<StatusCode> {
+        let refusal = access.check(right, request).err();
         refusal.map(|problem| problem.status())
     }
 
-    fn with_token(token: &str) -> impl FnOnce(&mut Request) {
-        let value = format!("Bearer {token}").parse().unwrap();
-        |request| {
-            request.headers_mut().insert(AUTHORIZATION, value);
-        }
+    fn with_token(token: &str) -> Request {
+        let request = Request::builder().header(AUTHORIZATION, format!("Bearer {token}"));
+        request.body(Body::empty()).unwrap()
     }
 
-    fn from(address: &str) -> impl FnOnce(&mut Request) {
+    fn from(address: &str, headers: &[(&'static str, &str)]) -> Request {
         let address: SocketAddr = address.parse().unwrap();
-        move |request| {
-            request.extensions_mut().insert(ConnectInfo(address));
-            let host = HeaderValue::from_static("localhost:9001");
-            request.headers_mut().insert(HOST, host);
+        let request = Request::builder().extension(ConnectInfo(address));
+        let mut request = request.body(Body::empty()).unwrap();
+        for (name, value) in [("host", "localhost:9001")].iter().chain(headers) {
+            request.headers_mut().insert(*name, value.parse().unwrap());
         }
+        request
     }
 
-    fn at(host: &'static str, site: &'static str) -> impl FnOnce(&mut Request) {
-        move |request| {
-            from("127.0.0.1:9")(request);
-            let headers = request.headers_mut();
-            headers.insert(HOST, HeaderValue::from_static(host));
-            headers.insert(ORIGIN, HeaderValue::from_static(site));
-        }
+    fn local(headers: &[(&'static str, &str)]) -> Request {
+        from("127.0.0.1:9", headers)
+    }
+
+    fn tokens(read: &str, write: &str, operate: &str) -> Access {
+        Access::Tokens(Tokens {
+            read: read.into(),
+            write: write.into(),
+            operate: operate.into(),
+        })
     }
 
     #[test]
     fn without_tokens_only_the_own_machine_is_served() {
-        let (access, right) = (Access::Loopback, Right::Operate);
-        assert_eq!(code(&access, right, from("127.0.0.1:9")), None);
-        let forbidden = Some(StatusCode::FORBIDDEN);
-        assert_eq!(code(&access, right, from("10.0.0.1:9")), forbidden);
-        assert_eq!(code(&access, right, |_| {}), forbidden);
+        let code = |request| code(&Access::Loopback, Right::Operate, &request);
+        assert_eq!(code(local(&[])), None);
+        assert_eq!(code(from("10.0.0.1:9", &[])), FORBIDDEN);
+        assert_eq!(code(Request::default()), FORBIDDEN);
     }
 
     #[test]
     fn a_replaced_token_gives_no_right_any_more() {
-        let tokens = |operate: &str| {
-            Access::Tokens(Tokens {
-                operate: operate.into(),
-                ..Tokens::default()
-            })
-        };
-        let current = CurrentAccess::new(tokens("old"));
+        let current = CurrentAccess::new(tokens("", "", "old"));
         let access = Access::Any(vec![Access::Current(current.clone())]);
-        let right = Right::Operate;
-        assert_eq!(code(&access, right, with_token("old")), None);
-        current.set(tokens("new"));
-        let refused = Some(StatusCode::UNAUTHORIZED);
-        assert_eq!(code(&access, right, with_token("old")), refused);
-        assert_eq!(code(&access, right, with_token("new")), None);
+        let code = |token| code(&access, Right::Operate, &with_token(token));
+        assert_eq!(code("old"), None);
+        current.set(tokens("", "", "new"));
+        assert_eq!(code("old"), UNAUTHORIZED);
+        assert_eq!(code("new"), None);
         assert_eq!(access.own_token().as_deref(), Some("new"));
     }
 
-    fn writer(token: &str) -> Access {
-        Access::Tokens(Tokens {
-            read: "look".into(),
-            write: token.into(),
-            ..Tokens::default()
-        })
-    }
-
     async fn send(routes: &Router, token: &str, body: Body) -> Response {
-        let mut request = Request::new(body);
-        with_token(token)(&mut request);
+        let request = with_token(token).map(|_| body);
         routes.clone().call(request).await.unwrap()
     }
 
@@ -534,7 +517,7 @@ mod tests {
             || Body::from_stream(pending::<Part>()),
         ];
         for stream in streams {
-            let inner = CurrentAccess::new(writer("old"));
+            let inner = CurrentAccess::new(tokens("look", "old", ""));
             let outer = CurrentAccess::new(Access::Any(vec![Access::Current(inner.clone())]));
             let routes = Router::new().route("/", any(move || async move { stream() }));
             let routes = Access::Current(outer).guard(routes, Right::Read);
@@ -548,53 +531,42 @@ mod tests {
                 matches!(parts.next().now_or_never(), Some(Some(Err(_))))
             };
             assert!(!fails(&mut revoked) && !fails(&mut kept));
-            inner.set(writer("new"));
+            inner.set(tokens("look", "new", ""));
             assert!(fails(&mut revoked) && !fails(&mut kept));
         }
     }
 
     #[tokio::test]
     async fn an_upload_ends_when_its_token_does() {
-        let current = CurrentAccess::new(writer("old"));
+        let current = CurrentAccess::new(tokens("look", "old", ""));
         let routes = Router::new().route("/", any(async |_: String| ()));
         let routes = Access::Current(current.clone()).guard(routes, Right::Write);
         let endless = Body::from_stream(pending::<Result<String, Problem>>());
         let mut upload = Box::pin(send(&routes, "old", endless));
         assert!((&mut upload).now_or_never().is_none());
-        current.set(writer("new"));
+        current.set(tokens("look", "new", ""));
         assert!(upload.now_or_never().unwrap().status().is_client_error());
     }
 
     #[test]
     fn a_page_of_another_site_cannot_use_the_browser_of_an_operator() {
-        let code = |right, host, site| code(&Access::Loopback, right, at(host, site));
+        let code = |right, host: &str, site: &str| {
+            let request = local(&[("host", host), ("origin", site)]);
+            code(&Access::Loopback, right, &request)
+        };
         let own = ("localhost:9001", "http://localhost:9001");
         assert_eq!(code(Right::Operate, own.0, own.1), None);
-        let forbidden = Some(StatusCode::FORBIDDEN);
         let evil = "http://evil.example";
-        assert_eq!(code(Right::Operate, own.0, evil), forbidden);
-        assert_eq!(code(Right::Operate, own.0, "null"), forbidden);
+        assert_eq!(code(Right::Operate, own.0, evil), FORBIDDEN);
+        assert_eq!(code(Right::Operate, own.0, "null"), FORBIDDEN);
         // The site's name has this machine's address.
-        assert_eq!(code(Right::Read, "evil.example", evil), forbidden);
+        assert_eq!(code(Right::Read, "evil.example", evil), FORBIDDEN);
         assert_eq!(code(Right::Read, "[::1]:9001", "http://[::1]:9001"), None);
-    }
-
-    fn with(name: &'static str, value: &'static str) -> impl FnOnce(&mut Request) {
-        move |request| {
-            from("127.0.0.1:9")(request);
-            request
-                .headers_mut()
-                .insert(name, HeaderValue::from_static(value));
-        }
     }
 
     #[test]
     fn a_request_through_a_local_proxy_needs_credentials() {
-        let tokens = Tokens {
-            read: "look".into(),
-            ..Tokens::default()
-        };
-        let either = Access::Any(vec![Access::Loopback, Access::Tokens(tokens)]);
+        let either = Access::Any(vec![Access::Loopback, tokens("look", "", "")]);
         for name in [
             "forwarded",
             "via",
@@ -602,46 +574,33 @@ mod tests {
             "x-forwarded-for",
             "x-forwarded-proto",
         ] {
-            let anonymous = code(&Access::Loopback, Right::Read, with(name, "x"));
-            assert_eq!(anonymous, Some(StatusCode::FORBIDDEN), "{name}");
-            let known = code(&either, Right::Read, |request| {
-                with(name, "x")(request);
-                with_token("look")(request);
-            });
-            assert_eq!(known, None, "{name}");
+            let anonymous = code(&Access::Loopback, Right::Read, &local(&[(name, "x")]));
+            assert_eq!(anonymous, FORBIDDEN, "{name}");
+            let known = local(&[(name, "x"), ("authorization", "Bearer look")]);
+            assert_eq!(code(&either, Right::Read, &known), None, "{name}");
         }
     }
 
     #[test]
     fn a_link_or_an_image_of_a_different_site_starts_no_backup() {
-        let is_granted =
-            |name, value| code(&Access::Loopback, Right::Operate, with(name, value)).is_none();
-        assert!(!is_granted("sec-fetch-site", "cross-site"));
-        assert!(
-            !is_granted("sec-fetch-site", "same-site"),
-            "a different port"
-        );
-        assert!(!is_granted("referer", "http://other.example/page"));
-        assert!(is_granted("sec-fetch-site", "same-origin"));
-        assert!(is_granted("sec-fetch-site", "none"), "a typed URL");
-        assert!(is_granted("referer", "http://localhost:9001/raft/page"));
+        for (header, expected) in [
+            (("sec-fetch-site", "cross-site"), FORBIDDEN),
+            (("sec-fetch-site", "same-site"), FORBIDDEN), // A different port.
+            (("referer", "http://other.example/page"), FORBIDDEN),
+            (("sec-fetch-site", "same-origin"), None),
+            (("sec-fetch-site", "none"), None), // A typed URL.
+            (("referer", "http://localhost:9001/raft/page"), None),
+        ] {
+            let code = code(&Access::Loopback, Right::Operate, &local(&[header]));
+            assert_eq!(code, expected, "{header:?}");
+        }
     }
 
     #[test]
     fn a_token_from_a_file_matches_under_any_spelling_of_the_scheme() {
-        let operate = "secret\n".into();
-        let access = Access::Tokens(Tokens {
-            operate,
-            ..Tokens::default()
-        });
-        assert_eq!(
-            code(
-                &access,
-                Right::Operate,
-                with("authorization", "bearer secret")
-            ),
-            None
-        );
+        let access = tokens("", "", "secret\n");
+        let request = local(&[("authorization", "bearer secret")]);
+        assert_eq!(code(&access, Right::Operate, &request), None);
         assert_eq!(access.own_token().as_deref(), Some("secret"));
     }
 
@@ -667,50 +626,40 @@ mod tests {
         let mut node = ClientCertificate::default();
         node.node = NamePattern::default().parse(&NamePattern::default().name(7.into(), cluster));
         assert!(node.node.is_some());
-        let mut person = ClientCertificate::default();
-        let mut code_of = |right, name: Option<&str>| {
-            person.names = name.into_iter().map(str::to_owned).collect();
-            let shown = name.map(|_| person.clone());
-            code(&rule, right, |request| {
-                shown.map(|shown| request.extensions_mut().insert(shown));
-            })
+        let code_of = |right, certificate| {
+            let request = Request::builder().extension(certificate);
+            code(&rule, right, &request.body(Body::empty()).unwrap())
         };
-        assert_eq!(code_of(Right::Operate, Some("alice")), None);
-        assert_eq!(code_of(Right::Read, Some("bob")), None);
-        assert_eq!(code_of(Right::Write, Some("carol")), None);
-        let carol = code_of(Right::Operate, Some("carol"));
-        assert_eq!(carol, Some(StatusCode::FORBIDDEN));
-        let bob = code_of(Right::Operate, Some("bob"));
-        assert_eq!(bob, Some(StatusCode::FORBIDDEN));
-        assert_eq!(code_of(Right::Read, None), Some(StatusCode::UNAUTHORIZED));
-        let by_node = code(&rule, Right::Operate, |request| {
-            request.extensions_mut().insert(node);
-        });
-        assert_eq!(by_node, None);
+        for (right, name, expected) in [
+            (Right::Operate, "alice", None),
+            (Right::Read, "bob", None),
+            (Right::Write, "carol", None),
+            (Right::Operate, "carol", FORBIDDEN),
+            (Right::Operate, "bob", FORBIDDEN),
+        ] {
+            let mut person = ClientCertificate::default();
+            person.names = vec![name.into()];
+            assert_eq!(code_of(right, person), expected, "{right:?}, {name}");
+        }
+        assert_eq!(code(&rule, Right::Read, &Request::default()), UNAUTHORIZED);
+        assert_eq!(code_of(Right::Operate, node), None);
     }
 
     #[test]
     fn a_token_gives_its_right_and_no_more() {
-        let tokens = Tokens {
-            read: "look".into(),
-            write: "write".into(),
-            operate: "change".into(),
-        };
-        let access = Access::Tokens(tokens);
-        let code_of = |right, token: &str| code(&access, right, with_token(token));
+        let access = tokens("look", "write", "change");
+        let code_of = |right, token: &str| code(&access, right, &with_token(token));
         assert_eq!(code_of(Right::Read, "look"), None);
         assert_eq!(code_of(Right::Operate, "change"), None);
         assert_eq!(code_of(Right::Read, "change"), None);
         assert_eq!(code_of(Right::Write, "write"), None);
-        let forbidden = Some(StatusCode::FORBIDDEN);
-        assert_eq!(code_of(Right::Write, "look"), forbidden);
-        assert_eq!(code_of(Right::Operate, "look"), forbidden);
-        assert_eq!(code_of(Right::Operate, "write"), forbidden);
+        assert_eq!(code_of(Right::Write, "look"), FORBIDDEN);
+        assert_eq!(code_of(Right::Operate, "look"), FORBIDDEN);
+        assert_eq!(code_of(Right::Operate, "write"), FORBIDDEN);
         for wrong in ["", "lool", "looks"] {
-            assert_eq!(code_of(Right::Read, wrong), Some(StatusCode::UNAUTHORIZED));
+            assert_eq!(code_of(Right::Read, wrong), UNAUTHORIZED);
         }
         let empty = Access::Tokens(Tokens::default());
-        let nobody = code(&empty, Right::Read, with_token(""));
-        assert_eq!(nobody, Some(StatusCode::UNAUTHORIZED));
+        assert_eq!(code(&empty, Right::Read, &with_token("")), UNAUTHORIZED);
     }
 }

@@ -194,7 +194,7 @@ impl fmt::Display for Location {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::MemberReport;
+    use crate::api::samples::leader;
 
     fn entry(url: &str, since: u64) -> Entry {
         Entry {
@@ -205,17 +205,7 @@ mod tests {
 
     /// The directory and the report of node 1, in a group of three voters.
     fn of_three() -> (Directory, NodeReport) {
-        let voter = |id| MemberReport {
-            id,
-            voter: true,
-            ..MemberReport::default()
-        };
-        let own = NodeReport {
-            id: 1,
-            members: [1, 2, 3].map(voter).into(),
-            ..NodeReport::default()
-        };
-        (Directory::new(NodeId::new(1), None, vec![]), own)
+        (Directory::new(NodeId::new(1), None, vec![]), leader([0, 0]))
     }
 
     #[tokio::test(start_paused = true)]

@@ -6,17 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::Body;
 use axum::extract::Request;
 use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
+use axum::routing::{get, post};
 use futures_util::future::{join, join_all};
 use raft_admin::autopilot::{Autopilot, Mode};
 use raft_admin::certs::{make, section};
 use raft_admin::health::HealthState;
 use raft_admin::http::{Credentials, HttpClient, HttpServer};
 use raft_admin::server::{
-    Access, AdminOptions, Certificates, ClusterReport, Problem, Tokens, Transferred, router,
+    Access, AdminOptions, Certificates, ClusterReport, Problem, Transferred, router,
 };
 use raft_core::id::ClusterId;
 use raft_core::memory::Network;
@@ -25,12 +24,12 @@ use raft_core::units::HumanDuration;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tower_service::Service as _;
 
 use crate::common::{
-    Last, get_request, in_memory, leader_of, output_of, raftctl, says, serve, text_of, until,
+    Last, get_request, in_memory, leader_of, listen, output_of, post_json, raftctl, says, serve,
+    text_of, tokens, until,
 };
 
 /// Nodes with certificates. Each knows only the URL of the node before it.
@@ -70,8 +69,7 @@ impl Group {
     async fn start(&mut self, id: u64, more: impl FnOnce(AdminOptions) -> AdminOptions) {
         let builder = in_memory(&self.network, id, 3, Last::default());
         let node = builder.cluster(CLUSTER).start().await.unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("https://{}/raft", listener.local_addr().unwrap());
+        let (listener, url) = listen("https", "/raft").await;
         let credentials = self.credentials(id);
         let access = Access::Certificates(Certificates {
             writers: Vec::new(),
@@ -113,11 +111,6 @@ impl Group {
     }
 }
 
-fn post(path: &str, body: &str) -> Request {
-    let request = Request::post(path).header(CONTENT_TYPE, "application/json");
-    request.body(Body::from(body.to_owned())).unwrap()
-}
-
 fn three_are_healthy(report: &ClusterReport) -> bool {
     reports(report) == 3 && report.health.state == HealthState::Healthy
 }
@@ -143,13 +136,13 @@ async fn every_node_answers_for_all() {
 
     // Any node finds the leader, and hands over even if it has to leave itself.
     for leader in [2, 3, 1] {
-        let request = post("/transfer", &format!("{{\"to\": {leader}}}"));
+        let request = post_json("/transfer", &format!("{{\"to\": {leader}}}"));
         let (status, done) = group.ask::<Transferred>(0, request).await;
         assert_eq!((status, done.leader), (StatusCode::OK, leader));
     }
     group.start(4, |options| options).await;
     let joins = r#"{"add": [{"id": 4, "address": "d:1"}], "remove": [1]}"#;
-    let (status, _) = group.ask::<Value>(2, post("/members", joins)).await;
+    let (status, _) = group.ask::<Value>(2, post_json("/members", joins)).await;
     assert_eq!(status, StatusCode::OK);
     // The others may have committed the change without node 2.
     group.nodes[1]
@@ -195,7 +188,7 @@ async fn a_node_that_does_not_answer_has_a_reason() {
     let mut leadership = group.nodes[0].watch();
     let is_alone = leadership.wait_for(|now| now.leader.is_none());
     is_alone.await.unwrap();
-    let mut once = post("/transfer", "{}");
+    let mut once = post_json("/transfer", "{}");
     once.headers_mut()
         .insert("prefer", "wait=0".parse().unwrap());
     let (status, problem) = group.ask::<Problem>(0, once).await;
@@ -212,28 +205,18 @@ async fn every_request_that_needs_a_leader_waits_for_one() {
     tokio::task::spawn_blocking(move || released.recv());
     let node = in_memory(&Network::new(), 1, 1, Last::default()).start();
     let node = node.await.unwrap();
-    let operate = "secret".to_owned();
-    let api = router(
-        node.clone(),
-        Access::Tokens(Tokens {
-            operate,
-            ..Tokens::default()
-        }),
-    );
+    let api = router(node.clone(), tokens("", "secret"));
     let send = async |mut request: Request| {
-        request
-            .headers_mut()
-            .insert("authorization", "Bearer secret".parse().unwrap());
-        (
-            api.clone().call(request).await.unwrap().status().as_u16(),
-            node.watch().borrow().leader,
-        )
+        let token = "Bearer secret".parse().unwrap();
+        request.headers_mut().insert("authorization", token);
+        let answer = api.clone().call(request).await.unwrap();
+        (answer.status().as_u16(), node.watch().borrow().leader)
     };
     let requests = [
-        post("/members", r#"{"set_priority": [[1, 7]]}"#),
-        post("/transfer", r#"{"to": 1}"#),
+        post_json("/members", r#"{"set_priority": [[1, 7]]}"#),
+        post_json("/transfer", r#"{"to": 1}"#),
         get_request("/backup"),
-        post("/restore", "not a backup"),
+        post_json("/restore", "not a backup"),
     ];
     let election = async {
         // The first attempts were made before this one, and have failed too.
@@ -292,12 +275,12 @@ async fn a_clock_that_differs_is_reported_with_its_node() {
     let hour = 3_600_000;
     (view["id"], view["report"]["id"]) = (9.into(), 9.into());
     view["now"] = (view["now"].as_u64().unwrap() + hour).into();
-    let ahead = Router::new().route("/node", axum::routing::get(async move || axum::Json(view)));
+    let ahead = Router::new().route("/node", get(async move || axum::Json(view)));
     let url = serve(ahead).await;
     let known = json!({"9": {"url": url, "since": 1}});
     let news = json!({"from": 9, "cluster": CLUSTER.to_string(), "group": 0, "known": known});
     group
-        .ask::<Value>(0, post("/nodes", &news.to_string()))
+        .ask::<Value>(0, post_json("/nodes", &news.to_string()))
         .await;
     let look = async || group.ask::<Value>(0, get_request("/cluster")).await.1;
     let nodes = &until(look, |cluster| cluster["nodes"][3]["id"] == 9).await["nodes"];
@@ -307,7 +290,6 @@ async fn a_clock_that_differs_is_reported_with_its_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_joiner_that_stops_gives_up_its_request() {
-    use axum::routing::{get, post};
     let group = Group::of_three().await;
     let report = axum::Json(group.cluster(0, three_are_healthy).await);
     // A leader that never completes the change. It holds a sender until its client disconnects.
@@ -348,7 +330,7 @@ async fn the_autopilot_puts_a_spare_in_the_place_of_a_dead_voter() {
     // From then on every node can pass requests on.
     group.cluster(0, |report| reports(report) == 4).await;
     let spare = r#"{"add_learners": [{"id": 4, "address": "d:1"}]}"#;
-    let added = group.ask::<Value>(0, post("/members", spare));
+    let added = group.ask::<Value>(0, post_json("/members", spare));
     assert_eq!(added.await.0, StatusCode::OK);
     group.nodes[2].shutdown().await.unwrap();
     let voters = |report: &ClusterReport| {

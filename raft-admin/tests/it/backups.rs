@@ -2,12 +2,10 @@
 
 use std::fs;
 use std::io::Write as _;
-use std::net::SocketAddr;
 use std::process::Stdio;
 use std::sync::Arc;
 
-use axum::Router;
-use raft_admin::server::{Access, AdminOptions, ClusterReport, router};
+use raft_admin::server::{Access, AdminOptions, ClusterReport};
 use raft_core::change::MembershipChange;
 use raft_core::id::ClusterId;
 use raft_core::memory::{MemoryStores, Network};
@@ -15,10 +13,9 @@ use raft_core::node::{Node, NodeBuilder, NodeEvent};
 use raft_core::store::{FileSnapshotStore, Stores};
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 
-use crate::common::{Last, in_memory, raftctl, until};
+use crate::common::{Last, in_memory, listen, raftctl, serve_by_axum, until};
 
 /// A group of one with its admin API, and a backup of it.
 struct Service {
@@ -32,13 +29,10 @@ struct Service {
 async fn start_node(builder: NodeBuilder, cluster: &str, others: &[&str]) -> (Node, String) {
     let builder = builder.cluster(ClusterId::from_name(cluster));
     let node = builder.start().await.unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/raft", listener.local_addr().unwrap());
+    let (listener, url) = listen("http", "/raft").await;
     let options = AdminOptions::new(Access::Loopback).cluster_name(cluster);
     let options = options.url(&url).others(others.iter().copied());
-    let api = Router::new().nest("/raft", router(node.clone(), options));
-    let api = api.into_make_service_with_connect_info::<SocketAddr>();
-    tokio::spawn(async move { axum::serve(listener, api).await });
+    serve_by_axum(listener, &node, options);
     (node, url)
 }
 

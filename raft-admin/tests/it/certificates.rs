@@ -11,6 +11,7 @@ use axum::Router;
 use axum::body::{Body, BodyDataStream};
 use axum::extract::Request;
 use axum::http::StatusCode;
+use axum::response::Response;
 use axum::routing::get;
 use futures_util::StreamExt as _;
 use futures_util::stream::unfold;
@@ -25,11 +26,10 @@ use raft_core::units::HumanDuration;
 use raft_transport_tcp::{TcpTransport, TransportConfig};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::common::{Last, PATIENCE, get_request, raftctl, says, unhurried};
+use crate::common::{Last, PATIENCE, get_request, listen, raftctl, says, unhurried};
 
 const CLUSTER: ClusterId = ClusterId::from_name("orders");
 
@@ -109,8 +109,7 @@ impl Server {
         let router = Router::new()
             .route("/lines", get(lines))
             .route("/echo", get(echo));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("https://{}", listener.local_addr().unwrap());
+        let (listener, url) = listen("https", "").await;
         let server = HttpServer::new(listener).tls(Arc::clone(&credentials));
         tokio::spawn(server.serve(router, std::future::pending()));
         Self {
@@ -133,13 +132,7 @@ impl Server {
 
     /// An endless response that has begun.
     async fn stream(&self, client: &HttpClient) -> BodyDataStream {
-        let response = loop {
-            match client.send(self.get("/lines")).await {
-                // A busy machine may exceed the client's timeout for connecting.
-                Err(error) if error.to_string().contains("timed out") => {}
-                response => break response.unwrap(),
-            }
-        };
+        let response = send(client, || self.get("/lines")).await;
         let mut stream = response.into_body().into_data_stream();
         self.continues(&mut stream).await;
         stream
@@ -156,6 +149,16 @@ impl Server {
 
     async fn rejects(&self, client: &HttpClient) {
         client.send(self.get("/lines")).await.unwrap_err();
+    }
+}
+
+async fn send(client: &HttpClient, request: impl Fn() -> Request) -> Response {
+    loop {
+        match client.send(request()).await {
+            // A busy machine may exceed the client's timeout for connecting.
+            Err(error) if error.to_string().contains("timed out") => {}
+            response => return response.unwrap(),
+        }
     }
 }
 
@@ -181,16 +184,11 @@ async fn a_revoked_client_loses_its_open_connections_and_the_others_keep_theirs(
     let server = Server::start(&desk, 1).await;
     let (ann, bob) = (desk.client("ann"), desk.client("bob"));
     let (mut kept, lost) = (server.stream(&ann).await, server.stream(&bob).await);
-    let upgrade = loop {
-        let mut request = server.get("/echo");
-        request
-            .headers_mut()
-            .insert("upgrade", "echo".parse().unwrap());
-        match bob.send(request).await {
-            Err(error) if error.to_string().contains("timed out") => {}
-            response => break hyper::upgrade::on(response.unwrap()),
-        }
+    let request = || {
+        let request = Request::get(format!("{}/echo", server.url)).header("upgrade", "echo");
+        request.body(Body::empty()).unwrap()
     };
+    let upgrade = hyper::upgrade::on(send(&bob, request).await);
     let mut upgraded = TokioIo::new(upgrade.await.unwrap());
     upgraded.write_u8(7).await.unwrap();
     assert_eq!(upgraded.read_u8().await.unwrap(), 7);

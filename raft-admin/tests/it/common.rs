@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 use std::io::Read;
+use std::net::SocketAddr;
 use std::process::{Command, Output};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,9 +10,11 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
+use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use bytes::Bytes;
 use raft_admin::http::{HttpClient, HttpServer};
+use raft_admin::server::{Access, AdminOptions, Tokens, router};
 use raft_core::config::Config;
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
@@ -122,16 +125,42 @@ pub(crate) async fn until<T: Debug>(
     }
 }
 
+/// A listener on a free port, and the URL of this path there.
+pub(crate) async fn listen(scheme: &str, path: &str) -> (TcpListener, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("{scheme}://{}{path}", listener.local_addr().unwrap());
+    (listener, url)
+}
+
+/// Serves the admin API at `/raft` with axum's own server.
+pub(crate) fn serve_by_axum(listener: TcpListener, node: &Node, options: AdminOptions) {
+    let api = Router::new().nest("/raft", router(node.clone(), options));
+    let api = api.into_make_service_with_connect_info::<SocketAddr>();
+    tokio::spawn(async move { axum::serve(listener, api).await });
+}
+
+pub(crate) fn tokens(read: &str, operate: &str) -> Access {
+    Access::Tokens(Tokens {
+        read: read.into(),
+        write: String::new(),
+        operate: operate.into(),
+    })
+}
+
 /// Serves the routes over HTTP, and returns their URL.
 pub(crate) async fn serve(routes: Router) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (listener, url) = listen("http", "").await;
     tokio::spawn(HttpServer::new(listener).serve(routes, std::future::pending()));
     url
 }
 
 pub(crate) fn get_request(url: impl AsRef<str>) -> Request {
     Request::get(url.as_ref()).body(Body::empty()).unwrap()
+}
+
+pub(crate) fn post_json(url: &str, body: &str) -> Request {
+    let request = Request::post(url).header(CONTENT_TYPE, "application/json");
+    request.body(Body::from(body.to_owned())).unwrap()
 }
 
 pub(crate) async fn text_of(answer: Response) -> String {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use axum::Router;
+use futures_util::future::join_all;
 use raft_admin::http::HttpServer;
 use raft_admin::server::{Access, AdminOptions, router};
 use raft_core::config::Config;
@@ -10,11 +11,10 @@ use raft_core::consensus::TransferTarget;
 use raft_core::id::ClusterId;
 use raft_core::memory::Network;
 use raft_core::node::Node;
-use tokio::net::TcpListener;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::common::{Last, in_memory};
+use crate::common::{Last, in_memory, listen};
 
 /// Nodes of the cluster `orders`, with ids from 1. Node 2 has the version `v2` and the address `b:1`.
 pub(crate) struct Group {
@@ -32,14 +32,10 @@ impl Group {
         let mut config = Config::default();
         config.election_timeout = Duration::from_secs(600);
         config.disk_stall_timeout = config.election_timeout;
-        let (mut prepared, mut urls) = (Vec::new(), Vec::new());
-        for id in 1..=voters + spares {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            urls.push(format!("http://{}/raft", listener.local_addr().unwrap()));
-            prepared.push((id, listener));
-        }
+        let listening = (0..voters + spares).map(|_| listen("http", "/raft"));
+        let (listeners, urls): (Vec<_>, Vec<_>) = join_all(listening).await.into_iter().unzip();
         let (mut nodes, mut servers) = (Vec::new(), Vec::new());
-        for ((id, listener), url) in prepared.into_iter().zip(&urls) {
+        for ((id, listener), url) in (1..).zip(listeners).zip(&urls) {
             let builder = in_memory(&network, id, voters, Last::default()).config(config.clone());
             let builder = builder.cluster(ClusterId::from_name("orders"));
             let node = builder.start().await.unwrap();

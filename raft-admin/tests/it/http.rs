@@ -9,7 +9,6 @@ use std::sync::Arc;
 use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, Request};
 use axum::http::{Method, StatusCode};
-use axum::response::IntoResponse as _;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use raft_admin::certs::{make, section};
@@ -23,7 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::common::{PATIENCE, fetch, get_request, text_of};
+use crate::common::{PATIENCE, fetch, get_request, listen, text_of};
 
 /// Serves until the sender is dropped or sends.
 async fn start(
@@ -44,6 +43,22 @@ fn limits(change: impl FnOnce(&mut HttpLimits)) -> impl FnOnce(HttpServer) -> Ht
     let mut limits = HttpLimits::default();
     change(&mut limits);
     |server| server.limits(limits)
+}
+
+/// A connection on which these bytes were sent.
+async fn begin(address: SocketAddr, bytes: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(bytes).await.unwrap();
+    stream
+}
+
+/// A response that ends with the server.
+async fn endless(streams: Streams) -> Result<Body, StatusCode> {
+    let stream = streams.begin().or(Err(StatusCode::SERVICE_UNAVAILABLE))?;
+    Ok(Body::from_stream(futures_util::stream::once(async move {
+        stream.server_stops().await;
+        Ok::<_, std::io::Error>("last words")
+    })))
 }
 
 /// Everything that the server sends until it closes the connection.
@@ -98,11 +113,7 @@ async fn idle_clients_make_room_for_new_ones() {
     let (address, _stop, _) = start(router, limits(|limits| limits.connections_max = 2)).await;
     let mut idle = Vec::new();
     for _ in 0..2 {
-        let mut stream = TcpStream::connect(address).await.unwrap();
-        stream
-            .write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n")
-            .await
-            .unwrap();
+        let mut stream = begin(address, b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await;
         stream.read_u8().await.unwrap();
         idle.push(stream);
     }
@@ -144,11 +155,7 @@ async fn silent_and_unread_connections_end() {
         limits.stop_timeout = HumanDuration::from_millis(3_600_000);
     });
     let (address, stop, served) = start(router, brief).await;
-    let begin = async |bytes: &[u8]| {
-        let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(bytes).await.unwrap();
-        stream
-    };
+    let begin = |bytes| begin(address, bytes);
     assert_eq!(rest(begin(b"").await).await, "");
     assert_eq!(rest(begin(b"GET / HTTP/1.1\r\nhos").await).await, "");
     let paused = begin(b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\nhalf").await;
@@ -162,15 +169,7 @@ async fn silent_and_unread_connections_end() {
 
 #[tokio::test]
 async fn an_answer_without_an_end_ends_with_the_server() {
-    let endless = get(async |streams: Streams| {
-        let stream = streams.begin().unwrap();
-        let last = async move {
-            stream.server_stops().await;
-            Ok::<_, std::io::Error>("last words")
-        };
-        Body::from_stream(futures_util::stream::once(last))
-    });
-    let router = Router::new().route("/", endless);
+    let router = Router::new().route("/", get(endless));
     let patient = limits(|limits| limits.stop_timeout = HumanDuration::from_millis(3_600_000));
     let (address, stop, served) = start(router, patient).await;
     let request = get_request(format!("http://{address}/"));
@@ -182,17 +181,7 @@ async fn an_answer_without_an_end_ends_with_the_server() {
 
 #[tokio::test]
 async fn streams_leave_connections_for_other_requests() {
-    let stream = get(async |streams: Streams| match streams.begin() {
-        Ok(stream) => {
-            let end = async move {
-                stream.server_stops().await;
-                Ok::<_, std::io::Error>("")
-            };
-            Body::from_stream(futures_util::stream::once(end)).into_response()
-        }
-        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into_response(),
-    });
-    let router = Router::new().route("/stream", stream);
+    let router = Router::new().route("/stream", get(endless));
     let router = router.route("/", get(|| async { "alive" }));
     let (address, _stop, _) = start(router, limits(|limits| limits.connections_max = 4)).await;
     let stream = async || {
@@ -280,8 +269,7 @@ async fn forgetful(listener: TcpListener, answers: usize, keep_alive: &str) {
 #[tokio::test]
 async fn a_question_on_a_connection_that_the_server_has_just_closed_is_repeated() {
     for method in [Method::GET, Method::POST] {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let (listener, url) = listen("http", "/").await;
         tokio::spawn(forgetful(listener, 1, ""));
         let client = HttpClient::new();
         assert_eq!(fetch(&client, &url).await.1, "0");
@@ -302,8 +290,7 @@ async fn a_question_on_a_connection_that_the_server_has_just_closed_is_repeated(
 
 #[tokio::test]
 async fn a_connection_is_not_used_again_when_its_server_may_close_it() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let (listener, url) = listen("http", "/").await;
     tokio::spawn(forgetful(listener, 1, "Keep-Alive: timeout=0, max=9\r\n"));
     let client = HttpClient::new();
     assert_eq!(fetch(&client, &url).await.1, "0");

@@ -3,36 +3,32 @@
 #![cfg(feature = "metrics")]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use metrics::{
-    Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
-    SharedString, Unit,
+    Counter, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
 use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions, router};
 use raft_core::consensus::TransferTarget;
 use raft_core::memory::Network;
-use tokio::sync::watch;
 
-use crate::common::{Last, fetch, in_memory, leader_of, serve};
+use crate::common::{Last, fetch, in_memory, leader_of, serve, until};
 
 /// The values by name and labels.
 type Values = BTreeMap<String, f64>;
 
-/// Keeps the last value of each gauge and counter, and the number of values of each histogram.
+/// Keeps the last value of each gauge, and the number of values of each histogram.
 #[derive(Clone, Debug, Default)]
 struct Memory {
-    values: Arc<watch::Sender<Values>>,
+    /// The bits of each value.
+    values: Arc<Mutex<BTreeMap<String, Arc<AtomicU64>>>>,
     described: Arc<Mutex<BTreeSet<String>>>,
 }
 
-/// One metric in a [`Memory`].
-struct Place {
-    values: Arc<watch::Sender<Values>>,
-    name: String,
-}
+struct Count(Gauge);
 
 impl Memory {
     fn describe(&self, key: &KeyName, text: &SharedString) {
@@ -41,23 +37,19 @@ impl Memory {
         described.insert(key.as_str().to_owned());
     }
 
-    fn place(&self, key: &Key) -> Arc<Place> {
+    fn gauge(&self, key: &Key) -> Gauge {
         let labels = key
             .labels()
             .map(|label| format!("{}={}", label.key(), label.value()));
-        let labels = labels.collect::<Vec<_>>().join(",");
-        Arc::new(Place {
-            values: Arc::clone(&self.values),
-            name: format!("{}{{{labels}}}", key.name()),
-        })
+        let name = format!("{}{{{}}}", key.name(), Vec::from_iter(labels).join(","));
+        let mut values = self.values.lock().unwrap();
+        Gauge::from_arc(values.entry(name).or_default().clone())
     }
-}
 
-impl Place {
-    fn change(&self, change: impl FnOnce(&mut f64)) {
-        let name = self.name.clone();
-        self.values
-            .send_modify(|values| change(values.entry(name).or_default()));
+    fn values(&self) -> Values {
+        let values = self.values.lock().unwrap().clone().into_iter();
+        let values = values.map(|(name, it)| (name, f64::from_bits(it.load(Ordering::SeqCst))));
+        values.collect()
     }
 }
 
@@ -74,46 +66,22 @@ impl Recorder for Memory {
         self.describe(&key, &text);
     }
 
-    fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
-        Counter::from_arc(self.place(key))
+    fn register_counter(&self, _: &Key, _: &Metadata<'_>) -> Counter {
+        Counter::noop()
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        Gauge::from_arc(self.place(key))
+        self.gauge(key)
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
-        Histogram::from_arc(self.place(key))
+        Histogram::from_arc(Arc::new(Count(self.gauge(key))))
     }
 }
 
-impl CounterFn for Place {
-    fn increment(&self, value: u64) {
-        self.change(|present| *present += value as f64);
-    }
-
-    fn absolute(&self, value: u64) {
-        self.change(|present| *present = value as f64);
-    }
-}
-
-impl GaugeFn for Place {
-    fn increment(&self, value: f64) {
-        self.change(|present| *present += value);
-    }
-
-    fn decrement(&self, value: f64) {
-        self.change(|present| *present -= value);
-    }
-
-    fn set(&self, value: f64) {
-        self.change(|present| *present = value);
-    }
-}
-
-impl HistogramFn for Place {
+impl HistogramFn for Count {
     fn record(&self, _: f64) {
-        self.change(|count| *count += 1.0);
+        self.0.increment(1.0);
     }
 }
 
@@ -145,7 +113,6 @@ async fn a_recorder_gets_the_metrics_of_the_page() {
     let client = HttpClient::new();
     let own = format!("node={},group={}", node.id(), node.identity().group);
     let value = |values: &Values, name: &str| values.get(&format!("{name}{{{own}}}")).copied();
-    let mut values = memory.values.subscribe();
     // The connection is counted from the first request on, and the recorder gets it the next time.
     names_on_page(&client, &url).await;
     let is_complete = |values: &Values| {
@@ -156,13 +123,13 @@ async fn a_recorder_gets_the_metrics_of_the_page() {
                 .keys()
                 .any(|name| name.starts_with("raft_round_trip_seconds"))
     };
-    values.wait_for(is_complete).await.unwrap();
+    until(async || memory.values(), is_complete).await;
     let names = names_on_page(&client, &url).await;
     assert!(names.len() > 30, "{names:?}");
     assert_eq!(*memory.described.lock().unwrap(), names);
 
     // A node that no longer leads does not know how many failures the group tolerates.
-    assert_eq!(value(&values.borrow(), "raft_failure_tolerance"), Some(1.0));
+    assert_eq!(value(&memory.values(), "raft_failure_tolerance"), Some(1.0));
     node.transfer_leadership(TransferTarget::Best)
         .await
         .unwrap();
@@ -170,5 +137,5 @@ async fn a_recorder_gets_the_metrics_of_the_page() {
         value(values, "raft_failure_tolerance").is_some_and(f64::is_nan)
             && value(values, "raft_is_leader") == Some(0.0)
     };
-    values.wait_for(is_unknown).await.unwrap();
+    until(async || memory.values(), is_unknown).await;
 }

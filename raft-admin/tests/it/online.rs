@@ -1,25 +1,23 @@
 //! `raftctl` on a running group: what an operator does to it, one command after the other.
 
 use std::io::{BufRead as _, BufReader};
-use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output, Stdio};
 
-use axum::Router;
 use bytes::Bytes;
 use raft_admin::http::HttpClient;
-use raft_admin::server::{Access, AdminOptions, Tokens, router};
+use raft_admin::server::{Access, AdminOptions};
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, ReadMode};
 use raft_core::recover::{force_membership, plan};
 use raft_core::store::Stores;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 
 use crate::common::{
-    Last, fetch, leader_of, output_of, raftctl, said, says, unhurried, until, voters,
+    Last, fetch, leader_of, listen, output_of, raftctl, said, says, serve_by_axum, tokens,
+    unhurried, until, voters,
 };
 
 /// Nodes of one process, each with its admin API on axum's own server. They do not know each other's URLs.
@@ -69,12 +67,9 @@ impl Group {
             builder = builder.initial_membership(founders);
         }
         let node = builder.start().await.unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let api = Router::new().nest("/raft", router(node.clone(), options));
-        let api = api.into_make_service_with_connect_info::<SocketAddr>();
-        tokio::spawn(async move { axum::serve(listener, api).await });
-        self.addresses.push(format!("http://{address}/raft"));
+        let (listener, url) = listen("http", "/raft").await;
+        serve_by_axum(listener, &node, options);
+        self.addresses.push(url);
         self.nodes.push((node, state));
     }
 
@@ -258,12 +253,7 @@ async fn a_group_without_a_majority_is_called_unavailable() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_for_looking_changes_nothing() {
-    let access = Access::Tokens(Tokens {
-        read: "look".into(),
-        operate: "change".into(),
-        ..Tokens::default()
-    });
-    let group = Group::of_three(&access).await;
+    let group = Group::of_three(&tokens("look", "change")).await;
 
     group.done("backup file --token change", "wrote").await;
     for command in ["status", "drain 1", "restore file --yes"] {
@@ -294,8 +284,7 @@ async fn a_change_that_takes_too_long_is_not_said_to_be_undone() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_command_waits_for_a_frozen_node_for_ever() {
     let mut group = Group::of_three(&Access::Loopback).await;
-    let frozen = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/raft", frozen.local_addr().unwrap());
+    let (_frozen, url) = listen("http", "/raft").await;
     group.addresses.insert(0, url);
     let backup = "backup file";
     let (backup, change) = tokio::join!(group.raftctl(backup), group.raftctl("remove 3"));

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use axum::extract::Request;
 use raft_admin::backup::BackupConfig;
 use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions, router};
@@ -13,7 +12,9 @@ use raft_core::node::Node;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::common::{Last, PATIENCE, fetch, in_memory, raftctl, serve, unhurried, until};
+use crate::common::{
+    Last, PATIENCE, fetch, in_memory, post_json, raftctl, serve, unhurried, until,
+};
 
 const NEWEST: &str = "raft_backup_last_success_timestamp_seconds{";
 /// No test sees the end of this interval.
@@ -120,8 +121,7 @@ async fn a_node_that_a_recovery_has_given_up_stops_its_backups() {
     let cluster = node.identity().cluster.to_string();
     let news =
         json!({ "from": 2, "cluster": cluster, "group": 0, "known": {}, "recovery_epoch": 7 });
-    let request = Request::post(format!("{api}/nodes")).header("content-type", "application/json");
-    let request = request.body(news.to_string().into()).unwrap();
+    let request = post_json(&format!("{api}/nodes"), &news.to_string());
     assert_eq!(HttpClient::new().send(request).await.unwrap().status(), 200);
     events(&api, "has given this node up", 1).await;
 }

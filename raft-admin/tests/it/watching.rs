@@ -5,20 +5,15 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Output, Stdio};
 
-use raft_admin::server::{Access, Tokens};
 use serde_json::{Value, json};
 
-use crate::common::{output_of, raftctl, said, says, until};
+use crate::common::{output_of, raftctl, said, says, tokens, until};
 use crate::group::Group;
 
 const TOKEN: &str = "s3cr3t";
 
 async fn group(voters: u64, spares: u64) -> Group {
-    let access = Access::Tokens(Tokens {
-        read: TOKEN.into(),
-        operate: format!("other-{TOKEN}"),
-        ..Tokens::default()
-    });
+    let access = tokens(TOKEN, &format!("other-{TOKEN}"));
     Group::start(voters, spares, &access).await
 }
 

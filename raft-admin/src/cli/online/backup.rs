@@ -177,26 +177,16 @@ fn rest(cluster: &ClusterReport) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{NodeReport, NodeView};
+    use crate::api::samples::{follower, leader, views};
 
     #[test]
     fn after_the_upload_it_is_told_what_the_nodes_still_do() {
         let rest_of = |committed: u64, applied: [u64; 2]| {
-            let report = |(id, applied)| NodeReport {
-                id,
-                role: if id == 1 { "leader" } else { "follower" }.into(),
-                last: 4_000,
-                committed,
-                applied,
-                ..NodeReport::default()
-            };
-            let reports = [(1, applied[0]), (2, applied[1])].map(report);
-            let views = reports.map(|report| NodeView {
-                id: report.id,
-                report: Some(report),
-                ..NodeView::default()
-            });
-            rest(&ClusterReport::new(views.into()))
+            let mut reports = [leader([0, 0]), follower(2)];
+            for (report, applied) in reports.iter_mut().zip(applied) {
+                (report.last, report.committed, report.applied) = (4_000, committed, applied);
+            }
+            rest(&ClusterReport::new(views(&reports)))
         };
         let stores = "the nodes store the backup: 3,000 of 4,000 entries are committed";
         assert_eq!(rest_of(3_000, [9, 9]), stores);

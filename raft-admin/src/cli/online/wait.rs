@@ -144,7 +144,7 @@ impl Goal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::overview::tests::three_voters;
+    use crate::api::samples::{follower, leader, views_without_third};
 
     #[test]
     fn a_goal_is_reached_only_with_all_of_its_parts() {
@@ -153,7 +153,7 @@ mod tests {
             node,
             tolerance,
         };
-        let degraded = three_voters("leader", 9_000);
+        let degraded = ClusterReport::new(views_without_third(&[leader([0, 9_000]), follower(2)]));
         assert_eq!(goal(State::Available, Some(2), 0).missing(&degraded), None);
         for (goal, reason) in [
             (goal(State::Healthy, None, 0), "was not heard"),
@@ -164,7 +164,7 @@ mod tests {
             let missing = goal.missing(&degraded).unwrap();
             assert!(missing.contains(reason), "{goal:?}: {missing}");
         }
-        let hearsay = three_voters("follower", 0);
+        let hearsay = ClusterReport::new(views_without_third(&[follower(1), follower(2)]));
         assert!(goal(State::Available, None, 0).missing(&hearsay).is_some());
     }
 }

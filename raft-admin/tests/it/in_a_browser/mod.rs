@@ -7,13 +7,14 @@
 
 mod browser;
 
-use raft_admin::server::{Access, Tokens};
+use raft_admin::server::Access;
 use raft_core::change::MembershipChange;
 use raft_core::config::Config;
 use raft_core::membership::Priority;
 use serde_json::json;
 use tokio::runtime::{Builder, Handle};
 
+use crate::common::tokens;
 use crate::group::Group;
 use browser::{Browser, ENTER};
 
@@ -27,12 +28,7 @@ fn an_operator_watches_a_group_and_changes_it() {
     events_have_the_time_of_their_first_report(browser);
     charts_have_axes_and_gaps(browser);
 
-    let access = Access::Tokens(Tokens {
-        read: "look".into(),
-        operate: "change".into(),
-        ..Tokens::default()
-    });
-    let mut group = wait(Group::start(3, 2, &access));
+    let mut group = wait(Group::start(3, 2, &tokens("look", "change")));
     browser.open(&group.urls[0]);
     a_token_grants_only_its_permission(browser);
     every_membership_change_can_be_made(browser, &group);

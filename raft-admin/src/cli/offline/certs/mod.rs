@@ -232,7 +232,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use clap::Parser;
-    use raft_transport_stream::tls::Credentials;
+    use raft_transport_stream::tls::{Credentials, verify_chain};
     use rcgen::{
         BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, KeyPair,
         NameConstraints, date_time_ymd,
@@ -248,18 +248,11 @@ mod tests {
 
     /// Returns the number of files written, or the error.
     fn certs(directory: &Path, line: &str) -> Result<usize, String> {
-        let start = [
-            "certs",
-            "--cluster",
-            "orders",
-            "--directory",
-            directory.to_str().unwrap(),
-        ];
-        let line = Line::try_parse_from(start.into_iter().chain(line.split(' ')));
-        let written = line.map_err(|error| error.to_string())?.options.write();
-        written
-            .map(|paths| paths.len())
-            .map_err(|error| error.to_string())
+        let start = "certs --cluster orders --directory".split(' ');
+        let words = start.chain(directory.to_str()).chain(line.split(' '));
+        let line = Line::try_parse_from(words).map_err(|error| error.to_string())?;
+        let written = line.options.write().map_err(|error| error.to_string())?;
+        Ok(written.len())
     }
 
     fn read(directory: &Path, file: &str) -> String {
@@ -268,20 +261,12 @@ mod tests {
 
     /// Why a node would reject this certificate. Empty if it would not.
     fn rejection(directory: &Path, certificate: &str) -> String {
-        let (trusted, now) = (
-            read(directory, AUTHORITY_PEM),
-            std::time::UNIX_EPOCH.elapsed().unwrap(),
-        );
-        let verified = raft_transport_stream::tls::verify_chain(
-            (directory, certificate),
-            (directory, &trusted),
-            false,
-            now,
-        );
-        verified
-            .err()
-            .map(|error| error.to_string())
-            .unwrap_or_default()
+        let trusted = read(directory, AUTHORITY_PEM);
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap();
+        match verify_chain((directory, certificate), (directory, &trusted), false, now) {
+            Ok(()) => String::new(),
+            Err(error) => error.to_string(),
+        }
     }
 
     #[test]
@@ -351,16 +336,10 @@ mod tests {
             let mut params = CertificateParams::default();
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             change(&mut params);
-            std::fs::write(
-                at.join(AUTHORITY_PEM),
-                params.self_signed(&key).unwrap().pem(),
-            )
-            .unwrap();
-            let key = if has_own_key {
-                key
-            } else {
-                KeyPair::generate().unwrap()
-            };
+            let certificate = params.self_signed(&key).unwrap();
+            std::fs::write(at.join(AUTHORITY_PEM), certificate.pem()).unwrap();
+            let other = KeyPair::generate().unwrap();
+            let key = if has_own_key { key } else { other };
             std::fs::write(at.join(AUTHORITY_KEY), key.serialize_pem()).unwrap();
             let outcome = certs(at, "--node 1");
             assert_eq!(at.join("node-1.pem").exists(), outcome.is_ok());
@@ -401,45 +380,35 @@ mod tests {
     #[test]
     fn keys_are_for_their_owner_alone_and_nothing_is_overwritten() {
         let directory = tempfile::tempdir().unwrap();
-        let written = make("orders", &[1, 2], directory.path(), 30).unwrap();
+        let at = directory.path();
+        let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
+        let written = make("orders", &[1, 2], at, 30).unwrap();
         assert_eq!(written.len(), 6);
         for path in &written {
-            let mode = path.metadata().unwrap().permissions().mode() & 0o777;
             if path.extension().is_some_and(|kind| kind == "key") {
-                assert_eq!(mode, 0o600, "{}", path.display());
+                assert_eq!(mode(path), 0o600, "{}", path.display());
             }
         }
-        let before = std::fs::read(directory.path().join("node-2.key")).unwrap();
-        let error = make("orders", &[3, 2], directory.path(), 30).unwrap_err();
+        let before = read(at, "node-2.key");
+        let error = make("orders", &[3, 2], at, 30).unwrap_err();
         assert!(error.to_string().contains("node-2.pem"), "{error}");
-        let after = std::fs::read(directory.path().join("node-2.key")).unwrap();
-        assert_eq!(before, after);
-        let third = directory.path().join("node-3.key");
-        assert!(!third.exists(), "all or nothing");
+        assert_eq!(read(at, "node-2.key"), before);
+        assert!(!at.join("node-3.key").exists(), "all or nothing");
         // The same authority certifies a further node.
-        let authority = std::fs::read(directory.path().join(AUTHORITY_PEM)).unwrap();
-        assert_eq!(make("orders", &[3], directory.path(), 30).unwrap().len(), 2);
-        let same = std::fs::read(directory.path().join(AUTHORITY_PEM)).unwrap();
-        assert_eq!(authority, same);
+        let authority = read(at, AUTHORITY_PEM);
+        assert_eq!(make("orders", &[3], at, 30).unwrap().len(), 2);
+        assert_eq!(read(at, AUTHORITY_PEM), authority);
         // Renewed, a node has other files of the same authority, for the same hosts.
         let hosts = ["db2.example.com", "10.0.0.2", "fd00::2"].map(str::to_owned);
-        certs(
-            directory.path(),
-            &format!("--node 2 --renew --host {}", hosts.join(",")),
-        )
-        .unwrap();
-        assert_eq!(certs(directory.path(), "--node 2 --renew"), Ok(3));
-        let names = pem::Section::new(read(directory.path(), "node-2.pem")).names();
+        certs(at, &format!("--node 2 --renew --host {}", hosts.join(","))).unwrap();
+        assert_eq!(certs(at, "--node 2 --renew"), Ok(3));
+        let names = pem::Section::new(read(at, "node-2.pem")).names();
         assert_eq!(names, Some(Holder::node("orders", 2, &hosts).names));
-        let renewed = directory.path().join("node-2.key");
-        assert_ne!(std::fs::read(&renewed).unwrap(), before);
-        assert_eq!(
-            renewed.metadata().unwrap().permissions().mode() & 0o777,
-            0o600
-        );
-        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 9);
-        std::fs::remove_file(directory.path().join(AUTHORITY_KEY)).unwrap();
-        let error = make("orders", &[4], directory.path(), 30).unwrap_err();
+        assert_ne!(read(at, "node-2.key"), before);
+        assert_eq!(mode(&at.join("node-2.key")), 0o600);
+        assert_eq!(std::fs::read_dir(at).unwrap().count(), 9);
+        std::fs::remove_file(at.join(AUTHORITY_KEY)).unwrap();
+        let error = make("orders", &[4], at, 30).unwrap_err();
         assert!(error.to_string().contains("authority.key"), "{error}");
     }
 
