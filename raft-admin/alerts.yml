@@ -14,6 +14,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No node of group {{ $labels.group }} of {{ $labels.job }} reports metrics any more.
+      - alert: RaftIsUnavailable
+        expr: min by (job, group) (raft_is_available) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Group {{ $labels.group }} of {{ $labels.job }} has a leader, but no quorum can store a write.
       - alert: RaftCannotLoseANode
         expr: min by (job, group) (raft_failure_tolerance) == 0
         for: 5m
@@ -27,13 +33,19 @@ groups:
         annotations:
           summary: Group {{ $labels.group }} of {{ $labels.job }} has changed its leader more than 3 times in 15 minutes.
       - alert: RaftMemberIsSilent
-        expr: raft_member_last_contact_seconds > 10
+        # The second condition is for a leader of an older release, which publishes no faults.
+        expr: >-
+          max without (fault) (raft_member_fault{fault="silent"}) == 1
+          or raft_member_last_contact_seconds > 10
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: The leader of group {{ $labels.group }} of {{ $labels.job }} does not hear node {{ $labels.member }}.
       - alert: RaftMemberLags
-        expr: raft_member_lag_entries > 100000
+        # The second condition is for a leader of an older release, and for a member that has a different fault too.
+        expr: >-
+          raft_member_lag_entries and ignoring (fault) raft_member_fault{fault="behind"} == 1
+          or raft_member_lag_entries > 100000
         for: 10m
         labels: { severity: warning }
         annotations:

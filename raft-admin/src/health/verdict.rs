@@ -14,7 +14,7 @@ use crate::api::{MemberReport, NodeReport, NodeView};
 /// A member that has not been heard for this many milliseconds counts as failed.
 pub(crate) const SILENT_MILLIS: u64 = 3_000;
 /// A member that lacks more entries than this cannot take the place of one that fails. Under load, every member lacks a
-/// few. The alert `RaftMemberLags` has the same limit.
+/// few. The alert `RaftMemberLags` repeats this limit for leaders that publish no verdict.
 pub(super) const LAG_MAX: u64 = 100_000;
 
 /// The reason why a group cannot rely on a member.
@@ -258,6 +258,37 @@ impl fmt::Display for StopVerdict {
         match safe {
             true => write!(f, "node {node} can be stopped: {reason}"),
             false => write!(f, "do not stop node {node}: {reason}"),
+        }
+    }
+}
+
+impl Fault {
+    /// The values of the label `fault` in the metrics.
+    pub(crate) const LABELS: [&str; 10] = [
+        "silent",
+        "given_up",
+        "disk_full",
+        "disk_stalled",
+        "repairing",
+        "old_disk",
+        "probing",
+        "no_vote",
+        "behind",
+        "api_silent",
+    ];
+
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Silent(_) => "silent",
+            Self::GivenUp => "given_up",
+            Self::DiskFull => "disk_full",
+            Self::DiskStalled => "disk_stalled",
+            Self::Repairing => "repairing",
+            Self::OldDisk => "old_disk",
+            Self::Probing => "probing",
+            Self::NoVote | Self::NewDisk => "no_vote",
+            Self::Behind(_) => "behind",
+            Self::ApiSilent => "api_silent",
         }
     }
 }

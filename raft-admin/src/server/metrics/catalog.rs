@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_core::node::{Histogram, Latencies, Status, StopReason};
 
 use crate::api::{NodeReport, ProgressReport};
-use crate::health::{ClusterReport, days_of_old_certificate};
+use crate::health::{ClusterReport, Fault, Verdict, days_of_old_certificate};
 use crate::server::state::{BackupMeter, Shared};
 use crate::server::survey::recent_survey;
 
@@ -48,7 +48,8 @@ pub(super) async fn measure(api: &Shared) -> Result<Vec<Metric>, StopReason> {
         of_sessions(&status),
         of_counters(&status),
         of_latencies(&status.latencies),
-        of_members(&report, group.as_ref()),
+        of_members(&report),
+        group.as_ref().map(of_verdict).unwrap_or_default(),
         of_backups(&api.backups.borrow()),
     ];
     Ok(all.concat())
@@ -265,16 +266,11 @@ fn of_counters(status: &Status) -> Vec<Metric> {
 }
 
 /// The metrics that only a leader has.
-fn of_members(report: &NodeReport, group: Option<&ClusterReport>) -> Vec<Metric> {
+fn of_members(report: &NodeReport) -> Vec<Metric> {
     let members = report.members.iter().filter(|_| report.role == "leader");
     let known = members.filter_map(|member| Some((member.id, member.progress.as_ref()?)));
     let lag = |progress: &ProgressReport| number(report.last.saturating_sub(progress.matched));
     vec![
-        gauge(
-            "raft_failure_tolerance",
-            "How many more voters may fail before the group loses its quorum.",
-            group.map(|group| number(group.health.tolerance)),
-        ),
         per_member(
             "raft_member_lag_entries",
             "The replication lag of a member, in entries.",
@@ -284,6 +280,38 @@ fn of_members(report: &NodeReport, group: Option<&ClusterReport>) -> Vec<Metric>
             "raft_member_last_contact_seconds",
             "How long ago a member was heard.",
             known.map(|(id, it)| (id, Value::Gauge(seconds(it.last_contact)))),
+        ),
+    ]
+}
+
+/// The health verdict, which only a leader publishes.
+fn of_verdict(group: &ClusterReport) -> Vec<Metric> {
+    // Each fault has its sample all the time, so that a series does not end when a member recovers.
+    let mut faults = Vec::new();
+    if let Some(verdict) = Verdict::of(&group.nodes) {
+        for member in &verdict.leader.members {
+            let found = verdict.fault(member.id).map(Fault::label);
+            faults.extend(Fault::LABELS.map(|fault| {
+                let labels = vec![("member", member.id.to_string()), ("fault", fault.into())];
+                (labels, Value::Gauge(flag(found == Some(fault))))
+            }));
+        }
+    }
+    vec![
+        gauge(
+            "raft_is_available",
+            "Whether the group of this leader can commit.",
+            flag(group.health.is_available()),
+        ),
+        gauge(
+            "raft_failure_tolerance",
+            "How many more voters may fail before the group loses its quorum.",
+            number(group.health.tolerance),
+        ),
+        metric(
+            "raft_member_fault",
+            "Whether this fault is the reason why the group cannot rely on a member.",
+            faults,
         ),
     ]
 }
@@ -399,4 +427,41 @@ fn number(number: u64) -> f64 {
 
 fn seconds(millis: u64) -> f64 {
     Duration::from_millis(millis).as_secs_f64()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::samples::{follower, leader, views};
+
+    /// The samples of the verdict that are not zero, with the values of their labels.
+    fn published(reports: &[NodeReport]) -> Vec<String> {
+        let mut lines = Vec::new();
+        for metric in of_verdict(&ClusterReport::new(views(reports))) {
+            for (labels, value) in metric.samples {
+                if matches!(value, Value::Gauge(value) if value > 0.0) {
+                    let labels = labels.iter().map(|(_, value)| format!(" {value}"));
+                    lines.push(metric.name.to_owned() + &String::from_iter(labels));
+                }
+            }
+        }
+        lines
+    }
+
+    #[test]
+    fn the_metrics_name_each_fault_and_an_outage_under_a_leader() {
+        let healthy = ["raft_is_available", "raft_failure_tolerance"];
+        assert_eq!(published(&[leader([0, 0])]), healthy);
+        let mut sends_snapshot = leader([0, 0]);
+        sends_snapshot.members[1].progress.as_mut().unwrap().state = "snapshot".into();
+        let degraded = ["raft_is_available", "raft_member_fault 2 behind"];
+        assert_eq!(published(&[sends_snapshot]), degraded);
+        let mut full = follower(2);
+        full.disk_is_full = true;
+        let outage = [
+            "raft_member_fault 2 disk_full",
+            "raft_member_fault 3 silent",
+        ];
+        assert_eq!(published(&[leader([0, 9_000]), full]), outage);
+    }
 }
