@@ -1,4 +1,11 @@
 //! Sends requests to nodes.
+//!
+//! The client has its own connection pool, because that of `hyper_util::client::legacy` lacks two things:
+//!
+//! - It has one idle timeout for all servers, and ignores their `Keep-Alive` headers. A write could meet a connection
+//!   that its server is closing, and its outcome would be unknown.
+//! - It chooses a connection by scheme and authority alone. One host name may stand for several nodes, and a request
+//!   with [`ConnectTo`] must reach one particular address.
 
 use std::collections::BTreeMap;
 use std::error::Error;
