@@ -5,11 +5,13 @@
 use std::io;
 
 use crate::config::Config;
+use crate::id::{LogIndex, Term};
+use crate::membership::Peer;
 use crate::node::restore::InitialState;
 use crate::node::startup::stores;
 use crate::node::{BackupMeta, StartError};
 use crate::snapshot::SnapshotMeta;
-use crate::state_machine::StateMachine;
+use crate::state_machine::{Body, SnapshotView, StateMachine};
 use crate::store::Stores;
 use crate::transport::IncomingSnapshot;
 
@@ -27,6 +29,7 @@ pub use crate::node::startup::stores::{Recovered, Who};
 pub use crate::node::workers::applier::{Applier, Position};
 pub use crate::node::workers::jobs::{Delivery, Frozen, Job, Progress, Replaced};
 pub use crate::node::workers::log_writer::{LogWriter, Persisted};
+pub use crate::node::workers::snapshot_worker::SnapshotKeeper;
 pub use crate::sessions::reply::Reply;
 pub use crate::sessions::request::{Call, Once, Request, Sequence};
 pub use crate::store::error::unreadable_as_invalid;
@@ -63,6 +66,16 @@ pub fn recover_with_state(
         data: Box::new(io::Cursor::new(data)),
     });
     stores::recover(who, config, stores, machine, state)
+}
+
+/// Whether the view is a [placeholder](SnapshotView::placeholder).
+pub fn is_placeholder(view: &SnapshotView) -> bool {
+    matches!(view.body(), Body::Placeholder)
+}
+
+/// The request to send `to` a snapshot that reaches this index.
+pub fn delivery(to: Peer, term: Term, reaches: LogIndex) -> Delivery {
+    Delivery { to, term, reaches }
 }
 
 /// Ends a snapshot that has arrived, without telling the node.

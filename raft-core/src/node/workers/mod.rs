@@ -10,7 +10,7 @@ pub(super) mod log_reader;
 pub(crate) mod log_writer;
 mod replacing;
 pub(super) mod replay_start;
-pub(super) mod snapshot_worker;
+pub(crate) mod snapshot_worker;
 pub(super) mod threads;
 
 use std::collections::VecDeque;

@@ -73,76 +73,22 @@ pub(crate) fn run(
 }
 
 impl SnapshotWorker {
-    /// Makes sure that the store has an intact snapshot of the view's entry. A group without writes asks for
-    /// the same snapshot at every backup, so a corrupt one must be replaced here.
+    fn keeper(&self) -> SnapshotKeeper<'_> {
+        SnapshotKeeper::new(&self.snapshots, &self.stopping)
+    }
+
     fn take(&self, frozen: Frozen) -> Result<SnapshotMeta, String> {
-        let is_placeholder = matches!(frozen.1.body(), Body::Placeholder);
-        match self.verify(frozen.0.last.id, is_placeholder) {
-            Ok(Some(intact)) => return Ok(intact),
-            Ok(None) => {}
-            Err(detail) => {
-                tracing::error!(
-                    detail,
-                    "the newest snapshot is corrupt, and is replaced by a new one; check this node's disk"
-                );
-                let to = self.node;
-                // Fails if there is no listener.
-                let _ = self
-                    .events
-                    .send(NodeEvent::SnapshotUnreadable { to, detail });
-            }
-        }
-        self.write(frozen)
-    }
-
-    /// Reads the snapshot of the entry `last` to its end. `None` if there is none, if it is a placeholder and
-    /// that is not enough, or if the node stops. The error describes the corruption.
-    fn verify(
-        &self,
-        last: LogId,
-        placeholder_is_enough: bool,
-    ) -> Result<Option<SnapshotMeta>, String> {
-        let (meta, mut data) = match self.snapshots.open(last) {
-            Ok(opened) => opened,
-            Err(error) if error.is_damage() => return Err(error.to_string()),
-            Err(_) => return Ok(None),
-        };
-        if self.snapshots.is_placeholder(&meta).unwrap_or(false) {
-            return Ok(placeholder_is_enough.then_some(meta));
-        }
-        let (sink, stopping) = (io::sink(), &*self.stopping);
-        match io::copy(&mut data, &mut Interruptible { sink, stopping }) {
-            Ok(_) => Ok(Some(meta)),
-            Err(_) if stopping.load(Ordering::Relaxed) => Ok(None),
-            Err(error) => Err(error.to_string()),
-        }
-    }
-
-    /// Writes a snapshot. If that fails, no data is lost, and the node tries again later.
-    fn write(&self, (header, view): Frozen) -> Result<SnapshotMeta, String> {
-        let text = |error: &dyn fmt::Display| format!("snapshot {}: {error}", header.last.id);
-        let is_stub = match view.body() {
-            Body::Checkpoint(checkpoint) => self.snapshots.can_keep(checkpoint),
-            Body::Placeholder => true,
-            Body::Stream(_) | Body::Declined(_) => false,
-        };
-        if is_stub {
-            let snapshots = &self.snapshots;
-            return match view.into_parts().map_err(|e| text(&e))? {
-                (head, Body::Checkpoint(checkpoint)) => snapshots
-                    .store_checkpoint(&header, &head, checkpoint)
-                    .map_err(|e| text(&e)),
-                (head, _) => snapshots
-                    .store_placeholder(&header, &head)
-                    .map_err(|e| text(&e)),
-            };
-        }
-        let sink = self.snapshots.create(&header).map_err(|e| text(&e))?;
-        let stopping = &self.stopping;
-        let mut out = Interruptible { sink, stopping };
-        view.write(&mut out).map_err(|e| text(&e))?;
-        out.flush().map_err(|e| text(&e))?;
-        out.sink.finish().map_err(|e| text(&e))
+        self.keeper().take(frozen, |detail| {
+            tracing::error!(
+                detail,
+                "the newest snapshot is corrupt, and is replaced by a new one; check this node's disk"
+            );
+            let to = self.node;
+            // Fails if there is no listener.
+            let _ = self
+                .events
+                .send(NodeEvent::SnapshotUnreadable { to, detail });
+        })
     }
 
     fn send(
@@ -151,7 +97,7 @@ impl SnapshotWorker {
         completions: &mpsc::UnboundedSender<Completion>,
     ) -> Option<Completion> {
         let (to_id, term) = (delivery.to.id, delivery.term);
-        match self.newest(delivery.reaches) {
+        match self.keeper().newest(delivery.reaches) {
             Ok(None) => Some(Completion::StateWanted(delivery)),
             Ok(Some((meta, data))) => {
                 tracing::info!(to = %to_id, %meta, "sending a snapshot");
@@ -181,8 +127,103 @@ impl SnapshotWorker {
         }
     }
 
+    fn retain(&self, count: usize, through: LogIndex) {
+        if let Err(error) = self.snapshots.retain(count, through) {
+            tracing::warn!(%error, "failed to remove old snapshots");
+        }
+    }
+}
+
+/// Stores the views of a state machine, and opens snapshots for members. Every method may block.
+#[derive(Debug)]
+pub struct SnapshotKeeper<'a> {
+    snapshots: &'a NodeSnapshots,
+    stopping: &'a AtomicBool,
+}
+
+impl<'a> SnapshotKeeper<'a> {
+    /// A long write is given up when `stopping` is set.
+    pub fn new(snapshots: &'a NodeSnapshots, stopping: &'a AtomicBool) -> Self {
+        Self {
+            snapshots,
+            stopping,
+        }
+    }
+
+    /// Makes sure that the store has an intact snapshot of the view's entry. A group without writes asks for
+    /// the same snapshot at every backup, so a corrupt one must be replaced here. `corrupt` gets its description.
+    ///
+    /// # Errors
+    /// The reason why the view could not be stored.
+    pub fn take(
+        &self,
+        frozen: Frozen,
+        corrupt: impl FnOnce(String),
+    ) -> Result<SnapshotMeta, String> {
+        let is_placeholder = matches!(frozen.1.body(), Body::Placeholder);
+        match self.verify(frozen.0.last.id, is_placeholder) {
+            Ok(Some(intact)) => return Ok(intact),
+            Ok(None) => {}
+            Err(detail) => corrupt(detail),
+        }
+        self.write(frozen)
+    }
+
+    /// Reads the snapshot of the entry `last` to its end. `None` if there is none, if it is a placeholder and
+    /// that is not enough, or if the node stops. The error describes the corruption.
+    fn verify(
+        &self,
+        last: LogId,
+        placeholder_is_enough: bool,
+    ) -> Result<Option<SnapshotMeta>, String> {
+        let (meta, mut data) = match self.snapshots.open(last) {
+            Ok(opened) => opened,
+            Err(error) if error.is_damage() => return Err(error.to_string()),
+            Err(_) => return Ok(None),
+        };
+        if self.snapshots.is_placeholder(&meta).unwrap_or(false) {
+            return Ok(placeholder_is_enough.then_some(meta));
+        }
+        let (sink, stopping) = (io::sink(), self.stopping);
+        match io::copy(&mut data, &mut Interruptible { sink, stopping }) {
+            Ok(_) => Ok(Some(meta)),
+            Err(_) if stopping.load(Ordering::Relaxed) => Ok(None),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Writes a snapshot. If that fails, no data is lost, and the node tries again later.
+    fn write(&self, (header, view): Frozen) -> Result<SnapshotMeta, String> {
+        let text = |error: &dyn fmt::Display| format!("snapshot {}: {error}", header.last.id);
+        let is_stub = match view.body() {
+            Body::Checkpoint(checkpoint) => self.snapshots.can_keep(checkpoint),
+            Body::Placeholder => true,
+            Body::Stream(_) | Body::Declined(_) => false,
+        };
+        if is_stub {
+            let snapshots = self.snapshots;
+            return match view.into_parts().map_err(|e| text(&e))? {
+                (head, Body::Checkpoint(checkpoint)) => snapshots
+                    .store_checkpoint(&header, &head, checkpoint)
+                    .map_err(|e| text(&e)),
+                (head, _) => snapshots
+                    .store_placeholder(&header, &head)
+                    .map_err(|e| text(&e)),
+            };
+        }
+        let sink = self.snapshots.create(&header).map_err(|e| text(&e))?;
+        let stopping = self.stopping;
+        let mut out = Interruptible { sink, stopping };
+        view.write(&mut out).map_err(|e| text(&e))?;
+        out.flush().map_err(|e| text(&e))?;
+        out.sink.finish().map_err(|e| text(&e))
+    }
+
     /// Opens the newest snapshot. `None` if it is a placeholder.
-    fn newest(&self, reaches: LogIndex) -> Result<Option<Opened>, String> {
+    ///
+    /// # Errors
+    /// The reason why no snapshot that reaches this index can be read.
+    pub fn newest(&self, reaches: LogIndex) -> Result<Option<Opened>, String> {
         let text = |error: StoreError| error.to_string();
         let list = self.snapshots.list().map_err(text)?;
         match list.first().filter(|meta| meta.id().index >= reaches) {
@@ -206,12 +247,6 @@ impl SnapshotWorker {
                 "the log begins after entry {reaches}, and no snapshot reaches that entry: was the snapshot \
                  directory emptied?"
             ),
-        }
-    }
-
-    fn retain(&self, count: usize, through: LogIndex) {
-        if let Err(error) = self.snapshots.retain(count, through) {
-            tracing::warn!(%error, "failed to remove old snapshots");
         }
     }
 }
