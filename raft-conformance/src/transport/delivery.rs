@@ -9,7 +9,7 @@ use super::running::run;
 /// This holds on every lane, and also if the receiver restarts.
 pub fn a_message_arrives_once_at_most(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        if net.delivery() != Delivery::OnceInOrder {
+        if net.backend.delivery() != Delivery::OnceInOrder {
             return Verdict::Skipped(PROMISE);
         }
         let (mut one, mut two) = (net.end(1), net.end(2));
@@ -29,7 +29,7 @@ pub fn messages_of_a_lane_arrive_in_the_order_in_which_they_were_sent(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        if net.delivery() != Delivery::OnceInOrder {
+        if net.backend.delivery() != Delivery::OnceInOrder {
             return Verdict::Skipped(PROMISE);
         }
         let (mut one, mut two) = (net.end(1), net.end(2));

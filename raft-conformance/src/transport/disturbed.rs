@@ -3,11 +3,9 @@
 
 use super::backend::{Delivery, TransportBackend, Verdict};
 use super::delivery::{PROMISE, exchange};
-use super::endpoint::Setup;
 use super::make::{append, heartbeat};
-use super::receiving::Shelf;
 use super::running::run;
-use super::sending::{Source, State};
+use super::sending::State;
 
 /// Every message that arrives was sent, and is complete and unchanged. The nodes continue to hear each
 /// other.
@@ -17,7 +15,7 @@ pub fn a_disturbed_network_alters_nothing(backend: &mut dyn TransportBackend) ->
         for seed in SEEDS {
             one.voice.tell(&mut two, append(10)).await;
             two.voice.tell(&mut one, heartbeat()).await;
-            let Some(heal) = net.disturb(seed) else {
+            let Some(heal) = net.backend.disturb(seed) else {
                 return Verdict::Skipped(DISTURBED);
             };
             for _ in 0..ROUNDS {
@@ -39,14 +37,14 @@ pub fn a_disturbed_network_repeats_and_reorders_nothing(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        if net.delivery() != Delivery::OnceInOrder {
+        if net.backend.delivery() != Delivery::OnceInOrder {
             return Verdict::Skipped(PROMISE);
         }
         let (mut one, mut two) = (net.end(1), net.end(2));
         let before = one.voice.newest();
         for seed in SEEDS {
             exchange(&mut one, &mut two).await;
-            let Some(heal) = net.disturb(seed) else {
+            let Some(heal) = net.backend.disturb(seed) else {
                 return Verdict::Skipped(DISTURBED);
             };
             for _ in 0..ROUNDS {
@@ -65,24 +63,20 @@ pub fn a_disturbed_network_repeats_and_reorders_nothing(
 pub fn a_snapshot_passes_a_disturbed_network_whole(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
         let state = State::of(6 << 20);
-        let (shelf, _open) = Shelf::keeping(u64::MAX);
-        let mut one = net.end(1);
-        let mut two = net.start(Setup::of(2).with_shelf(shelf.clone()));
+        let (_open, mut one, mut two) = net.pair_with_valve(u64::MAX);
         one.voice.tell(&mut two, heartbeat()).await;
-        let Some(heal) = net.disturb(1) else {
+        let Some(heal) = net.backend.disturb(1) else {
             return Verdict::Skipped(DISTURBED);
         };
         let mut told = Err(String::new());
         for _ in 0..ATTEMPTS_MAX {
-            let (source, ..) = Source::of(state);
-            let id = one.voice.send_snapshot(&two.peer(), source);
-            told = one.outcome(&two.peer(), id).await;
+            told = one.transfer(&two.peer(), state).await;
             if told.is_ok() {
                 break;
             }
         }
         assert_eq!(told, Ok(()), "a snapshot does not pass, the last attempt");
-        shelf.assert_holds(state);
+        two.shelf.assert_holds(state);
         heal();
         one.voice.tell(&mut two, append(10)).await;
         Verdict::Held

@@ -36,7 +36,6 @@ pub(super) struct End {
     receiver: InboxReceiver,
     /// Notices that arrived while the test waited for another one.
     notices: VecDeque<Inbound>,
-    patience: Patience,
 }
 
 /// The sending part of a node.
@@ -142,7 +141,6 @@ impl End {
             inbox,
             receiver,
             notices: VecDeque::new(),
-            patience,
         }
     }
 
@@ -188,23 +186,26 @@ impl End {
             } else {
                 &mut self.receiver.bulk
             };
-            let next = lane.recv().await;
-            match next.expect("the property holds the inbox") {
-                Inbound::Message(arrived, _) => {
-                    self.voice.ledger.check(&arrived, &self.voice.local);
-                    if is_it(&arrived) {
-                        return;
-                    }
-                }
-                notice => self.notices.push_back(notice),
+            let next = lane.recv().await.expect("the property holds the inbox");
+            if self.take(next).is_some_and(|arrived| is_it(&arrived)) {
+                return;
             }
         }
     }
 
+    /// Checks and returns a message, or keeps a notice.
+    fn take(&mut self, next: Inbound) -> Option<Message> {
+        let Inbound::Message(arrived, _) = next else {
+            self.notices.push_back(next);
+            return None;
+        };
+        self.voice.ledger.check(&arrived, &self.voice.local);
+        Some(arrived)
+    }
+
     /// Waits for the next notice for which `pick` returns a value.
     async fn notice<T>(&mut self, what: &str, pick: impl Fn(&Inbound) -> Option<T>) -> T {
-        let patience = self.patience;
-        patience.wait(self.seek(pick), what).await
+        self.voice.patience.wait(self.seek(pick), what).await
     }
 
     /// Like `notice`, without a time limit. Messages are checked and skipped, and other notices are kept.
@@ -222,12 +223,7 @@ impl End {
             if let Some(picked) = pick(&next) {
                 return picked;
             }
-            match next {
-                Inbound::Message(arrived, _) => {
-                    self.voice.ledger.check(&arrived, &self.voice.local);
-                }
-                notice => self.notices.push_back(notice),
-            }
+            self.take(next);
         }
     }
 
@@ -235,7 +231,7 @@ impl End {
     /// because a transport may notice only then.
     pub(super) async fn told_unreachable(&mut self, peer: &Peer) {
         let what = format!("the node is told that node {} is unreachable", peer.id);
-        let (patience, voice) = (self.patience, self.voice.clone());
+        let voice = self.voice.clone();
         let is_it = |notice: &Inbound| {
             matches!(notice, Inbound::Unreachable(id) if *id == peer.id).then_some(())
         };
@@ -247,13 +243,23 @@ impl End {
                 voice.say(peer, make::heartbeat());
             }
         };
-        patience.wait(told, &what).await;
+        voice.patience.wait(told, &what).await;
     }
 
     /// Whether the notices that have arrived include a lost connection.
     pub(super) fn was_told_unreachable(&self) -> bool {
         let is_it = |notice: &Inbound| matches!(notice, Inbound::Unreachable(_));
         self.notices.iter().any(is_it)
+    }
+
+    /// Sends a snapshot to `peer`, and waits for the result.
+    pub(super) async fn transfer(
+        &mut self,
+        peer: &Peer,
+        source: impl Into<Source>,
+    ) -> Result<(), String> {
+        let id = self.voice.send_snapshot(peer, source);
+        self.outcome(peer, id).await
     }
 
     /// Waits for the result of sending the snapshot to `peer`.
@@ -292,17 +298,11 @@ impl End {
     /// Takes and checks everything that has arrived. Returns the messages.
     pub(super) fn drain(&mut self) -> Vec<Message> {
         let mut messages = Vec::new();
-        let lanes = [&mut self.receiver.control, &mut self.receiver.bulk];
-        for lane in lanes {
-            while let Ok(next) = lane.try_recv() {
-                match next {
-                    Inbound::Message(arrived, _) => {
-                        self.voice.ledger.check(&arrived, &self.voice.local);
-                        messages.push(arrived);
-                    }
-                    notice => self.notices.push_back(notice),
-                }
-            }
+        while let Ok(next) = self.receiver.control.try_recv() {
+            messages.extend(self.take(next));
+        }
+        while let Ok(next) = self.receiver.bulk.try_recv() {
+            messages.extend(self.take(next));
         }
         messages
     }
@@ -354,8 +354,8 @@ impl Voice {
     }
 
     /// Sends a snapshot.
-    pub(super) fn send_snapshot(&self, to: &Peer, source: Source) -> LogId {
-        let snapshot = source.outbound();
+    pub(super) fn send_snapshot(&self, to: &Peer, source: impl Into<Source>) -> LogId {
+        let snapshot = source.into().outbound();
         let id = snapshot.meta.id();
         self.endpoint.transport().send_snapshot(to, snapshot);
         id
@@ -444,10 +444,11 @@ impl Voice {
         Term::new(self.ledger.lock().last)
     }
 
-    /// How often the message of this number has arrived.
-    pub(super) fn times_arrived(&self, number: Term) -> u64 {
+    /// How many of the messages with these numbers have arrived.
+    pub(super) fn arrived(&self, numbers: &[Term]) -> usize {
         let lines = self.ledger.lock();
-        lines.sent.get(&number).map_or(0, |line| line.arrived)
+        let sent = numbers.iter().filter_map(|number| lines.sent.get(number));
+        sent.filter(|line| line.arrived > 0).count()
     }
 }
 

@@ -12,7 +12,7 @@ use super::endpoint::{Setup, Voice};
 use super::make::{self, append, append_of, heartbeat};
 use super::receiving::Shelf;
 use super::running::run;
-use super::sending::{Source, State};
+use super::sending::State;
 
 /// The snapshot has [`TransportBackend::snapshot_bytes`]. Its receiver repeatedly stops writing until a
 /// heartbeat has passed in each direction. Other heartbeats pass while it writes.
@@ -21,12 +21,11 @@ pub fn heartbeats_pass_while_a_huge_snapshot_is_under_way(
 ) -> Verdict {
     const HALTS: u64 = 16;
     run(backend, async |net| {
-        let state = State::of(net.snapshot_bytes());
+        let state = State::of(net.backend.snapshot_bytes());
         let (shelf, mut valve) = Shelf::forgetting(state.size / HALTS);
         let mut one = net.end(1);
         let mut two = net.start(Setup::of(2).with_shelf(shelf.clone()));
-        let (source, ..) = Source::of(state);
-        let id = one.voice.send_snapshot(&two.peer(), source);
+        let id = one.voice.send_snapshot(&two.peer(), state);
         for halt in 1..HALTS {
             let at = state.size / HALTS * halt;
             let what = format!("byte {at} of a snapshot of {} arrives", state.size);
@@ -64,11 +63,8 @@ pub fn heartbeats_pass_a_receiver_that_takes_no_entries(
 /// A node whose disk accepts no more of a snapshot still receives entries.
 pub fn entries_pass_while_a_snapshot_is_held_up(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let (shelf, mut valve) = Shelf::keeping(100_000);
-        let mut one = net.end(1);
-        let mut two = net.start(Setup::of(2).with_shelf(shelf));
-        let (source, ..) = Source::of(State::of(LARGE));
-        let id = one.voice.send_snapshot(&two.peer(), source);
+        let (mut valve, mut one, mut two) = net.pair_with_valve(100_000);
+        let id = one.voice.send_snapshot(&two.peer(), State::of(LARGE));
         let what = "the first bytes of a snapshot arrive";
         net.patience().wait(valve.reached(100_000), what).await;
         for bytes in [10, 100_000, 500_000] {
@@ -87,9 +83,7 @@ pub fn a_snapshot_passes_a_receiver_that_takes_no_entries(
     run(backend, async |net| {
         let (mut one, mut two) = (net.end(1), net.start(full()));
         flood(&one.voice, &two.peer(), FLOOD_BYTES).await;
-        let (source, ..) = Source::of(State::of(LARGE));
-        let id = one.voice.send_snapshot(&two.peer(), source);
-        assert_eq!(one.outcome(&two.peer(), id).await, Ok(()));
+        assert_eq!(one.transfer(&two.peer(), State::of(LARGE)).await, Ok(()));
         two.received().await;
         Verdict::Held
     })
@@ -116,7 +110,7 @@ pub fn sending_never_waits(backend: &mut dyn TransportBackend) -> Verdict {
         let (one, two) = (net.end(1), net.start(full()));
         let (voice, peer) = (one.voice.clone(), two.peer());
         let (done, sent) = oneshot::channel();
-        let (runtime, bytes) = (Handle::current(), 2 * net.held_bytes_max());
+        let (runtime, bytes) = (Handle::current(), 2 * net.backend.held_bytes_max());
         // The test uses a thread of its own, which it abandons if the call blocks.
         let sending = thread::Builder::new().name("sends without end".into());
         let sending = sending.spawn(move || {
@@ -141,16 +135,12 @@ pub fn a_peer_that_takes_nothing_costs_bounded_memory(
 ) -> Verdict {
     run(backend, async |net| {
         let (one, mut two) = (net.end(1), net.start(full()));
-        let held_max = net.held_bytes_max();
-        let before = one.voice.newest();
-        flood(&one.voice, &two.peer(), 3 * held_max).await;
-        let after = one.voice.newest();
+        let held_max = net.backend.held_bytes_max();
+        let numbers = flood(&one.voice, &two.peer(), 3 * held_max).await;
         two.drain();
         one.voice.tell(&mut two, append(10)).await;
         two.drain();
-        let numbers = before.get() + 1..=after.get();
-        let arrived = numbers.filter(|number| one.voice.times_arrived(Term::new(*number)) > 0);
-        let held = arrived.count() * PIECE_BYTES;
+        let held = one.voice.arrived(&numbers) * PIECE_BYTES;
         assert!(
             held <= held_max,
             "{held} bytes were held for a peer that takes nothing, the bound is {held_max}"
@@ -166,16 +156,10 @@ pub fn what_is_dropped_is_counted(backend: &mut dyn TransportBackend) -> Verdict
         if one.voice.endpoint.drop_count().is_none() {
             return Verdict::Skipped("count of dropped messages");
         }
-        let before = one.voice.newest();
-        flood(&one.voice, &two.peer(), 2 * net.held_bytes_max()).await;
-        let after = one.voice.newest();
-        let sent = after.get() - before.get();
+        let numbers = flood(&one.voice, &two.peer(), 2 * net.backend.held_bytes_max()).await;
+        let sent = numbers.len() as u64;
         let counted = || one.voice.endpoint.drop_count().unwrap_or(0);
-        let arrived = || {
-            let numbers = before.get() + 1..=after.get();
-            let arrived = numbers.filter(|number| one.voice.times_arrived(Term::new(*number)) > 0);
-            arrived.count() as u64
-        };
+        let arrived = || one.voice.arrived(&numbers) as u64;
         let all = async {
             while arrived() + counted() < sent {
                 two.next_entries().await;
@@ -205,12 +189,14 @@ fn full() -> Setup {
     Setup::of(2).with_inbox(1_000)
 }
 
-/// Sends this many bytes of entries, and lets the transport work in between.
-async fn flood(voice: &Voice, to: &Peer, bytes: usize) {
+/// Sends this many bytes of entries, and lets the transport work in between. Returns the numbers of the messages.
+async fn flood(voice: &Voice, to: &Peer, bytes: usize) -> Vec<Term> {
+    let mut numbers = Vec::new();
     for body in pieces(bytes) {
-        voice.say(to, body);
+        numbers.push(voice.say(to, body));
         tokio::task::yield_now().await;
     }
+    numbers
 }
 
 /// Messages with this many bytes of entries in total, which share one payload.

@@ -1,9 +1,7 @@
 //! Properties of links that are cut, for backends whose network [can be cut](TransportBackend::cut).
 
 use super::backend::{TransportBackend, Verdict};
-use super::endpoint::Setup;
 use super::make::{append, heartbeat};
-use super::receiving::Shelf;
 use super::running::run;
 use super::sending::{Source, State};
 
@@ -28,10 +26,8 @@ pub fn a_cut_link_carries_nothing_and_a_healed_one_carries_again(
                 one.voice.tell(&mut three, heartbeat()).await;
             }
             two.drain();
-            let arrived = lost
-                .iter()
-                .filter(|number| one.voice.times_arrived(**number) > 0);
-            assert_eq!(arrived.count(), 0, "messages passed a link that is cut");
+            let arrived = one.voice.arrived(&lost);
+            assert_eq!(arrived, 0, "messages passed a link that is cut");
             heal();
             one.voice.tell(&mut two, append(10)).await;
             two.voice.tell(&mut one, heartbeat()).await;
@@ -47,11 +43,8 @@ pub fn a_snapshot_over_a_cut_link_fails_and_goes_on_after_healing(
     run(backend, async |net| {
         let state = State::of(12 << 20);
         let half = state.size / 2;
-        let (shelf, mut valve) = Shelf::keeping(half);
-        let mut one = net.end(1);
-        let two = net.start(Setup::of(2).with_shelf(shelf.clone()));
-        let (source, ..) = Source::of(state);
-        let id = one.voice.send_snapshot(&two.peer(), source);
+        let (mut valve, mut one, two) = net.pair_with_valve(half);
+        let id = one.voice.send_snapshot(&two.peer(), state);
         let what = "half of a snapshot arrives";
         net.patience().wait(valve.reached(half), what).await;
         let Some(heal) = net.cut(1, 2) else {
@@ -61,10 +54,9 @@ pub fn a_snapshot_over_a_cut_link_fails_and_goes_on_after_healing(
         let outcome = one.outcome(&two.peer(), id).await;
         assert!(outcome.is_err(), "a snapshot passed a link that is cut");
         heal();
-        let (source, read, _) = Source::of(state);
-        one.voice.send_snapshot(&two.peer(), source);
-        assert_eq!(one.outcome(&two.peer(), id).await, Ok(()));
-        shelf.assert_holds(state);
+        let (source, read, _) = Source::watched(state);
+        assert_eq!(one.transfer(&two.peer(), source).await, Ok(()));
+        two.shelf.assert_holds(state);
         let began_at = read.began_at();
         assert!(
             began_at >= half,

@@ -1,6 +1,5 @@
 //! Makes messages of every kind and size.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -75,13 +74,6 @@ pub(super) fn membership() -> Membership {
     Membership::of_voters(voters).expect("three voters with addresses")
 }
 
-fn member_moved() -> Body {
-    Body::MemberMoved {
-        node: NodeId::new(u64::MAX),
-        address: "[::1]:1".to_owned(),
-    }
-}
-
 /// Messages of every kind, with the smallest and the largest content.
 pub(super) fn bodies() -> Vec<Body> {
     let last = LogId::new(Term::new(u64::MAX - 1), LogIndex::new(u64::MAX));
@@ -106,7 +98,10 @@ pub(super) fn bodies() -> Vec<Body> {
         Body::TimeoutNow,
         Body::PrepareToLead,
         Body::ReadyToLead,
-        member_moved(),
+        Body::MemberMoved {
+            node: NodeId::new(u64::MAX),
+            address: "[::1]:1".to_owned(),
+        },
         Body::AppendAccepted {
             matched: LogIndex::new(1 << 40),
         },
@@ -220,11 +215,6 @@ fn contents() -> [Body; 5] {
 fn entry(previous: ChainLink, proposal: Proposal) -> Entry {
     let time = ClusterTime::from_micros(1 << 50);
     Entry::new(previous, Term::new(1), time, proposal)
-}
-
-/// The membership in the form that a snapshot contains.
-pub(super) fn shared_membership() -> Arc<Membership> {
-    Arc::new(membership())
 }
 
 #[cfg(test)]

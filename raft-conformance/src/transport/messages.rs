@@ -135,7 +135,7 @@ pub fn a_message_over_the_limit_is_dropped_and_breaks_nothing(
             let number = one.voice.say(&two.peer(), body);
             one.voice.tell(&mut two, append(10)).await;
             one.voice.tell(&mut two, heartbeat()).await;
-            let arrived = one.voice.times_arrived(number);
+            let arrived = one.voice.arrived(&[number]);
             assert_eq!(
                 arrived, 0,
                 "a message over the limit of {limit} bytes arrived"

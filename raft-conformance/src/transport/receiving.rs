@@ -55,14 +55,9 @@ impl Shelf {
 
     /// A store that discards every byte.
     pub(super) fn forgetting(open_to: u64) -> (Self, Valve) {
-        let (shelf, valve) = Self::keeping(open_to);
-        (
-            Self {
-                kept: None,
-                ..shelf
-            },
-            valve,
-        )
+        let (mut shelf, valve) = Self::keeping(open_to);
+        shelf.kept = None;
+        (shelf, valve)
     }
 
     /// A store that fails after this many bytes.
@@ -82,6 +77,12 @@ impl Shelf {
     /// The complete snapshots.
     pub(super) fn finished(&self) -> Vec<SnapshotMeta> {
         self.lock().clone()
+    }
+
+    /// Panics with `otherwise` if the store has a complete snapshot.
+    #[track_caller]
+    pub(super) fn assert_empty(&self, otherwise: &str) {
+        assert_eq!(self.finished(), [], "{otherwise}");
     }
 
     /// Panics unless the store has `state`, byte for byte.

@@ -133,7 +133,7 @@ pub fn thousands_of_reconnects_leave_nothing_behind(backend: &mut dyn TransportB
     const AT_ONCE: u64 = 32;
     const WARM_UP: usize = 2;
     run(backend, async |net| {
-        let reconnects = net.reconnects();
+        let reconnects = net.backend.reconnects();
         let rounds = reconnects.div_ceil(usize::try_from(AT_ONCE).expect("a few"));
         let mut one = net.end(1);
         let mut others: Vec<End> = (2..2 + AT_ONCE).map(|node| net.end(node)).collect();

@@ -4,9 +4,7 @@
 use raft_core::id::Term;
 
 use super::backend::{TransportBackend, Verdict};
-use super::endpoint::Setup;
 use super::make::heartbeat;
-use super::receiving::Shelf;
 use super::running::{Net, run};
 use super::sending::{Reading, SENT_IN, Source, State};
 
@@ -14,7 +12,7 @@ use super::sending::{Reading, SENT_IN, Source, State};
 pub fn a_snapshot_that_was_cut_off_is_gone_on_with(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
         let state = State::of(12 << 20);
-        let (source, read, _) = Source::of(state);
+        let (source, read, _) = Source::watched(state);
         cut_off_and_sent_again(net, state, source).await;
         let (began_at, half) = (read.began_at(), state.size / 2);
         assert!(
@@ -32,8 +30,8 @@ pub fn a_reader_that_cannot_go_on_in_the_middle_starts_over(
 ) -> Verdict {
     run(backend, async |net| {
         let state = State::of(12 << 20);
-        let (source, ..) = Source::of(state);
-        cut_off_and_sent_again(net, state, source.only_from_the_beginning()).await;
+        let source = Source::from(state).only_from_the_beginning();
+        cut_off_and_sent_again(net, state, source).await;
         Verdict::Held
     })
 }
@@ -44,9 +42,7 @@ pub fn the_sender_is_told_that_the_receiver_moves_on(
 ) -> Verdict {
     run(backend, async |net| {
         let (mut one, two) = (net.end(1), net.end(2));
-        let (source, ..) = Source::of(State::of(16 << 20));
-        let id = one.voice.send_snapshot(&two.peer(), source);
-        assert_eq!(one.outcome(&two.peer(), id).await, Ok(()));
+        assert_eq!(one.transfer(&two.peer(), State::of(16 << 20)).await, Ok(()));
         let told = one.times_progressed(&two.peer(), SENT_IN);
         assert!(told > 0, "16 MiB arrived, and no progress was reported");
         Verdict::Held
@@ -58,9 +54,7 @@ pub fn a_snapshot_of_an_earlier_term_is_refused(backend: &mut dyn TransportBacke
     run(backend, async |net| {
         let (mut one, mut two) = (net.end(1), net.end(2));
         two.is_at(SENT_IN.next(), 0);
-        let (source, ..) = Source::of(State::of(5 << 20));
-        let id = one.voice.send_snapshot(&two.peer(), source);
-        let outcome = one.outcome(&two.peer(), id).await;
+        let outcome = one.transfer(&two.peer(), State::of(5 << 20)).await;
         assert!(
             outcome.is_err(),
             "a snapshot of an earlier term was accepted"
@@ -77,9 +71,8 @@ pub fn a_snapshot_that_is_not_needed_is_not_sent(backend: &mut dyn TransportBack
         let state = State::of(24 << 20);
         let (mut one, mut two) = (net.end(1), net.end(2));
         two.is_at(SENT_IN, state.index);
-        let (source, read, _) = Source::of(state);
-        let id = one.voice.send_snapshot(&two.peer(), source);
-        assert_eq!(one.outcome(&two.peer(), id).await, Ok(()));
+        let (source, read, _) = Source::watched(state);
+        assert_eq!(one.transfer(&two.peer(), source).await, Ok(()));
         assert_read(&read, state.size / 2);
         assert_eq!(two.shelf.finished(), []);
         one.voice.tell(&mut two, heartbeat()).await;
@@ -97,23 +90,17 @@ pub fn a_snapshot_that_becomes_stale_on_its_way_ends(
         for (term, committed, is_success) in
             [(SENT_IN, state.index, true), (SENT_IN.next(), 0, false)]
         {
-            let (shelf, mut valve) = Shelf::keeping(1 << 20);
-            let mut one = net.end(1);
-            let two = net.start(Setup::of(2).with_shelf(shelf.clone()));
+            let (mut valve, mut one, two) = net.pair_with_valve(1 << 20);
             two.is_at(Term::new(1), 0);
-            let (source, ..) = Source::of(state);
-            let id = one.voice.send_snapshot(&two.peer(), source);
+            let id = one.voice.send_snapshot(&two.peer(), state);
             let what = "the first bytes of a snapshot arrive";
             net.patience().wait(valve.reached(1 << 20), what).await;
             two.is_at(term, committed);
             drop(valve);
             let outcome = one.outcome(&two.peer(), id).await;
             assert_eq!(outcome.is_ok(), is_success, "{outcome:?}");
-            assert_eq!(
-                shelf.finished(),
-                [],
-                "a snapshot that became stale was accepted"
-            );
+            two.shelf
+                .assert_empty("a snapshot that became stale was accepted");
         }
         Verdict::Held
     })
@@ -122,19 +109,15 @@ pub fn a_snapshot_that_becomes_stale_on_its_way_ends(
 /// Half of the state arrives before its sender stops. Then another node sends `again`.
 async fn cut_off_and_sent_again(net: &mut Net<'_>, state: State, again: Source) {
     let half = state.size / 2;
-    let (shelf, mut valve) = Shelf::keeping(half);
-    let one = net.end(1);
-    let mut two = net.start(Setup::of(2).with_shelf(shelf.clone()));
-    let (source, ..) = Source::of(state);
-    one.voice.send_snapshot(&two.peer(), source);
+    let (mut valve, one, mut two) = net.pair_with_valve(half);
+    one.voice.send_snapshot(&two.peer(), state);
     let what = "half of a snapshot arrives";
     net.patience().wait(valve.reached(half), what).await;
     let mut one = net.restart(one).await;
     drop(valve);
-    let id = one.voice.send_snapshot(&two.peer(), again);
-    assert_eq!(one.outcome(&two.peer(), id).await, Ok(()));
+    assert_eq!(one.transfer(&two.peer(), again).await, Ok(()));
     two.received().await;
-    shelf.assert_holds(state);
+    two.shelf.assert_holds(state);
 }
 
 fn assert_read(read: &Reading, bytes_max: u64) {

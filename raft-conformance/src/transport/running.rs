@@ -3,12 +3,14 @@
 use raft_core::id::NodeId;
 use tokio::runtime::{Builder, Runtime};
 
-use super::backend::{Delivery, Heal, TransportBackend, Verdict};
+use super::backend::{Heal, TransportBackend, Verdict};
+use super::blocking_reader::Valve;
 use super::endpoint::{End, Ledger, Patience, Setup};
+use super::receiving::Shelf;
 
 /// The nodes and the backend of a property.
 pub(super) struct Net<'a> {
-    backend: &'a mut dyn TransportBackend,
+    pub(super) backend: &'a mut dyn TransportBackend,
     ledger: Ledger,
 }
 
@@ -46,6 +48,13 @@ impl Net<'_> {
         self.start(Setup::of(node))
     }
 
+    /// Starts nodes 1 and 2. Node 2 writes `open_to` bytes of a snapshot before the valve is opened further.
+    pub(super) fn pair_with_valve(&mut self, open_to: u64) -> (Valve, End, End) {
+        let (shelf, valve) = Shelf::keeping(open_to);
+        let receiver = Setup::of(2).with_shelf(shelf);
+        (valve, self.end(1), self.start(receiver))
+    }
+
     /// Starts a node.
     pub(super) fn start(&mut self, setup: Setup) -> End {
         let endpoint = self.backend.open(setup.local, setup.listen.as_deref());
@@ -79,31 +88,6 @@ impl Net<'_> {
 
     pub(super) fn cut(&mut self, one: u64, other: u64) -> Option<Heal> {
         self.backend.cut(NodeId::new(one), NodeId::new(other))
-    }
-
-    pub(super) fn disturb(&mut self, seed: u64) -> Option<Heal> {
-        self.backend.disturb(seed)
-    }
-
-    pub(super) fn delivery(&self) -> Delivery {
-        self.backend.delivery()
-    }
-
-    pub(super) fn snapshot_bytes(&self) -> u64 {
-        self.backend.snapshot_bytes()
-    }
-
-    pub(super) fn held_bytes_max(&self) -> usize {
-        self.backend.held_bytes_max()
-    }
-
-    pub(super) fn reconnects(&self) -> usize {
-        self.backend.reconnects()
-    }
-
-    /// Creates a transport without starting it.
-    pub(super) fn unstarted(&mut self, node: u64) -> super::Endpoint {
-        self.backend.open(super::make::identity(node), None)
     }
 }
 

@@ -70,7 +70,7 @@ impl State {
                 command_version: 0,
                 last: ChainLink { id, checksum: 5 },
                 time: ClusterTime::from_micros(self.index),
-                membership: make::shared_membership(),
+                membership: Arc::new(make::membership()),
                 membership_at: LogId::new(Term::new(1), LogIndex::FIRST),
             },
             size: self.size,
@@ -85,17 +85,9 @@ impl State {
             let count = out.len().min(BLOCK_BYTES - at);
             let (now, later) = out.split_at_mut(count);
             let head = self.head(number);
-            let block = head.iter().chain(pattern()).skip(at);
-            if at >= NUMBER_BYTES {
-                let from = pattern().split_at(at - NUMBER_BYTES).1;
-                now.copy_from_slice(from.split_at(count).0);
-            } else {
-                now.iter_mut()
-                    .zip(block.take(NUMBER_BYTES - at))
-                    .for_each(|(to, from)| *to = *from);
-                let (_, rest) = now.split_at_mut(count.min(NUMBER_BYTES - at));
-                rest.copy_from_slice(pattern().split_at(rest.len()).0);
-            }
+            let (_, head) = head.split_at(at.min(NUMBER_BYTES));
+            let (_, body) = pattern().split_at(at.saturating_sub(NUMBER_BYTES));
+            head.chain(body).read_exact(now).expect("within a block");
             offset += count as u64;
             out = later;
         }
@@ -117,8 +109,8 @@ impl State {
 }
 
 impl Source {
-    /// Reads the whole `state`, starting at any offset.
-    pub(super) fn of(state: State) -> (Self, Arc<Reading>, GivenBack) {
+    /// Reads the whole `state`, starting at any offset, and shows the test what happens to the source.
+    pub(super) fn watched(state: State) -> (Self, Arc<Reading>, GivenBack) {
         let (sender, given_back) = oneshot::channel();
         let read = Arc::new(Reading::default());
         let source = Self {
@@ -174,6 +166,12 @@ impl Source {
             meta,
             data: Box::new(self),
         }
+    }
+}
+
+impl From<State> for Source {
+    fn from(state: State) -> Self {
+        Self::watched(state).0
     }
 }
 
@@ -241,8 +239,7 @@ mod tests {
 
     fn bytes(state: State) -> Vec<u8> {
         let mut bytes = Vec::new();
-        let (mut source, ..) = Source::of(state);
-        source.read_to_end(&mut bytes).unwrap();
+        Source::from(state).read_to_end(&mut bytes).unwrap();
         bytes
     }
 

@@ -37,13 +37,11 @@ pub fn several_snapshots_arrive_at_once(backend: &mut dyn TransportBackend) -> V
         };
         let mut sent = Vec::new();
         for other in &others {
-            let (source, ..) = Source::of(state(other));
-            let id = one.voice.send_snapshot(&other.peer(), source);
+            let id = one.voice.send_snapshot(&other.peer(), state(other));
             sent.push((other.peer(), id));
         }
-        let (source, ..) = Source::of(State::of(3 << 20));
         let [two, ..] = &mut others;
-        let back = two.voice.send_snapshot(&one.peer(), source);
+        let back = two.voice.send_snapshot(&one.peer(), State::of(3 << 20));
         for (peer, id) in sent {
             assert_eq!(one.outcome(&peer, id).await, Ok(()), "to node {}", peer.id);
         }
@@ -66,10 +64,9 @@ pub fn a_snapshot_that_is_held_up_holds_up_no_other(backend: &mut dyn TransportB
         let mut one = net.end(1);
         let (two, mut three) = (net.end(2), net.end(3));
         let four = net.start(Setup::of(4).with_shelf(shelf));
-        let (source, ..) = Source::of(state);
+        let source = Source::from(state);
         let halts = one.voice.send_snapshot(&two.peer(), source.through(pipe));
-        let (source, ..) = Source::of(state);
-        one.voice.send_snapshot(&four.peer(), source);
+        one.voice.send_snapshot(&four.peer(), state);
         let what = "the first bytes of a snapshot are read";
         net.patience()
             .wait(reads_nothing.reached(1 << 20), what)
@@ -94,14 +91,8 @@ pub fn a_failing_reader_is_told_as_not_sent(backend: &mut dyn TransportBackend) 
         let state = State::of(3 << 20);
         let (mut one, mut two) = (net.end(1), net.end(2));
         for fails_at in [0, 2_000_000] {
-            let (source, ..) = Source::of(state);
-            fails(
-                &mut one,
-                &two,
-                source.failing_at(fails_at),
-                "its reader failed",
-            )
-            .await;
+            let source = Source::from(state).failing_at(fails_at);
+            fails(&mut one, &two, source, "its reader failed").await;
         }
         arrives(&mut one, &mut two, state).await;
         Verdict::Held
@@ -116,23 +107,11 @@ pub fn bytes_that_are_not_the_announced_ones_are_told_as_not_sent(
         let state = State::of(3 << 20);
         let (mut one, mut two) = (net.end(1), net.end(2));
         for ends_at in [0, state.size - 1] {
-            let (source, ..) = Source::of(state);
-            fails(
-                &mut one,
-                &two,
-                source.ending_at(ends_at),
-                "it was not all there",
-            )
-            .await;
+            let source = Source::from(state).ending_at(ends_at);
+            fails(&mut one, &two, source, "it was not all there").await;
         }
-        let (source, ..) = Source::of(state);
-        fails(
-            &mut one,
-            &two,
-            source.with_a_wrong_checksum(),
-            "its bytes were wrong",
-        )
-        .await;
+        let source = Source::from(state).with_a_wrong_checksum();
+        fails(&mut one, &two, source, "its bytes were wrong").await;
         arrives(&mut one, &mut two, state).await;
         Verdict::Held
     })
@@ -146,7 +125,7 @@ pub fn a_receiver_that_cannot_write_is_told_as_not_sent(
         let (shelf, _open) = Shelf::failing_at(300_000);
         let mut one = net.end(1);
         let mut two = net.start(Setup::of(2).with_shelf(shelf));
-        let (source, ..) = Source::of(State::of(20 << 20));
+        let source = Source::from(State::of(20 << 20));
         fails(&mut one, &two, source, "its receiver has no room").await;
         one.voice.tell(&mut two, heartbeat()).await;
         one.voice.tell(&mut two, append(100)).await;
@@ -162,15 +141,14 @@ pub fn a_snapshot_to_an_absent_node_is_told_as_not_sent(
         let mut one = net.end(1);
         let two = net.end(2);
         two.stop().await;
-        let (source, ..) = Source::of(State::of(100));
+        let source = Source::from(State::of(100));
         fails(&mut one, &two, source, "its receiver has stopped").await;
         Verdict::Held
     })
 }
 
 async fn arrives(one: &mut End, two: &mut End, state: State) {
-    let (source, ..) = Source::of(state);
-    let id = one.voice.send_snapshot(&two.peer(), source);
+    let id = one.voice.send_snapshot(&two.peer(), state);
     let (from, term, meta) = two.received().await;
     let expected = (one.voice.local.node, SENT_IN, state.meta());
     assert_eq!((from, term, meta), expected, "what the receiver is told");
@@ -180,8 +158,7 @@ async fn arrives(one: &mut End, two: &mut End, state: State) {
 }
 
 async fn fails(one: &mut End, two: &End, source: Source, because: &str) {
-    let id = one.voice.send_snapshot(&two.peer(), source);
-    let outcome = one.outcome(&two.peer(), id).await;
+    let outcome = one.transfer(&two.peer(), source).await;
     let reason = outcome.expect_err("the sender is told why");
     assert!(!reason.is_empty(), "the sender is told why");
     let finished = two.shelf.finished();

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::backend::{TransportBackend, Verdict};
 use super::endpoint::{End, Setup};
-use super::make::{append, heartbeat};
+use super::make::{append, heartbeat, identity};
 use super::receiving::Shelf;
 use super::running::{Net, run};
 use super::sending::{Source, State};
@@ -18,13 +18,10 @@ use super::sending::{Source, State};
 /// Either end is stopped while its queues are full of entries and a snapshot is being sent.
 pub fn stopping_while_sending_returns_at_once(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        for stops_first in [1, 2] {
+        for stops_first in [0, 1] {
             let (one, two, _valve) = busy(net).await;
-            let ends = if stops_first == 1 {
-                [&one, &two]
-            } else {
-                [&two, &one]
-            };
+            let mut ends = [&one, &two];
+            ends.rotate_left(stops_first);
             for end in ends {
                 stop_on_a_thread(net, end).await;
                 end.stop().await;
@@ -70,25 +67,15 @@ pub fn sending_after_a_stop_does_nothing(backend: &mut dyn TransportBackend) -> 
             three.voice.tell(&mut two, heartbeat()).await;
             two.voice.tell(&mut three, append(100)).await;
         }
-        let (source, _, given_back) = Source::of(State::of(1 << 20));
+        let (source, _, given_back) = Source::watched(State::of(1 << 20));
         one.voice.send_snapshot(&two.peer(), source);
         let what = "the reader of a snapshot is given back after a stop";
         // An error means that the other end was dropped, as expected.
         let _ = net.patience().wait(given_back, what).await;
         two.drain();
-        let arrived = sent
-            .iter()
-            .filter(|number| one.voice.times_arrived(**number) > 0);
-        assert_eq!(
-            arrived.count(),
-            0,
-            "messages that were sent after the stop arrived"
-        );
-        assert_eq!(
-            two.shelf.finished(),
-            [],
-            "a snapshot was sent after the stop"
-        );
+        let arrived = one.voice.arrived(&sent);
+        assert_eq!(arrived, 0, "messages that were sent after the stop arrived");
+        two.shelf.assert_empty("a snapshot was sent after the stop");
         Verdict::Held
     })
 }
@@ -96,7 +83,7 @@ pub fn sending_after_a_stop_does_nothing(backend: &mut dyn TransportBackend) -> 
 /// Also, a late stop of an earlier transport does not affect the next one of the same node.
 pub fn stopping_twice_or_unstarted_is_harmless(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let unstarted = net.unstarted(5);
+        let unstarted = net.backend.open(identity(5), None);
         unstarted.transport().stop();
         unstarted.transport().stop();
         let mut one = net.end(1);
@@ -117,13 +104,10 @@ pub fn stopping_twice_or_unstarted_is_harmless(backend: &mut dyn TransportBacken
 /// deliver to it.
 pub fn a_stopped_transport_gives_back_the_inbox(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        for stops_first in [1, 2] {
+        for stops_first in [0, 1] {
             let (one, two, valve) = busy(net).await;
-            let ends = if stops_first == 1 {
-                [one, two]
-            } else {
-                [two, one]
-            };
+            let mut ends = [one, two];
+            ends.rotate_left(stops_first);
             for end in &ends {
                 end.stop().await;
             }
@@ -148,12 +132,10 @@ pub fn the_reader_of_a_snapshot_is_given_back_on_a_stop(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let (shelf, mut valve) = Shelf::keeping(100_000);
-        let one = net.end(1);
-        let two = net.start(Setup::of(2).with_shelf(shelf.clone()));
+        let (mut valve, one, two) = net.pair_with_valve(100_000);
         let mut held = Vec::new();
         let send = |held: &mut Vec<_>| {
-            let (source, _, given_back) = Source::of(State::of(24 << 20));
+            let (source, _, given_back) = Source::watched(State::of(24 << 20));
             one.voice.send_snapshot(&two.peer(), source);
             held.push(given_back);
         };
@@ -176,13 +158,9 @@ pub fn the_reader_of_a_snapshot_is_given_back_on_a_stop(
             let _ = net.patience().wait(given_back, what).await;
         }
         let what = "the receiver stops writing a snapshot whose sender has stopped";
-        net.patience().wait(shelf.at_rest(), what).await;
-        let finished = shelf.finished();
-        assert_eq!(
-            finished,
-            [],
-            "a snapshot was sent although its sender had stopped"
-        );
+        net.patience().wait(two.shelf.at_rest(), what).await;
+        two.shelf
+            .assert_empty("a snapshot was sent although its sender had stopped");
         Verdict::Held
     })
 }
@@ -193,12 +171,9 @@ pub fn a_receiver_that_stops_half_way_is_told_to_the_sender(
 ) -> Verdict {
     run(backend, async |net| {
         let state = State::of(24 << 20);
-        let (shelf, mut valve) = Shelf::keeping(100_000);
-        let mut one = net.end(1);
-        let two = net.start(Setup::of(2).with_shelf(shelf.clone()));
+        let (mut valve, mut one, two) = net.pair_with_valve(100_000);
         let mut three = net.end(3);
-        let (source, ..) = Source::of(state);
-        let id = one.voice.send_snapshot(&two.peer(), source);
+        let id = one.voice.send_snapshot(&two.peer(), state);
         let what = "the first bytes of a snapshot arrive";
         net.patience().wait(valve.reached(100_000), what).await;
         two.stop().await;
@@ -208,7 +183,7 @@ pub fn a_receiver_that_stops_half_way_is_told_to_the_sender(
             outcome.is_err(),
             "a snapshot was sent to a node that stopped half way"
         );
-        assert_eq!(shelf.finished(), []);
+        assert_eq!(two.shelf.finished(), []);
         one.voice.tell(&mut three, append(100)).await;
         Verdict::Held
     })
@@ -224,8 +199,7 @@ async fn busy(net: &mut Net<'_>) -> (End, End, super::blocking_reader::Valve) {
     let mut two = net.start(Setup::of(2).with_inbox(1_000).with_shelf(shelf));
     one.voice.tell(&mut two, append(10)).await;
     two.voice.tell(&mut one, append(10)).await;
-    let (source, ..) = Source::of(State::of(24 << 20));
-    one.voice.send_snapshot(&two.peer(), source);
+    one.voice.send_snapshot(&two.peer(), State::of(24 << 20));
     let what = "the first bytes of a snapshot arrive";
     net.patience().wait(valve.reached(100_000), what).await;
     flood(&one, &two.peer()).await;

@@ -2,13 +2,12 @@
 
 use raft_core::Identity;
 use raft_core::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
-use raft_core::membership::Peer;
 
 use super::backend::{TransportBackend, Verdict};
 use super::endpoint::Setup;
 use super::make::{append, heartbeat};
 use super::running::run;
-use super::sending::{Source, State};
+use super::sending::State;
 
 /// Two clusters have each other's addresses.
 pub fn another_cluster_is_not_heard(backend: &mut dyn TransportBackend) -> Verdict {
@@ -33,26 +32,22 @@ pub fn a_message_for_another_node_is_not_delivered(backend: &mut dyn TransportBa
     run(backend, async |net| {
         let mut one = net.end(1);
         let (mut two, mut friend) = (net.end(2), net.end(4));
-        let wrong = misnamed(&two.peer());
+        let mut wrong = two.peer();
+        wrong.id = NodeId::new(3);
         for _ in 0..ROUNDS {
             one.voice.say(&wrong, heartbeat());
             one.voice.say(&wrong, append(100));
             one.voice.tell(&mut friend, heartbeat()).await;
             one.voice.tell(&mut friend, append(100)).await;
         }
-        let (source, ..) = Source::of(State::of(10_000));
-        let id = one.voice.send_snapshot(&wrong, source);
-        let outcome = one.outcome(&wrong, id).await;
+        let outcome = one.transfer(&wrong, State::of(10_000)).await;
         assert!(outcome.is_err(), "a snapshot for node 3 was sent to node 2");
         one.voice.tell(&mut two, append(100)).await;
         two.stop().await;
         // The inbox checks that every message was meant for node 2.
         two.drain();
-        assert_eq!(
-            two.shelf.finished(),
-            [],
-            "node 2 accepted a snapshot for node 3"
-        );
+        two.shelf
+            .assert_empty("node 2 accepted a snapshot for node 3");
         Verdict::Held
     })
 }
@@ -65,17 +60,12 @@ pub fn a_snapshot_of_a_stranger_is_refused(backend: &mut dyn TransportBackend) -
         let mut stranger = net.start(Setup::of(2).named(other));
         let (ours, theirs) = (one.peer(), stranger.peer());
         for (from, to) in [(&mut one, theirs), (&mut stranger, ours)] {
-            let (source, ..) = Source::of(State::of(1 << 20));
-            let id = from.voice.send_snapshot(&to, source);
-            let outcome = from.outcome(&to, id).await;
+            let outcome = from.transfer(&to, State::of(1 << 20)).await;
             assert!(outcome.is_err(), "a foreign node accepted a snapshot");
         }
         for end in [&one, &stranger] {
-            assert_eq!(
-                end.shelf.finished(),
-                [],
-                "a snapshot from a foreign node arrived"
-            );
+            end.shelf
+                .assert_empty("a snapshot from a foreign node arrived");
         }
         Verdict::Held
     })
@@ -107,12 +97,4 @@ fn is_not_heard(backend: &mut dyn TransportBackend, differs: fn(&mut Identity)) 
         }
         Verdict::Held
     })
-}
-
-/// Node 3, at the address of `peer`.
-fn misnamed(peer: &Peer) -> Peer {
-    Peer {
-        id: NodeId::new(3),
-        address: peer.address.clone(),
-    }
 }
