@@ -2,7 +2,7 @@
 
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
-use raft_core::store::{LogBounds, LogStore, StoreError, Stores};
+use raft_core::store::{LogBounds, StoreError, Stores};
 
 use super::{Backend, entries_after};
 
@@ -10,8 +10,7 @@ pub(super) fn filled(backend: &mut dyn Backend, count: usize) -> (Stores, Vec<En
     let mut stores = backend.open();
     let entries = entries_after(ChainLink::ORIGIN, 1, count);
     if bounds(&stores).last == ChainLink::ORIGIN {
-        append(&mut stores, &entries);
-        sync(&mut stores);
+        commit(&mut stores, &entries);
     }
     (stores, entries)
 }
@@ -19,8 +18,7 @@ pub(super) fn filled(backend: &mut dyn Backend, count: usize) -> (Stores, Vec<En
 pub(super) fn assert_refused(backend: &mut dyn Backend, stored: &[Entry], refused: &[Entry]) {
     let mut stores = backend.open();
     if bounds(&stores).is_empty() {
-        append(&mut stores, stored);
-        sync(&mut stores);
+        commit(&mut stores, stored);
     }
     let result = stores.log.append(refused);
     assert!(
@@ -28,8 +26,7 @@ pub(super) fn assert_refused(backend: &mut dyn Backend, stored: &[Entry], refuse
         "{refused:?} after {stored:?}: {result:?}"
     );
     assert_eq!(bounds(&stores).last, last_link(stored));
-    drop(stores);
-    assert_log(&backend.open(), ChainLink::ORIGIN, stored);
+    assert_log(&reopen(backend, stores), ChainLink::ORIGIN, stored);
 }
 
 /// Checks the bounds of the log and every entry in it.
@@ -71,15 +68,27 @@ pub(super) fn sync(stores: &mut Stores) {
     stores.log.sync().expect("sync");
 }
 
+/// Appends and syncs.
+#[track_caller]
+pub(super) fn commit(stores: &mut Stores, entries: &[Entry]) {
+    append(stores, entries);
+    sync(stores);
+}
+
+/// Closes the stores without a sync, and opens them again.
+pub(super) fn reopen(backend: &mut dyn Backend, stores: Stores) -> Stores {
+    drop(stores);
+    backend.open()
+}
+
 pub(super) fn read(
     stores: &Stores,
     from: u64,
     to: u64,
     bytes_max: usize,
 ) -> Result<Vec<Entry>, StoreError> {
-    let log: &dyn LogStore = &*stores.log;
     let range = LogIndex::new(from)..LogIndex::new(to);
-    log.reader()?.read(range, bytes_max)
+    stores.log.reader()?.read(range, bytes_max)
 }
 
 pub(super) fn last_link(entries: &[Entry]) -> ChainLink {

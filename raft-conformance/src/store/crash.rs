@@ -2,7 +2,7 @@
 
 use raft_core::store::{StoreError, Stores};
 
-use super::history::{History, State, Step, run};
+use super::history::{History, State, Step, run, vote};
 use super::medium::{Crash, Medium};
 
 /// A backend that can store its files on a [`Medium`].
@@ -116,10 +116,6 @@ pub fn a_crash_while_opening_after_a_crash_leaves_what_was_synced(backend: &mut 
         again > 0,
         "the store wrote nothing to the medium during recovery"
     );
-}
-
-fn vote(number: u64, bytes: usize) -> Step {
-    Step::Vote { number, bytes }
 }
 
 /// The operations on the medium, and the files that a crash at each moment would have left.

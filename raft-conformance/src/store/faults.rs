@@ -3,7 +3,8 @@
 use raft_core::store::{StableKey, StoreError, Stores};
 
 use super::Backend;
-use super::history::{Call, History, State, Step, run};
+use super::calls::reopen;
+use super::history::{Call, History, State, Step, run, vote};
 pub use crate::deprecated::*;
 
 /// A backend whose device can be made to fail.
@@ -87,10 +88,7 @@ fn used(backend: &mut dyn FaultyBackend) -> (Stores, History) {
     let mut history = History::default();
     let steps = [
         Step::Append { term: 1, count: 5 },
-        Step::Vote {
-            number: 1,
-            bytes: 40,
-        },
+        vote(1, 40),
         Step::Replace {
             keep: 3,
             term: 2,
@@ -109,20 +107,12 @@ fn assert_io(failed: &Result<(), StoreError>) {
 /// Checks that the store, once opened again, has everything that it had acknowledged, and accepts more.
 #[track_caller]
 fn assert_goes_on(backend: &mut dyn FaultyBackend, stores: Stores, history: &History) {
-    drop(stores);
-    let mut stores = backend.open();
+    let mut stores = reopen(backend, stores);
     let found = State::read(&stores).expect("everything is readable");
     history.check(&found, &"after the failure");
     let mut history = History::of(found);
-    let steps = [
-        Step::Append { term: 3, count: 2 },
-        Step::Vote {
-            number: 3,
-            bytes: 9,
-        },
-    ];
+    let steps = [Step::Append { term: 3, count: 2 }, vote(3, 9)];
     run(&mut stores, &mut history, &steps);
-    drop(stores);
-    let found = State::read(&backend.open()).expect("everything is readable");
+    let found = State::read(&reopen(backend, stores)).expect("everything is readable");
     assert_eq!(found, history.now());
 }

@@ -10,7 +10,7 @@ use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
 
 use super::Backend;
-use super::history::{Call, History, State, Step, run};
+use super::history::{Call, History, State, Step, run, vote};
 use super::medium::Files;
 
 /// A backend on files that can be copied, changed, and opened in another place.
@@ -166,9 +166,7 @@ pub fn the_files_of_an_open_store_hold_what_was_acknowledged(backend: &mut dyn F
     let mut history = History::default();
     for step in STEPS {
         for call in step.calls(&history.now()) {
-            history.begun(&call);
-            call.make(&mut stores).expect("the call");
-            history.returned(&call);
+            history.make(&call, &mut stores).expect("the call");
             if matches!(call, Call::Sync | Call::Set(..)) {
                 let files = backend.files();
                 let copy = backend.open_copy(&files).expect("a copy is opened");
@@ -236,10 +234,7 @@ pub fn damage_is_named_by_place_and_record(backend: &mut dyn FileBackend) {
 
 const STEPS: [Step; 8] = [
     Step::Append { term: 1, count: 20 },
-    Step::Vote {
-        number: 1,
-        bytes: 24,
-    },
+    vote(1, 24),
     Step::Replace {
         keep: 12,
         term: 2,
@@ -250,10 +245,7 @@ const STEPS: [Step; 8] = [
         term: 2,
         bytes: 9_000,
     },
-    Step::Vote {
-        number: 2,
-        bytes: 300,
-    },
+    vote(2, 300),
     Step::Burst { term: 3, count: 4 },
     Step::Append { term: 3, count: 1 },
 ];

@@ -195,6 +195,14 @@ impl History {
         }
     }
 
+    /// Makes the call on `stores`, and records it.
+    pub(super) fn make(&mut self, call: &Call, stores: &mut Stores) -> Result<(), StoreError> {
+        self.begun(call);
+        call.make(stores)?;
+        self.returned(call);
+        Ok(())
+    }
+
     /// The state with the effect of every call.
     pub(super) fn now(&self) -> State {
         let mut state = self.durable.clone();
@@ -231,22 +239,13 @@ impl History {
         }
         for call in &self.unsynced {
             // A crash during a call may leave some of its entries, but never a part of one.
+            let alone = |entry: &Entry| Call::Append(vec![entry.clone()]);
             let parts = match call {
-                Call::Append(entries) => entries.iter().cloned().map(|entry| vec![entry]),
-                Call::Truncate(_)
-                | Call::Purge(_)
-                | Call::Sync
-                | Call::Set(..)
-                | Call::SetWithLog(..) => {
-                    log.apply(call);
-                    if log == *found {
-                        return true;
-                    }
-                    continue;
-                }
+                Call::Append(entries) => entries.iter().map(alone).collect(),
+                whole => vec![whole.clone()],
             };
-            for part in parts {
-                log.apply(&Call::Append(part));
+            for part in &parts {
+                log.apply(part);
                 if log == *found {
                     return true;
                 }
@@ -369,14 +368,16 @@ impl Step {
     }
 }
 
+pub(super) const fn vote(number: u64, bytes: usize) -> Step {
+    Step::Vote { number, bytes }
+}
+
 /// Carries out all steps.
 #[track_caller]
 pub(super) fn run(stores: &mut Stores, history: &mut History, steps: &[Step]) {
     for step in steps {
         for call in step.calls(&history.now()) {
-            history.begun(&call);
-            call.make(stores).expect("the call");
-            history.returned(&call);
+            history.make(&call, stores).expect("the call");
         }
     }
 }

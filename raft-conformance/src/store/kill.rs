@@ -23,7 +23,7 @@ use raft_core::store::Stores;
 use rand_core::SeedableRng;
 use rand_pcg::Pcg64;
 
-use super::history::{History, State, Step, below};
+use super::history::{History, State, Step, below, run};
 
 /// Makes a test for each property of logs and stable records whose process is killed.
 ///
@@ -84,9 +84,10 @@ pub fn what_was_acknowledged_outlives_a_kill<D: AsRef<Path>>(
         let moment = Moment::random(cycle);
         let steps_done = order.give(test, moment);
         let mut history = History::of(state);
-        let mut plan = Plan::new(order.seed);
+        let chance = &mut Pcg64::seed_from_u64(order.seed);
         for number in 1..=steps_done + 1 {
-            for call in plan.next(number, &history.now()).calls(&history.now()) {
+            let now = history.now();
+            for call in Step::random(chance, &now, number).calls(&now) {
                 history.begun(&call);
                 if number <= steps_done {
                     history.returned(&call);
@@ -104,33 +105,16 @@ pub fn what_was_acknowledged_outlives_a_kill<D: AsRef<Path>>(
     );
 }
 
-/// The work of the child.
+/// The work of the child. The parent derives the same steps from the seed.
 fn work(order: &Order, open: &dyn Fn(&Path) -> Stores) {
     let mut stores = open(&order.directory);
     let mut history = History::of(State::read(&stores).expect("everything is readable"));
-    let mut plan = Plan::new(order.seed);
+    let chance = &mut Pcg64::seed_from_u64(order.seed);
     for number in 1..=STEPS_MAX {
-        let state = history.now();
+        let step = Step::random(chance, &history.now(), number);
         report(Report::Begun, number);
-        for call in plan.next(number, &state).calls(&state) {
-            history.begun(&call);
-            call.make(&mut stores).expect("the call");
-            history.returned(&call);
-        }
+        run(&mut stores, &mut history, &[step]);
         report(Report::Done, number);
-    }
-}
-
-/// The steps, which are the same in the parent and in the child.
-struct Plan(Pcg64);
-
-impl Plan {
-    fn new(seed: u64) -> Self {
-        Self(Pcg64::seed_from_u64(seed))
-    }
-
-    fn next(&mut self, number: u64, state: &State) -> Step {
-        Step::random(&mut self.0, state, number)
     }
 }
 

@@ -8,7 +8,8 @@ use raft_core::store::{LogBounds, StoreError};
 use raft_core::time::ClusterTime;
 
 use super::calls::{
-    append, assert_log, assert_refused, bounds, filled, last_link, link, purge, sync, truncate,
+    append, assert_log, assert_refused, bounds, commit, filled, last_link, link, purge, reopen,
+    sync, truncate,
 };
 use super::{Backend, command, entries_after, sized};
 
@@ -67,8 +68,7 @@ pub fn appended_entries_are_read_back(backend: &mut dyn Backend) {
     let mut stores = backend.open();
     let entries = entries_after(ChainLink::ORIGIN, 1, 100);
     append(&mut stores, &entries[..1]);
-    append(&mut stores, &entries[1..]);
-    sync(&mut stores);
+    commit(&mut stores, &entries[1..]);
     assert_log(&stores, ChainLink::ORIGIN, &entries);
 }
 
@@ -80,8 +80,7 @@ pub fn entries_without_payload_are_read_back(backend: &mut dyn Backend) {
     let empty = Entry::new(blank.link(), term, time, Proposal::command(Vec::new()));
     let entries = [blank, empty];
     append(&mut stores, &entries);
-    append(&mut stores, &[]);
-    sync(&mut stores);
+    commit(&mut stores, &[]);
     assert_log(&stores, ChainLink::ORIGIN, &entries);
 }
 
@@ -91,10 +90,8 @@ pub fn an_entry_of_sixteen_mebibytes_is_read_back(backend: &mut dyn Backend) {
     let mut entries = entries_after(ChainLink::ORIGIN, 1, 2);
     entries.push(sized(last_link(&entries), 1, 16 << 20));
     entries.push(command(last_link(&entries), 1));
-    append(&mut stores, &entries);
-    sync(&mut stores);
-    drop(stores);
-    assert_log(&backend.open(), ChainLink::ORIGIN, &entries);
+    commit(&mut stores, &entries);
+    assert_log(&reopen(backend, stores), ChainLink::ORIGIN, &entries);
 }
 
 /// An entry that skips an index is misuse. Nothing of the call is appended.
@@ -145,8 +142,7 @@ pub fn synced_entries_outlive_reopening(backend: &mut dyn Backend) {
     for (from, to) in [(0, 10), (10, 11), (11, 30)] {
         let mut stores = backend.open();
         assert_log(&stores, ChainLink::ORIGIN, &entries[..from]);
-        append(&mut stores, &entries[from..to]);
-        sync(&mut stores);
+        commit(&mut stores, &entries[from..to]);
     }
     assert_log(&backend.open(), ChainLink::ORIGIN, &entries);
 }
@@ -155,22 +151,18 @@ pub fn synced_entries_outlive_reopening(backend: &mut dyn Backend) {
 pub fn a_truncated_suffix_is_replaced_by_another_term(backend: &mut dyn Backend) {
     let mut stores = backend.open();
     let old = entries_after(ChainLink::ORIGIN, 1, 20);
-    append(&mut stores, &old);
-    sync(&mut stores);
+    commit(&mut stores, &old);
     truncate(&mut stores, 8);
     assert_eq!(bounds(&stores).last, old[6].link());
     let new = entries_after(old[6].link(), 2, 5);
-    append(&mut stores, &new);
-    sync(&mut stores);
+    commit(&mut stores, &new);
     let expected = [&old[..7], &new].concat();
     assert_log(&stores, ChainLink::ORIGIN, &expected);
-    drop(stores);
-    let mut stores = backend.open();
+    let mut stores = reopen(backend, stores);
     assert_log(&stores, ChainLink::ORIGIN, &expected);
     truncate(&mut stores, 1);
     sync(&mut stores);
-    drop(stores);
-    assert_log(&backend.open(), ChainLink::ORIGIN, &[]);
+    assert_log(&reopen(backend, stores), ChainLink::ORIGIN, &[]);
 }
 
 /// The entries beyond the new end are gone, although nothing was written over them.
@@ -180,20 +172,17 @@ pub fn a_shorter_suffix_leaves_nothing_of_a_longer_one(backend: &mut dyn Backend
     truncate(&mut stores, 11);
     for term in 2..5 {
         sync(&mut stores);
-        drop(stores);
-        stores = backend.open();
+        stores = reopen(backend, stores);
         assert_log(&stores, ChainLink::ORIGIN, &kept);
         let new = command(last_link(&kept), term);
         append(&mut stores, std::slice::from_ref(&new));
         kept.push(new);
     }
     sync(&mut stores);
-    drop(stores);
-    let mut stores = backend.open();
+    let mut stores = reopen(backend, stores);
     assert_log(&stores, ChainLink::ORIGIN, &kept);
     let more = entries_after(last_link(&kept), 5, 40);
-    append(&mut stores, &more);
-    sync(&mut stores);
+    commit(&mut stores, &more);
     drop(stores);
     let expected = [kept, more].concat();
     assert_log(&backend.open(), ChainLink::ORIGIN, &expected);
@@ -218,8 +207,7 @@ pub fn truncating_the_purged_part_is_refused(backend: &mut dyn Backend) {
             if (requested, purged) == (LogIndex::new(3), LogIndex::new(3))),
         "{refused:?}"
     );
-    drop(stores);
-    let (mut stores, entries) = (backend.open(), entries);
+    let mut stores = reopen(backend, stores);
     purge(&mut stores, entries[2].link());
     truncate(&mut stores, 4);
     sync(&mut stores);
@@ -233,8 +221,7 @@ pub fn purging_in_the_middle_keeps_the_rest(backend: &mut dyn Backend) {
     assert_eq!(bounds(&stores).purged, entries[3].link());
     sync(&mut stores);
     assert_log(&stores, entries[3].link(), &entries[4..]);
-    drop(stores);
-    assert_log(&backend.open(), entries[3].link(), &entries[4..]);
+    assert_log(&reopen(backend, stores), entries[3].link(), &entries[4..]);
 }
 
 /// The empty log still knows the last purged entry, and accepts only its successor.
@@ -243,12 +230,10 @@ pub fn purging_at_the_end_leaves_an_empty_log_that_goes_on(backend: &mut dyn Bac
     purge(&mut stores, entries[3].link());
     sync(&mut stores);
     assert_log(&stores, entries[3].link(), &[]);
-    drop(stores);
-    let mut stores = backend.open();
+    let mut stores = reopen(backend, stores);
     assert_log(&stores, entries[3].link(), &[]);
     let more = entries_after(entries[3].link(), 2, 2);
-    append(&mut stores, &more);
-    sync(&mut stores);
+    commit(&mut stores, &more);
     assert_log(&stores, entries[3].link(), &more);
 }
 
@@ -259,14 +244,11 @@ pub fn purging_beyond_the_end_drops_the_log(backend: &mut dyn Backend) {
     purge(&mut stores, ahead);
     assert_eq!(bounds(&stores).last, ahead);
     sync(&mut stores);
-    drop(stores);
-    let mut stores = backend.open();
+    let mut stores = reopen(backend, stores);
     assert_log(&stores, ahead, &[]);
     let more = entries_after(ahead, 7, 3);
-    append(&mut stores, &more);
-    sync(&mut stores);
-    drop(stores);
-    assert_log(&backend.open(), ahead, &more);
+    commit(&mut stores, &more);
+    assert_log(&reopen(backend, stores), ahead, &more);
 }
 
 /// The snapshot arrived before the entries were synced.
@@ -276,16 +258,13 @@ pub fn purging_beyond_entries_that_were_never_synced_drops_them(backend: &mut dy
     let ahead = link(12, 3);
     purge(&mut stores, ahead);
     let more = entries_after(ahead, 3, 1);
-    append(&mut stores, &more);
-    sync(&mut stores);
+    commit(&mut stores, &more);
     assert_log(&stores, ahead, &more);
-    drop(stores);
-    let mut stores = backend.open();
+    let mut stores = reopen(backend, stores);
     assert_log(&stores, ahead, &more);
     purge(&mut stores, link(40, 4));
     sync(&mut stores);
-    drop(stores);
-    assert_log(&backend.open(), link(40, 4), &[]);
+    assert_log(&reopen(backend, stores), link(40, 4), &[]);
 }
 
 /// The purge names an entry that has another term or checksum in this log. So nothing in the log can be
@@ -298,14 +277,12 @@ pub fn purging_through_another_entry_drops_the_log(backend: &mut dyn Backend) {
     sync(&mut stores);
     assert_log(&stores, other, &[]);
     let more = entries_after(other, 9, 6);
-    append(&mut stores, &more);
-    sync(&mut stores);
+    commit(&mut stores, &more);
     let mut other = more[1].link();
     other.checksum ^= 1;
     purge(&mut stores, other);
     sync(&mut stores);
-    drop(stores);
-    assert_log(&backend.open(), other, &[]);
+    assert_log(&reopen(backend, stores), other, &[]);
 }
 
 /// A purge through an entry that is already purged has no effect.
@@ -330,10 +307,8 @@ pub fn calls_between_two_syncs_may_cross(backend: &mut dyn Backend) {
     assert_eq!(bounds(&stores).purged, new[1].link());
     assert_eq!(bounds(&stores).last, new[2].link());
     let newer = entries_after(new[2].link(), 3, 2);
-    append(&mut stores, &newer);
-    sync(&mut stores);
+    commit(&mut stores, &newer);
     let expected = [&new[2..3], &newer].concat();
     assert_log(&stores, new[1].link(), &expected);
-    drop(stores);
-    assert_log(&backend.open(), new[1].link(), &expected);
+    assert_log(&reopen(backend, stores), new[1].link(), &expected);
 }

@@ -11,7 +11,9 @@ use raft_core::store::{LogBounds, LogReader, StoreError, Stores};
 use rand_core::SeedableRng;
 use rand_pcg::Pcg64;
 
-use super::calls::{append, bounds, filled, last_link, purge, read, sync, truncate};
+use super::calls::{
+    append, bounds, commit, filled, last_link, purge, read, reopen, sync, truncate,
+};
 use super::history::below;
 use super::{Backend, command, entries_after, sized};
 
@@ -20,11 +22,9 @@ pub fn a_read_gives_at_least_one_entry_within_its_bytes(backend: &mut dyn Backen
     let mut stores = backend.open();
     let mut entries: Vec<Entry> = Vec::new();
     for bytes in [10, 2_000, 30, 30, 30] {
-        let last = entries.last().map_or(ChainLink::ORIGIN, Entry::link);
-        entries.push(sized(last, 1, bytes));
+        entries.push(sized(last_link(&entries), 1, bytes));
     }
-    append(&mut stores, &entries);
-    sync(&mut stores);
+    commit(&mut stores, &entries);
     let record = |at: usize| entries[at].record_bytes();
     for (from, bytes_max, count) in [
         (1, 0, 1),
@@ -73,13 +73,11 @@ pub fn a_read_beyond_the_end_is_misuse(backend: &mut dyn Backend) {
 /// An [outline](raft_core::store::LogStore::outline) may lack any entry, but must not contradict the log.
 pub fn an_outline_has_no_replaced_entry(backend: &mut dyn Backend) {
     let (stores, mut entries) = filled(backend, 9);
-    drop(stores);
-    let mut stores = backend.open();
+    let mut stores = reopen(backend, stores);
     truncate(&mut stores, 4);
     entries.truncate(3);
     entries.extend(entries_after(last_link(&entries), 2, 4));
-    append(&mut stores, &entries[3..]);
-    sync(&mut stores);
+    commit(&mut stores, &entries[3..]);
     let check = |mut stores: Stores| {
         let outline = stores.log.outline().expect("the outline");
         for link in entries.iter().map(Entry::link) {
@@ -100,8 +98,7 @@ pub fn a_reader_reads_on_while_the_log_grows(backend: &mut dyn Backend) {
     for index in 1..60 {
         let entry = sized(last, 1, index * 37);
         last = entry.link();
-        append(&mut stores, std::slice::from_ref(&entry));
-        sync(&mut stores);
+        commit(&mut stores, std::slice::from_ref(&entry));
         let range = entry.index()..entry.index().next();
         let found = reader.read(range, usize::MAX);
         assert_eq!(found.expect("it is there"), [entry]);
@@ -119,8 +116,7 @@ pub fn a_reader_goes_on_during_truncation_and_purge(backend: &mut dyn Backend) {
     assert_eq!(read(1, 11).expect("all is there"), old);
     truncate(&mut stores, 7);
     let new = entries_after(old[5].link(), 2, 3);
-    append(&mut stores, &new);
-    sync(&mut stores);
+    commit(&mut stores, &new);
     assert_eq!(read(7, 10).expect("the new term"), new);
     assert_eq!(read(5, 7).expect("the old term"), old[4..6]);
     purge(&mut stores, old[4].link());
@@ -236,13 +232,13 @@ pub fn a_long_log_is_kept_and_found(backend: &mut dyn Backend) {
     while links.len() <= count {
         let wanted = BATCH.min(count + 1 - links.len());
         let entries = entries_after(links[links.len() - 1], 1, wanted);
-        append(&mut stores, &entries);
-        sync(&mut stores);
+        commit(&mut stores, &entries);
         links.extend(entries.iter().map(Entry::link));
     }
-    drop(stores);
-    let mut stores = backend.open();
-    check_long(&stores, &links, 0);
+    let mut stores = reopen(backend, stores);
+    let (purged, last) = (ChainLink::ORIGIN, links[count]);
+    assert_eq!(bounds(&stores), LogBounds { purged, last });
+    check_some(&stores, &links, 0);
     let cut = count - count / 10;
     truncate(&mut stores, cut as u64 + 1);
     links.truncate(cut + 1);
@@ -250,25 +246,13 @@ pub fn a_long_log_is_kept_and_found(backend: &mut dyn Backend) {
     append(&mut stores, &more);
     purge(&mut stores, links[count / 2]);
     sync(&mut stores);
-    drop(stores);
-    let stores = backend.open();
+    let stores = reopen(backend, stores);
     let last = last_link(&more);
     let purged = links[count / 2];
     assert_eq!(bounds(&stores), LogBounds { purged, last });
     let found = read(&stores, cut as u64 + 1, cut as u64 + 11, usize::MAX);
     assert_eq!(found.expect("the new suffix"), more);
     check_some(&stores, &links, count / 2);
-}
-
-fn check_long(stores: &Stores, links: &[ChainLink], purged: usize) {
-    let last = links[links.len() - 1];
-    let purged_link = links[purged];
-    let expected = LogBounds {
-        purged: purged_link,
-        last,
-    };
-    assert_eq!(bounds(stores), expected);
-    check_some(stores, links, purged);
 }
 
 /// Reads the first entries after the purged ones, the last entries, and some in between.

@@ -11,6 +11,7 @@ use raft_core::store::{SnapshotSink, StoreError, Stores};
 use raft_core::time::ClusterTime;
 
 use super::Backend;
+use super::calls::reopen;
 
 /// Makes a test for each property of a [`SnapshotStore`](raft_core::store::SnapshotStore). `$backend` makes a
 /// new, empty [`Backend`].
@@ -51,8 +52,7 @@ pub fn a_finished_snapshot_is_read_back_and_outlives_reopening(backend: &mut dyn
     assert_eq!(meta.header, header(9));
     assert_eq!(meta.size, data.len() as u64);
     assert_eq!(meta.checksum, crc32c::crc32c(&data));
-    drop(stores);
-    let stores = backend.open();
+    let stores = reopen(backend, stores);
     assert_eq!(list(&stores), slice::from_ref(&meta));
     assert_eq!(read(&stores, &meta), data);
 }
@@ -73,8 +73,7 @@ pub fn an_unfinished_snapshot_is_invisible_and_leaves_nothing(backend: &mut dyn 
     assert_eq!(list(&stores), []);
     drop(sink);
     assert_eq!(list(&stores), []);
-    drop(stores);
-    assert_eq!(list(&backend.open()), []);
+    assert_eq!(list(&reopen(backend, stores)), []);
 }
 
 /// The list is sorted by index, not by the time of writing.
@@ -122,8 +121,7 @@ pub fn retention_keeps_the_newest_and_never_none(backend: &mut dyn Backend) {
         retain(&stores, keep, u64::MAX);
         assert_eq!(indexes(&stores), left);
     }
-    drop(stores);
-    assert_eq!(indexes(&backend.open()), [5]);
+    assert_eq!(indexes(&reopen(backend, stores)), [5]);
 }
 
 /// Newer snapshots are kept, because the node may be about to restore one of them.
@@ -154,16 +152,12 @@ pub fn a_received_snapshot_that_was_cut_off_is_gone_on_with(backend: &mut dyn Ba
         drop(sink);
         assert_eq!(list(&stores), [], "a part is not a snapshot");
         if cut % 2 == 1 {
-            drop(stores);
-            stores = backend.open();
+            stores = reopen(backend, stores);
             assert_eq!(list(&stores), [], "a part is not a snapshot");
         }
     }
     let stores = backend.open();
-    let mut sink = stores.snapshots.receive(&meta).expect("receive");
-    let from = check_kept(sink.as_ref(), &data);
-    sink.write_all(rest(&data, from)).expect("write");
-    assert_eq!(sink.finish().expect("finish"), meta);
+    assert_eq!(complete(&stores, &meta, &data), meta);
     assert_eq!(list(&stores), slice::from_ref(&meta));
     assert_eq!(read(&stores, &meta), data);
 }
@@ -180,10 +174,7 @@ pub fn what_was_kept_of_another_snapshot_is_not_gone_on_with(backend: &mut dyn B
         sink.write_all(part(data, 0..2_500_000)).expect("write");
     }
     let meta = announced(8, &data);
-    let mut sink = stores.snapshots.receive(&meta).expect("receive");
-    let from = check_kept(sink.as_ref(), &data);
-    sink.write_all(rest(&data, from)).expect("write");
-    sink.finish().expect("finish");
+    complete(&stores, &meta, &data);
     assert_eq!(read(&stores, &meta), data);
 }
 
@@ -198,8 +189,7 @@ pub fn a_received_part_that_is_discarded_is_gone(backend: &mut dyn Backend) {
     let sink = stores.snapshots.receive(&meta).expect("receive");
     assert_eq!(sink.kept(), ContentDigest::NOTHING);
     sink.discard();
-    drop(stores);
-    let stores = backend.open();
+    let stores = reopen(backend, stores);
     let sink = stores.snapshots.receive(&meta).expect("receive");
     assert_eq!(sink.kept(), ContentDigest::NOTHING);
 }
@@ -304,6 +294,14 @@ pub(super) fn check_kept(sink: &dyn SnapshotSink, data: &[u8]) -> usize {
     expected.add(part(data, 0..end));
     assert_eq!(sink.kept(), expected);
     end
+}
+
+/// Receives what the store lacks of the snapshot, and finishes it.
+pub(super) fn complete(stores: &Stores, meta: &SnapshotMeta, data: &[u8]) -> SnapshotMeta {
+    let mut sink = stores.snapshots.receive(meta).expect("receive");
+    let from = check_kept(sink.as_ref(), data);
+    sink.write_all(rest(data, from)).expect("write");
+    sink.finish().expect("finish")
 }
 
 pub(super) fn retain(stores: &Stores, keep: usize, through: u64) {

@@ -5,7 +5,7 @@ use raft_core::store::{StoreError, Stores};
 
 use super::files::{Damaged, FileBackend, cuts, flips};
 use super::medium::Files;
-use super::snapshot::{announced, check_kept, create, list, part, pattern, read, rest, write};
+use super::snapshot::{announced, complete, create, list, pattern, read, write};
 
 /// Makes a test for each property of snapshots on files. `$backend` makes a new, empty [`FileBackend`].
 #[macro_export]
@@ -52,29 +52,24 @@ pub fn a_copy_taken_while_a_snapshot_is_received_goes_on_with_it(backend: &mut d
     for copy in &copies {
         let stores = open(backend, copy);
         assert_eq!(list(&stores), [], "a part is not a snapshot");
-        let mut sink = stores.snapshots.receive(&meta).expect("receive");
-        let from = check_kept(sink.as_ref(), &data);
-        sink.write_all(rest(&data, from)).expect("write");
-        sink.finish().expect("finish");
+        complete(&stores, &meta, &data);
         assert_eq!(read(&stores, &meta), data);
     }
     sink.finish().expect("finish");
-    assert_shows(backend, &[(&meta, part(&data, 0..data.len()))]);
+    assert_shows(backend, &[(&meta, &data)]);
 }
 
 /// Tries flipped bytes in the description and in the data. The corruption must be reported, or do no harm. The
 /// store must never return other bytes or fewer bytes, and never lose a snapshot silently.
 pub fn a_flipped_byte_of_a_snapshot_is_noticed_before_it_is_used(backend: &mut dyn FileBackend) {
     let two = Two::written(backend);
-    let damaged: Vec<Damaged> = flips(&two.files, 300).collect();
-    two.examine_all(backend, damaged);
+    two.examine_all(backend, flips(&two.files, 300));
 }
 
 /// Tries files of any length.
 pub fn a_snapshot_cut_short_is_noticed_before_it_is_used(backend: &mut dyn FileBackend) {
     let two = Two::written(backend);
-    let damaged: Vec<Damaged> = cuts(&two.files, 300).collect();
-    two.examine_all(backend, damaged);
+    two.examine_all(backend, cuts(&two.files, 300));
 }
 
 const DATA: [&[u8]; 2] = [b"the state of the machine", b"and of another day"];
@@ -94,9 +89,7 @@ impl Two {
         drop(backend.open());
         let others = backend.files();
         let stores = backend.open();
-        let metas = [(9, 0), (5, 1)].map(|(index, at): (u64, usize)| {
-            write(&stores, index, DATA.get(at).copied().unwrap_or_default())
-        });
+        let metas = [(9, DATA[0]), (5, DATA[1])].map(|(index, data)| write(&stores, index, data));
         drop(stores);
         let files = backend.files().into_iter();
         let (others, files) = files.partition(|(name, _)| others.contains_key(name));
@@ -107,7 +100,7 @@ impl Two {
         }
     }
 
-    fn examine_all(&self, backend: &mut dyn FileBackend, damaged: Vec<Damaged>) {
+    fn examine_all(&self, backend: &mut dyn FileBackend, damaged: impl Iterator<Item = Damaged>) {
         let mut noticed = 0;
         for mut damaged in damaged {
             damaged.files.extend(self.others.clone());

@@ -3,6 +3,7 @@
 use raft_core::id::ChainLink;
 use raft_core::store::{StableKey, Stores};
 
+use super::calls::{append, assert_log, commit, reopen, sync};
 use super::{Backend, entries_after};
 
 /// Makes a test for each property of a [`StableStore`](raft_core::store::StableStore). `$backend` makes a new,
@@ -34,8 +35,7 @@ pub fn a_set_record_is_there_at_once_and_after_reopening(backend: &mut dyn Backe
     let mut stores = backend.open();
     set(&mut stores, StableKey::HardState, b"term 3");
     assert_eq!(get(&stores, StableKey::HardState), some(b"term 3"));
-    drop(stores);
-    let stores = backend.open();
+    let stores = reopen(backend, stores);
     assert_eq!(get(&stores, StableKey::HardState), some(b"term 3"));
     assert_eq!(get(&stores, StableKey::Identity), None);
 }
@@ -46,8 +46,7 @@ pub fn a_record_is_replaced_as_a_whole(backend: &mut dyn Backend) {
     for value in [&[1; 300][..], &[2; 20], &[3; 7000], &[4]] {
         set(&mut stores, StableKey::HardState, value);
         assert_eq!(get(&stores, StableKey::HardState), some(value));
-        drop(stores);
-        stores = backend.open();
+        stores = reopen(backend, stores);
         assert_eq!(get(&stores, StableKey::HardState), some(value));
     }
 }
@@ -57,25 +56,24 @@ pub fn records_do_not_touch_each_other_or_the_log(backend: &mut dyn Backend) {
     let mut stores = backend.open();
     let entries = entries_after(ChainLink::ORIGIN, 1, 5);
     set(&mut stores, StableKey::Identity, b"node 1");
-    stores.log.append(&entries).expect("append");
+    append(&mut stores, &entries);
     set(&mut stores, StableKey::HardState, b"term 1");
-    stores.log.sync().expect("sync");
+    sync(&mut stores);
     set(&mut stores, StableKey::HardState, b"term 2");
     set(&mut stores, StableKey::FormerIncarnations, b"life 7");
-    drop(stores);
-    let stores = backend.open();
+    let stores = reopen(backend, stores);
     assert_eq!(get(&stores, StableKey::Identity), some(b"node 1"));
     assert_eq!(get(&stores, StableKey::HardState), some(b"term 2"));
     assert_eq!(get(&stores, StableKey::FormerIncarnations), some(b"life 7"));
-    super::calls::assert_log(&stores, ChainLink::ORIGIN, &entries);
+    assert_log(&stores, ChainLink::ORIGIN, &entries);
 }
 
 /// The content of a record is arbitrary, and may be empty.
 pub fn an_empty_record_is_not_an_absent_one(backend: &mut dyn Backend) {
     let mut stores = backend.open();
     set(&mut stores, StableKey::HardState, b"");
-    drop(stores);
-    assert_eq!(get(&backend.open(), StableKey::HardState), some(b""));
+    let stores = reopen(backend, stores);
+    assert_eq!(get(&stores, StableKey::HardState), some(b""));
 }
 
 /// The node sets a vote and appends entries with one sync. The record is durable also if the log does not change.
@@ -84,37 +82,27 @@ pub fn a_record_that_is_set_with_the_log_is_durable_after_the_sync(backend: &mut
     let entries = entries_after(ChainLink::ORIGIN, 1, 3);
     for (term, entry) in (1..).zip(&entries) {
         let vote = [term];
-        let set = stores.stable.set_with_log(StableKey::HardState, &vote);
-        set.expect("set");
+        let result = stores.stable.set_with_log(StableKey::HardState, &vote);
+        result.expect("set");
         assert_eq!(get(&stores, StableKey::HardState), some(&vote));
-        stores
-            .log
-            .append(std::slice::from_ref(entry))
-            .expect("append");
-        stores.log.sync().expect("sync");
-        drop(stores);
-        stores = backend.open();
+        commit(&mut stores, std::slice::from_ref(entry));
+        stores = reopen(backend, stores);
         assert_eq!(get(&stores, StableKey::HardState), some(&vote));
     }
     let vote = b"without entries";
-    let set = stores.stable.set_with_log(StableKey::HardState, vote);
-    set.expect("set");
-    stores.log.sync().expect("sync");
-    drop(stores);
-    let mut stores = backend.open();
+    let result = stores.stable.set_with_log(StableKey::HardState, vote);
+    result.expect("set");
+    sync(&mut stores);
+    let mut stores = reopen(backend, stores);
     assert_eq!(get(&stores, StableKey::HardState), some(vote));
-    super::calls::assert_log(&stores, ChainLink::ORIGIN, &entries);
+    assert_log(&stores, ChainLink::ORIGIN, &entries);
     // A record that is durable at once does not lose to one that was to come later.
-    let set = stores.stable.set_with_log(StableKey::HardState, b"old");
-    set.expect("set");
-    set_and_reopen(backend, stores);
-}
-
-fn set_and_reopen(backend: &mut dyn Backend, mut stores: Stores) {
+    let result = stores.stable.set_with_log(StableKey::HardState, b"old");
+    result.expect("set");
     set(&mut stores, StableKey::HardState, b"new");
-    stores.log.sync().expect("sync");
-    drop(stores);
-    assert_eq!(get(&backend.open(), StableKey::HardState), some(b"new"));
+    sync(&mut stores);
+    let stores = reopen(backend, stores);
+    assert_eq!(get(&stores, StableKey::HardState), some(b"new"));
 }
 
 fn some(value: &[u8]) -> Option<Vec<u8>> {

@@ -18,11 +18,12 @@ use super::trace::{Record, parse};
 use crate::store::entries_after;
 use crate::store::history::{Call, History, State};
 use crate::store::kill::Order;
+use crate::store::medium::{Crash, Files};
 
 /// Starts the children.
 pub(super) struct Bench {
     test: String,
-    base: PathBuf,
+    pub(super) base: PathBuf,
     shim: PathBuf,
     pub(super) script: Arc<Script>,
 }
@@ -140,9 +141,18 @@ impl Bench {
         self.start(directory, STEPS, fault)
     }
 
-    /// Runs a child that only opens the stores in `directory`.
-    pub(super) fn run_opening(&self, directory: &Path) -> Run {
-        self.start(directory, 0, None)
+    /// Creates a directory with the files that a loss of power has left of `disk`.
+    pub(super) fn lay_out(&self, name: &str, disk: &Disk, left: &Files) -> PathBuf {
+        let directory = self.directory(name);
+        disk.lay_out(left, &directory);
+        directory
+    }
+
+    /// Runs a child that only opens the stores that `crash` has left of `disk`. Returns the disk of that child.
+    pub(super) fn run_opening(&self, disk: &Disk, crash: &Crash) -> Disk {
+        let opening = self.start(&self.lay_out("stores", disk, &crash.files), 0, None);
+        assert!(opening.died.is_none(), "{crash}");
+        opening.disk
     }
 
     fn start(&self, directory: &Path, steps: u64, fault: Option<Fault>) -> Run {
@@ -214,12 +224,8 @@ impl Bench {
         history.check(&found, moment);
         let mut history = History::of(found);
         let made = open(directory).and_then(|mut stores| {
-            more(&history.now()).iter().try_for_each(|call| {
-                history.begun(call);
-                call.make(&mut stores)?;
-                history.returned(call);
-                Ok(())
-            })
+            let mut calls = more(&history.now()).into_iter();
+            calls.try_for_each(|call| history.make(&call, &mut stores))
         });
         made.unwrap_or_else(|error| unreachable!("{moment}, and then more: {error}"));
         let found = read(", and then more");

@@ -17,7 +17,9 @@ pub fn a_disk_that_fails_once_loses_nothing<D: AsRef<Path>>(
     open: Open<'_>,
     runs: usize,
 ) {
-    fail_everywhere(test, directory, open, runs, (Errno::InputOutput, Way::Once));
+    examine(test, directory, open, &|bench, whole| {
+        fail_everywhere(bench, whole, open, runs, Errno::InputOutput, Way::Once);
+    });
 }
 
 /// From one call on, the disk is full: nothing can be created or written.
@@ -27,7 +29,9 @@ pub fn a_disk_that_fills_up_loses_nothing<D: AsRef<Path>>(
     open: Open<'_>,
     runs: usize,
 ) {
-    fail_everywhere(test, directory, open, runs, (Errno::NoSpace, Way::Lasting));
+    examine(test, directory, open, &|bench, whole| {
+        fail_everywhere(bench, whole, open, runs, Errno::NoSpace, Way::Lasting);
+    });
 }
 
 /// A write stores half of its bytes, and the attempt to write the rest fails.
@@ -37,21 +41,18 @@ pub fn a_write_that_is_cut_short_loses_nothing<D: AsRef<Path>>(
     open: Open<'_>,
     runs: usize,
 ) {
-    fail_everywhere(
-        test,
-        directory,
-        open,
-        runs,
-        (Errno::InputOutput, Way::Short),
-    );
+    examine(test, directory, open, &|bench, whole| {
+        fail_everywhere(bench, whole, open, runs, Errno::InputOutput, Way::Short);
+    });
 }
 
-fn fail_everywhere<D: AsRef<Path>>(
+/// Lets a child work through the whole script without a fault, and passes its run to `property`. In a child it does
+/// that work. The properties are not generic, so that they are compiled once and not for each store.
+pub(super) fn examine<D: AsRef<Path>>(
     test: &str,
     directory: impl FnOnce() -> D,
     open: Open<'_>,
-    runs: usize,
-    (errno, way): (Errno, Way),
+    property: &dyn Fn(&Bench, &Run),
 ) {
     if let Some(order) = Order::given() {
         return work(&order, open);
@@ -60,9 +61,19 @@ fn fail_everywhere<D: AsRef<Path>>(
     let bench = Bench::new(test, directory.as_ref());
     let whole = bench.run(&bench.directory("stores"), None);
     assert_healthy(&bench, &whole);
+    property(&bench, &whole);
+}
+
+fn fail_everywhere(
+    bench: &Bench,
+    whole: &Run,
+    open: Open<'_>,
+    runs: usize,
+    errno: Errno,
+    way: Way,
+) {
     let calls = sample(whole.calls, runs);
-    let seen = bench.in_lanes(&calls, &|bench, call| {
-        let call = *call;
+    let seen = bench.in_lanes(&calls, &|bench, &call| {
         fail_at(bench, open, Fault { call, errno, way })
     });
     Seen::all(&seen).assert_enough();
@@ -81,8 +92,7 @@ fn fail_at(bench: &Bench, open: Open<'_>, fault: Fault) -> Seen {
     let history = bench.script.history(run.told);
     bench.judge(&stores, open, &history, &moment);
     // Now the power fails, too. Bytes that a failed sync gave up were never durable.
-    let image = bench.directory("image");
-    run.disk.lay_out(&run.disk.synced_files(), &image);
+    let image = bench.lay_out("image", &run.disk, &run.disk.synced_files());
     let moment = format!("{moment}, and a loss of power");
     bench.judge(&image, open, &history, &moment);
     Seen::of(&run)
@@ -98,12 +108,9 @@ fn sample(calls: u64, runs: usize) -> Vec<u64> {
 }
 
 #[track_caller]
-pub(super) fn assert_healthy(bench: &Bench, run: &Run) {
-    assert!(
-        run.died.is_none(),
-        "{}",
-        run.died.clone().unwrap_or_default()
-    );
+fn assert_healthy(bench: &Bench, run: &Run) {
+    let died = run.died.as_deref();
+    assert!(died.is_none(), "{}", died.unwrap_or_default());
     assert!(run.failure.is_none(), "nothing fails: {:?}", run.failure);
     assert_eq!(run.told.returned, bench.script.calls.len(), "all was done");
 }

@@ -195,17 +195,12 @@ impl Disk {
 
     /// Splits a path into its folder and the name in that folder.
     fn split(&self, path: &str) -> (Node, String) {
-        let mut folder = ROOT;
-        let mut names = path.split('/').peekable();
-        while let Some(name) = names.next() {
-            if names.peek().is_none() {
-                return (folder, name.to_owned());
-            }
-            let found = self.look_up(folder, name);
-            folder =
-                found.unwrap_or_else(|| unreachable!("the directory of {path} was never created"));
-        }
-        unreachable!("a path has a name")
+        let mut names = path.split('/');
+        let last = names.next_back().expect("a path has a name");
+        let folder = names.try_fold(ROOT, |folder, name| self.look_up(folder, name));
+        let folder =
+            folder.unwrap_or_else(|| unreachable!("the directory of {path} was never created"));
+        (folder, last.to_owned())
     }
 
     fn look_up(&self, folder: Node, name: &str) -> Option<Node> {
@@ -298,10 +293,8 @@ impl Disk {
     /// The change in a sector of a folder's file. `None` if the sector has not reached the medium.
     fn event(&self, sector: &[u8]) -> Option<&Event> {
         let number = u64::from_le_bytes(*sector.first_chunk::<8>()?);
-        let event = self
-            .events
-            .get(usize::try_from(number).ok()?.checked_sub(1)?)?;
-        Some(event)
+        let at = usize::try_from(number).ok()?.checked_sub(1)?;
+        self.events.get(at)
     }
 
     /// The files that were certainly durable when the child ended.

@@ -3,12 +3,11 @@
 use std::fmt;
 use std::path::Path;
 
-use super::child::{Bench, work};
-use super::failing::assert_healthy;
+use super::child::{Bench, Run};
+use super::failing::examine;
 use super::image::Disk;
 use super::{EVERY_CALL, Open};
 use crate::store::history::History;
-use crate::store::kill::Order;
 use crate::store::medium::Crash;
 
 /// Bytes and names that were not synced are lost, kept, torn, or kept in part.
@@ -18,15 +17,13 @@ pub fn a_loss_of_power_at_any_call_leaves_what_was_acknowledged<D: AsRef<Path>>(
     open: Open<'_>,
     runs: usize,
 ) {
-    if let Some(order) = Order::given() {
-        return work(&order, open);
-    }
-    let directory = directory();
-    let bench = Bench::new(test, directory.as_ref());
-    let stores = bench.directory("stores");
-    let run = bench.run(&stores, None);
-    assert_healthy(&bench, &run);
-    run.disk.assert_complete(&stores);
+    examine(test, directory, open, &|bench, run| {
+        lose_power(bench, run, open, runs);
+    });
+}
+
+fn lose_power(bench: &Bench, run: &Run, open: Open<'_>, runs: usize) {
+    run.disk.assert_complete(&bench.base.join("stores"));
     let crashes: Vec<Crash> = run.disk.crashes(runs).collect();
     let damaged = bench.in_lanes(&crashes, &|bench, crash| {
         let history = bench.script.history(run.disk.told_at(crash));
@@ -48,13 +45,12 @@ pub fn a_loss_of_power_while_opening_after_one_leaves_what_was_acknowledged<D: A
     open: Open<'_>,
     runs: usize,
 ) {
-    if let Some(order) = Order::given() {
-        return work(&order, open);
-    }
-    let directory = directory();
-    let bench = Bench::new(test, directory.as_ref());
-    let run = bench.run(&bench.directory("stores"), None);
-    assert_healthy(&bench, &run);
+    examine(test, directory, open, &|bench, run| {
+        lose_power_twice(bench, run, open, runs);
+    });
+}
+
+fn lose_power_twice(bench: &Bench, run: &Run, open: Open<'_>, runs: usize) {
     // All pairs of losses would take too long.
     let first_losses = if runs == EVERY_CALL {
         CRASHES_MIN / 2
@@ -68,13 +64,10 @@ pub fn a_loss_of_power_while_opening_after_one_leaves_what_was_acknowledged<D: A
         if !crash.is_in_order && is_damaged(bench, (&run.disk, crash), open, &history, crash) {
             return vec![true];
         }
-        let stores = bench.directory("stores");
-        run.disk.lay_out(&crash.files, &stores);
-        let opening = bench.run_opening(&stores);
-        assert!(opening.died.is_none(), "{crash}");
-        let second = opening.disk.crashes(AGAIN).map(|second| {
+        let opening = bench.run_opening(&run.disk, crash);
+        let second = opening.crashes(AGAIN).map(|second| {
             let moment = format!("{crash}; {second}");
-            is_damaged(bench, (&opening.disk, &second), open, &history, &moment)
+            is_damaged(bench, (&opening, &second), open, &history, &moment)
         });
         second.collect::<Vec<bool>>()
     });
@@ -92,29 +85,24 @@ pub fn a_torn_sector_of_4_kib_leaves_what_was_acknowledged<D: AsRef<Path>>(
     open: Open<'_>,
     runs: usize,
 ) {
-    if let Some(order) = Order::given() {
-        return work(&order, open);
-    }
-    let directory = directory();
-    let bench = Bench::new(test, directory.as_ref());
-    let run = bench.run(&bench.directory("stores"), None);
-    assert_healthy(&bench, &run);
+    examine(test, directory, open, &|bench, run| {
+        tear_sectors(bench, run, open, runs);
+    });
+}
+
+fn tear_sectors(bench: &Bench, run: &Run, open: Open<'_>, runs: usize) {
     let crashes = run.disk.torn_sectors(runs);
     assert!(!crashes.is_empty(), "the store syncs nothing");
     bench.in_lanes(&crashes, &|bench, crash| {
         let history = bench.script.history(run.disk.told_at(crash));
         let judge = |disk: &Disk, left: &Crash, moment: &dyn fmt::Display| {
-            let image = bench.directory("image");
-            disk.lay_out(&left.files, &image);
+            let image = bench.lay_out("image", disk, &left.files);
             bench.judge(&image, open, &history, moment);
         };
         judge(&run.disk, crash, crash);
-        let stores = bench.directory("stores");
-        run.disk.lay_out(&crash.files, &stores);
-        let opening = bench.run_opening(&stores);
-        assert!(opening.died.is_none(), "{crash}");
-        for second in opening.disk.torn_sectors(AGAIN) {
-            judge(&opening.disk, &second, &format!("{crash}; {second}"));
+        let opening = bench.run_opening(&run.disk, crash);
+        for second in opening.torn_sectors(AGAIN) {
+            judge(&opening, &second, &format!("{crash}; {second}"));
         }
     });
 }
@@ -129,8 +117,7 @@ fn is_damaged(
     history: &History,
     moment: &dyn fmt::Display,
 ) -> bool {
-    let image = bench.directory("image");
-    disk.lay_out(&crash.files, &image);
+    let image = bench.lay_out("image", disk, &crash.files);
     if crash.is_in_order {
         bench.judge(&image, open, history, moment);
         return false;
