@@ -29,11 +29,7 @@ pub(crate) fn quietly<T>(property: impl FnOnce() -> T) -> Result<T, String> {
 }
 
 fn message(panicked: &(dyn Any + Send)) -> String {
-    let text = panicked.downcast_ref::<String>().cloned();
-    let text = text.or_else(|| {
-        panicked
-            .downcast_ref::<&str>()
-            .map(|text| (*text).to_owned())
-    });
-    text.unwrap_or_default()
+    let text = panicked.downcast_ref::<String>().map(String::as_str);
+    let text = text.or(panicked.downcast_ref::<&str>().copied());
+    text.unwrap_or_default().to_owned()
 }

@@ -72,16 +72,12 @@ const NOWHERE: &str = "memory:nowhere";
 pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(120);
 
 impl Broken {
-    /// A property gives up on the transport after `timeout`.
-    pub(crate) fn with(fault: Fault, timeout: Duration) -> Self {
-        Self::new(Some(fault), timeout)
-    }
-
     pub(crate) fn healthy() -> Self {
         Self::new(None, TIMEOUT_MAX)
     }
 
-    fn new(fault: Option<Fault>, timeout: Duration) -> Self {
+    /// A property gives up on the transport after `timeout`.
+    pub(crate) fn new(fault: Option<Fault>, timeout: Duration) -> Self {
         Self {
             fault,
             timeout,
