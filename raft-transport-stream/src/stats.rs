@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::auth_failure::{AuthFailure, HandshakeFailed};
 use raft_core::wire::{Refusal, RefusalReason};
@@ -86,8 +86,8 @@ pub(crate) struct Counters {
     pub(crate) snapshots_received: Counter,
     pub(crate) snapshots_resumed: Counter,
     pub(crate) unknown: Counter,
-    refusals: Mutex<Refusals>,
-    auth_failure: Mutex<DistrustCounts>,
+    /// The counts by reason. The other fields stay zero.
+    by_reason: Mutex<TransportStats>,
 }
 
 /// A number that tasks of one node increase. It is exact, and not ordered with other memory.
@@ -97,18 +97,6 @@ pub(crate) struct Counter(AtomicU64);
 /// Keeps a counter one higher as long as it exists.
 #[derive(Debug)]
 pub(crate) struct Raised<'a>(&'a Counter);
-
-#[derive(Debug, Default)]
-struct Refusals {
-    ours: BTreeMap<RefusalReason, u64>,
-    theirs: BTreeMap<RefusalReason, u64>,
-}
-
-#[derive(Debug, Default)]
-struct DistrustCounts {
-    ours: BTreeMap<AuthFailure, u64>,
-    theirs: BTreeMap<AuthFailure, u64>,
-}
 
 impl Counter {
     pub(crate) fn add(&self, count: usize) {
@@ -133,18 +121,16 @@ impl Drop for Raised<'_> {
 
 impl Counters {
     pub(crate) fn refused(&self, refusal: &Refusal) {
-        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
-        *refusals.ours.entry(refusal.reason).or_default() += 1;
+        *self.by_reason().refused.entry(refusal.reason).or_default() += 1;
     }
 
     pub(crate) fn refused_by_peer(&self, refusal: &Refusal) {
-        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
         // All unknown reasons count as one. Otherwise a hostile peer could fill the map.
         let reason = match refusal.reason {
             RefusalReason::Other(_) => RefusalReason::Other(0),
             known => known,
         };
-        *refusals.theirs.entry(reason).or_default() += 1;
+        *self.by_reason().refused_by_peers.entry(reason).or_default() += 1;
     }
 
     /// Counts an error of a stream if it is one of trust.
@@ -152,14 +138,11 @@ impl Counters {
         let Some(failed) = HandshakeFailed::within(error) else {
             return;
         };
-        let mut counts = self
-            .auth_failure
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.by_reason();
         let side = if failed.by_peer {
-            &mut counts.theirs
+            &mut counts.distrusted_by_peers
         } else {
-            &mut counts.ours
+            &mut counts.distrusted
         };
         *side.entry(failed.reason).or_default() += 1;
     }
@@ -170,11 +153,7 @@ impl Counters {
     }
 
     pub(crate) fn snapshot(&self) -> TransportStats {
-        let auth_failure = self
-            .auth_failure
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        let refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let by_reason = self.by_reason().clone();
         TransportStats {
             inbound_open: self.inbound_open.value(),
             outbound_open: self.outbound_open.value(),
@@ -194,12 +173,13 @@ impl Counters {
             snapshots_received: self.snapshots_received.value(),
             snapshots_resumed: self.snapshots_resumed.value(),
             unknown: self.unknown.value(),
-            refused: refusals.ours.clone(),
-            refused_by_peers: refusals.theirs.clone(),
-            distrusted: auth_failure.ours.clone(),
-            distrusted_by_peers: auth_failure.theirs.clone(),
-            reloads: 0,
-            reloads_failed: 0,
+            ..by_reason
         }
+    }
+
+    fn by_reason(&self) -> MutexGuard<'_, TransportStats> {
+        self.by_reason
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -47,6 +47,11 @@ impl PlainStreams {
         self.local_address
     }
 
+    fn take_bound(&self) -> Option<std::net::TcpListener> {
+        let mut bound = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
+        bound.take()
+    }
+
     /// Connects to `address`.
     pub(crate) async fn connect(&self, address: &str) -> io::Result<TcpStream> {
         let remotes = hedged(|| lookup_host(address)).await?;
@@ -73,11 +78,7 @@ impl PlainStreams {
 
 impl Streams for PlainStreams {
     fn start(&self, _: Identity, _: &Tasks) -> io::Result<()> {
-        let bound = self
-            .bound
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let bound = self.take_bound();
         let listener = bound.ok_or_else(|| io::Error::other("the transport was stopped"))?;
         let listener = Arc::new(TcpListener::from_std(listener)?);
         // Ignored, because `start` is called only once.
@@ -105,12 +106,7 @@ impl Streams for PlainStreams {
     }
 
     fn stop(&self) {
-        drop(
-            self.bound
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .take(),
-        );
+        drop(self.take_bound());
         let Some(listener) = self.listener.get() else {
             return;
         };
