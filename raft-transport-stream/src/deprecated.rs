@@ -34,36 +34,20 @@ pub type Seats = crate::ConnectionLimit;
 mod tests {
     use std::any::TypeId;
 
+    #[track_caller]
+    fn assert_same<Former: 'static, Current: 'static>() {
+        assert_eq!(TypeId::of::<Former>(), TypeId::of::<Current>());
+    }
+
     #[test]
     fn former_names_name_the_same_types() {
-        assert_eq!(
-            TypeId::of::<crate::Caller>(),
-            TypeId::of::<crate::IncomingStream>()
-        );
-        assert_eq!(
-            TypeId::of::<crate::Distrust>(),
-            TypeId::of::<crate::AuthFailure>()
-        );
-        assert_eq!(
-            TypeId::of::<crate::Full>(),
-            TypeId::of::<crate::LimitReached>()
-        );
-        assert_eq!(
-            TypeId::of::<crate::Proof>(),
-            TypeId::of::<crate::PeerIdentity>()
-        );
-        assert_eq!(
-            TypeId::of::<crate::Renewals>(),
-            TypeId::of::<crate::CredentialExpiry>()
-        );
-        assert_eq!(
-            TypeId::of::<crate::Seat>(),
-            TypeId::of::<crate::ConnectionPermit>()
-        );
-        assert_eq!(
-            TypeId::of::<crate::Seats>(),
-            TypeId::of::<crate::ConnectionLimit>()
-        );
+        assert_same::<crate::Caller, crate::IncomingStream>();
+        assert_same::<crate::Distrust, crate::AuthFailure>();
+        assert_same::<crate::Full, crate::LimitReached>();
+        assert_same::<crate::Proof, crate::PeerIdentity>();
+        assert_same::<crate::Renewals, crate::CredentialExpiry>();
+        assert_same::<crate::Seat, crate::ConnectionPermit>();
+        assert_same::<crate::Seats, crate::ConnectionLimit>();
         assert_eq!(crate::Full("why"), crate::LimitReached("why"));
     }
 }

@@ -8,40 +8,21 @@ mod chance;
 mod rough;
 mod router;
 
-use raft_transport_quic::QuicTransport;
+use std::io;
 
-/// The transport under test.
-pub(crate) type Carrier = QuicTransport;
+use raft_core::Identity;
+use raft_core::units::HumanDuration;
 
-mod quic {
-    use std::io;
+use self::backend::Carried;
+use self::rough::Rough;
+use self::router::route;
+use crate::quic::kind::{Carrier, TransportConfig, bind};
 
-    use raft_core::Identity;
-    use raft_core::units::HumanDuration;
-    use raft_transport_quic::{QuicTransport, TransportConfig};
+raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind_impatient, route));
 
-    use super::backend::Carried;
-    use super::rough::Rough;
-    use super::router::route;
-
-    raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind_impatient, route));
-
-    fn bind(local: Identity, listen: &str, config: TransportConfig) -> io::Result<QuicTransport> {
-        QuicTransport::bind(
-            listen,
-            config,
-            crate::quic::authority::any_cluster(local.node),
-        )
-    }
-
-    /// Detects lost datagrams quickly, because silence is the only sign of them.
-    fn bind_impatient(
-        local: Identity,
-        listen: &str,
-        mut config: TransportConfig,
-    ) -> io::Result<QuicTransport> {
-        config.keepalive = HumanDuration::from_millis(1_000);
-        config.idle_timeout = HumanDuration::from_millis(5_000);
-        bind(local, listen, config)
-    }
+/// Detects lost datagrams quickly, because silence is the only sign of them.
+fn bind_impatient(at: &str, mut config: TransportConfig, local: Identity) -> io::Result<Carrier> {
+    config.keepalive = HumanDuration::from_millis(1_000);
+    config.idle_timeout = HumanDuration::from_millis(5_000);
+    bind(at, config, local)
 }

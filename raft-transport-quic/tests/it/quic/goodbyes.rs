@@ -2,8 +2,6 @@
 
 use std::net::UdpSocket;
 
-use raft_core::membership::Peer;
-
 use super::End;
 use super::restart::patient;
 use super::router::Router;
@@ -13,10 +11,7 @@ async fn congested() -> (End, End, Router) {
     let one = End::start_with(1, patient);
     let mut two = End::start_with(2, patient);
     let router = Router::to(two.transport.listen_address()).await;
-    let peer = Peer {
-        address: router.address.to_string(),
-        ..two.peer()
-    };
+    let peer = two.peer_at(router.address);
     one.beat(&peer, 1);
     one.append(&peer, 1);
     assert_eq!(two.round().await, 1);
@@ -43,10 +38,7 @@ async fn a_node_that_stops_says_so_whatever_waits() {
 async fn a_connection_to_a_former_address_is_closed_whatever_waits() {
     let (one, two, _router) = congested().await;
     let elsewhere = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let peer = Peer {
-        address: elsewhere.local_addr().unwrap().to_string(),
-        ..two.peer()
-    };
+    let peer = two.peer_at(elsewhere.local_addr().unwrap());
     one.beat(&peer, 2);
     one.append(&peer, 1);
     two.counts(|stats| stats.inbound_open == 0).await;

@@ -15,7 +15,7 @@ use rustls::ClientConfig;
 
 pub(crate) use raft_transport_quic::{TlsConfig, TransportConfig, TransportStats};
 
-use super::authority::any_cluster;
+use super::authority::{any_cluster, dialing};
 
 /// The transport under test.
 pub(crate) type Carrier = QuicTransport;
@@ -27,15 +27,7 @@ pub(crate) const PROVES_NAMES: bool = true;
 pub(crate) const PORT_IS_FREE_AT_ONCE: bool = false;
 
 pub(crate) fn bind(listen: &str, config: TransportConfig, local: Identity) -> io::Result<Carrier> {
-    bind_with(listen, config, any_cluster(local.node))
-}
-
-pub(crate) fn bind_with(
-    listen: &str,
-    config: TransportConfig,
-    tls: TlsConfig,
-) -> io::Result<Carrier> {
-    QuicTransport::bind(listen, config, tls)
+    Carrier::bind(listen, config, any_cluster(local.node))
 }
 
 /// Opens a stream to a node, in place of a node that dials.
@@ -44,13 +36,8 @@ pub(crate) async fn call(
     caller: Identity,
     called: NodeId,
 ) -> Box<dyn ByteStream> {
-    stream(
-        connect(address, caller, called)
-            .await
-            .open_bi()
-            .await
-            .unwrap(),
-    )
+    let connection = connect(address, caller, called).await;
+    stream(connection.open_bi().await.unwrap())
 }
 
 /// The same, with the test's own TLS settings.
@@ -65,10 +52,7 @@ pub(crate) async fn call_with(
 
 /// A connection to a node.
 pub(crate) async fn connect(address: SocketAddr, caller: Identity, called: NodeId) -> Connection {
-    let tls = any_cluster(caller.node);
-    let name = tls.names.name(called, caller.cluster);
-    let credentials = Credentials::load(tls).unwrap();
-    let client = ClientConfig::clone(&credentials.current().client);
+    let (client, name) = dialing(caller, called);
     connect_with(address, client, &name).await.unwrap()
 }
 

@@ -11,7 +11,7 @@
 )]
 
 #[path = "../../../../raft-transport-tcp/tests/it/secure/authority.rs"]
-pub(crate) mod authority;
+mod authority;
 #[path = "../../../../raft-transport-tcp/tests/it/secure/chains.rs"]
 mod chains;
 mod connections;
@@ -27,7 +27,7 @@ mod goodbyes;
 mod identity;
 #[path = "../../../../raft-transport-tcp/tests/it/loopback/joining.rs"]
 mod joining;
-mod kind;
+pub(crate) mod kind;
 #[path = "../../../../raft-transport-tcp/tests/it/loopback/messages.rs"]
 mod messages;
 #[path = "../../../../raft-transport-tcp/tests/it/loopback/moving.rs"]

@@ -23,20 +23,15 @@ async fn a_killed_node_that_is_back_is_dialed_again_at_once() {
     let started = machine.spawn(async { End::start_with(2, patient) });
     let mut two = started.await.unwrap();
     let peer = two.peer();
-    one.beat(&peer, 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
     // Dropping the runtime ends the node before it can send anything.
     let killed = thread::Builder::new().spawn(move || drop(machine));
     killed.unwrap().join().unwrap();
     drop(two);
-    let mut setup = Setup {
-        listen: peer.address.clone(),
-        ..Setup::default()
-    };
-    patient(&mut setup.config);
+    let mut setup = Setup::with(|it| patient(&mut it.config));
+    setup.listen.clone_from(&peer.address);
     let mut two = End::start_as(2, setup);
     one.beat(&peer, 2);
     one.told_unreachable(2).await;
-    one.beat(&peer, 3);
-    assert_eq!(two.round().await, 3);
+    one.reaches(&mut two, 3).await;
 }

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::PATIENCE;
 
@@ -16,7 +17,7 @@ pub(crate) struct Router {
     pub(crate) address: SocketAddr,
     forget: mpsc::Sender<()>,
     seen: Arc<Seen>,
-    task: JoinHandle<()>,
+    _task: JoinSet<()>,
 }
 
 /// The packets that were seen, and whether they may pass.
@@ -43,7 +44,7 @@ impl Router {
         Self {
             address: inner.local_addr().unwrap(),
             forget,
-            task: tokio::spawn(route(inner, node, forgets, Arc::clone(&seen))),
+            _task: JoinSet::from_iter([route(inner, node, forgets, Arc::clone(&seen))]),
             seen,
         }
     }
@@ -69,31 +70,27 @@ impl Router {
     /// Waits until the dialer has begun another connection.
     pub(crate) async fn another_was_begun(&self) {
         let before = self.seen.beginnings.load(Ordering::Relaxed);
-        let begun = async {
-            while self.seen.beginnings.load(Ordering::Relaxed) == before {
-                tokio::task::yield_now().await;
-            }
-        };
-        let begun = tokio::time::timeout(PATIENCE, begun).await;
-        begun.expect("no other connection was begun");
+        exceeds(
+            &self.seen.beginnings,
+            before,
+            "no other connection was begun",
+        )
+        .await;
     }
 
     /// Waits until the node has asked the dialer to prove its address.
     pub(crate) async fn address_was_asked_for(&self) {
-        let asked = async {
-            while self.seen.retries.load(Ordering::Relaxed) == 0 {
-                tokio::task::yield_now().await;
-            }
-        };
-        let asked = tokio::time::timeout(PATIENCE, asked).await;
-        asked.expect("it was not asked");
+        exceeds(&self.seen.retries, 0, "it was not asked").await;
     }
 }
 
-impl Drop for Router {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
+async fn exceeds(count: &AtomicUsize, before: usize, otherwise: &str) {
+    let raised = async {
+        while count.load(Ordering::Relaxed) == before {
+            tokio::task::yield_now().await;
+        }
+    };
+    timeout(PATIENCE, raised).await.expect(otherwise);
 }
 
 async fn route(

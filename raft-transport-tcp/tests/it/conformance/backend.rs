@@ -11,15 +11,15 @@ use raft_transport_stream::TransportConfig;
 use super::Carrier;
 use crate::sampled::sampled;
 
-/// Makes a transport for a node at an address by the function `Bind`.
-pub(crate) struct Carried<Bind>(pub(crate) Bind);
+/// Makes a transport that listens at an address, for a node.
+pub(crate) type Bind = fn(&str, TransportConfig, Identity) -> io::Result<Carrier>;
 
-impl<Bind> TransportBackend for Carried<Bind>
-where
-    Bind: Fn(Identity, &str, TransportConfig) -> io::Result<Carrier>,
-{
+/// Transports that reach each other directly.
+pub(crate) struct Carried(pub(crate) Bind);
+
+impl TransportBackend for Carried {
     fn open(&mut self, local: Identity, listen: Option<&str>) -> Endpoint {
-        let bound = (self.0)(local, listen.unwrap_or("127.0.0.1:0"), config());
+        let bound = (self.0)(listen.unwrap_or("127.0.0.1:0"), config(), local);
         endpoint(bound.expect("a free address"))
     }
 

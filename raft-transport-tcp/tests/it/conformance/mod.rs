@@ -5,46 +5,22 @@ mod chance;
 mod relay;
 mod rough;
 
-use raft_transport_tcp::TcpTransport;
-
-/// The transport under test.
-pub(crate) type Carrier = TcpTransport;
+use self::backend::Carried;
+use self::relay::relay;
+use self::rough::Rough;
+use crate::loopback::kind::Carrier;
 
 mod plaintext {
-    use std::io;
-
-    use raft_core::Identity;
-    use raft_transport_tcp::{TcpTransport, TransportConfig};
-
-    use super::backend::Carried;
-    use super::relay::relay;
-    use super::rough::Rough;
+    use super::*;
+    use crate::loopback::kind::bind;
 
     raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind, relay));
-
-    fn bind(_: Identity, listen: &str, config: TransportConfig) -> io::Result<TcpTransport> {
-        TcpTransport::bind_plaintext(listen, config)
-    }
 }
 
 #[cfg(feature = "tls")]
 mod tls {
-    use std::io;
-
-    use raft_core::Identity;
-    use raft_transport_tcp::{TcpTransport, TransportConfig};
-
-    use super::backend::Carried;
-    use super::relay::relay;
-    use super::rough::Rough;
+    use super::*;
+    use crate::secure::kind::bind;
 
     raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind, relay));
-
-    fn bind(local: Identity, listen: &str, config: TransportConfig) -> io::Result<TcpTransport> {
-        TcpTransport::bind(
-            listen,
-            config,
-            crate::secure::authority::any_cluster(local.node),
-        )
-    }
 }

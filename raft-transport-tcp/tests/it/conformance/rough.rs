@@ -1,21 +1,18 @@
 //! A network that can be cut and disturbed. Every node is reached through a relay or a router.
 
-use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use raft_conformance::transport::{Delivery, Endpoint, Heal, TransportBackend};
 use raft_core::Identity;
 use raft_core::id::NodeId;
-use raft_transport_stream::TransportConfig;
 use tokio::sync::watch;
 
-use super::Carrier;
-use super::backend::{config, endpoint};
+use super::backend::{Bind, config, endpoint};
 use super::chance::Chance;
 
 /// Transports over such a network. A cut affects all dialers of both nodes; the suite only looks at
 /// connections to other nodes.
-pub(crate) struct Rough<Bind> {
+pub(crate) struct Rough {
     bind: Bind,
     between: Between,
     reached: Vec<Reached>,
@@ -43,7 +40,7 @@ pub(crate) struct Weather {
     disturbance: Disturbance,
 }
 
-impl<Bind> Rough<Bind> {
+impl Rough {
     pub(crate) fn new(bind: Bind, between: Between) -> Self {
         Self {
             bind,
@@ -78,16 +75,13 @@ impl<Bind> Rough<Bind> {
     }
 }
 
-impl<Bind> TransportBackend for Rough<Bind>
-where
-    Bind: Fn(Identity, &str, TransportConfig) -> io::Result<Carrier>,
-{
+impl TransportBackend for Rough {
     fn open(&mut self, local: Identity, listen: Option<&str>) -> Endpoint {
         let (address, leads_to) = self.way(local.node, listen);
         let mut config = config();
         // Otherwise other nodes would find a way around the cut.
         config.advertise.clone_from(&address);
-        let transport = (self.bind)(local, "127.0.0.1:0", config).expect("a free address");
+        let transport = (self.bind)("127.0.0.1:0", config, local).expect("a free address");
         *lock(&leads_to) = transport.listen_address().to_string();
         endpoint(transport).reached_at(address)
     }

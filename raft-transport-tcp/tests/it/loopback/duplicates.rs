@@ -1,6 +1,5 @@
 //! Two processes that claim to be the same node.
 
-use raft_core::membership::Peer;
 use raft_core::transport::{Inbound, Transport};
 use raft_core::units::HumanDuration;
 use raft_core::wire::RefusalReason;
@@ -63,10 +62,7 @@ async fn one_process_with_two_addresses_is_not_a_copy() {
 #[tokio::test]
 async fn a_member_whose_address_a_different_node_has_taken_has_moved() {
     let (moved, mut two, three) = (stating("new:1"), End::start(2), End::start(3));
-    let address = three.peer().address;
-    two.transport.set_members(&[Peer {
-        address,
-        ..moved.peer()
-    }]);
+    let former = moved.peer_at(three.peer().address);
+    two.transport.set_members(&[former]);
     moved.reaches(&mut two, 7).await;
 }

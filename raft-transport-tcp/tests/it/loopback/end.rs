@@ -59,32 +59,31 @@ impl Default for Setup {
     }
 }
 
+impl Setup {
+    /// The usual settings, with a change.
+    pub(crate) fn with(change: impl FnOnce(&mut Self)) -> Self {
+        let mut setup = Self::default();
+        change(&mut setup);
+        setup
+    }
+}
+
 impl End {
     pub(crate) fn start(id: u64) -> Self {
         Self::start_as(id, Setup::default())
     }
 
     pub(crate) fn start_with(id: u64, change: impl FnOnce(&mut TransportConfig)) -> Self {
-        let mut setup = Setup::default();
-        change(&mut setup.config);
-        Self::start_as(id, setup)
+        Self::start_as(id, Setup::with(|it| change(&mut it.config)))
     }
 
     pub(crate) fn start_at(id: u64, listen: &str) -> Self {
-        let setup = Setup {
-            listen: listen.into(),
-            ..Setup::default()
-        };
-        Self::start_as(id, setup)
+        Self::start_as(id, Setup::with(|it| it.listen = listen.into()))
     }
 
     /// Starts node 2 with this snapshot store.
     pub(crate) fn receiving_into(snapshots: Arc<dyn SnapshotStore>) -> Self {
-        let setup = Setup {
-            snapshots,
-            ..Setup::default()
-        };
-        Self::start_as(2, setup)
+        Self::start_as(2, Setup::with(|it| it.snapshots = snapshots))
     }
 
     pub(crate) fn start_as(id: u64, setup: Setup) -> Self {
@@ -120,9 +119,14 @@ impl End {
     }
 
     pub(crate) fn peer(&self) -> Peer {
+        self.peer_at(self.transport.listen_address())
+    }
+
+    /// This node, as a node knows it that has this address for it.
+    pub(crate) fn peer_at(&self, address: impl Display) -> Peer {
         Peer {
             id: NodeId::new(self.id),
-            address: self.transport.listen_address().to_string(),
+            address: address.to_string(),
         }
     }
 
@@ -245,15 +249,12 @@ pub(crate) fn identity(id: u64, cluster: &str, group: u64) -> Identity {
 }
 
 pub(crate) fn heartbeat(from: u64, to: NodeId, round: u64) -> Message {
-    message(
-        from,
-        to,
-        Body::Heartbeat {
-            round: Round(round),
-            commit: ChainLink::ORIGIN,
-            acknowledged: None,
-        },
-    )
+    let body = Body::Heartbeat {
+        round: Round(round),
+        commit: ChainLink::ORIGIN,
+        acknowledged: None,
+    };
+    message(from, to, body)
 }
 
 pub(crate) fn append(from: u64, to: NodeId, payload_bytes: usize) -> Message {
@@ -261,15 +262,12 @@ pub(crate) fn append(from: u64, to: NodeId, payload_bytes: usize) -> Message {
     payload.truncate(payload_bytes);
     let sealed = Proposal::new(Payload::Command(payload.into()));
     let entry = Entry::new(ChainLink::ORIGIN, Term::new(1), ClusterTime::ZERO, sealed);
-    message(
-        from,
-        to,
-        Body::Append {
-            previous: LogId::ORIGIN,
-            entries: [entry].into(),
-            commit: LogIndex::ZERO,
-        },
-    )
+    let body = Body::Append {
+        previous: LogId::ORIGIN,
+        entries: [entry].into(),
+        commit: LogIndex::ZERO,
+    };
+    message(from, to, body)
 }
 
 pub(crate) fn message(from: u64, to: NodeId, body: Body) -> Message {

@@ -48,13 +48,7 @@ async fn both_directions_work_at_once() {
 #[tokio::test]
 async fn a_receiver_that_takes_no_entries_still_hears_heartbeats() {
     let one = End::start_with(1, |config| config.queue_max = ByteSize(1 << 20));
-    let mut two = End::start_as(
-        2,
-        Setup {
-            inbox_bytes_max: 1_000,
-            ..Setup::default()
-        },
-    );
+    let mut two = End::start_as(2, Setup::with(|it| it.inbox_bytes_max = 1_000));
     let peer = two.peer();
     // The inbox, the buffers of the sockets and the queue fill up. From then on entries are dropped.
     while one.transport.stats().dropped_full == 0 {
@@ -62,8 +56,7 @@ async fn a_receiver_that_takes_no_entries_still_hears_heartbeats() {
         tokio::task::yield_now().await;
     }
     for round in 1..=100 {
-        one.beat(&peer, round);
-        assert_eq!(two.round().await, round);
+        one.reaches(&mut two, round).await;
     }
     assert!(two.bulk().await == append(1, NodeId::new(2), 100_000));
 }
@@ -106,14 +99,11 @@ async fn a_restarted_peer_is_reached_again_and_its_loss_is_told() {
     let mut one = End::start(1);
     let mut two = End::start(2);
     let peer = two.peer();
-    one.beat(&peer, 1);
-    assert_eq!(two.round().await, 1);
+    one.reaches(&mut two, 1).await;
     two.stop().await;
     one.told_unreachable(2).await;
-    let listen = peer.address.clone();
-    let mut two = End::start_at(2, &listen);
-    one.beat(&peer, 2);
-    assert_eq!(two.round().await, 2);
+    let mut two = End::start_at(2, &peer.address);
+    one.reaches(&mut two, 2).await;
     assert_eq!(one.transport.stats().dialed, 2);
 }
 
@@ -131,8 +121,7 @@ async fn an_absent_peer_is_told_and_found_when_it_appears() {
     assert!(one.transport.stats().dials_failed > 0);
     assert!(one.transport.stats().dropped_unreachable > 0);
     let mut two = End::start_at(2, &listen);
-    one.beat(&peer, 2);
-    assert_eq!(two.round().await, 2);
+    one.reaches(&mut two, 2).await;
 }
 
 #[tokio::test]

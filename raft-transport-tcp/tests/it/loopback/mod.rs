@@ -14,7 +14,7 @@ mod duplicates;
 mod end;
 mod faults;
 mod joining;
-mod kind;
+pub(crate) mod kind;
 mod messages;
 mod moving;
 mod silence;

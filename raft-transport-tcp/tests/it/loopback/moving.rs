@@ -1,26 +1,14 @@
 //! Nodes that have moved, while this one knows their old addresses.
 
-use raft_core::membership::Peer;
 use raft_core::transport::{Inbound, Transport};
 
 use super::End;
 use super::identity;
 use super::kind::Listener;
 
-/// The peer as a node knows it that has missed the change of address.
-fn formerly_at(end: &End, address: String) -> Peer {
-    Peer {
-        address,
-        ..end.peer()
-    }
-}
-
 /// An address where no program listens.
 fn deserted() -> String {
-    let once = End::start(9);
-    let address = once.peer().address;
-    drop(once);
-    address
+    End::start(9).peer().address
 }
 
 #[tokio::test]
@@ -28,7 +16,7 @@ async fn a_peer_that_has_moved_is_answered_where_it_says_that_it_is() {
     let mut one = End::start(1);
     let mut two = End::start(2);
     one.reaches(&mut two, 7).await;
-    let former = formerly_at(&one, deserted());
+    let former = one.peer_at(deserted());
     two.beat(&former, 8);
     assert_eq!(one.round().await, 8);
     two.append(&former, 10);
@@ -41,7 +29,7 @@ async fn a_peer_whose_place_another_node_has_taken_is_found() {
     let mut two = End::start(2);
     let three = End::start(3);
     one.reaches(&mut two, 7).await;
-    two.beat(&formerly_at(&one, three.peer().address), 8);
+    two.beat(&one.peer_at(three.peer().address), 8);
     assert_eq!(one.round().await, 8);
     assert_eq!(three.transport.stats().messages_received, 0);
 }
@@ -54,7 +42,7 @@ async fn a_peer_whose_former_place_never_answers_is_found() {
     });
     let mute = Listener::bind(identity(1, "test", 0)).await;
     one.reaches(&mut two, 7).await;
-    two.beat(&formerly_at(&one, mute.address().to_string()), 8);
+    two.beat(&one.peer_at(mute.address()), 8);
     assert_eq!(one.round().await, 8);
 }
 
@@ -92,6 +80,6 @@ async fn a_peer_that_has_moved_and_has_nothing_to_send_is_found() {
 async fn a_peer_that_has_never_dialed_is_found_at_its_configured_address() {
     let (one, mut two) = (End::start(1), End::start(2));
     one.transport.set_fallback_addresses(&[two.peer()]);
-    one.beat(&formerly_at(&two, deserted()), 7);
+    one.beat(&two.peer_at(deserted()), 7);
     assert_eq!(two.round().await, 7);
 }

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use raft_core::membership::Peer;
 use raft_core::units::HumanDuration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -48,13 +47,6 @@ impl Way {
             _tasks: tasks,
         }
     }
-
-    fn peer(&self, end: &End) -> Peer {
-        Peer {
-            address: self.address.clone(),
-            ..end.peer()
-        }
-    }
 }
 
 /// Copies bytes in one direction, as long as the connection with this number carries data.
@@ -88,7 +80,7 @@ async fn heartbeats_and_entries_go_over_new_connections_when_the_old_ones_are_si
     let mut one = patient(1);
     let mut two = patient(2);
     let way = Way::to(&two).await;
-    let peer = way.peer(&two);
+    let peer = two.peer_at(&way.address);
     one.beat(&peer, 1);
     one.append(&peer, 10);
     assert_eq!(two.round().await, 1);
@@ -112,7 +104,7 @@ async fn a_connection_whose_other_end_was_only_slow_stays() {
     let one = patient(1);
     let mut two = patient(2);
     let mut way = Way::to(&two).await;
-    let peer = way.peer(&two);
+    let peer = two.peer_at(&way.address);
     one.beat(&peer, 1);
     assert_eq!(two.round().await, 1);
     way.carrying.send_replace(0..0);
@@ -134,7 +126,7 @@ async fn a_connection_whose_other_end_was_only_slow_stays() {
 async fn a_silent_connection_is_replaced_although_the_peer_is_heard() {
     let (mut one, mut two) = (patient(1), patient(2));
     let way = Way::to(&two).await;
-    let (to_one, to_two) = (one.peer(), way.peer(&two));
+    let (to_one, to_two) = (one.peer(), two.peer_at(&way.address));
     one.beat(&to_two, 1);
     assert_eq!(two.round().await, 1);
     // A later round, so that the first question of each node has its answer.

@@ -61,39 +61,25 @@ impl<R: Read> Read for Once<R> {
 
 impl<R: Read + Send> SnapshotRead for Once<R> {}
 
-/// Reads `first`, then waits for a signal, then reads `rest`.
-pub(crate) struct Halting {
-    first: Cursor<Vec<u8>>,
-    go_on: Option<mpsc::Receiver<()>>,
-    rest: Cursor<Vec<u8>>,
-}
+/// A reader that waits for a signal, and has no bytes.
+struct Halt(mpsc::Receiver<()>);
 
-impl Halting {
-    pub(crate) fn new(bytes: &[u8], at: usize) -> (Self, mpsc::Sender<()>) {
-        let (first, rest) = bytes.split_at(at);
-        let (sender, go_on) = mpsc::channel();
-        let halting = Self {
-            first: Cursor::new(first.to_vec()),
-            go_on: Some(go_on),
-            rest: Cursor::new(rest.to_vec()),
-        };
-        (halting, sender)
+impl Read for Halt {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        // A dropped sender has the same meaning.
+        let _ = self.0.recv();
+        Ok(0)
     }
 }
 
-impl Read for Halting {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        match self.first.read(into)? {
-            0 => {
-                if let Some(go_on) = self.go_on.take() {
-                    // A dropped sender has the same meaning.
-                    let _ = go_on.recv();
-                }
-                self.rest.read(into)
-            }
-            read => Ok(read),
-        }
-    }
+/// Sends a snapshot whose reader waits at byte `at` for the returned signal.
+pub(crate) fn send_halting(from: &End, to: &End, bytes: &[u8], at: usize) -> mpsc::Sender<()> {
+    let (first, rest) = bytes.split_at(at);
+    let [first, rest] = [first, rest].map(|part| Cursor::new(part.to_vec()));
+    let (go_on, halt) = mpsc::channel();
+    let data = first.chain(Halt(halt)).chain(rest);
+    from.send_snapshot(to, outbound(meta(bytes), data));
+    go_on
 }
 
 /// A reader that fails after its bytes.
@@ -106,6 +92,16 @@ impl Read for Failing {
             read => Ok(read),
         }
     }
+}
+
+/// Sends a snapshot to node 2, and waits for the result.
+pub(crate) async fn transfer(
+    from: &mut End,
+    to: &End,
+    sent: OutboundSnapshot,
+) -> Result<(), String> {
+    from.send_snapshot(to, sent);
+    outcome(from).await
 }
 
 /// The receiver and the result of the next snapshot that `end` has sent.
@@ -146,31 +142,11 @@ async fn cut_off(two: &End, dir: &Path, before: usize) {
 }
 
 #[tokio::test]
-async fn a_snapshot_arrives_identical_and_both_nodes_are_told() {
-    let mut one = End::start(1);
-    let mut two = End::start(2);
-    let bytes = state(7_000_001);
-    let sent = outbound(meta(&bytes), Cursor::new(bytes.clone()));
-    one.send_snapshot(&two, sent);
-    let Inbound::SnapshotReceived { from, term, meta } = two.control().await else {
-        panic!("no snapshot");
-    };
-    assert_eq!((from, term), (NodeId::new(1), Term::new(3)));
-    let (_, mut stored) = two.snapshots.open(meta.id()).unwrap();
-    let mut arrived = Vec::new();
-    stored.read_to_end(&mut arrived).unwrap();
-    assert!(arrived == bytes, "the snapshot changed on its way");
-    assert_eq!(outcome(&mut one).await, Ok(()));
-    assert_eq!(two.transport.stats().snapshots_received, 1);
-}
-
-#[tokio::test]
 async fn heartbeats_and_entries_pass_while_a_snapshot_is_under_way() {
     let mut one = End::start(1);
     let mut two = End::start(2);
     let bytes = state(3 << 20);
-    let (data, go_on) = Halting::new(&bytes, 2 << 20);
-    one.send_snapshot(&two, outbound(meta(&bytes), data));
+    let go_on = send_halting(&one, &two, &bytes, 2 << 20);
     for round in 1..=100 {
         one.reaches(&mut two, round).await;
     }
@@ -188,8 +164,8 @@ async fn a_sender_that_cannot_read_its_snapshot_leaves_a_part_and_no_snapshot() 
     let before = files(dir.path());
     let bytes = state(1 << 20);
     let data = Failing(Cursor::new(bytes[..700_000].to_vec()));
-    one.send_snapshot(&two, outbound(meta(&bytes), data));
-    assert_eq!(outcome(&mut one).await, Err("the disk is gone".into()));
+    let outcome = transfer(&mut one, &two, outbound(meta(&bytes), data)).await;
+    assert_eq!(outcome, Err("the disk is gone".into()));
     cut_off(&two, dir.path(), before).await;
 }
 
@@ -200,8 +176,7 @@ async fn a_sender_that_stops_half_way_leaves_a_part_and_no_snapshot() {
     let two = on_files(dir.path());
     let before = files(dir.path());
     let bytes = state(1 << 20);
-    let (data, _go_on) = Halting::new(&bytes, 600_000);
-    one.send_snapshot(&two, outbound(meta(&bytes), data));
+    let _go_on = send_halting(&one, &two, &bytes, 600_000);
     begun(dir.path(), before).await;
     one.transport.stop();
     cut_off(&two, dir.path(), before).await;
@@ -214,8 +189,7 @@ async fn a_receiver_that_stops_half_way_is_told_to_the_sender() {
     let two = on_files(dir.path());
     let before = files(dir.path());
     let bytes = state(1 << 20);
-    let (data, go_on) = Halting::new(&bytes, 600_000);
-    one.send_snapshot(&two, outbound(meta(&bytes), data));
+    let go_on = send_halting(&one, &two, &bytes, 600_000);
     begun(dir.path(), before).await;
     two.stop().await;
     // The reader may have ended already.
@@ -232,8 +206,7 @@ async fn bytes_that_are_not_the_announced_ones_are_not_kept() {
     let mut other = meta(&bytes);
     other.checksum ^= 1;
     let sent = outbound(other, Cursor::new(bytes));
-    one.send_snapshot(&two, sent);
-    let reason = outcome(&mut one).await.unwrap_err();
+    let reason = transfer(&mut one, &two, sent).await.unwrap_err();
     assert!(
         reason.contains("arrived as 300000 bytes with checksum"),
         "{reason}"
@@ -249,8 +222,7 @@ async fn a_receiver_that_cannot_write_says_why_and_its_other_lanes_work() {
     stores.fail_writes();
     let bytes = state(20 << 20);
     let sent = outbound(meta(&bytes), Cursor::new(bytes));
-    one.send_snapshot(&two, sent);
-    let reason = outcome(&mut one).await.unwrap_err();
+    let reason = transfer(&mut one, &two, sent).await.unwrap_err();
     assert!(reason.contains("the device failed"), "{reason}");
     one.reaches(&mut two, 1).await;
 }

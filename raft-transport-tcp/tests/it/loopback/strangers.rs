@@ -46,10 +46,11 @@ impl Raw {
     }
 
     pub(crate) async fn say(&mut self, fill: impl FnOnce(&mut OutBuffer)) {
-        let mut out = OutBuffer::new();
-        fill(&mut out);
-        let bytes = out.copy_to_bytes(out.remaining());
-        self.stream.write_all(&bytes).await.unwrap();
+        self.write(&encoded(fill)).await;
+    }
+
+    async fn write(&mut self, bytes: &[u8]) {
+        self.stream.write_all(bytes).await.unwrap();
     }
 
     pub(crate) async fn frame(&mut self) -> Frame {
@@ -76,6 +77,13 @@ impl Raw {
     }
 }
 
+/// The bytes of the frames that `fill` puts.
+pub(crate) fn encoded(fill: impl FnOnce(&mut OutBuffer)) -> Vec<u8> {
+    let mut out = OutBuffer::new();
+    fill(&mut out);
+    out.copy_to_bytes(out.remaining()).into()
+}
+
 pub(crate) fn hello(lane: Lane) -> Hello {
     Hello::new(identity(1, "test", 0), NodeId::new(2), lane)
 }
@@ -97,10 +105,7 @@ async fn is_refused(caller: Setup, called: u64, reason: RefusalReason) {
 
 #[tokio::test]
 async fn a_node_of_another_cluster_is_refused_on_both_ends() {
-    let caller = Setup {
-        cluster: "other",
-        ..Setup::default()
-    };
+    let caller = Setup::with(|it| it.cluster = "other");
     is_refused(caller, 2, RefusalReason::WrongCluster).await;
 }
 
@@ -110,7 +115,7 @@ async fn a_snapshot_whose_offer_never_completes_is_given_up_before_the_idle_time
         config.idle_timeout = HumanDuration::from_millis(3_600_000);
     });
     let mut raw = Raw::introduced(&two, Lane::Snapshot).await;
-    raw.stream.write_all(&raft_core::wire::MAGIC).await.unwrap();
+    raw.write(&raft_core::wire::MAGIC).await;
     tokio::time::pause();
     tokio::time::advance(TransportConfig::default().handshake_timeout.0).await;
     tokio::time::resume();
@@ -119,19 +124,13 @@ async fn a_snapshot_whose_offer_never_completes_is_given_up_before_the_idle_time
 
 #[tokio::test]
 async fn a_node_of_another_group_is_refused_on_both_ends() {
-    let caller = Setup {
-        group: 5,
-        ..Setup::default()
-    };
+    let caller = Setup::with(|it| it.group = 5);
     is_refused(caller, 2, RefusalReason::WrongGroup).await;
 }
 
 #[tokio::test]
 async fn a_node_of_the_time_before_a_recovery_is_refused_on_both_ends() {
-    let recovered = Setup {
-        epoch: 1,
-        ..Setup::default()
-    };
+    let recovered = Setup::with(|it| it.epoch = 1);
     let (one, two) = (End::start(1), End::start_as(2, recovered));
     one.beat(&two.peer(), 1);
     two.rejects(RefusalReason::WrongEpoch).await;
@@ -169,10 +168,7 @@ async fn a_caller_with_our_own_name_is_refused_on_both_ends() {
 async fn another_program_is_refused_by_its_first_bytes() {
     let two = End::start(2);
     let mut raw = Raw::dial(&two).await;
-    raw.stream
-        .write_all(b"GET / HTTP/1.1\r\n\r\n")
-        .await
-        .unwrap();
+    raw.write(b"GET / HTTP/1.1\r\n\r\n").await;
     let refusal = raw.refusal().await;
     assert_eq!(refusal.reason, RefusalReason::WrongMagic);
     assert!(
@@ -205,9 +201,8 @@ async fn a_caller_that_says_nothing_is_sent_away() {
         config.handshake_timeout = HumanDuration::from_millis(1_000);
     });
     let mut raw = Raw::dial(&two).await;
-    let mut out = OutBuffer::new();
-    out.put_hello(&hello(Lane::Control));
-    raw.stream.write_all(&out.copy_to_bytes(1)).await.unwrap();
+    let bytes = encoded(|out| out.put_hello(&hello(Lane::Control)));
+    raw.write(&bytes[..1]).await;
     assert_eq!(raw.refusal().await.reason, RefusalReason::TimedOut);
     two.counts(|stats| stats.inbound_open == 0).await;
 }
@@ -216,10 +211,8 @@ async fn a_caller_that_says_nothing_is_sent_away() {
 async fn a_frame_over_the_limit_is_refused_before_it_arrives() {
     let two = End::start_with(2, |config| config.frame_max = ByteSize(1_000));
     let mut raw = Raw::introduced(&two, Lane::Bulk).await;
-    let mut out = OutBuffer::new();
-    out.put_message(&append(1, NodeId::new(2), 5_000)).unwrap();
-    let header = out.copy_to_bytes(FRAME_HEADER_BYTES);
-    raw.stream.write_all(&header).await.unwrap();
+    let bytes = encoded(|out| out.put_message(&append(1, NodeId::new(2), 5_000)).unwrap());
+    raw.write(&bytes[..FRAME_HEADER_BYTES]).await;
     let refusal = raw.refusal().await;
     assert_eq!(refusal.reason, RefusalReason::TooLarge);
     two.rejects(RefusalReason::TooLarge).await;
@@ -229,11 +222,9 @@ async fn a_frame_over_the_limit_is_refused_before_it_arrives() {
 async fn a_damaged_frame_ends_the_connection() {
     let two = End::start(2);
     let mut raw = Raw::introduced(&two, Lane::Bulk).await;
-    let mut out = OutBuffer::new();
-    out.put_message(&append(1, NodeId::new(2), 500)).unwrap();
-    let mut bytes = out.copy_to_bytes(out.remaining()).to_vec();
+    let mut bytes = encoded(|out| out.put_message(&append(1, NodeId::new(2), 500)).unwrap());
     *bytes.last_mut().unwrap() ^= 1;
-    raw.stream.write_all(&bytes).await.unwrap();
+    raw.write(&bytes).await;
     let refusal = raw.refusal().await;
     assert_eq!(refusal.reason, RefusalReason::Malformed);
     assert!(
@@ -342,7 +333,7 @@ async fn a_node_that_renews_at_once_is_not_called_without_pause_and_loses_nothin
 #[tokio::test]
 async fn another_program_that_answers_is_refused_by_the_caller() {
     let (mut one, mut raw, _listener) = called_by_one().await;
-    raw.stream.write_all(b"SSH-2.0-x\r\n").await.unwrap();
+    raw.write(b"SSH-2.0-x\r\n").await;
     assert_eq!(raw.refusal().await.reason, RefusalReason::WrongMagic);
     one.told_unreachable(2).await;
 }

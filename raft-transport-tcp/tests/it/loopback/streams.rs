@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::id::{GroupId, LogIndex, NodeId, Term};
-use raft_core::snapshot::{ContentDigest, SnapshotMeta};
-use raft_core::store::{FileSnapshotStore, SnapshotStore};
+use raft_core::snapshot::ContentDigest;
+use raft_core::store::FileSnapshotStore;
 use raft_core::transport::{Inbound, OutboundSnapshot, Transport};
 use raft_core::units::ByteSize;
 use raft_core::wire::{Lane, SnapshotChunk, SnapshotOffer};
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::End;
 use super::snapshots::{
-    Halting, begun, files, meta, next_outcome, on_files, outbound, outcome, state,
+    begun, files, meta, next_outcome, on_files, outbound, outcome, send_halting, state, transfer,
 };
 use super::strangers::Raw;
 
@@ -28,28 +28,25 @@ pub(crate) fn whole(bytes: &[u8]) -> OutboundSnapshot {
     }
 }
 
-fn stored(snapshots: &dyn SnapshotStore, meta: &SnapshotMeta) -> Vec<u8> {
-    let (found, mut data) = snapshots.open(meta.id()).unwrap();
-    assert_eq!(found, *meta);
-    let mut bytes = Vec::new();
-    data.read_to_end(&mut bytes).unwrap();
-    bytes
+/// Panics unless the node has the snapshot of these bytes.
+#[track_caller]
+fn assert_stored(end: &End, bytes: &[u8]) {
+    let (found, mut data) = end.snapshots.open(meta(bytes).id()).unwrap();
+    assert_eq!(found, meta(bytes));
+    let mut stored = Vec::new();
+    data.read_to_end(&mut stored).unwrap();
+    assert!(stored == bytes, "the snapshot changed on its way");
 }
 
 async fn received(end: &mut End) {
-    loop {
-        if matches!(end.control().await, Inbound::SnapshotReceived { .. }) {
-            return;
-        }
-    }
+    while !matches!(end.control().await, Inbound::SnapshotReceived { .. }) {}
 }
 
 /// Node 2 receives the first part of a snapshot from a node 1 that then stops.
 async fn cut_off_at(two: &End, bytes: &[u8], at: usize) {
     let one = End::start(1);
-    let (data, _go_on) = Halting::new(bytes, at);
     let before = two.transport.stats().bytes_received;
-    one.send_snapshot(two, outbound(meta(bytes), data));
+    let _go_on = send_halting(&one, two, bytes, at);
     let enough = before + at as u64;
     two.counts(|stats| stats.bytes_received >= enough).await;
     one.stop().await;
@@ -63,10 +60,9 @@ async fn a_broken_stream_is_continued_by_the_next_leader() {
     let bytes = state(6 << 20);
     cut_off_at(&two, &bytes, 4 << 20).await;
     let mut one = End::start(1);
-    one.send_snapshot(&two, whole(&bytes));
-    assert_eq!(outcome(&mut one).await, Ok(()));
+    assert_eq!(transfer(&mut one, &two, whole(&bytes)).await, Ok(()));
     received(&mut two).await;
-    assert!(stored(two.snapshots.as_ref(), &meta(&bytes)) == bytes);
+    assert_stored(&two, &bytes);
     let (sent, taken) = (one.transport.stats(), two.transport.stats());
     assert_eq!((sent.snapshots_resumed, taken.snapshots_resumed), (1, 1));
     // A few parts may not have been written when the stream broke.
@@ -87,9 +83,8 @@ async fn a_restarted_receiver_goes_on_with_what_it_has() {
     }
     let two = on_files(dir.path());
     let mut one = End::start(1);
-    one.send_snapshot(&two, whole(&bytes));
-    assert_eq!(outcome(&mut one).await, Ok(()));
-    assert!(stored(two.snapshots.as_ref(), &meta(&bytes)) == bytes);
+    assert_eq!(transfer(&mut one, &two, whole(&bytes)).await, Ok(()));
+    assert_stored(&two, &bytes);
     assert_eq!(one.transport.stats().snapshots_resumed, 1);
     assert!(one.transport.stats().bytes_sent < 3 << 20);
 }
@@ -101,9 +96,8 @@ async fn a_sender_that_cannot_go_on_in_the_middle_starts_over() {
     cut_off_at(&two, &bytes, 2 << 20).await;
     let mut one = End::start(1);
     let sent = outbound(meta(&bytes), Cursor::new(bytes.clone()));
-    one.send_snapshot(&two, sent);
-    assert_eq!(outcome(&mut one).await, Ok(()));
-    assert!(stored(two.snapshots.as_ref(), &meta(&bytes)) == bytes);
+    assert_eq!(transfer(&mut one, &two, sent).await, Ok(()));
+    assert_stored(&two, &bytes);
     assert!(one.transport.stats().bytes_sent > 3 << 20);
 }
 
@@ -116,9 +110,8 @@ async fn a_part_of_another_snapshot_is_dropped() {
     let mut other = state((3 << 20) - 1);
     other[7] ^= 1;
     let mut one = End::start(1);
-    one.send_snapshot(&two, whole(&other));
-    assert_eq!(outcome(&mut one).await, Ok(()));
-    assert!(stored(two.snapshots.as_ref(), &meta(&other)) == other);
+    assert_eq!(transfer(&mut one, &two, whole(&other)).await, Ok(()));
+    assert_stored(&two, &other);
     assert_eq!(one.transport.stats().snapshots_resumed, 0);
     assert_eq!(files(dir.path()), before + 1);
 }
@@ -162,16 +155,14 @@ async fn a_snapshot_that_is_not_needed_is_acknowledged_and_never_sent() {
     two.inbox
         .set_term_and_commit(Term::new(3), meta(&bytes).id().index);
     for _ in 0..3 {
-        one.send_snapshot(&two, whole(&bytes));
-        assert_eq!(outcome(&mut one).await, Ok(()));
+        assert_eq!(transfer(&mut one, &two, whole(&bytes)).await, Ok(()));
     }
     assert!(one.transport.stats().bytes_sent < 10_000);
     assert_eq!(two.snapshots.list().unwrap(), []);
     // A snapshot that is needed still arrives, and the other lanes are not affected.
     two.inbox.set_term_and_commit(Term::new(3), LogIndex::ZERO);
-    one.send_snapshot(&two, whole(&bytes));
-    assert_eq!(outcome(&mut one).await, Ok(()));
-    assert!(stored(two.snapshots.as_ref(), &meta(&bytes)) == bytes);
+    assert_eq!(transfer(&mut one, &two, whole(&bytes)).await, Ok(()));
+    assert_stored(&two, &bytes);
     one.reaches(&mut two, 2).await;
     assert_eq!(two.transport.stats().accepted, 1 + 4);
 }
@@ -182,8 +173,7 @@ async fn a_snapshot_of_an_earlier_term_is_refused_by_name() {
     let mut two = End::start(2);
     two.inbox.set_term_and_commit(Term::new(4), LogIndex::ZERO);
     let bytes = state(3 << 20);
-    one.send_snapshot(&two, whole(&bytes));
-    let reason = outcome(&mut one).await.unwrap_err();
+    let reason = transfer(&mut one, &two, whole(&bytes)).await.unwrap_err();
     assert!(reason.contains("its term 3 is over"), "{reason}");
     one.reaches(&mut two, 1).await;
 }
@@ -196,8 +186,7 @@ async fn a_stream_ends_when_its_snapshot_has_become_stale() {
         let two = on_files(dir.path());
         let before = files(dir.path());
         let bytes = state(30 << 20);
-        let (data, go_on) = Halting::new(&bytes, 2 << 20);
-        one.send_snapshot(&two, outbound(meta(&bytes), data));
+        let go_on = send_halting(&one, &two, &bytes, 2 << 20);
         begun(dir.path(), before).await;
         two.inbox
             .set_term_and_commit(Term::new(term), LogIndex::new(committed));
@@ -217,11 +206,9 @@ async fn a_receiver_takes_in_so_many_at_once_and_says_so() {
     let one = End::start(1);
     let two = End::start_with(2, |config| config.snapshot_streams_max = 1);
     let bytes = state(1 << 20);
-    let (data, go_on) = Halting::new(&bytes, 600_000);
-    one.send_snapshot(&two, outbound(meta(&bytes), data));
+    let go_on = send_halting(&one, &two, &bytes, 600_000);
     two.counts(|stats| stats.bytes_received > 500_000).await;
-    three.send_snapshot(&two, whole(&bytes));
-    let reason = outcome(&mut three).await.unwrap_err();
+    let reason = transfer(&mut three, &two, whole(&bytes)).await.unwrap_err();
     assert!(reason.contains("snapshot_streams_max"), "{reason}");
     go_on.send(()).unwrap();
     two.counts(|stats| stats.snapshots_received == 1).await;
@@ -235,8 +222,7 @@ async fn a_sender_sends_so_many_at_once_and_the_others_wait() {
     let two = End::start(2);
     let mut three = End::start(3);
     let bytes = state(1 << 20);
-    let (data, go_on) = Halting::new(&bytes, 600_000);
-    one.send_snapshot(&two, outbound(meta(&bytes), data));
+    let go_on = send_halting(&one, &two, &bytes, 600_000);
     two.counts(|stats| stats.bytes_received > 500_000).await;
     one.send_snapshot(&three, whole(&bytes));
     for round in 1..=50 {

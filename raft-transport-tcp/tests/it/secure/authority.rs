@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
+use raft_core::Identity;
 use raft_core::id::{ClusterId, NodeId};
 use raft_core::units::HumanDuration;
 use raft_transport_stream::tls::{Credentials, NamePattern, TlsConfig};
@@ -210,4 +211,12 @@ pub(crate) fn any_cluster(node: NodeId) -> TlsConfig {
         std::fs::write(&config.key, issued.key).unwrap();
     }
     config
+}
+
+/// The TLS settings of a node with the files of [`any_cluster`], and the name that it expects of `called`.
+pub(crate) fn dialing(caller: Identity, called: NodeId) -> (ClientConfig, String) {
+    let tls = any_cluster(caller.node);
+    let name = tls.names.name(called, caller.cluster);
+    let credentials = Credentials::load(tls).unwrap();
+    (ClientConfig::clone(&credentials.current().client), name)
 }

@@ -5,34 +5,24 @@ use std::time::{Duration, UNIX_EPOCH};
 use raft_core::units::HumanDuration;
 use raft_transport_stream::AuthFailure;
 use raft_transport_stream::tls::Credentials;
-use rcgen::{ExtendedKeyUsagePurpose, date_time_ymd};
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::date_time_ymd;
 
 use super::authority::{Authority, Files, Issued, name, serial, valid_for};
-use super::identity::{node, proper, secured};
-use super::kind::{self, TlsConfig, TransportConfig};
+use super::identity::{bind, node, proper, secured};
+use super::kind::TlsConfig;
 use super::{End, Setup};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// A node that has no timeout within a day.
 fn patient(id: u64, tls: TlsConfig) -> End {
-    let mut config = TransportConfig::default();
-    let day = HumanDuration(24 * HOUR);
-    (
-        config.connect_timeout,
-        config.handshake_timeout,
-        config.write_timeout,
-    ) = (day, day, day);
-    (config.answer_timeout, config.keepalive) = (day, day);
-    config.idle_timeout = HumanDuration(48 * HOUR);
-    secured(
-        id,
-        Setup {
-            config,
-            ..Setup::default()
-        },
-        tls,
-    )
+    let (mut setup, day) = (Setup::default(), HumanDuration(24 * HOUR));
+    let config = &mut setup.config;
+    (config.connect_timeout, config.handshake_timeout) = (day, day);
+    (config.write_timeout, config.answer_timeout) = (day, day);
+    (config.keepalive, config.idle_timeout) = (day, HumanDuration(48 * HOUR));
+    secured(id, setup, tls)
 }
 
 /// Nodes 1 and 2 have connections in both directions until node 2 reloads what `change` has written. Then both end,
@@ -92,15 +82,11 @@ async fn a_revoked_intermediate_among_the_authorities_is_not_trusted_nor_one_bel
         .truncate(alone.certificate.find(&lower.pem).unwrap());
     let files = Files::new(&root.issue(&[&name(2)]), &all);
     let one = patient(1, Files::new(&alone, &all).config());
-    is_cut_off(
-        one,
-        patient(2, files.config()),
-        AuthFailure::UnknownAuthority,
-        |two| {
-            files.trust(&format!("{all}{}", root.revoke(&[7])));
-            two.transport.reload().unwrap();
-        },
-    )
+    let two = patient(2, files.config());
+    is_cut_off(one, two, AuthFailure::UnknownAuthority, |two| {
+        files.trust(&format!("{all}{}", root.revoke(&[7])));
+        two.transport.reload().unwrap();
+    })
     .await;
 }
 
@@ -161,31 +147,16 @@ async fn a_node_neither_starts_with_nor_reloads_a_chain_that_its_peers_would_rej
     });
     let only = |usage| root.issue_with(&names, |params| params.extended_key_usages = vec![usage]);
     let with = |list: String| format!("{}{list}", root.pem);
+    let namesake = Authority::new("root");
     let faults = [
         (&other.issue(&names), root.pem.clone(), "no CA in"),
-        (
-            &Authority::new("root").issue(&names),
-            root.pem.clone(),
-            "no CA in",
-        ),
+        (&namesake.issue(&names), root.pem.clone(), "no CA in"),
         (&good, other.pem.clone(), "no CA in"),
         (&expired.issue(&names), root.pem.clone(), "is not valid now"),
-        (
-            &only(ExtendedKeyUsagePurpose::ServerAuth),
-            root.pem.clone(),
-            "clientAuth",
-        ),
-        (
-            &only(ExtendedKeyUsagePurpose::ClientAuth),
-            root.pem.clone(),
-            "serverAuth",
-        ),
+        (&only(ServerAuth), root.pem.clone(), "clientAuth"),
+        (&only(ClientAuth), root.pem.clone(), "serverAuth"),
         (&good, with(root.revoke(&[7])), "it is revoked"),
-        (
-            &good,
-            with(Authority::new("root").revoke(&[])),
-            "cannot be verified",
-        ),
+        (&good, with(namesake.revoke(&[])), "cannot be verified"),
     ];
     let files = Files::new(&good, &root.pem);
     // The second is what an HTTPS server has.
@@ -194,9 +165,8 @@ async fn a_node_neither_starts_with_nor_reloads_a_chain_that_its_peers_would_rej
     for (issued, authorities, reason) in faults {
         files.put(issued);
         files.trust(&authorities);
-        let bound = kind::bind_with("127.0.0.1:0", TransportConfig::default(), files.config());
         for text in [
-            bound.unwrap_err().to_string(),
+            bind(&files).unwrap_err().to_string(),
             one.transport.reload().unwrap_err().to_string(),
             beside.reload().unwrap_err().to_string(),
         ] {

@@ -14,9 +14,9 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::authority::{Authority, Files, Issued, name, name_in, serial};
-use super::kind::{self, Listener, TlsConfig, TransportConfig};
-use super::strangers::{Raw, hello};
+use super::authority::{Authority, Files, name, name_in, serial};
+use super::kind::{self, Carrier, Listener, TlsConfig, TransportConfig};
+use super::strangers::{Raw, encoded, hello};
 use super::{End, PATIENCE, Setup, identity};
 
 /// A node of the cluster `test`.
@@ -25,10 +25,7 @@ pub(crate) fn node(id: u64, files: &Files) -> End {
 }
 
 fn node_of(cluster: &'static str, id: u64, files: &Files) -> End {
-    let mut setup = Setup {
-        cluster,
-        ..Setup::default()
-    };
+    let mut setup = Setup::with(|it| it.cluster = cluster);
     // Only a failing test waits for this.
     setup.config.connect_timeout = HumanDuration(PATIENCE);
     secured(id, setup, files.config())
@@ -37,8 +34,13 @@ fn node_of(cluster: &'static str, id: u64, files: &Files) -> End {
 /// A node with these TLS settings.
 pub(crate) fn secured(id: u64, setup: Setup, tls: TlsConfig) -> End {
     End::over(id, setup, |listen, config, _| {
-        kind::bind_with(listen, config, tls)
+        Carrier::bind(listen, config, tls)
     })
+}
+
+/// A transport with these files, which is not started.
+pub(crate) fn bind(files: &Files) -> std::io::Result<Carrier> {
+    Carrier::bind("127.0.0.1:0", TransportConfig::default(), files.config())
 }
 
 /// The files of a node without a fault.
@@ -73,8 +75,7 @@ async fn no_certificate_like_this_passes(
 ) {
     let authority = Authority::new("ours");
     let files = Files::new(&authority.issue_with(&[&name(1)], change), &authority.pem);
-    let bound = kind::bind_with("127.0.0.1:0", TransportConfig::default(), files.config());
-    let text = bound.unwrap_err().to_string();
+    let text = bind(&files).unwrap_err().to_string();
     assert!(text.contains("node.pem") && text.contains(remedy), "{text}");
 
     let mut two = node(2, &proper(&authority, 2));
@@ -186,19 +187,13 @@ async fn a_node_of_another_cluster_of_the_same_authority_is_refused_on_both_ends
     two.distrusts(AuthFailure::Misnamed).await;
 }
 
-/// A malicious program that has this certificate.
-async fn unscrupulous(issued: &Issued, authority: &Authority, called: &End) -> Raw {
-    let files = Files::new(issued, &authority.pem);
-    let client = files.client();
-    let address = called.transport.listen_address();
-    Raw::over(kind::call_with(address, client, name(2)).await.unwrap())
-}
-
 /// Checks that a certificate with these names does not work for node 1 of this cluster.
 async fn does_not_pass_for_node_1(names: &[&str]) {
     let authority = Authority::new("ours");
     let two = node(2, &proper(&authority, 2));
-    let mut raw = unscrupulous(&authority.issue(names), &authority, &two).await;
+    let client = Files::new(&authority.issue(names), &authority.pem).client();
+    let called = kind::call_with(two.transport.listen_address(), client, name(2));
+    let mut raw = Raw::over(called.await.unwrap());
     raw.say(|out| out.put_hello(&hello(Lane::Bulk))).await;
     let refusal = raw.refusal().await;
     assert_eq!(refusal.reason, RefusalReason::WrongNode);
@@ -234,9 +229,8 @@ async fn a_caller_without_a_certificate_is_refused_on_both_ends() {
     let called = kind::call_with(address, anonymous, name(2)).await;
     // The dialer's handshake may end before the listener has noticed the missing certificate.
     if let Ok(mut stream) = called {
-        let mut out = raft_core::wire::OutBuffer::new();
-        out.put_hello(&hello(Lane::Control));
-        let said = stream.write_all_buf(&mut out).await;
+        let bytes = encoded(|out| out.put_hello(&hello(Lane::Control)));
+        let said = stream.write_all(&bytes).await;
         assert!(said.is_err() || stream.read(&mut [0]).await.is_err());
     }
     two.distrusts(AuthFailure::NoCertificate).await;
@@ -278,8 +272,7 @@ async fn a_caller_that_speaks_another_protocol_over_tls_is_refused_on_both_ends(
 async fn a_node_does_not_start_with_the_certificate_of_another() {
     let authority = Authority::new("ours");
     let files = proper(&authority, 1);
-    let config = TransportConfig::default();
-    let transport = kind::bind_with("127.0.0.1:0", config, files.config()).unwrap();
+    let transport = bind(&files).unwrap();
     let (inbox, _receiver) = Inbox::new(1, MemoryStores::new().open().snapshots);
     let error = transport.start(identity(2, "test", 0), inbox).unwrap_err();
     let text = error.to_string();
@@ -311,9 +304,7 @@ fn a_file_that_cannot_be_used_is_named_when_it_is_bound() {
     for (file, content, expected) in spoil {
         let files = proper(&authority, 1);
         files.write(file, content);
-        let config = TransportConfig::default();
-        let error = kind::bind_with("127.0.0.1:0", config, files.config()).unwrap_err();
-        let text = error.to_string();
+        let text = bind(&files).unwrap_err().to_string();
         assert!(text.contains(file) && text.contains(expected), "{text}");
     }
 }

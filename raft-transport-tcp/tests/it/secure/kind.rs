@@ -9,14 +9,14 @@ use raft_core::id::NodeId;
 use raft_transport_stream::ByteStream;
 use raft_transport_stream::tls::Credentials;
 use raft_transport_tcp::TcpTransport;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ServerConfig};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 pub(crate) use raft_transport_tcp::{TlsConfig, TransportConfig, TransportStats};
 
-use super::authority::any_cluster;
+use super::authority::{any_cluster, dialing};
 
 /// The transport under test.
 pub(crate) type Carrier = TcpTransport;
@@ -28,15 +28,7 @@ pub(crate) const PROVES_NAMES: bool = true;
 pub(crate) const PORT_IS_FREE_AT_ONCE: bool = true;
 
 pub(crate) fn bind(listen: &str, config: TransportConfig, local: Identity) -> io::Result<Carrier> {
-    bind_with(listen, config, any_cluster(local.node))
-}
-
-pub(crate) fn bind_with(
-    listen: &str,
-    config: TransportConfig,
-    tls: TlsConfig,
-) -> io::Result<Carrier> {
-    TcpTransport::bind(listen, config, tls)
+    Carrier::bind(listen, config, any_cluster(local.node))
 }
 
 /// Opens a stream to a node, in place of a node that dials.
@@ -45,12 +37,8 @@ pub(crate) async fn call(
     caller: Identity,
     called: NodeId,
 ) -> Box<dyn ByteStream> {
-    let tls = any_cluster(caller.node);
-    let name = ServerName::try_from(tls.names.name(called, caller.cluster)).unwrap();
-    let credentials = Credentials::load(tls).unwrap();
-    let connector = TlsConnector::from(Arc::clone(&credentials.current().client));
-    let tcp = TcpStream::connect(address).await.unwrap();
-    Box::new(connector.connect(name, tcp).await.unwrap())
+    let (client, name) = dialing(caller, called);
+    call_with(address, client, name).await.unwrap()
 }
 
 /// The same, with the test's own TLS settings.
@@ -68,7 +56,7 @@ pub(crate) async fn call_with(
 /// Listens in place of a node.
 pub(crate) struct Listener {
     tcp: TcpListener,
-    server: Arc<ServerConfig>,
+    acceptor: TlsAcceptor,
 }
 
 impl Listener {
@@ -80,7 +68,7 @@ impl Listener {
         let credentials = Credentials::load(tls).unwrap();
         Self {
             tcp: TcpListener::bind("127.0.0.1:0").await.unwrap(),
-            server: Arc::clone(&credentials.current().server),
+            acceptor: Arc::clone(&credentials.current().server).into(),
         }
     }
 
@@ -91,13 +79,11 @@ impl Listener {
     /// The error of the next handshake, which must fail.
     pub(crate) async fn rejection(&mut self) -> String {
         let (tcp, _) = self.tcp.accept().await.unwrap();
-        let acceptor = TlsAcceptor::from(Arc::clone(&self.server));
-        acceptor.accept(tcp).await.unwrap_err().to_string()
+        self.acceptor.accept(tcp).await.unwrap_err().to_string()
     }
 
     pub(crate) async fn accept(&mut self) -> Box<dyn ByteStream> {
         let (tcp, _) = self.tcp.accept().await.unwrap();
-        let acceptor = TlsAcceptor::from(Arc::clone(&self.server));
-        Box::new(acceptor.accept(tcp).await.unwrap())
+        Box::new(self.acceptor.accept(tcp).await.unwrap())
     }
 }

@@ -8,7 +8,7 @@
     reason = "helpers of tests fail by panicking"
 )]
 
-pub(crate) mod authority;
+mod authority;
 mod chains;
 #[path = "../loopback/end.rs"]
 mod end;
@@ -17,7 +17,7 @@ mod faults;
 mod identity;
 #[path = "../loopback/joining.rs"]
 mod joining;
-mod kind;
+pub(crate) mod kind;
 #[path = "../loopback/messages.rs"]
 mod messages;
 #[path = "../loopback/moving.rs"]

@@ -10,11 +10,11 @@ use raft_core::wire::{Lane, RefusalReason};
 use raft_transport_stream::AuthFailure;
 use tokio::time::timeout;
 
-use super::authority::{Authority, Files, name, serial};
-use super::identity::{node, proper, secured};
+use super::authority::{Authority, Files, name};
+use super::identity::{bind, node, proper, secured};
 use super::joining::group;
-use super::kind::{self, Carrier, TransportConfig};
-use super::snapshots::{Halting, meta, outbound, outcome, state};
+use super::kind::{self, Carrier};
+use super::snapshots::{outcome, send_halting, state, transfer};
 use super::strangers::{Raw, hello};
 use super::streams::whole;
 use super::{PATIENCE, Setup};
@@ -114,22 +114,6 @@ async fn an_authority_that_is_not_trusted_any_more_loses_what_is_open() {
 }
 
 #[tokio::test]
-async fn a_node_whose_certificate_is_revoked_loses_what_is_open() {
-    let authority = Authority::new("ours");
-    let lost = authority.issue_with(&[&name(1)], serial(7));
-    let one = node(1, &Files::new(&lost, &authority.pem));
-    let files = proper(&authority, 2);
-    let config = files.config_with_revocations(&authority.revoke(&[]));
-    let mut two = secured(2, Setup::default(), config);
-    one.reaches(&mut two, 1).await;
-    files.write("revoked.pem", &authority.revoke(&[7]));
-    two.transport.reload().unwrap();
-    two.counts(|stats| stats.inbound_open == 0).await;
-    one.beat(&two.peer(), 2);
-    one.is_distrusted(AuthFailure::Revoked).await;
-}
-
-#[tokio::test]
 async fn a_caller_that_does_not_call_again_is_cut_off() {
     let authority = Authority::new("ours");
     let (files, second) = (proper(&authority, 1), proper(&authority, 2));
@@ -153,14 +137,10 @@ async fn a_snapshot_under_way_is_broken_off_and_gone_on_with() {
         let dir = tempfile::tempdir().unwrap();
         let mut one = node(1, &first);
         let snapshots = Arc::new(FileSnapshotStore::open(dir.path()).unwrap());
-        let setup = Setup {
-            snapshots,
-            ..Setup::default()
-        };
+        let setup = Setup::with(|it| it.snapshots = snapshots);
         let two = secured(2, setup, second.config());
         let bytes = state(3 << 20);
-        let (data, go_on) = Halting::new(&bytes, 2 << 20);
-        one.send_snapshot(&two, outbound(meta(&bytes), data));
+        let go_on = send_halting(&one, &two, &bytes, 2 << 20);
         two.counts(|stats| stats.bytes_received >= 2 << 20).await;
         let reloading = if sender_reloads { &one } else { &two };
         reloading.transport.reload().unwrap();
@@ -169,8 +149,7 @@ async fn a_snapshot_under_way_is_broken_off_and_gone_on_with() {
         let _ = go_on.send(());
         let reason = outcome(&mut one).await.unwrap_err();
         assert!(reason.contains("certificates were"), "{reason}");
-        one.send_snapshot(&two, whole(&bytes));
-        assert_eq!(outcome(&mut one).await, Ok(()));
+        assert_eq!(transfer(&mut one, &two, whole(&bytes)).await, Ok(()));
         assert_eq!(one.transport.stats().snapshots_resumed, 1);
     }
 }
@@ -251,10 +230,7 @@ async fn a_cluster_loses_no_proposal_and_no_leader_while_its_certificates_change
     let changes = sampled(9, 34);
     let mut rotation = Rotation::begin();
     let files: Vec<Files> = (1..=3).map(|id| proper(&rotation.old, id)).collect();
-    let bind = |files: &Files| {
-        kind::bind_with("127.0.0.1:0", TransportConfig::default(), files.config()).unwrap()
-    };
-    let transports: Vec<Carrier> = files.iter().map(bind).collect();
+    let transports: Vec<Carrier> = files.iter().map(|files| bind(files).unwrap()).collect();
     let nodes = group(&transports).await;
     let term = nodes[0].watch().borrow().term;
     for number in 0..changes {

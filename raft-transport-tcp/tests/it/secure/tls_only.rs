@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use raft_core::wire::{Lane, OutBuffer, RefusalReason};
+use raft_core::wire::{Lane, RefusalReason};
 use raft_transport_stream::AuthFailure;
-use raft_transport_tcp::{TcpTransport, TransportConfig};
+use raft_transport_tcp::TcpTransport;
 use rustls::HandshakeKind;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{PrivateKeyDer, ServerName};
@@ -13,14 +13,23 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::authority::{Authority, name};
-use super::identity::{node, proper};
-use super::strangers::hello;
+use super::identity::{bind, node, proper};
+use super::strangers::{encoded, hello};
 use super::{End, Setup};
 
 fn plain(id: u64) -> End {
     End::over(id, Setup::default(), |listen, config, _| {
         TcpTransport::bind_plaintext(listen, config)
     })
+}
+
+/// Everything that the node answers to these first bytes of a connection.
+async fn answer(end: &End, bytes: &[u8]) -> Vec<u8> {
+    let address = end.transport.listen_address();
+    let (mut tcp, mut answer) = (TcpStream::connect(address).await.unwrap(), Vec::new());
+    tcp.write_all(bytes).await.unwrap();
+    tcp.read_to_end(&mut answer).await.unwrap();
+    answer
 }
 
 #[tokio::test]
@@ -48,12 +57,7 @@ async fn a_secure_caller_notices_that_plain_text_is_spoken_there() {
 #[tokio::test]
 async fn the_plain_node_that_is_called_with_tls_says_so() {
     let two = plain(2);
-    let mut tcp = TcpStream::connect(two.transport.listen_address())
-        .await
-        .unwrap();
-    tcp.write_all(&[22, 3, 1, 0, 50]).await.unwrap();
-    let mut answer = Vec::new();
-    tcp.read_to_end(&mut answer).await.unwrap();
+    let answer = answer(&two, &[22, 3, 1, 0, 50]).await;
     let text = String::from_utf8_lossy(&answer);
     assert!(text.contains("the other end speaks TLS"), "{text}");
 }
@@ -61,9 +65,6 @@ async fn the_plain_node_that_is_called_with_tls_says_so() {
 #[tokio::test]
 async fn an_offer_of_tls_1_2_alone_is_refused_on_both_ends() {
     let two = node(2, &proper(&Authority::new("ours"), 2));
-    let mut tcp = TcpStream::connect(two.transport.listen_address())
-        .await
-        .unwrap();
     // A TLS 1.2 hello: version, random, no session, one suite, no compression, and the extension with
     // signature algorithms.
     let extensions = [&[0, 13, 0, 4, 0, 2, 4, 3][..]].concat();
@@ -75,9 +76,7 @@ async fn an_offer_of_tls_1_2_alone_is_refused_on_both_ends() {
     let length = u8::try_from(body.len()).unwrap();
     let mut record = vec![22, 3, 1, 0, length + 4, 1, 0, 0, length];
     record.extend(body);
-    tcp.write_all(&record).await.unwrap();
-    let mut alert = Vec::new();
-    tcp.read_to_end(&mut alert).await.unwrap();
+    let alert = answer(&two, &record).await;
     // A fatal alert about the version of the protocol.
     assert_eq!(alert, [21, 3, 3, 0, 2, 2, 70]);
     two.distrusts(AuthFailure::NoCommonProtocol).await;
@@ -94,9 +93,8 @@ async fn a_caller_that_offers_no_protocol_over_tls_is_refused() {
     let mut stream = super::kind::call_with(address, client, name(2))
         .await
         .unwrap();
-    let mut out = OutBuffer::new();
-    out.put_hello(&hello(Lane::Control));
-    stream.write_all_buf(&mut out).await.unwrap();
+    let bytes = encoded(|out| out.put_hello(&hello(Lane::Control)));
+    stream.write_all(&bytes).await.unwrap();
     assert!(!matches!(stream.read(&mut [0]).await, Ok(1..)));
     let stats = two.distrusts(AuthFailure::NoCommonProtocol).await;
     assert_eq!(stats.bytes_received, 0);
@@ -115,9 +113,8 @@ async fn a_session_is_never_resumed() {
         let tcp = TcpStream::connect(address).await.unwrap();
         let named = ServerName::try_from(name(2)).unwrap();
         let mut stream = connector.connect(named, tcp).await.unwrap();
-        let mut out = OutBuffer::new();
-        out.put_hello(&hello(Lane::Control));
-        stream.write_all_buf(&mut out).await.unwrap();
+        let bytes = encoded(|out| out.put_hello(&hello(Lane::Control)));
+        stream.write_all(&bytes).await.unwrap();
         // A ticket for resuming the session would come with the first answer.
         assert!(stream.read(&mut [0; 64]).await.unwrap() > 0);
         let (_, session) = stream.get_ref();
@@ -135,21 +132,13 @@ async fn plain_text_has_nothing_to_reload() {
 #[tokio::test]
 async fn a_transport_that_is_printed_tells_nothing_of_its_key() {
     let files = proper(&Authority::new("ours"), 1);
-    let config = TransportConfig::default();
-    let transport = TcpTransport::bind("127.0.0.1:0", config, files.config()).unwrap();
+    let transport = bind(&files).unwrap();
     let key = PrivateKeyDer::from_pem_file(files.path("node.key")).unwrap();
     let printed = format!("{transport:?}");
     assert!(printed.contains("Material"), "{printed}");
     let bytes = format!("{:?}", key.secret_der());
-    for part in bytes
-        .trim_matches(['[', ']'])
-        .split(", ")
-        .collect::<Vec<_>>()
-        .chunks(8)
-    {
-        assert!(
-            part.len() < 8 || !printed.contains(&part.join(", ")),
-            "{printed}"
-        );
+    let numbers: Vec<_> = bytes.trim_matches(['[', ']']).split(", ").collect();
+    for part in numbers.chunks_exact(8) {
+        assert!(!printed.contains(&part.join(", ")), "{printed}");
     }
 }
