@@ -41,6 +41,12 @@ fn error_after(from: &str, to: &str) -> String {
     read.unwrap_err().to_string()
 }
 
+#[track_caller]
+fn assert_says(error: &str, start: &str, words: &str) {
+    assert!(error.starts_with(start), "{error}");
+    assert!(error.contains(words), "{error}");
+}
+
 #[test]
 fn a_configuration_is_written_as_it_is_read() {
     let settings: Settings = from_toml(GOOD).unwrap();
@@ -66,17 +72,13 @@ fn the_words_have_defaults_and_plain_text_is_none_of_them() {
 #[test]
 fn an_unknown_key_is_refused_with_its_line_and_the_nearest_key() {
     let error = error_after("directory =", "directroy =");
-    assert!(
-        error.starts_with("line 8: unknown field `directroy`"),
-        "{error}"
+    assert_says(
+        &error,
+        "line 8: unknown field `directroy`",
+        "did you mean `directory`?",
     );
-    assert!(error.contains("did you mean `directory`?"), "{error}");
     let error = error_after("election_timeout", "election_timeuot");
-    assert!(error.starts_with("line 16"), "{error}");
-    assert!(
-        error.contains("did you mean `election_timeout`?"),
-        "{error}"
-    );
+    assert_says(&error, "line 16", "did you mean `election_timeout`?");
     let error = error_after("cache", "cahce");
     assert!(error.contains("did you mean `cache`?"), "{error}");
 }
@@ -84,8 +86,7 @@ fn an_unknown_key_is_refused_with_its_line_and_the_nearest_key() {
 #[test]
 fn a_wrong_word_is_answered_with_the_nearest_and_never_with_plain_text_for_tls() {
     let error = error_after("\"wal\"", "\"reddb\"");
-    assert!(error.starts_with("line 5"), "{error}");
-    assert!(error.contains("did you mean `redb`?"), "{error}");
+    assert_says(&error, "line 5", "did you mean `redb`?");
     for near in ["tlc", "tcp-tls", "mtls", "ssl", "TLS"] {
         let error = error_after("\"tls\"", &format!("{near:?}"));
         assert!(error.starts_with("line 6"), "{error}");
@@ -107,24 +108,18 @@ fn the_value_of_an_unknown_key_is_not_quoted() {
 #[test]
 fn a_bad_value_is_refused_with_its_line_and_an_example() {
     let error = error_after("127.0.0.1:7001", "127.0.0.1");
-    assert!(
-        error.starts_with("line 7") && error.contains("HOST:PORT"),
-        "{error}"
-    );
+    assert_says(&error, "line 7", "HOST:PORT");
     let error = error_after("500ms", "500");
-    assert!(
-        error.starts_with("line 16") && error.contains("150ms"),
-        "{error}"
-    );
+    assert_says(&error, "line 16", "150ms");
 }
 
 #[test]
 fn settings_that_contradict_each_other_are_refused_with_the_section_and_the_fix() {
     let error = error_after("500ms", "10ms");
-    assert!(error.starts_with("line 4: [tuning]"), "{error}");
-    assert!(
-        error.contains("at least 3 times heartbeat_interval"),
-        "{error}"
+    assert_says(
+        &error,
+        "line 4: [tuning]",
+        "at least 3 times heartbeat_interval",
     );
     let (before, _) = GOOD.split_once("[raft.tls]").unwrap();
     let error = from_toml::<Settings>(before).unwrap_err().to_string();
@@ -140,11 +135,7 @@ fn a_backend_that_was_not_compiled_names_its_feature_and_the_line() {
         ("[raft.redb]", "[raft.rocksdb]", "line 18"),
     ] {
         let error = error_after(from, to);
-        assert!(error.starts_with(line), "{error}");
-        assert!(
-            error.contains("--features raft-backends/rocksdb"),
-            "{error}"
-        );
+        assert_says(&error, line, "--features raft-backends/rocksdb");
     }
 }
 

@@ -9,5 +9,5 @@ pub(crate) mod files;
 pub(crate) mod opening;
 mod read_only;
 pub(crate) mod rebuild;
-mod rejoin;
+pub(crate) mod rejoin;
 pub(crate) mod used;

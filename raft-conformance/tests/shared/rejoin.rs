@@ -24,17 +24,18 @@ use super::files::change;
 use super::used::assert_corrupt;
 use crate::store::{newest_file, open_or_rebuild};
 
-/// A machine that keeps its commands as lines.
+/// A machine that keeps its commands as lines. The response is all of them so far.
 #[derive(Clone, Default)]
-struct Book(Arc<Mutex<Vec<String>>>);
+pub(crate) struct Book(Arc<Mutex<Vec<String>>>);
 
 impl StateMachine for Book {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
         let mut lines = self.0.lock().expect("no panic");
-        for committed in batch {
+        let apply = |committed: &Committed| {
             lines.push(String::from_utf8_lossy(&committed.command).into_owned());
-        }
-        Ok(vec![Bytes::new(); batch.len()])
+            Bytes::from(lines.concat())
+        };
+        Ok(batch.iter().map(apply).collect())
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {

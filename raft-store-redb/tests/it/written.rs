@@ -47,11 +47,8 @@ fn a_small_entry_by_itself_costs_a_few_pages() {
 fn child() {
     let directory = directory();
     work(|memory| {
-        let config = config(ByteSize(memory as u64));
+        let memory = ByteSize(memory as u64);
+        let config = RedbConfig { cache: memory };
         open_with(directory.path(), &config).expect("open")
     });
-}
-
-fn config(memory: ByteSize) -> RedbConfig {
-    RedbConfig { cache: memory }
 }

@@ -1,11 +1,11 @@
 //! The states in which a loss of power may leave a directory. All synced data is there, and of the
 //! unfinished commit some part of the bytes that it has added to the write-ahead log.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use raft_conformance::files::{read_files, write_files};
 use rand_core::Rng;
 use rand_pcg::Pcg64;
 use tempfile::TempDir;
@@ -40,26 +40,30 @@ pub(super) fn newest_log(directory: &Path) -> PathBuf {
 pub(super) fn copy(from: &Path) -> TempDir {
     // RocksDB may be removing files, so a copy counts only if nothing changed meanwhile.
     loop {
-        let (copy, found) = (directory(), files(from));
-        let copied = found.iter().all(|path| {
-            let target = copy.path().join(path.strip_prefix(from).unwrap());
-            fs::create_dir_all(target.parent().unwrap()).unwrap();
-            fs::copy(path, target).is_ok()
-        });
-        if copied && files(from) == found {
+        let files = read_files(from).unwrap();
+        if read_files(from).unwrap() == files {
+            let copy = directory();
+            write_files(copy.path(), &files).unwrap();
             return copy;
         }
     }
 }
 
-fn files(directory: &Path) -> BTreeSet<PathBuf> {
-    let listed = fs::read_dir(directory).unwrap();
-    let paths = listed.map(|item| item.unwrap().path());
-    let found = paths.flat_map(|path| match path.is_dir() {
-        true => files(&path),
-        false => BTreeSet::from([path]),
-    });
-    found.collect()
+/// A copy of `store` with the watermark of `other`.
+pub(super) fn with_watermark(store: &Path, other: &Path) -> TempDir {
+    let image = copy(store);
+    fs::copy(other.join("floor"), image.path().join("floor")).unwrap();
+    image
+}
+
+/// `after`, with these `bits` flipped in a byte of the newest write-ahead log, and with the watermark of `before`.
+pub(super) fn flipped(before: &Path, after: &Path, at: usize, bits: u8) -> TempDir {
+    let image = with_watermark(after, before);
+    let path = newest_log(image.path());
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[at] ^= bits;
+    fs::write(path, bytes).unwrap();
+    image
 }
 
 /// `after`, with the newest write-ahead log torn in the bytes `unfinished`, and with the watermark of
@@ -71,8 +75,7 @@ pub(super) fn torn(
     tear: Tear,
     chance: &mut Pcg64,
 ) -> TempDir {
-    let image = copy(after);
-    fs::copy(before.join("floor"), image.path().join("floor")).unwrap();
+    let image = with_watermark(after, before);
     let path = newest_log(image.path());
     let mut bytes = fs::read(&path).unwrap();
     match tear {

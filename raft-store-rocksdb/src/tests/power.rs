@@ -5,7 +5,7 @@ use std::fs;
 use rand_core::SeedableRng;
 use rand_pcg::Pcg64;
 
-use super::medium::{Tear, copy, newest_log, torn};
+use super::medium::{Tear, copy, flipped, newest_log, torn, with_watermark};
 use super::sampled::sampled;
 use super::*;
 
@@ -35,18 +35,18 @@ fn commits() -> Vec<Commit> {
     let directory = created();
     let mut store = open(directory.path()).unwrap();
     let mut commits = Vec::new();
-    let mut before = copy(directory.path());
     let mut had = State::default();
     for step in Step::script() {
+        let before = copy(directory.path());
         step.run(&mut store).unwrap();
         let (after, has) = (copy(directory.path()), step.apply(&had));
+        let had = std::mem::replace(&mut had, has.clone());
         commits.push(Commit {
-            before: copy(before.path()),
-            after: copy(after.path()),
+            before,
+            after,
             had,
-            has: has.clone(),
+            has,
         });
-        (before, had) = (after, has);
     }
     assert_eq!(State::of(&store).unwrap(), had);
     commits
@@ -107,21 +107,9 @@ fn a_flipped_byte_before_the_newest_commit_is_damage_whatever_the_floor_knows() 
     let commits = commits();
     let (first, last) = (&commits[0], &commits[commits.len() - 1]);
     let end = last.added().start;
-    let log = fs::read(newest_log(last.after.path())).unwrap();
-    let chance = &mut Pcg64::seed_from_u64(3);
-    let whole = 0..log.len();
     // The first record is RocksDB's own, and empty.
     for at in (first.added().start..end).step_by(sampled(37, 5)) {
-        let image = torn(
-            first.before.path(),
-            last.after.path(),
-            whole.clone(),
-            Tear::Cut(log.len()),
-            chance,
-        );
-        let mut flipped = log.clone();
-        flipped[at] ^= 1 << (at % 8);
-        fs::write(newest_log(image.path()), flipped).unwrap();
+        let image = flipped(first.before.path(), last.after.path(), at, 1 << (at % 8));
         let error = open(image.path()).err();
         let error = error.unwrap_or_else(|| panic!("byte {at} of {end} is not noticed"));
         assert!(error.is_damage(), "byte {at}: {error}");
@@ -136,24 +124,10 @@ fn a_flipped_byte_before_the_newest_commit_is_damage_whatever_the_floor_knows() 
 fn a_flipped_byte_of_the_newest_commit_is_never_other_data() {
     let commits = commits();
     let last = &commits[commits.len() - 1];
-    let chance = &mut Pcg64::seed_from_u64(4);
-    let added = last.added();
-    for at in added.clone().step_by(sampled(101, 11)) {
-        let tear = Tear::Cut(added.len());
-        let image = torn(
-            last.before.path(),
-            last.after.path(),
-            added.clone(),
-            tear,
-            chance,
-        );
-        let log = newest_log(image.path());
-        let mut bytes = fs::read(&log).unwrap();
-        bytes[at] ^= 1 << (at % 8);
-        fs::write(log, bytes).unwrap();
+    for at in last.added().step_by(sampled(101, 11)) {
+        let image = flipped(last.before.path(), last.after.path(), at, 1 << (at % 8));
         // A broken last record looks like a torn one. The watermark tells, if it counts the commit.
-        let known = copy(image.path());
-        fs::copy(last.after.path().join("floor"), known.path().join("floor")).unwrap();
+        let known = with_watermark(image.path(), last.after.path());
         assert!(open(known.path()).err().unwrap().is_damage());
         let store = open(image.path()).unwrap();
         assert_eq!(State::of(&store).unwrap(), last.had, "byte {at}");
@@ -185,8 +159,7 @@ fn a_power_cut_while_opening_after_a_power_cut_loses_nothing() {
 fn a_device_that_lied_about_a_sync_is_found_out() {
     let commits = commits();
     let last = &commits[commits.len() - 1];
-    let image = copy(last.before.path());
-    fs::copy(last.after.path().join("floor"), image.path().join("floor")).unwrap();
+    let image = with_watermark(last.before.path(), last.after.path());
     let error = open(image.path()).err().unwrap();
     assert!(error.is_damage(), "{error}");
     let words = format!("commit {} was made durable", commits.len());
@@ -213,11 +186,7 @@ fn large_commits_are_verified_over_all_their_blocks() {
     let start = usize::try_from(start).unwrap();
     let log = fs::read(newest_log(after.path())).unwrap();
     for at in (100..log.len()).step_by(3_001) {
-        let image = copy(after.path());
-        fs::copy(before.path().join("floor"), image.path().join("floor")).unwrap();
-        let mut flipped = log.clone();
-        flipped[at] ^= 0x10;
-        fs::write(newest_log(image.path()), flipped).unwrap();
+        let image = flipped(before.path(), after.path(), at, 0x10);
         match open(image.path()) {
             Ok(store) => {
                 assert!(at >= start, "byte {at} of {start} is not noticed");

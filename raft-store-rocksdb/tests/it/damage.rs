@@ -117,6 +117,7 @@ mod modes {
     use std::fs;
     use std::path::{Path, PathBuf};
 
+    use raft_conformance::files::{read_files, write_files};
     use rocksdb::{DB, DBRecoveryMode, Options, WriteOptions};
     use tempfile::TempDir;
 
@@ -135,8 +136,8 @@ mod modes {
             ("flip in the middle", |log, last| log[last / 2] ^= 4),
             // Some forty records before the last one. The record then seems to extend beyond the end.
             ("flip in a length", |log, last| {
-                let at = record_after(log, last - 8_000);
-                log[at + 5] ^= 0x40;
+                let at = records(log).find(|at| *at >= last - 8_000);
+                log[at.expect("a record") + 5] ^= 0x40;
             }),
         ];
         let modes = [
@@ -146,13 +147,15 @@ mod modes {
         ];
         let (directory, log) = written();
         let bytes = fs::read(&log).expect("read");
-        let last = last_record(&bytes);
+        let last = records(&bytes).last().expect("a record");
         let mut table = Vec::new();
         for (name, damage) in damages {
             let mut damaged = bytes.clone();
             damage(&mut damaged, last);
             let found = modes.map(|mode| {
-                let copy = copy(directory.path());
+                let copy = TempDir::new().expect("a directory");
+                write_files(copy.path(), &read_files(directory.path()).expect("read"))
+                    .expect("copy");
                 fs::write(copy.path().join(log.file_name().expect("a name")), &damaged)
                     .expect("write");
                 count(copy.path(), mode)
@@ -189,21 +192,10 @@ mod modes {
         (directory, log.expect("a log"))
     }
 
-    /// The position of the last record.
-    fn last_record(log: &[u8]) -> usize {
-        let (mut last, mut at) = (0, 0);
-        while at < log.len() {
-            (last, at) = (at, next_record(log, at));
-        }
-        last
-    }
-
-    fn record_after(log: &[u8], place: usize) -> usize {
-        let mut at = 0;
-        while at < place {
-            at = next_record(log, at);
-        }
-        at
+    /// The positions of the records.
+    fn records(log: &[u8]) -> impl Iterator<Item = usize> {
+        let next = |at: &usize| Some(next_record(log, *at)).filter(|next| *next < log.len());
+        std::iter::successors(Some(0), next)
     }
 
     /// The first four bytes of a record are its checksum, the next two its length, and one its kind.
@@ -212,16 +204,6 @@ mod modes {
         let (next, block) = (at + 7 + length, 32 << 10);
         let room = block - next % block;
         if room < 7 { next + room } else { next }
-    }
-
-    fn copy(from: &Path) -> TempDir {
-        let copy = TempDir::new().expect("a directory");
-        for item in fs::read_dir(from).expect("a directory") {
-            let path = item.expect("an item").path();
-            let name = path.file_name().expect("a name");
-            fs::copy(&path, copy.path().join(name)).expect("copy");
-        }
-        copy
     }
 
     /// The number of records that are found, if the database opens.

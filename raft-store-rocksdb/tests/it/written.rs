@@ -45,15 +45,12 @@ fn a_log_longer_than_the_write_buffer_is_written_twice_and_hardly_merged() {
 fn child() {
     let directory = directory();
     work(|memory| {
-        let config = config(ByteSize(memory as u64));
+        let memory = ByteSize(memory as u64);
+        let config = RocksdbConfig {
+            write_buffer: memory,
+            block_cache: memory,
+            ..RocksdbConfig::default()
+        };
         open_with(directory.path(), &config).expect("open")
     });
-}
-
-fn config(memory: ByteSize) -> RocksdbConfig {
-    RocksdbConfig {
-        write_buffer: memory,
-        block_cache: memory,
-        ..RocksdbConfig::default()
-    }
 }

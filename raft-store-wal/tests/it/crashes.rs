@@ -172,9 +172,7 @@ fn a_truncated_suffix_does_not_come_back() {
     let mut used = Used::new(40);
     let mut stores = used.open();
     for (kept, term) in [(30, 2), (20, 3), (25, 4), (12, 5)] {
-        used.entries.truncate(kept);
-        let from = used.entries[kept - 1].index().next();
-        stores.log.truncate_suffix(from).expect("truncate");
+        used.truncate(&mut stores, kept);
         used.append(&mut stores, term, 9, 30);
         drop(stores);
         used.verify().expect("it opens");

@@ -4,8 +4,8 @@
 use std::fs;
 
 use raft_core::entry::Entry;
-use raft_core::store::StoreError;
 
+use crate::shared::used::assert_names;
 use crate::used::{Used, assert_holds, change, frames, stride};
 
 /// Entries of several terms and sizes after a purge and a truncation, in several segments.
@@ -13,20 +13,11 @@ fn used() -> Used {
     let mut used = Used::new(50);
     let mut stores = used.open();
     used.purge(&mut stores, 20);
-    used.entries.truncate(25);
-    let from = used.entries[24].index().next();
-    stores.log.truncate_suffix(from).expect("truncate");
+    used.truncate(&mut stores, 25);
     used.append(&mut stores, 2, 3, 700);
     used.append(&mut stores, 3, 1, 10);
     used.append(&mut stores, 3, 2, 10);
     used
-}
-
-fn assert_names(error: &StoreError, place: &str, at: usize) {
-    let text = error.to_string();
-    let is_named = error.is_damage() || matches!(error, StoreError::Format { .. });
-    assert!(is_named, "{place}, byte {at}: {text}");
-    assert!(text.contains("raft.wal") || text.contains(place), "{text}");
 }
 
 #[test]
@@ -50,7 +41,7 @@ fn a_flipped_bit_anywhere_in_the_log_is_damage_or_harmless() {
             fs::write(&segment, flipped).expect("write");
             if let Err(error) = used.verify() {
                 noticed += 1;
-                assert_names(&error, "segment", at);
+                assert_names(&error, "raft.wal", at);
             }
         }
         // All but the last bytes of a header, and the padding of frames.
@@ -75,7 +66,7 @@ fn a_bit_that_flips_while_the_store_is_open_is_damage_or_harmless() {
             change(&segment, |bytes| bytes[at] ^= 1 << (at % 8));
             if let Err(error) = assert_holds(&stores, used.purged, &used.entries) {
                 noticed += 1;
-                assert_names(&error, "segment", at);
+                assert_names(&error, "raft.wal", at);
             }
             fs::write(&segment, &whole).expect("write");
         }

@@ -6,10 +6,10 @@ use raft_conformance::{command, directory, entries_after, sized, store_snapshot}
 use raft_core::id::{ChainLink, GroupId};
 use raft_core::store::{StableKey, Stores};
 use raft_core::units::ByteSize;
-use raft_store_wal::{WalConfig, WalGroups, open_group_read_only, open_groups, open_or_rebuild};
+use raft_store_wal::{WalGroups, open_group_read_only, open_groups, open_or_rebuild};
 
 use crate::growth::stored_bytes;
-use crate::used::{SMALL, Used, VOTE, append, assert_holds, open_small, small};
+use crate::used::{SMALL, Used, VOTE, append, assert_holds, open_small, segments_of, small};
 
 fn groups(directory: &Path) -> WalGroups {
     open_groups(directory, &small()).expect("open")
@@ -98,10 +98,7 @@ fn a_removed_group_is_gone_and_may_come_back_empty() {
 fn quiet_groups_do_not_keep_the_segments_of_a_busy_one() {
     for (segment, entry_bytes) in [(SMALL, 20), (1 << 20, 50_000)] {
         let directory = directory();
-        let config = WalConfig {
-            segment: ByteSize(segment),
-            ..WalConfig::default()
-        };
+        let config = segments_of(ByteSize(segment));
         let open = || open_groups(directory.path(), &config).expect("open");
         let groups = open();
         let [mut idle, mut slow, mut busy] = [1, 2, 3].map(|number| group(&groups, number));

@@ -1,48 +1,22 @@
 //! Nodes that keep their data in the log.
 
-use std::io::Read;
 use std::path::Path;
 use std::time::Duration;
 
-use bytes::Bytes;
 use raft_core::consensus::RoleName;
 use raft_core::id::GroupId;
 use raft_core::membership::Membership;
 use raft_core::memory::Network;
 use raft_core::node::Node;
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_store_wal::{WalConfig, WalGroups, open_groups};
 
-/// Joins all commands. The response is the text so far.
-struct Text(String);
-
-impl StateMachine for Text {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        let apply = |committed: &Committed| {
-            self.0
-                .push_str(&String::from_utf8_lossy(&committed.command));
-            Bytes::from(self.0.clone())
-        };
-        Ok(batch.iter().map(apply).collect())
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        Ok(SnapshotView::of_bytes(self.0.clone()))
-    }
-
-    fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        self.0.clear();
-        from.read_to_string(&mut self.0)?;
-        Ok(())
-    }
-}
+use crate::shared::rejoin::Book;
 
 async fn start(groups: &WalGroups, group: u64, is_new: bool) -> Node {
     let group = GroupId::new(group);
     let stores = groups.open(group).expect("open the group");
     let membership = Membership::of_voters([(1, "a")]).expect("a voter");
-    let node = Node::builder(1, stores, Network::new().transport(1), Text(String::new()))
+    let node = Node::builder(1, stores, Network::new().transport(1), Book::default())
         .group(group)
         .initial_membership(membership)
         .start();
@@ -78,12 +52,7 @@ async fn each_node_has_its_own_commands_after_a_restart() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_start_reads_the_log_once() {
-    let program = std::env::current_exe().expect("this program");
-    let mut child = std::process::Command::new(program);
-    child.args(["nodes::child", "--exact", "--ignored", "--nocapture"]);
-    let output = child.output().expect("the child is started");
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("ok. 1 passed"), "{output:?}");
+    crate::io::run_alone("nodes::child");
 }
 
 /// Runs in a process of its own, because nothing else may read meanwhile.
@@ -95,12 +64,7 @@ async fn child() {
     let stores = || raft_store_wal::open(directory.path()).expect("open");
     // Without a membership the node applies nothing.
     let start_and_stop = async || {
-        let node = Node::builder(
-            1,
-            stores(),
-            Network::new().transport(1),
-            Text(String::new()),
-        );
+        let node = Node::builder(1, stores(), Network::new().transport(1), Book::default());
         let node = node.start().await.expect("it starts");
         node.shutdown().await.expect("an orderly end");
     };

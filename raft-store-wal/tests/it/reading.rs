@@ -11,12 +11,7 @@ use crate::used::Used;
 #[cfg(target_os = "linux")]
 #[test]
 fn a_reader_that_goes_on_reads_every_byte_about_once() {
-    use std::process::Command;
-    let program = std::env::current_exe().expect("this program");
-    let mut child = Command::new(program);
-    child.args(["reading::child", "--exact", "--ignored", "--nocapture"]);
-    let output = child.output().expect("the child is started");
-    assert!(output.status.success(), "{output:?}");
+    crate::io::run_alone("reading::child");
 }
 
 /// Runs in a process of its own, because nothing else may read meanwhile.
@@ -74,10 +69,7 @@ fn a_log_that_changes_under_a_reader_is_not_damaged() {
     };
     let reading = thread::Builder::new().spawn(read).expect("a thread");
     for term in 2..600 {
-        let kept = used.entries.len() - 12;
-        let from = used.entries[kept].index();
-        stores.log.truncate_suffix(from).expect("truncate");
-        used.entries.truncate(kept);
+        used.truncate(&mut stores, used.entries.len() - 12);
         used.append(&mut stores, term, 20, 30);
         if used.entries.len() > 60 {
             used.purge(&mut stores, 30);

@@ -99,6 +99,13 @@ impl Used {
         }
     }
 
+    /// Removes all but the first `kept` entries, without a sync.
+    pub(crate) fn truncate(&mut self, stores: &mut Stores, kept: usize) {
+        self.entries.truncate(kept);
+        let from = self.entries[kept - 1].index().next();
+        stores.log.truncate_suffix(from).expect("truncate");
+    }
+
     pub(crate) fn purge(&mut self, stores: &mut Stores, count: usize) {
         self.purged = self.entries[count - 1].link();
         self.entries.drain(..count);
