@@ -5,7 +5,7 @@ use raft_core::wire::Hello;
 use serde::{Deserialize, Serialize};
 
 /// The settings of a transport, whatever carries its streams. Every field has a default; unknown names are
-/// refused. Durations are written as `150ms` or `2s`, sizes as `64MiB`.
+/// rejected. Durations are written as `150ms` or `2s`, sizes as `64MiB`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -60,7 +60,7 @@ pub struct TransportConfig {
     /// and do not count, but they share the network. Set this if snapshots would fill it.
     pub snapshot_rate: Option<ByteSize>,
     /// The largest number of snapshots that are sent at the same time, and also of those that are received.
-    /// Default 8. Further ones wait at the sender, and are refused by the receiver and tried again.
+    /// Default 8. Further ones wait at the sender, and are rejected by the receiver and tried again.
     pub snapshot_streams_max: usize,
     /// The largest number of incoming streams. Default 256: several for each member of the largest groups.
     /// Further ones are refused.
