@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::load::Counts;
 use super::options::BenchOptions;
@@ -114,10 +114,30 @@ impl Cluster {
         for id in 1..=cluster.shape.nodes.into() {
             cluster.start_node(id).await?;
         }
-        if let [only] = cluster.nodes.as_slice() {
-            only.found().await.or_fail(|| "the group".into())?;
+        match cluster.nodes.as_slice() {
+            [only] => only.found().await.or_fail(|| "the group".into())?,
+            _ => cluster.elect().await,
         }
         Ok(cluster)
+    }
+
+    /// Makes the first node in this process campaign until it knows a leader. Left alone, a new group would wait for two
+    /// election timeouts.
+    pub(super) async fn elect(&self) {
+        let deadline = Instant::now() + ELECT_WITHIN_MIN;
+        while let Some(node) = self.nodes.first()
+            && Instant::now() < deadline
+        {
+            let now = *node.watch().borrow();
+            if now.leader.is_some() {
+                return;
+            }
+            // A new campaign would discard the votes that a candidate has.
+            if now.role != RoleName::Candidate {
+                node.campaign();
+            }
+            sleep(CAMPAIGN_AGAIN).await;
+        }
     }
 
     /// Starts a founder, or one of the nodes that come after them.
@@ -206,6 +226,11 @@ impl Cluster {
     /// Stops the nodes. They may be started again.
     pub(super) async fn stop_nodes(&mut self) -> Result<(), Failure> {
         for node in self.nodes.drain(..) {
+            // The last leader has no successor, and waits for one for an election timeout.
+            let mut config = self.shape.config.clone();
+            config.election_timeout = config.heartbeat_interval * 3;
+            // Fails with lease reads, and if the node has stopped.
+            let _ = node.set_config(config).await;
             node.shutdown().await.or_fail(|| "a node failed".into())?;
         }
         Ok(())
@@ -288,6 +313,7 @@ pub(super) async fn counts(nodes: &[Node]) -> Counts {
 const CLUSTER: &str = "bench";
 const APPLY_WITHIN: Duration = Duration::from_secs(300);
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const CAMPAIGN_AGAIN: Duration = Duration::from_millis(50);
 /// The number of election timeouts that the benchmark waits for a leader.
 const ELECTIONS: u32 = 30;
 const ELECT_WITHIN_MIN: Duration = Duration::from_secs(20);

@@ -42,6 +42,7 @@ async fn lose_leader(shape: Shape) -> Result<(f64, f64), Failure> {
     }
     let observer = cluster.nodes().into_iter().next();
     let observer = observer.ok_or_else(|| Failure::new("no node"))?;
+    cluster.elect().await;
     give_leadership(&cluster, &observer).await?;
 
     let killed = Instant::now();

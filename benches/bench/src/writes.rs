@@ -106,6 +106,7 @@ async fn start_processes(shape: Shape) -> Result<(Cluster, Vec<NodeProcess>), Fa
     cluster.start_node(LEADER).await?;
     let processes = others.map(|id| NodeProcess::start(&cluster.place(id)?));
     let processes = processes.collect::<Result<_, _>>()?;
+    cluster.elect().await;
     Ok((cluster, processes))
 }
 
