@@ -51,7 +51,7 @@ async fn stages(
 ) -> Result<[f64; 5], Failure> {
     let (leader_before, follower_before) = (latencies(leader).await?, latencies(follower).await?);
     let (begun, mut writes) = (Instant::now(), 0);
-    while begun.elapsed() < options.time() {
+    while writes == 0 || begun.elapsed() < options.time() {
         let written = leader.propose(vec![0x5a; options.first_payload()]).await;
         written.or_fail(|| "a write".into())?;
         writes += 1;

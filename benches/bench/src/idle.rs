@@ -20,11 +20,14 @@ pub(super) async fn idle(
 ) -> Result<(), Failure> {
     let shape = Shape::new(setting, 3, options);
     let until_rest = shape.config.election_timeout * REST_AFTER_TIMEOUTS;
+    let (until_rest, period) = match options.seconds {
+        0 => (Duration::ZERO, options.time()),
+        _ => (until_rest, options.time().max(PERIOD_MIN)),
+    };
     let cluster = Cluster::start(shape).await?;
     let leader = cluster.leader().await?;
     let written = leader.propose("the last write").await;
     written.or_fail(|| "the write before the pause".into())?;
-    let period = options.time().max(PERIOD_MIN);
     let (mut shares, mut switches) = (Vec::new(), Vec::new());
     sleep(until_rest).await;
     for _ in 0..options.runs {

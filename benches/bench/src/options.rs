@@ -51,8 +51,9 @@ pub struct BenchOptions {
     /// The `spin_timeout` of the nodes. With `0s` no node spins.
     #[arg(long)]
     pub spin_timeout: Option<HumanDuration>,
-    /// The seconds to measure in each run, after a warm-up half as long.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=600))]
+    /// The seconds to measure in each run, after a warm-up half as long. 0 is a smoke test: each run takes a tenth of a
+    /// second, which is too short for meaningful figures.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(0..=600))]
     pub seconds: u64,
     /// How many runs each figure has.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=100))]
@@ -142,6 +143,8 @@ impl BenchOptions {
 
     /// The time to measure in each run.
     pub(super) fn time(&self) -> Duration {
-        Duration::from_secs(self.seconds)
+        Duration::from_secs(self.seconds).max(SMOKE_TEST_TIME)
     }
 }
+
+const SMOKE_TEST_TIME: Duration = Duration::from_millis(100);

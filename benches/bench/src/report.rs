@@ -153,6 +153,9 @@ impl Report {
         if !self.optimised {
             warnings.push("NOT OPTIMISED: build it with --release.");
         }
+        if self.seconds_a_run == 0 {
+            warnings.push("SMOKE TEST: for meaningful figures, set --seconds to 1 or more.");
+        }
         if self.machine.temporary_files_in_memory && settings.any(is_durable) {
             warnings.push(
                 "The nodes' data is in memory, where fsync costs nothing: set TMPDIR to a directory on a disk.",

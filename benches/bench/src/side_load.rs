@@ -17,6 +17,8 @@ use super::writes::Write;
 pub(super) struct SideLoad {
     load: Load,
     payload: usize,
+    /// The time of a run.
+    time: Duration,
 }
 
 impl SideLoad {
@@ -24,6 +26,7 @@ impl SideLoad {
         Self {
             load: Load::Rate(options.rate.first().copied().unwrap_or(RATE)),
             payload: options.first_payload(),
+            time: options.time(),
         }
     }
 
@@ -67,13 +70,14 @@ impl SideLoad {
         write: impl Operation,
         work: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(Measured, Duration), Failure> {
+        let time_min = self.time.min(MEASURED_MIN);
         let timed = async {
             let begun = Instant::now();
             let took = work.await.map(|()| begun.elapsed());
-            sleep_until(begun + MEASURED_MIN).await;
+            sleep_until(begun + time_min).await;
             took
         };
-        let measured = measure_during(write, self.load, WARM_UP, timed).await;
+        let measured = measure_during(write, self.load, time_min / 2, timed).await;
         let (measured, took) = measured.map_err(Failure::new)?;
         Ok((measured, took?))
     }
@@ -87,6 +91,5 @@ impl fmt::Display for SideLoad {
 
 /// Writes each second, if the options say nothing: far below the capacity of every store.
 const RATE: u32 = 2000;
-const WARM_UP: Duration = Duration::from_millis(500);
-/// The writes are measured for at least this long, so that there are enough for a p99.
+/// The writes are measured for at least this long, except in a smoke test, so that there are enough for a p99.
 const MEASURED_MIN: Duration = Duration::from_secs(1);
