@@ -4,11 +4,19 @@ use std::process::Command;
 
 use serde_json::Value;
 
+use crate::sampled::sampled;
+
 /// Runs the benchmark once with `words` and `more` as its arguments, and returns its report.
 fn report(words: &str, more: &[&str]) -> Value {
+    report_of_runs(sampled("0", "1"), words, more)
+}
+
+/// As [`report`], with runs of this many seconds.
+fn report_of_runs(seconds: &str, words: &str, more: &[&str]) -> Value {
     let output = Command::new(env!("CARGO_BIN_EXE_bench"))
         .args(words.split(' '))
         .args("--runs 1 --json --election-timeout 2s".split(' '))
+        .args(["--seconds", seconds])
         .args(more)
         .output()
         .unwrap();
@@ -17,8 +25,8 @@ fn report(words: &str, more: &[&str]) -> Value {
 }
 
 /// The lines of the report on durable writes by one writer.
-fn writes(arguments: &[&str]) -> Vec<Value> {
-    let report = report("writes --only wal --writers 1 --seconds 2", arguments);
+fn writes(seconds: &str, arguments: &[&str]) -> Vec<Value> {
+    let report = report_of_runs(seconds, "writes --only wal --writers 1", arguments);
     report["lines"].as_array().unwrap().clone()
 }
 
@@ -34,7 +42,7 @@ fn fact(report: &Value, what: &str) -> f64 {
 fn durable_writes_are_compared_with_the_floor() {
     let place = tempfile::tempdir().unwrap();
     let page = place.path().join("report.html");
-    let lines = writes(&["--html", page.to_str().unwrap()]);
+    let lines = writes(sampled("0", "2"), &["--html", page.to_str().unwrap()]);
     let libraries: Vec<&Value> = lines.iter().map(|line| &line["library"]).collect();
     assert_eq!(libraries, ["raft-core", "floor"]);
     let page = std::fs::read_to_string(page).unwrap();
@@ -43,7 +51,7 @@ fn durable_writes_are_compared_with_the_floor() {
 
 #[test]
 fn nodes_in_other_processes_are_counted() {
-    let lines = writes(&["--processes"]);
+    let lines = writes("2", &["--processes"]);
     // At least two of three nodes sync for each write. The leader alone would give a third.
     let syncs = lines[0]["figures"]["syncs_a_node"]["median"].as_f64();
     assert!(syncs.unwrap() > 0.5, "{lines:?}");
@@ -51,7 +59,7 @@ fn nodes_in_other_processes_are_counted() {
 
 #[test]
 fn nodes_whose_syncs_block_their_event_loops_sync_every_write() {
-    let lines = writes(&["--processes", "--blocking-sync-timeout", "10ms"]);
+    let lines = writes("2", &["--processes", "--blocking-sync-timeout", "10ms"]);
     let syncs = lines[0]["figures"]["syncs_a_node"]["median"].as_f64();
     assert!(syncs.unwrap() > 0.5, "{lines:?}");
 }
@@ -79,8 +87,11 @@ fn reads_are_measured_in_every_mode() {
 
 #[test]
 fn work_beside_writes_at_a_fixed_rate_is_measured() {
-    let sizes = "--only wal --rate 500 --entries 5000 --snapshot-mib 4";
-    let report = report(&format!("catch-up snapshot {sizes}"), &[]);
+    let sizes = sampled(
+        "--rate 100 --entries 1000 --snapshot-mib 1",
+        "--rate 500 --entries 5000 --snapshot-mib 4",
+    );
+    let report = report(&format!("catch-up snapshot --only wal {sizes}"), &[]);
     for what in [
         "time to catch up",
         "time to install it",
@@ -111,7 +122,7 @@ fn the_loss_of_a_leader_is_measured() {
 #[test]
 #[cfg(feature = "rocksdb")]
 fn a_large_state_in_rocksdb_is_measured() {
-    let report = report("--large-state 16 --rate 100", &[]);
+    let report = report_of_runs("1", "--large-state 16 --rate 100", &[]);
     assert!(fact(&report, "stored to purge the log") < 100.0, "{report}");
     assert!(fact(&report, "largest state directory") >= 1.0, "{report}");
     assert!(fact(&report, "sent to a lagging member") >= 1.0, "{report}");

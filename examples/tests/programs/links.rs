@@ -9,6 +9,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::cluster::Cluster;
 use crate::common::{PATIENCE, unhurried};
+use crate::sampled::sampled;
 
 const MB: u64 = 1_000_000;
 const VALUE: &[u8] = &[7; 100_000];
@@ -25,14 +26,18 @@ async fn a_follower_catches_up_over_a_link_with_150_milliseconds_each_way() {
     catches_up(8 * MB, Duration::from_millis(150)).await;
 }
 
-/// A follower lacks 40 MB, and writes take half of the link to it. It catches up, and most of the data that
+/// A follower lacks up to 40 MB, and writes take half of the link to it. It catches up, and most of the data that
 /// is sent to it is new.
 async fn catches_up(bytes_per_second: u64, delay: Duration) {
+    // The leader's window shrinks with the backlog, so that a repeated window weighs the same in both sizes.
+    let divisor: u8 = sampled(4, 1);
     let link = RemoteServer::new(REMOTE, 3, bytes_per_second, delay).await;
     let link = link.unwrap();
     let mut cluster = Cluster::running(3, |config| {
         unhurried(config);
         config.raft.transport = TransportKind::Tcp;
+        config.raft.tuning.in_flight_bytes_max /= usize::from(divisor);
+        config.raft.tuning.append_bytes_max /= usize::from(divisor);
         link.lead_to(config);
     })
     .await;
@@ -41,7 +46,7 @@ async fn catches_up(bytes_per_second: u64, delay: Duration) {
     // Refused if node 1 leads already.
     let _ = cluster.transfer(Some(1));
     cluster.kill(REMOTE);
-    let mut written = 40 * MB / VALUE_BYTES;
+    let mut written = 40 * MB / u64::from(divisor) / VALUE_BYTES;
     let backlog = iter(0..written).for_each_concurrent(8, |number| put(&cluster, number));
     backlog.await;
 

@@ -21,7 +21,7 @@ fn reports_and_logs_have_every_released_field() {
         ("simulate model", "--depth 2"),
         (
             "bench",
-            "writes restart --only wal --rate 20 --entries 100 --runs 1 --election-timeout 2s",
+            "writes restart --only wal --rate 20 --entries 100 --runs 1 --seconds 0 --election-timeout 2s",
         ),
     ] {
         let report = output(&mut command(&format!("{source} {options} --json")));
