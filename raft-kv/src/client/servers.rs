@@ -80,7 +80,7 @@ impl Servers {
                     server,
                     until: None,
                 }) => return server,
-                Some(_) | None => sleep(SEARCH_PAUSE).await,
+                Some(_) | None => sleep(LEADER_PAUSE).await,
             }
         }
     }
@@ -154,6 +154,8 @@ impl Servers {
 }
 
 const SEARCH_PAUSE: Duration = Duration::from_millis(5);
+/// Longer, because no change waits for this search.
+const LEADER_PAUSE: Duration = Duration::from_millis(25);
 const SEARCH_WITHIN: Duration = Duration::from_millis(500);
 const OTHERS_WITHIN: Duration = Duration::from_millis(50);
 const FOLLOWER_FOR: Duration = Duration::from_millis(200);
