@@ -4,13 +4,18 @@ use std::fs;
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::time::Duration;
 
+use axum::extract::Request;
+use raft_admin::failure::Failure;
 use raft_admin::server::NodeReport;
+use raft_core::Config;
 use raft_examples::api::Changed;
 use raft_examples::client::Client;
 use raft_examples::config::ServerConfig;
 use raft_examples::local::LocalCluster;
 use tempfile::TempDir;
+use tokio::time::Instant;
 
 use crate::common::{KV, PATIENCE, http};
 
@@ -44,11 +49,52 @@ impl Cluster {
         if count == 1 {
             // A cluster of one node is founded explicitly.
             cluster.found().unwrap();
+        } else if cluster.config(1).raft.tuning.election_timeout > Duration::from_secs(1) {
+            cluster.hurry_election(1).await;
         }
         cluster.leader().await;
         // The test begins with a client that has no connections.
         cluster.client = cluster.client();
         cluster
+    }
+
+    /// Gives a node the default election timeout until it knows a leader. A new group waits for two timeouts, and
+    /// long ones are meant only to keep a leader.
+    pub(crate) async fn hurry_election(&mut self, id: u64) {
+        self.until(id, |_| true).await;
+        let configured = self.config(id).raft.tuning.election_timeout;
+        for timeout in [Config::default().election_timeout, configured] {
+            let began = Instant::now();
+            while !self.set_election_timeout(id, timeout).await {
+                assert!(began.elapsed() < PATIENCE, "{}", self.log(id));
+            }
+            self.until(id, |node| node.leader.is_some()).await;
+        }
+    }
+
+    /// As [`LocalCluster::stop_all`], without a long election timeout in which the last node waits for a successor.
+    pub(crate) async fn stop_all(&mut self) -> Result<(), Failure> {
+        let ids: Vec<u64> = self.processes().map(|(id, _)| id).collect();
+        if let [others @ .., last] = ids.as_slice() {
+            for id in others {
+                self.stop(*id).await?;
+            }
+            // Fails with lease reads, and if the process has ended.
+            self.set_election_timeout(*last, Config::default().election_timeout)
+                .await;
+        }
+        self.local.stop_all().await
+    }
+
+    /// Returns whether the running node has accepted it.
+    async fn set_election_timeout(&self, id: u64, timeout: Duration) -> bool {
+        let change = format!(r#"{{"election_timeout": "{}ms"}}"#, timeout.as_millis());
+        let request = Request::post(self.url(id) + "/raft/settings");
+        let request = request.header("content-type", "application/json");
+        let client = self.config(id).client_proof().http().unwrap();
+        let answer = client.send(request.body(change.into()).unwrap());
+        let answer = tokio::time::timeout(PATIENCE, answer).await.unwrap();
+        answer.is_ok_and(|answer| answer.status().is_success())
     }
 
     /// A path in the cluster's directory.

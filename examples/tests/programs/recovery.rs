@@ -141,6 +141,7 @@ async fn a_lost_majority_that_comes_back_acknowledges_nothing_to_clients_of_the_
     (1..=5).for_each(|id| cluster.kill(id));
 
     go_on_with(&mut cluster, (first, replaced));
+    cluster.hurry_election(first).await;
     cluster.put("city", "Delft").await;
 
     let lost: Vec<u64> = (1..=5)
@@ -149,6 +150,7 @@ async fn a_lost_majority_that_comes_back_acknowledges_nothing_to_clients_of_the_
     cluster.kill(first);
     cluster.kill(replaced);
     lost.iter().for_each(|id| cluster.start(*id).unwrap());
+    cluster.hurry_election(lost[0]).await;
     let servers: Vec<String> = lost.iter().map(|id| cluster.url(*id)).collect();
     let of_the_lost = Client::new(servers.clone());
     of_the_lost.put("city", b"Astray", PATIENCE).await.unwrap();
