@@ -13,5 +13,6 @@ pub mod demo;
 pub mod kv;
 pub mod local;
 pub mod server;
+mod sync;
 
 pub use raft_service::{config, session};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::http::Method;
@@ -18,6 +18,7 @@ use super::error::CallError;
 use super::server::Server;
 use super::servers::Servers;
 use crate::api::{CommandAnswer, join_commands};
+use crate::sync::lock;
 
 /// Makes one attempt for each command.
 #[derive(Clone, Debug)]
@@ -160,7 +161,3 @@ impl Proposer for Sender {
 
 /// Shorter than the time that most callers have.
 const ATTEMPT_WITHIN: Duration = Duration::from_secs(5);
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

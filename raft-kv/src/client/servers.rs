@@ -1,6 +1,6 @@
 //! The servers of a cluster, and the one that makes changes best: the leader.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::consensus::RoleName;
@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::server::{Channel, Server};
+use crate::sync::lock;
 
 /// Every known server. All parts of a client share this.
 #[derive(Debug)]
@@ -93,12 +94,11 @@ impl Servers {
 
     /// The reason why the last failed attempt failed.
     pub(super) fn trouble(&self) -> String {
-        let trouble = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
-        trouble.clone()
+        lock(&self.trouble).clone()
     }
 
     pub(super) fn note(&self, reason: String) {
-        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+        *lock(&self.trouble) = reason;
     }
 
     /// Asks all servers at once for the leader. Two servers may both lead, one of them in the cluster as it was

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::input::Input;
 use crate::client::Client;
+use crate::sync::lock;
 
 /// The running stream. Its writers share it.
 #[derive(Debug)]
@@ -84,12 +85,10 @@ impl Stream {
         }
         let took = started.elapsed();
         self.bar.finish_and_clear();
-        let outage = self.recovered.get().copied();
-        let latency = self.latency.lock().unwrap_or_else(PoisonError::into_inner);
         Ok(Measured {
             took,
-            latency: latency.clone(),
-            outage,
+            latency: lock(&self.latency).clone(),
+            outage: self.recovered.get().copied(),
         })
     }
 
@@ -116,8 +115,7 @@ impl Stream {
     /// Records that the leader is killed now.
     pub(super) fn leader_killed(&self) {
         let (began, term) = (Instant::now(), self.client.acknowledged_term());
-        let mut outage = self.outage.lock().unwrap_or_else(PoisonError::into_inner);
-        *outage = Some(Outage { began, term });
+        *lock(&self.outage) = Some(Outage { began, term });
     }
 
     /// One writer: takes the next entry, writes it, waits for the answer, and repeats this.
@@ -136,10 +134,7 @@ impl Stream {
 
     fn count(&self, took: Duration, term: u64) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        self.latency
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .saturating_record(micros);
+        lock(&self.latency).saturating_record(micros);
         let acknowledged = self.acknowledged.fetch_add(1, Ordering::Relaxed) + 1;
         let entries = self.input.entries();
         if acknowledged == entries / 2 {
@@ -150,7 +145,7 @@ impl Stream {
         }
         self.bar.inc(1);
         if self.recovered.get().is_none() {
-            let outage = self.outage.lock().unwrap_or_else(PoisonError::into_inner);
+            let outage = lock(&self.outage);
             // Answers that the killed leader had sent may still arrive.
             if let Some(outage) = outage.as_ref().filter(|outage| outage.term < term) {
                 // Only one task runs at a time here, and the first one counts.

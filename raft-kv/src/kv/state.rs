@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use raft_core::id::LogId;
@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::command::{Command, Effect};
 use super::history::{History, HistoryGone};
 use super::transaction::{Transaction, without_guards};
+use crate::sync::lock;
 
 /// The state of a replica after some entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -200,7 +201,7 @@ impl SharedState {
     /// # Errors
     /// [`HistoryGone`] if not all of them are known any more.
     pub fn changes_after(&self, index: u64) -> Result<Vec<(u64, Bytes)>, HistoryGone> {
-        self.history().after(index)
+        lock(&self.0.history).after(index)
     }
 
     /// Changes with each new command in [`SharedState::changes_after`].
@@ -213,7 +214,7 @@ impl SharedState {
         &self,
         commands: impl Iterator<Item = (LogId, &'a Bytes)>,
     ) -> Vec<Effect> {
-        let (mut state, mut history) = (self.write(), self.history());
+        let (mut state, mut history) = (self.write(), lock(&self.0.history));
         let mut news = None;
         let apply = |(id, command): (LogId, &Bytes)| {
             let effect = state.apply(id, command);
@@ -235,13 +236,8 @@ impl SharedState {
     pub(super) fn restore(&self, restored: KvState) {
         let index = restored.applied.index.get();
         *self.write() = restored;
-        self.history().restart(index);
+        lock(&self.0.history).restart(index);
         self.0.news.send_replace(index);
-    }
-
-    fn history(&self) -> MutexGuard<'_, History> {
-        let history = self.0.history.lock();
-        history.unwrap_or_else(PoisonError::into_inner)
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, KvState> {

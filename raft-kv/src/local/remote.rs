@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::config::{Address, NodeName, ServerConfig};
+use crate::sync::lock;
 
 /// Connects all servers of a cluster to each other. The data to and from one of them, the remote one,
 /// passes a link with these limits; the others are not affected. Only for the transport `"tcp"`, because
@@ -211,8 +212,4 @@ async fn carry(
         ended = enter => ended,
         ended = leave => ended,
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -221,41 +221,20 @@ async fn input_past_a_limit_is_rejected_with_that_limit_even_without_a_leader() 
     let server = Server::start(&Network::new(), &MemoryStores::new(), (1, 3)).await;
     let key = "k".repeat(4096);
     let many = |entry: Value| Value::Array(vec![entry; 256]).to_string();
-    let post = format!("POST /kv | {JSON}");
+    let (post, put) = (&*format!("POST /kv | {JSON}"), "PUT /kv/k");
+    let long_key = &*format!("PUT /kv/{key}k");
+    let long_body = "PUT /kv/k | content-length: 9999999";
+    let guards = |key: &str| many(json!({"key": key, "if": "absent"}));
+    let commands = "\0".repeat(4 * 2049);
     for (status, limit, head, body) in [
-        (
-            400,
-            "4096 bytes",
-            &*format!("PUT /kv/{key}k"),
-            String::new(),
-        ),
-        (
-            400,
-            "4096 bytes",
-            &post,
-            many(json!({"key": "", "if": "absent"})),
-        ),
-        (413, "1 MiB", &post, many(json!({"key": key, "value": ""}))),
-        (
-            413,
-            "1 MiB",
-            &post,
-            many(json!({"key": key, "if": "absent"})),
-        ),
-        (413, "entry_bytes_max", "PUT /kv/k", "v".repeat(2 << 20)),
-        (413, "entry_bytes_max", "PUT /kv/k", "v".repeat(5 << 20)),
-        (
-            413,
-            "entry_bytes_max",
-            "PUT /kv/k | content-length: 9999999",
-            String::new(),
-        ),
-        (
-            413,
-            "2048 commands",
-            "POST /commands",
-            "\0".repeat(4 * 2049),
-        ),
+        (400, "4096 bytes", long_key, String::new()),
+        (400, "4096 bytes", post, guards("")),
+        (413, "1 MiB", post, many(json!({"key": key, "value": ""}))),
+        (413, "1 MiB", post, guards(&key)),
+        (413, "entry_bytes_max", put, "v".repeat(2 << 20)),
+        (413, "entry_bytes_max", put, "v".repeat(5 << 20)),
+        (413, "entry_bytes_max", long_body, String::new()),
+        (413, "2048 commands", "POST /commands", commands),
     ] {
         let (answered, text) = server.ask(head, body).await;
         assert!(

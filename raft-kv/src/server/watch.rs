@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -21,6 +21,7 @@ use tokio::time::sleep;
 
 use crate::api::{Made, MadeChange, WatchLine};
 use crate::kv::{Change, Command, HistoryGone, PART_BYTES, SharedState};
+use crate::sync::lock;
 
 /// One client that watches.
 pub(super) struct Watcher {
@@ -186,7 +187,7 @@ impl SharedLines {
         name: (u64, String),
         render: impl FnOnce() -> Result<Bytes, Problem>,
     ) -> Result<Bytes, Problem> {
-        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = lock(&self.0);
         let line = match lines.get(&name).and_then(Weak::upgrade) {
             Some(line) => line,
             None => {

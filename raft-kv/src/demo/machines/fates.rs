@@ -123,7 +123,7 @@ impl Fates {
         let config = self.cluster.config_path(survivor).display().to_string();
         // Fails, because the cluster is not available.
         let status = self.operator.kv(&["status", "--config", &config]).await;
-        let status = status.map_or_else(|failure| failure.to_string(), |printed| printed.output);
+        let status = status.unwrap_or_else(|failure| failure.to_string());
         let remedy = status.lines().find(|line| is_remedy(line));
         let remedy = remedy.ok_or_else(|| {
             Failure::new(format!("`kv status` does not say what to do: {status}"))

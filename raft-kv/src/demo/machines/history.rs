@@ -1,11 +1,13 @@
 //! The operations of the clients, with their results.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::id::LogId;
+
+use crate::sync::lock;
 
 /// A position in the order of all actions of the clients.
 pub(super) type Moment = u64;
@@ -72,7 +74,7 @@ impl History {
             ended: self.now(),
             told,
         };
-        self.lock().push(operation);
+        lock(&self.operations).push(operation);
     }
 
     /// Adds a read that began at `began` and ends now.
@@ -97,12 +99,12 @@ impl History {
 
     /// All operations.
     pub(super) fn operations(&self) -> Vec<Operation> {
-        self.lock().clone()
+        lock(&self.operations).clone()
     }
 
     /// The highest index of an entry that was acknowledged.
     pub(super) fn last_acknowledged(&self) -> u64 {
-        let operations = self.lock();
+        let operations = lock(&self.operations);
         let indices = operations
             .iter()
             .filter_map(|operation| match operation.told {
@@ -110,11 +112,5 @@ impl History {
                 Told::Unknown { .. } | Told::NotWritten { .. } | Told::Read { .. } => None,
             });
         indices.max().unwrap_or(0)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Operation>> {
-        self.operations
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use raft_admin::failure::{Failure, OrFail};
@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::history::{History, Told};
 use crate::client::{Client, ClientError};
+use crate::sync::lock;
 
 /// The running clients.
 #[derive(Debug)]
@@ -144,11 +145,7 @@ impl Load {
             let (load, client, keys) = (Arc::clone(self), Arc::clone(client), Arc::clone(&keys));
             let server = server.to_owned();
             readers.spawn(async move {
-                let next = || {
-                    keys.lock()
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .pop_first()
-                };
+                let next = || lock(&keys).pop_first();
                 while let Some(key) = next() {
                     let began = load.history.now();
                     let read = client.get_from(&server, &key, EVENT_WITHIN).await;

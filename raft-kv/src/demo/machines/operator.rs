@@ -17,19 +17,12 @@ pub(super) struct Operator {
     pub(super) program: PathBuf,
 }
 
-/// The output of a command.
-#[derive(Debug)]
-pub(super) struct Printed {
-    pub(super) output: String,
-    pub(super) errors: String,
-}
-
 impl Operator {
-    /// Runs `kv` with these arguments, and shows the command. The clients go on meanwhile.
+    /// Runs `kv` with these arguments, shows the command, and returns its standard output. The clients go on meanwhile.
     ///
     /// # Errors
     /// [`Failure`] if the command fails. It contains the command's output.
-    pub(super) async fn kv(&self, arguments: &[&str]) -> Result<Printed, Failure> {
+    pub(super) async fn kv(&self, arguments: &[&str]) -> Result<String, Failure> {
         let line = format!("kv {}", arguments.join(" "));
         say(format_args!("   $ {line}"));
         let mut command = Command::new(&self.program);
@@ -37,17 +30,10 @@ impl Operator {
         let ran = tokio::task::spawn_blocking(move || command.output()).await;
         let ran = ran.or_fail(|| format!("cannot wait for `{line}`"))?;
         let ran = ran.or_fail(|| format!("cannot run `{line}`"))?;
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let printed = Printed {
-            output: text(&ran.stdout),
-            errors: text(&ran.stderr),
-        };
+        let [output, errors] = [&ran.stdout, &ran.stderr].map(|it| String::from_utf8_lossy(it));
         match ran.status.success() {
-            true => Ok(printed),
-            false => Err(Failure::new(format!(
-                "`{line}` failed: {}{}",
-                printed.output, printed.errors
-            ))),
+            true => Ok(output.into_owned()),
+            false => Err(Failure::new(format!("`{line}` failed: {output}{errors}"))),
         }
     }
 
@@ -78,7 +64,7 @@ impl Operator {
         arguments.push("--yes");
         let done = self.kv(&arguments).await?;
         for follower in members.iter().filter(|id| **id != survivor) {
-            let plan = following(&done.output, *follower)?;
+            let plan = following(&done, *follower)?;
             let data = cluster.data_directory(*follower).display().to_string();
             let store = ServerConfig::read(&cluster.config_path(*follower))?
                 .raft

@@ -101,22 +101,14 @@ impl Register {
     }
 
     fn stretch(&mut self, value: Option<Value>) -> &mut Stretch {
-        self.values.entry(value).or_insert(match value {
-            Some(_) => Stretch {
-                write_began: None,
-                first_end: Moment::MAX,
-                last_beginning: 0,
-                is_read: false,
-                is_acknowledged: false,
-            },
-            // It counts as written before everything else.
-            None => Stretch {
-                write_began: Some(0),
-                first_end: 0,
-                last_beginning: 0,
-                is_read: false,
-                is_acknowledged: true,
-            },
+        // The time without a value counts as written before everything else.
+        let is_initial = value.is_none();
+        self.values.entry(value).or_insert(Stretch {
+            write_began: is_initial.then_some(0),
+            first_end: if is_initial { 0 } else { Moment::MAX },
+            last_beginning: 0,
+            is_read: false,
+            is_acknowledged: is_initial,
         })
     }
 }
