@@ -16,10 +16,9 @@ pub(super) async fn catch_up(
     options: &BenchOptions,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let load = SideLoad::of(options);
-    let mut runs = Vec::new();
+    let (load, mut runs) = (SideLoad::of(options), Vec::new());
     for _ in 0..options.runs {
-        runs.push(one_run(setting, options, load).await?);
+        runs.push(one_run(setting, options).await?);
     }
     let (entries, payload) = (thousands(options.entries), options.first_payload());
     let about = format!("catch-up of {entries} entries of {payload} bytes, {load}");
@@ -33,18 +32,16 @@ pub(super) async fn catch_up(
     Ok(())
 }
 
-async fn one_run(
-    setting: Setting,
-    options: &BenchOptions,
-    load: SideLoad,
-) -> Result<[f64; 4], Failure> {
+async fn one_run(setting: Setting, options: &BenchOptions) -> Result<[f64; 4], Failure> {
+    let load = SideLoad::of(options);
     let shape = Shape::new(setting, 3, options).without_snapshots();
     let mut cluster = Cluster::start(shape).await?;
     let leader = cluster.leader().await?;
     fill(leader, options.entries, options.first_payload()).await?;
-    let before = load.alone(&cluster, options.time()).await?;
+    let before = load.alone(load.write(&cluster).await?).await?;
     let learner = cluster.start_node(4).await?;
-    let (meanwhile, took) = load.during(&cluster, cluster.add_learner(&learner)).await?;
+    let write = load.write(&cluster).await?;
+    let (meanwhile, took) = load.beside(write, cluster.add_learner(&learner)).await?;
     cluster.stop().await?;
     Ok([
         before.p99.as_secs_f64() * 1e3,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_admin::failure::{Failure, OrFail};
-use raft_backends::{BackendConfig, StoreKind, TransportKind};
+use raft_backends::BackendConfig;
 use raft_core::change::MembershipChange;
 use raft_core::config::Config;
 use raft_core::consensus::RoleName;
@@ -143,15 +143,15 @@ impl Cluster {
     /// Starts a founder, or one of the nodes that come after them.
     pub(super) async fn start_node(&mut self, id: u64) -> Result<Node, Failure> {
         let place = self.place(id)?;
-        let builder = match self.shape.setting.backends() {
-            (_, None) => {
+        let builder = match self.shape.setting.has_network() {
+            false => {
                 let runtime = self.thread.as_ref().map(RuntimeThread::handle);
                 let stores = MemoryStores::new().open();
                 let machine = Sink::of(self.shape.state_bytes);
                 Node::builder(id, stores, self.network.transport(id), machine)
                     .runtime(runtime.unwrap_or_else(Handle::current))
             }
-            (store, Some(transport)) => place.on_sockets(store, transport)?,
+            true => place.on_sockets()?,
         };
         let node = place.start(builder).await?;
         self.nodes.push(node.clone());
@@ -248,11 +248,9 @@ impl Cluster {
 
 impl Place {
     /// The node on the store and the transport of its setting.
-    pub(super) fn on_sockets(
-        &self,
-        store: StoreKind,
-        transport: TransportKind,
-    ) -> Result<NodeBuilder, Failure> {
+    pub(super) fn on_sockets(&self) -> Result<NodeBuilder, Failure> {
+        let (store, transport) = self.shape.setting.backends();
+        let transport = transport.ok_or_else(|| Failure::new("a process needs a network"))?;
         let listen = self.address.parse().or_fail(|| "a free port".into())?;
         let mut config = BackendConfig::new(self.directory.join(self.id.to_string()), listen);
         config.store = store;
@@ -277,11 +275,6 @@ impl Place {
         }
         let node = builder.start().await;
         node.or_fail(|| format!("node {} cannot start", self.id))
-    }
-
-    /// The setting of the group.
-    pub(super) fn setting(&self) -> Setting {
-        self.shape.setting
     }
 }
 

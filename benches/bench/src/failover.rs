@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::cluster::{Cluster, Shape};
 use super::options::BenchOptions;
 use super::process::NodeProcess;
-use super::report::{Fact, Report};
+use super::report::Report;
 use super::setting::Setting;
 
 /// Kills leaders, and transfers leaderships.
@@ -27,9 +27,9 @@ pub(super) async fn failover(
     let timeout = shape.config.election_timeout;
     let about = format!("failover, election timeout {timeout:?}");
     let what = "kill of the leader's process to the next write";
-    report.add_fact(Fact::of(&about, setting, what, "ms", killed));
+    report.add_fact(&about, setting, (what, "ms"), killed);
     let what = "transfer of the leadership to the next write";
-    report.add_fact(Fact::of(&about, setting, what, "ms", transferred));
+    report.add_fact(&about, setting, (what, "ms"), transferred);
     Ok(())
 }
 

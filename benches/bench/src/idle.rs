@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use super::cluster::{Cluster, Shape};
 use super::figures::Figure;
 use super::options::BenchOptions;
-use super::report::{Fact, Report};
+use super::report::Report;
 use super::setting::Setting;
 use super::usage::Usage;
 
@@ -42,10 +42,10 @@ pub(super) async fn idle(
     cluster.stop().await?;
     let about = "a group without work, for each node";
     let what = "share of one core";
-    report.add_fact(Fact::of(about, setting, what, "%", shares));
+    report.add_fact(about, setting, (what, "%"), shares);
     if Figure::Switches.is_available() {
         let what = "context switches a second";
-        report.add_fact(Fact::of(about, setting, what, "", switches));
+        report.add_fact(about, setting, (what, ""), switches);
     }
     Ok(())
 }

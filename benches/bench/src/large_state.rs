@@ -91,7 +91,7 @@ async fn one_run<M: KeyValues>(
     let snapshots = leader.snapshots.list().or_fail(|| "the snapshots".into())?;
     let purge = snapshots.iter().map(|snapshot| snapshot.size).max();
     let write = || Write(leader.node.clone(), load.payload());
-    let before = load.measure(write(), options.time()).await?;
+    let before = load.alone(write()).await?;
 
     complain(format_args!("copying its files ..."));
     let (from, to) = (leader.state.clone(), root.path().join("copy"));

@@ -49,7 +49,7 @@ use self::large_state::large_state;
 use self::peers::Peers;
 use self::process::run_node;
 use self::reads::reads;
-use self::report::{FLOOR, Fact, OURS, Report, Subject};
+use self::report::{FLOOR, OURS, Report, Subject};
 use self::restart::restart;
 use self::snapshot::snapshot;
 use self::usage::Usage;
@@ -156,7 +156,7 @@ fn other_work(options: &BenchOptions, report: &mut Report) {
             // Reads have a column for the noise, and a failover has a node in a process of its own.
             if Figure::Others.is_available() && !matches!(work, Work::Reads | Work::Failover) {
                 let cores = noise(Usage::now().since(usage), begun.elapsed());
-                report.add_fact(Fact::of(&name, setting, "noise", "cores", [cores]));
+                report.add_fact(&name, setting, ("noise", "cores"), [cores]);
             }
         }
     }

@@ -3,7 +3,7 @@
 //! The program that measures the peers compiles this file, too, so that every contender gets the same load.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -137,7 +137,7 @@ pub(crate) async fn measure_during<T>(
     let done = work.await;
     // A machine may pause for the whole of a short measurement. That is a slow run, not a failed one.
     let give_up = Instant::now() + FIRST_CALL_WITHIN;
-    while !shared.has_measured_a_call() && Instant::now() < give_up {
+    while lock(&shared.latency).is_empty() && Instant::now() < give_up {
         match callers.try_join_next() {
             Some(caller) => caller.map_err(|error| error.to_string())??,
             None => sleep(RETRY_PAUSE).await,
@@ -151,8 +151,7 @@ pub(crate) async fn measure_during<T>(
     }
     let measured = shared.measured(took, usage.with(counts.other_processes), counts);
     if measured.calls == 0 {
-        let last = shared.last_failure.lock();
-        let last = last.unwrap_or_else(PoisonError::into_inner);
+        let last = lock(&shared.last_failure);
         return Err(format!("no call succeeded; the last failure: {last:?}"));
     }
     Ok((measured, done))
@@ -160,8 +159,7 @@ pub(crate) async fn measure_during<T>(
 
 impl<O> Shared<O> {
     fn measured(&self, took: Duration, usage: Usage, counts: Counts) -> Measured {
-        let latency = self.latency.lock();
-        let latency = latency.unwrap_or_else(PoisonError::into_inner);
+        let latency = lock(&self.latency);
         let at = |quantile| Duration::from_nanos(latency.value_at_quantile(quantile));
         Measured {
             took,
@@ -173,11 +171,6 @@ impl<O> Shared<O> {
             usage,
             counts,
         }
-    }
-
-    fn has_measured_a_call(&self) -> bool {
-        let latency = self.latency.lock();
-        !latency.unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
     fn is_done(&self) -> bool {
@@ -197,16 +190,11 @@ impl<O: Operation> Shared<O> {
         match &answer {
             Ok(()) if is_measured => {
                 let nanos = u64::try_from(due.elapsed().as_nanos()).unwrap_or(u64::MAX);
-                let latency = self.latency.lock();
-                latency
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .saturating_record(nanos);
+                lock(&self.latency).saturating_record(nanos);
             }
             Err(CallError::Retryable(error)) if is_measured => {
                 self.failed.fetch_add(1, Ordering::Relaxed);
-                let last = self.last_failure.lock();
-                last.unwrap_or_else(PoisonError::into_inner)
-                    .clone_from(error);
+                lock(&self.last_failure).clone_from(error);
             }
             Ok(()) | Err(_) => {}
         }
@@ -303,6 +291,10 @@ impl Counts {
             other_processes: self.other_processes.since(earlier.other_processes),
         }
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const WARMING_UP: u8 = 0;

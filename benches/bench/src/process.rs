@@ -62,9 +62,7 @@ impl Drop for NodeProcess {
 /// Runs a node until the standard input ends. The node has threads of its own, so this one may block.
 pub(super) async fn run_node(place: &str) -> Result<(), Failure> {
     let place: Place = serde_json::from_str(place).or_fail(|| "the node's place".into())?;
-    let (store, transport) = place.setting().backends();
-    let transport = transport.ok_or_else(|| Failure::new("a process needs a network"))?;
-    let node = place.start(place.on_sockets(store, transport)?).await?;
+    let node = place.start(place.on_sockets()?).await?;
     let thread = RuntimeThread::start("transfer").or_fail(|| "cannot start a thread".into())?;
     thread.handle().spawn(never_lead(node.clone()));
     for _ in io::stdin().lines().map_while(Result::ok) {

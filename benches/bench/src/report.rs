@@ -103,23 +103,35 @@ impl Report {
         }
         self.load_average_after = load_average();
         let same = |line: &Line| line.subject == *subject && line.library == library;
-        let at = self.lines.iter().position(same).unwrap_or(self.lines.len());
-        if at == self.lines.len() {
-            self.lines.push(Line {
-                subject: subject.clone(),
-                library,
-                runs: Vec::new(),
-                figures: BTreeMap::new(),
-            });
+        if let Some(line) = self.lines.iter_mut().find(|line| same(line)) {
+            return line.add(measured);
         }
-        if let Some(line) = self.lines.get_mut(at) {
-            line.add(measured);
-        }
+        let mut line = Line {
+            subject: subject.clone(),
+            library,
+            runs: Vec::new(),
+            figures: BTreeMap::new(),
+        };
+        line.add(measured);
+        self.lines.push(line);
     }
 
-    pub(super) fn add_fact(&mut self, fact: Fact) {
+    /// Adds a single figure, with its value in each run.
+    pub(super) fn add_fact(
+        &mut self,
+        about: &str,
+        setting: Setting,
+        (what, unit): (&'static str, &'static str),
+        values: impl IntoIterator<Item = f64>,
+    ) {
         self.load_average_after = load_average();
-        self.facts.push(fact);
+        self.facts.push(Fact {
+            about: about.to_owned(),
+            setting,
+            what,
+            unit,
+            spread: Spread::of(values),
+        });
     }
 
     /// Adds a fact for each name and unit in `figures`. Each of `runs` has their values in the same order.
@@ -130,9 +142,9 @@ impl Report {
         figures: [(&'static str, &'static str); N],
         runs: &[[f64; N]],
     ) {
-        for (at, (what, unit)) in figures.into_iter().enumerate() {
+        for (at, figure) in figures.into_iter().enumerate() {
             let values = runs.iter().filter_map(|run| run.get(at).copied());
-            self.add_fact(Fact::of(about, setting, what, unit, values));
+            self.add_fact(about, setting, figure, values);
         }
     }
 
@@ -146,7 +158,6 @@ impl Report {
 
     /// Circumstances that make figures meaningless.
     pub(super) fn warnings(&self) -> Vec<&'static str> {
-        let is_durable = |setting: Setting| setting.is_durable();
         let lines = self.lines.iter().map(|line| line.subject.setting);
         let mut settings = lines.chain(self.facts.iter().map(|fact| fact.setting));
         let mut warnings = Vec::new();
@@ -156,7 +167,7 @@ impl Report {
         if self.seconds_a_run == 0 {
             warnings.push("SMOKE TEST: for meaningful figures, set --seconds to 1 or more.");
         }
-        if self.machine.temporary_files_in_memory && settings.any(is_durable) {
+        if self.machine.temporary_files_in_memory && settings.any(Setting::is_durable) {
             warnings.push(
                 "The nodes' data is in memory, where fsync costs nothing: set TMPDIR to a directory on a disk.",
             );
@@ -229,24 +240,6 @@ impl Line {
             .get(figure.names().0)
             .copied()
             .unwrap_or_default()
-    }
-}
-
-impl Fact {
-    pub(super) fn of(
-        about: &str,
-        setting: Setting,
-        what: &'static str,
-        unit: &'static str,
-        values: impl IntoIterator<Item = f64>,
-    ) -> Self {
-        Self {
-            about: about.to_owned(),
-            setting,
-            what,
-            unit,
-            spread: Spread::of(values),
-        }
     }
 }
 
@@ -360,9 +353,7 @@ impl Report {
         if has_peers {
             headings.extend(["library", &ratio]);
         }
-        for figure in Figure::available() {
-            headings.push(figure.names().1);
-        }
+        headings.extend(Figure::available().map(|figure| figure.names().1));
         let mut table = Table::new(headings);
         for line in lines {
             let mut row = vec![line.subject.label(), line.runs.len().to_string()];

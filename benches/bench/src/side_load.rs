@@ -30,23 +30,16 @@ impl SideLoad {
         }
     }
 
-    /// Measures the writes while the group does nothing else.
-    pub(super) async fn alone(
-        self,
-        cluster: &Cluster,
-        time: Duration,
-    ) -> Result<Measured, Failure> {
-        self.measure(Write::at_leader(cluster, self.payload).await?, time)
-            .await
+    /// One write of this size at the leader.
+    pub(super) async fn write(self, cluster: &Cluster) -> Result<Write, Failure> {
+        Write::at_leader(cluster, self.payload).await
     }
 
-    /// As [`SideLoad::alone`], with writes of the caller's kind.
-    pub(super) async fn measure(
-        self,
-        write: impl Operation,
-        time: Duration,
-    ) -> Result<Measured, Failure> {
-        measure(write, self.load, time).await.map_err(Failure::new)
+    /// Measures the writes while the group does nothing else.
+    pub(super) async fn alone(self, write: impl Operation) -> Result<Measured, Failure> {
+        measure(write, self.load, self.time)
+            .await
+            .map_err(Failure::new)
     }
 
     /// The bytes of one write.
@@ -55,16 +48,6 @@ impl SideLoad {
     }
 
     /// Measures the writes that begin during `work`, and the time of the work.
-    pub(super) async fn during(
-        self,
-        cluster: &Cluster,
-        work: impl Future<Output = Result<(), Failure>>,
-    ) -> Result<(Measured, Duration), Failure> {
-        self.beside(Write::at_leader(cluster, self.payload).await?, work)
-            .await
-    }
-
-    /// As [`SideLoad::during`], with writes of the caller's kind.
     pub(super) async fn beside(
         self,
         write: impl Operation,

@@ -15,10 +15,9 @@ pub(super) async fn snapshot(
     options: &BenchOptions,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let load = SideLoad::of(options);
-    let mut runs = Vec::new();
+    let (load, mut runs) = (SideLoad::of(options), Vec::new());
     for _ in 0..options.runs {
-        runs.push(one_run(setting, options, load).await?);
+        runs.push(one_run(setting, options).await?);
     }
     let about = format!("snapshot of {} MiB, {load}", options.snapshot_mib);
     let figures = [
@@ -35,21 +34,21 @@ pub(super) async fn snapshot(
     Ok(())
 }
 
-async fn one_run(
-    setting: Setting,
-    options: &BenchOptions,
-    load: SideLoad,
-) -> Result<[f64; 8], Failure> {
+async fn one_run(setting: Setting, options: &BenchOptions) -> Result<[f64; 8], Failure> {
+    let load = SideLoad::of(options);
     let mut shape = Shape::new(setting, 3, options).without_snapshots();
     shape.state_bytes = options.snapshot_mib << 20;
     // After a snapshot the log is empty, so that a new member needs the snapshot.
     shape.config.trailing_entries = 0;
     shape.config.snapshots_retained = 1;
     let mut cluster = Cluster::start(shape).await?;
-    let before = load.alone(&cluster, options.time()).await?;
-    let (taking, to_take) = load.during(&cluster, take(&cluster)).await?;
+    let before = load.alone(load.write(&cluster).await?).await?;
+    let (taking, to_take) = load
+        .beside(load.write(&cluster).await?, take(&cluster))
+        .await?;
     let learner = cluster.start_node(NEW).await?;
-    let (installing, to_install) = load.during(&cluster, cluster.add_learner(&learner)).await?;
+    let write = load.write(&cluster).await?;
+    let (installing, to_install) = load.beside(write, cluster.add_learner(&learner)).await?;
     let [take_cpu, install_cpu] = cpu_without_writes(&mut cluster).await?;
     cluster.stop().await?;
     Ok([
