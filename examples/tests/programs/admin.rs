@@ -5,10 +5,10 @@ use axum::extract::Request;
 use futures_util::StreamExt as _;
 use raft_admin::http::HttpClient;
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::cluster::Cluster;
-use crate::common::{PATIENCE, await_status, fails, http, mentions, succeeds, unhurried};
+use crate::common::{PATIENCE, await_status, fails, http, mentions, repeat, succeeds, unhurried};
 
 /// The leader of a group of three and one follower, as soon as the group is healthy.
 async fn roles(cluster: &Cluster) -> (u64, u64) {
@@ -84,14 +84,12 @@ async fn a_request_that_is_passed_on_to_a_frozen_node_ends_as_unknown() {
     let (leader, follower) = roles(&cluster).await;
     let url = format!("{}/raft/snapshot?node={follower}", cluster.url(leader));
     // The leader may not know the URL of the follower yet.
-    let began = Instant::now();
-    while http(("POST", &url), &[], "null").0 == 404 {
-        assert!(began.elapsed() < PATIENCE, "{url}");
-    }
+    let snapshot = || http(("POST", &url), &[], "null");
+    repeat(snapshot, |answer| answer.0 != 404);
     signal(&cluster, follower, Signal::STOP);
     // The signal takes a moment.
     await_status(&cluster.config_path(leader), "works");
-    let (status, _, problem) = http(("POST", &url), &[], "null");
+    let (status, _, problem) = snapshot();
     assert_eq!(status, 504, "{problem}");
     assert!(problem.contains(r#""code":"unknown""#), "{problem}");
 }

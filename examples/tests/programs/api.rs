@@ -18,19 +18,17 @@ fn json_of(body: &str) -> Value {
 async fn any_node_changes_and_reads_keys() {
     let mut cluster = Cluster::running(3, unhurried).await;
     for id in 1..=3 {
-        let at = |path: &str| format!("{}/kv/{path}", cluster.url(id));
-        let (status, _, body) = http(("PUT", &at("a/b%20c")), &[], "Utrecht");
+        let (status, _, body) = cluster.http(id, "PUT /kv/a/b%20c", &[], "Utrecht");
         assert_eq!((status, &json_of(&body)["existed"]), (200, &json!(id > 1)));
-        let (status, head, value) = http(("GET", &at("a/b%20c?read=bounded=1us")), &[], "");
+        let (status, head, value) = cluster.http(id, "GET /kv/a/b%20c?read=bounded=1us", &[], "");
         assert_eq!((status, value.as_str()), (200, "Utrecht"));
         let tag = format!("etag: \"{}\"", json_of(&body)["index"]);
         assert!(head.contains(&tag), "{head}");
         assert!(head.contains("raft-epoch: 0"), "{head}");
     }
-    let key = format!("{}/kv/a%2Fb%20c", cluster.url(1));
-    let (status, _, body) = http(("DELETE", &key), &[], "");
+    let (status, _, body) = cluster.http(1, "DELETE /kv/a%2Fb%20c", &[], "");
     assert_eq!((status, &json_of(&body)["existed"]), (200, &json!(true)));
-    let (status, _, body) = http(("GET", &key), &[], "");
+    let (status, _, body) = cluster.http(1, "GET /kv/a%2Fb%20c", &[], "");
     assert_eq!((status, &json_of(&body)["code"]), (404, &json!("no_key")));
     cluster.stop_all().await.unwrap();
 }
@@ -38,8 +36,7 @@ async fn any_node_changes_and_reads_keys() {
 #[tokio::test]
 async fn a_change_with_a_condition_is_made_only_if_it_is_met() {
     let mut cluster = Cluster::running(1, |_| {}).await;
-    let key = format!("{}/kv/city", cluster.url(1));
-    let put = |condition: &str, value: &str| http(("PUT", &key), &[condition], value);
+    let put = |condition: &str, value: &str| cluster.http(1, "PUT /kv/city", &[condition], value);
     let (status, _, body) = put("If-None-Match: *", "Utrecht");
     assert_eq!(status, 200, "{body}");
     let first = format!("If-Match: \"{}\"", json_of(&body)["index"]);
@@ -49,7 +46,7 @@ async fn a_change_with_a_condition_is_made_only_if_it_is_met() {
     assert_eq!(status, 412);
     assert_eq!(json_of(&body)["code"], "condition_failed", "{body}");
     assert_eq!(put("If-Match: Utrecht", "Leiden").0, 400);
-    assert_eq!(http(("GET", &key), &[], "").2, "Delft");
+    assert_eq!(cluster.http(1, "GET /kv/city", &[], "").2, "Delft");
     assert_eq!(cluster.http(1, "POST /raft/snapshot", &[&first], "").0, 412);
     cluster.stop_all().await.unwrap();
 }
@@ -194,10 +191,7 @@ async fn over_https_a_client_needs_a_certificate_or_a_token() {
         format!("{output}{errors}")
     };
     let (put, get) = (["put", "city", "Utrecht"], ["get", "city"]);
-    let (ann, bob) = (
-        [file("ann.pem"), file("ann.key")],
-        [file("bob.pem"), file("bob.key")],
-    );
+    let [ann, bob] = ["ann", "bob"].map(|name| [".pem", ".key"].map(|end| file(name) + end));
     let ann = ["--cert", &ann[0], "--key", &ann[1]];
     let bob = ["--cert", &bob[0], "--key", &bob[1]];
     let token = ["--token", "look"];

@@ -33,19 +33,14 @@ fn changed_config(cluster: &Cluster, from: &str, to: &str) -> PathBuf {
 }
 
 #[tokio::test]
-async fn a_configuration_with_an_unknown_key_is_refused_by_line_and_with_the_nearest_key() {
+async fn a_typo_is_refused_by_line_and_with_the_nearest_key_or_an_example() {
     let cluster = Cluster::create(1, |_| {});
     let typo = changed_config(&cluster, "listen =", "lissen =");
     let error = "changed.toml: line 9: unknown field `lissen`";
     refused(&typo, &[error, "did you mean `listen`?"]).await;
-    assert!(!cluster.data_directory(1).exists());
-}
-
-#[tokio::test]
-async fn a_bad_address_is_refused_by_line_and_with_an_example() {
-    let cluster = Cluster::create(1, |_| {});
     let typo = changed_config(&cluster, "listen = \"127.0.0.1:", "listen = \"127.0.0.1;");
     refused(&typo, &["line 9", "write HOST:PORT"]).await;
+    assert!(!cluster.data_directory(1).exists());
 }
 
 #[cfg(feature = "tls")]
@@ -82,23 +77,14 @@ async fn an_address_that_is_not_of_this_machine_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn the_data_of_another_node_is_refused_and_kept() {
+async fn the_data_of_another_node_or_cluster_is_refused_and_kept() {
     let cluster = with_data().await;
     let changed = changed_config(&cluster, "id = 1", "id = 2");
     let text = fs::read_to_string(&changed).unwrap();
     fs::write(&changed, text.replace("[peers.1]", "[peers.2]")).unwrap();
     refused(&changed, &["belong to node 1", "not to node 2"]).await;
-    assert_intact(cluster).await;
-}
-
-#[tokio::test]
-async fn the_data_of_another_cluster_is_refused_and_kept() {
-    let cluster = with_data().await;
-    refused(
-        &changed_config(&cluster, "\"test\"", "\"other\""),
-        &["belong to", "give this node its own"],
-    )
-    .await;
+    let changed = changed_config(&cluster, "\"test\"", "\"other\"");
+    refused(&changed, &["belong to", "give this node its own"]).await;
     assert_intact(cluster).await;
 }
 

@@ -50,18 +50,13 @@ fn durable_writes_are_compared_with_the_floor() {
 }
 
 #[test]
-fn nodes_in_other_processes_are_counted() {
-    let lines = writes("2", &["--processes"]);
-    // At least two of three nodes sync for each write. The leader alone would give a third.
-    let syncs = lines[0]["figures"]["syncs_a_node"]["median"].as_f64();
-    assert!(syncs.unwrap() > 0.5, "{lines:?}");
-}
-
-#[test]
-fn nodes_whose_syncs_block_their_event_loops_sync_every_write() {
-    let lines = writes("2", &["--processes", "--blocking-sync-timeout", "10ms"]);
-    let syncs = lines[0]["figures"]["syncs_a_node"]["median"].as_f64();
-    assert!(syncs.unwrap() > 0.5, "{lines:?}");
+fn nodes_in_other_processes_are_counted_and_sync_every_write_even_in_their_event_loops() {
+    for blocking in [&[][..], &["--blocking-sync-timeout", "10ms"]] {
+        let lines = writes("2", &[&["--processes"], blocking].concat());
+        // At least two of three nodes sync for each write. The leader alone would give a third.
+        let syncs = lines[0]["figures"]["syncs_a_node"]["median"].as_f64();
+        assert!(syncs.unwrap() > 0.5, "{blocking:?}: {lines:?}");
+    }
 }
 
 #[test]

@@ -4,20 +4,13 @@ use std::sync::Arc;
 
 use raft_examples::client::Client;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use crate::cluster::Cluster;
 use crate::common::{PATIENCE, unhurried};
 
-/// A relay between a client and a server. After the first request with a certain word it holds back the
-/// answers, until it is told to go on.
-struct Between {
-    address: String,
-    stage: watch::Sender<Stage>,
-}
-
+/// The stage of a relay, which decides whether its server's answers pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Listens,
@@ -25,77 +18,55 @@ enum Stage {
     GoesOn,
 }
 
-impl Between {
-    async fn start(server: String, word: &str) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let server = server.trim_start_matches("http://").to_owned();
-        let (word, stage) = (word.as_bytes().to_vec(), watch::Sender::new(Stage::Listens));
-        let told = stage.clone();
-        tokio::spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                let (requests, to_client) = client.into_split();
-                let server = TcpStream::connect(&server).await.unwrap();
-                let (answers, to_server) = server.into_split();
-                let requests = pass_requests(requests, to_server, word.clone(), told.clone());
-                tokio::spawn(requests);
-                tokio::spawn(pass_answers(answers, to_client, told.subscribe()));
-            }
-        });
-        Self { address, stage }
-    }
+/// Starts a relay between a client and a server. After the first request with a certain word it holds back the
+/// answers, until it is told to go on. Returns its address and its stage.
+async fn relay(server: &str, word: &str) -> (String, watch::Sender<Stage>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let server = server.trim_start_matches("http://").to_owned();
+    let (word, stage) = (word.to_owned(), watch::Sender::new(Stage::Listens));
+    let told = stage.clone();
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let server = TcpStream::connect(&server).await.unwrap();
+            tokio::spawn(pass(client, server, word.clone(), told.clone()));
+        }
+    });
+    (address, stage)
 }
 
-async fn pass_requests(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
-    word: Vec<u8>,
+/// Passes the bytes of one connection. The connection ends when the relay is to go on, and a new one gets answers
+/// again.
+async fn pass(
+    mut client: TcpStream,
+    mut server: TcpStream,
+    word: String,
     stage: watch::Sender<Stage>,
-) {
-    let mut buffer = vec![0; 4096];
-    while let Ok(count @ 1..) = from.read(&mut buffer).await {
-        let request = &buffer[..count];
-        if request.windows(word.len()).any(|part| part == word) {
-            stage.send_if_modified(|stage| {
-                let listens = *stage == Stage::Listens;
-                if listens {
-                    *stage = Stage::KeepsAnswers;
-                }
-                listens
-            });
-        }
-        to.write_all(request).await.unwrap();
+) -> std::io::Result<()> {
+    let (mut request, mut answer, mut news) = (vec![0; 4096], vec![0; 4096], stage.subscribe());
+    if *news.borrow() == Stage::GoesOn {
+        tokio::io::copy_bidirectional(&mut client, &mut server).await?;
     }
-}
-
-/// Passes the answers until they are to be held back. The connection ends when the relay is to go on, and a
-/// new one gets answers again.
-async fn pass_answers(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
-    mut stage: watch::Receiver<Stage>,
-) {
-    if *stage.borrow() == Stage::GoesOn {
-        let _ = tokio::io::copy(&mut from, &mut to).await;
-        return;
-    }
-    let mut buffer = vec![0; 4096];
-    loop {
+    while *stage.borrow() != Stage::GoesOn {
         tokio::select! {
-            read = from.read(&mut buffer) => match read {
-                Ok(count @ 1..) if *stage.borrow() == Stage::Listens => {
-                    to.write_all(&buffer[..count]).await.unwrap();
+            read = client.read(&mut request) => {
+                let count @ 1.. = read? else { break };
+                let has_word = String::from_utf8_lossy(&request[..count]).contains(&word);
+                if has_word && *stage.borrow() == Stage::Listens {
+                    stage.send_replace(Stage::KeepsAnswers);
                 }
-                Ok(1..) => {} // Held back.
-                Ok(0) | Err(_) => return,
-            },
-            told = stage.changed() => {
-                if told.is_err() || *stage.borrow() == Stage::GoesOn {
-                    return;
+                server.write_all(&request[..count]).await?;
+            }
+            read = server.read(&mut answer) => {
+                let count @ 1.. = read? else { break };
+                if *stage.borrow() == Stage::Listens {
+                    client.write_all(&answer[..count]).await?;
                 }
             }
+            _ = news.changed() => {}
         }
     }
+    Ok(())
 }
 
 /// Without sessions, the first client's repetition would undo the second one's acknowledged change. The
@@ -107,8 +78,8 @@ async fn a_repeated_put_does_not_undo_what_another_client_wrote_meanwhile() {
     for changes_before in [0, 2] {
         let key = format!("city {changes_before}");
         let leader = second.leader(PATIENCE).await.unwrap();
-        let between = Between::start(leader, &key).await;
-        let first = Arc::new(Client::new([between.address.clone()]));
+        let (address, stage) = relay(&leader, &key).await;
+        let first = Arc::new(Client::new([address]));
         for _ in 0..changes_before {
             first.put("village", b"Sloten", PATIENCE).await.unwrap();
         }
@@ -118,7 +89,7 @@ async fn a_repeated_put_does_not_undo_what_another_client_wrote_meanwhile() {
         while second.get(&key, PATIENCE).await.unwrap().is_none() {}
         let later = second.put(&key, b"Delft", PATIENCE).await.unwrap();
         assert!(later.existed);
-        between.stage.send_replace(Stage::GoesOn);
+        stage.send_replace(Stage::GoesOn);
 
         let answered = unanswered.await.unwrap().unwrap();
         assert!(!answered.existed, "it was not there when it was put");

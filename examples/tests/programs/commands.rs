@@ -4,11 +4,12 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
 use raft_examples::config::StoreKind;
-use raft_examples::local::free_ports;
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::common::{KV, Killed, PATIENCE, await_status, fails, kv, succeeds, texts, unhurried};
+use crate::common::{
+    KV, Killed, PATIENCE, await_status, fails, free_address, kv, succeeds, texts, unhurried,
+};
 
 #[tokio::test]
 async fn what_is_put_is_read_at_every_node_until_it_is_removed() {
@@ -133,8 +134,7 @@ async fn a_change_without_a_majority_ends_as_unknown_or_as_not_done_and_says_whi
 
 #[test]
 fn servers_that_are_not_there_are_reported_with_their_address() {
-    let port = free_ports(1).unwrap()[0];
-    let nobody = format!("127.0.0.1:{port}");
+    let nobody = free_address().to_string();
     let get = kv(&["get", "city", "--within", "2s", "--servers", &nobody]);
     fails(&get, &[&nobody, "cannot be reached"]);
     let status = kv(&["status", "--servers", &nobody]);

@@ -1,14 +1,15 @@
 //! Helpers for the tests of the programs.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use raft_examples::config::ServerConfig;
+use raft_examples::config::{Address, ServerConfig};
 use raft_examples::local::{NodeProcess, free_ports};
 use tokio::time::Instant;
 
@@ -49,16 +50,37 @@ pub(crate) fn serve(config: &Path) -> Command {
     command
 }
 
-/// Runs `kv status` with the file of a node until its output begins with these words.
-pub(crate) fn await_status(config: &Path, words: &str) -> Output {
+/// The lines of a server's log, as they are written.
+pub(crate) fn log_of(server: &mut Child) -> impl Iterator<Item = String> + use<> {
+    let log = BufReader::new(server.stderr.take().unwrap());
+    log.lines().map(Result::unwrap)
+}
+
+/// Starts a server from a file that it writes beside the data directory. The log goes there too.
+pub(crate) fn start(config: &ServerConfig) -> NodeProcess {
+    let path = config.raft.directory.with_extension("toml");
+    fs::write(&path, config.to_string()).unwrap();
+    NodeProcess::start(Path::new(KV), &path, path.with_extension("log")).unwrap()
+}
+
+/// Repeats a request until its answer satisfies `wanted`, and returns that answer.
+#[track_caller]
+pub(crate) fn repeat<T: Debug>(mut request: impl FnMut() -> T, wanted: impl Fn(&T) -> bool) -> T {
     let began = Instant::now();
     loop {
-        let status = kv(&["status", "--config", config.to_str().unwrap()]);
-        if status.stdout.starts_with(words.as_bytes()) {
-            return status;
+        let answer = request();
+        if wanted(&answer) {
+            return answer;
         }
-        assert!(began.elapsed() < PATIENCE, "{words:?}: {status:?}");
+        assert!(began.elapsed() < PATIENCE, "the last answer: {answer:?}");
     }
+}
+
+/// Runs `kv status` with the file of a node until its output begins with these words.
+#[track_caller]
+pub(crate) fn await_status(config: &Path, words: &str) -> Output {
+    let status = || kv(&["status", "--config", config.to_str().unwrap()]);
+    repeat(status, |status| status.stdout.starts_with(words.as_bytes()))
 }
 
 /// Starts a server that must fail with these words, and returns its output.
@@ -151,6 +173,11 @@ pub(crate) fn bash(place: &Path, script: &str) -> Command {
     command.args(["-euc", script]).current_dir(place);
     command.env("PATH", path).env("no_proxy", "127.0.0.1");
     command
+}
+
+pub(crate) fn free_address() -> Address {
+    let port = free_ports(1).unwrap()[0];
+    format!("127.0.0.1:{port}").parse().unwrap()
 }
 
 /// The commands of a page, with free ports in the place of 7001 to 7006 and 8001 to 8006.

@@ -3,38 +3,27 @@
 use crate::common::{fails, kv, mentions, succeeds};
 use crate::sampled::sampled;
 
+/// Runs the demonstration with these options. Checks the number of values that it has read back, and that its three
+/// digests are equal. Returns its output.
+pub(crate) fn demonstrate((entries, values): (&str, &str), options: &[&str]) -> String {
+    let told = succeeds(&kv(&[&["demo", "--entries", entries], options].concat()));
+    mentions(&told, &[&format!(" {values} values, all as written")]);
+    let [first, second, third] = [1, 2, 3].map(|id| {
+        let heading = format!("digest of node {id}");
+        let line = told.lines().find(|line| line.starts_with(&heading));
+        line.expect(&told).split_whitespace().last().unwrap()
+    });
+    assert!(first == second && second == third, "{told}");
+    told
+}
+
 #[test]
 fn the_demonstration_loses_its_leader_and_ends_with_equal_digests() {
     let place = tempfile::tempdir().unwrap();
     let data = place.path().join("data");
-    let data = data.to_str().unwrap();
-    let (entries, values) = sampled(("400", "1,200"), ("2000", "6,000"));
-    let output = kv(&[
-        "demo",
-        "--entries",
-        entries,
-        "--writers",
-        "32",
-        "--directory",
-        data,
-    ]);
-    let told = succeeds(&output);
-    let expected = [
-        "time without a leader",
-        "latency, p99",
-        &format!("{values} values, all as written"),
-    ];
-    mentions(&told, &expected);
-    let digest = |id: u64| {
-        let heading = format!("digest of node {id}");
-        let line = told
-            .lines()
-            .find(|line| line.starts_with(&heading))
-            .unwrap();
-        line.split_whitespace().last().unwrap().to_owned()
-    };
-    assert_eq!(digest(1), digest(2));
-    assert_eq!(digest(2), digest(3));
+    let options = ["--writers", "32", "--directory", data.to_str().unwrap()];
+    let told = demonstrate(sampled(("400", "1,200"), ("2000", "6,000")), &options);
+    mentions(&told, &["time without a leader", "latency, p99"]);
 }
 
 #[cfg(feature = "wal")]

@@ -5,9 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use raft_examples::config::ServerConfig;
-use tokio::time::Instant;
 
-use crate::common::{Killed, PATIENCE, await_status, bash, succeeds};
+use crate::common::{Killed, await_status, bash, repeat, succeeds};
 
 const SCRIPT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -34,13 +33,10 @@ fn operate(place: &Path, words: &str) -> String {
     let servers = NODES.map(|node| format!("https://{node}:8001")).join(",");
     let proof = "--ca certs/authority.pem --cert certs/ann.pem --key certs/ann.key";
     let mut command = bash(place, &format!("kv {words} --servers {servers} {proof}"));
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let output = command.output().unwrap();
-        if output.status.success() || Instant::now() > deadline {
-            return succeeds(&output);
-        }
-    }
+    succeeds(&repeat(
+        || command.output().unwrap(),
+        |it| it.status.success(),
+    ))
 }
 
 #[test]
@@ -63,10 +59,8 @@ fn containers_form_a_cluster_and_come_back_without_their_disk() {
         operate(place, &format!("put round {name}"));
     }
     containers.push(start(place, FOURTH));
-    let deadline = Instant::now() + PATIENCE;
-    while !operate(place, "status").contains(&format!("4       {FOURTH}:7001  yes")) {
-        assert!(Instant::now() < deadline, "the fourth node has joined");
-    }
+    let voter = format!("4       {FOURTH}:7001  yes");
+    repeat(|| operate(place, "status"), |table| table.contains(&voter));
 }
 
 /// The names of pods do not resolve here, so this stops at the configuration that the script writes.

@@ -1,15 +1,14 @@
 //! Nodes that join a running cluster by themselves.
 
 use std::fs;
-use std::path::Path;
 
 use raft_admin::server::NodeReport;
 use raft_examples::client::Client;
 use raft_examples::config::{Address, ServerConfig};
-use raft_examples::local::{NodeProcess, certified, free_ports};
+use raft_examples::local::certified;
 
 use crate::cluster::Cluster;
-use crate::common::{KV, PATIENCE, unhurried};
+use crate::common::{PATIENCE, free_address, start, unhurried};
 
 /// The configuration of a node that knows one member by name, and nothing else of the cluster.
 fn newcomer(cluster: &Cluster, id: u64, file: &str) -> ServerConfig {
@@ -25,17 +24,6 @@ fn newcomer(cluster: &Cluster, id: u64, file: &str) -> ServerConfig {
     config.raft.directory = cluster.file(file);
     (config.raft.listen, config.http) = (free_address(), free_address());
     config
-}
-
-fn free_address() -> Address {
-    let port = free_ports(1).unwrap()[0];
-    format!("127.0.0.1:{port}").parse().unwrap()
-}
-
-fn start(config: &ServerConfig) -> NodeProcess {
-    let path = config.raft.directory.with_extension("toml");
-    fs::write(&path, config.to_string()).unwrap();
-    NodeProcess::start(Path::new(KV), &path, path.with_extension("log")).unwrap()
 }
 
 #[tokio::test]

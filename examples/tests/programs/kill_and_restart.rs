@@ -8,20 +8,19 @@
 //! `RAFT_KILLS=N` sets the number of kills, and `RAFT_TRANSPORT=WORD` the transport. `RAFT_SEED=N` sets
 //! the random choices of a run, but not its timing.
 
+use std::cell::Cell;
 use std::fmt::Debug;
 use std::str::FromStr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::cluster::Cluster;
 use crate::common::PATIENCE;
+use futures_util::future::{join, join_all};
 use raft_examples::client::Client;
 use raft_examples::config::{StoreKind, TransportKind};
 use raft_examples::local::LocalCluster;
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::sampled::sampled;
@@ -32,7 +31,7 @@ struct Dice(Pcg64);
 /// Writers that count their acknowledged writes.
 struct Workload {
     client: Client,
-    done: AtomicBool,
+    done: Cell<bool>,
     acknowledged: watch::Sender<u64>,
 }
 
@@ -66,30 +65,24 @@ async fn survive(store: StoreKind) {
         config.raft.tuning.trailing_entries = 100;
     })
     .await;
-    let load = Arc::new(Workload {
+    let load = Workload {
         client: cluster.client(),
-        done: AtomicBool::new(false),
+        done: Cell::new(false),
         acknowledged: watch::Sender::new(0),
-    });
-    let mut writers = JoinSet::new();
-    for writer in 0..WRITERS {
-        writers.spawn(write(Arc::clone(&load), writer));
-    }
-    for kill in 0..kills {
-        kill_and_restart(&mut cluster, &load, &mut dice, kill).await;
-    }
-    load.wait_for_more(1).await;
-    load.done.store(true, Ordering::Relaxed);
-    let mut counts = Vec::new();
-    while let Some(written) = writers.join_next().await {
-        counts.push(written.unwrap());
-    }
-    println!(
-        "{} writes were acknowledged",
-        counts.iter().map(|(_, count)| count).sum::<u64>()
-    );
-    for node in 1..=u64::from(NODES) {
-        read_back(&cluster, &load, node, &counts).await;
+    };
+    let writers = join_all((0..WRITERS).map(|writer| write(&load, writer)));
+    let faults = async {
+        for kill in 0..kills {
+            kill_and_restart(&mut cluster, &load, &mut dice, kill).await;
+        }
+        load.wait_for_more(1).await;
+        load.done.set(true);
+    };
+    let (counts, ()) = join(writers, faults).await;
+    println!("{} writes were acknowledged", load.count());
+    for node in cluster.ids() {
+        let writers = (0..).zip(&counts);
+        join_all(writers.map(|(writer, count)| read_back(&cluster, node, writer, *count))).await;
     }
     cluster.digest().await;
     cluster.stop_all().await.unwrap();
@@ -121,9 +114,10 @@ async fn kill_and_restart(cluster: &mut LocalCluster, load: &Workload, dice: &mu
     }
 }
 
-async fn write(load: Arc<Workload>, writer: u64) -> (u64, u64) {
+/// Returns the number of its writes.
+async fn write(load: &Workload, writer: u64) -> u64 {
     let mut count = 0;
-    while !load.done.load(Ordering::Relaxed) {
+    while !load.done.get() {
         let (key, value) = entry(writer, count);
         load.client
             .put(&key, value.as_bytes(), PATIENCE)
@@ -133,31 +127,13 @@ async fn write(load: Arc<Workload>, writer: u64) -> (u64, u64) {
         load.acknowledged
             .send_modify(|acknowledged| *acknowledged += 1);
     }
-    (writer, count)
+    count
 }
 
-async fn read_back(cluster: &LocalCluster, load: &Arc<Workload>, node: u64, counts: &[(u64, u64)]) {
-    let mut readers = JoinSet::new();
-    for &(writer, count) in counts {
-        let (load, address) = (Arc::clone(load), cluster.url(node));
-        readers.spawn(async move {
-            for number in 0..count {
-                let (key, value) = entry(writer, number);
-                let read = load
-                    .client
-                    .get_from(&address, &key, PATIENCE)
-                    .await
-                    .unwrap();
-                assert_eq!(
-                    read.as_deref(),
-                    Some(value.as_bytes()),
-                    "{key} at node {node}"
-                );
-            }
-        });
-    }
-    while let Some(reader) = readers.join_next().await {
-        reader.unwrap();
+async fn read_back(cluster: &Cluster, node: u64, writer: u64, count: u64) {
+    for number in 0..count {
+        let (key, value) = entry(writer, number);
+        assert_eq!(cluster.get(node, &key).await, value, "{key} at node {node}");
     }
 }
 

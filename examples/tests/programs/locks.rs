@@ -5,12 +5,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use raft_backends::{StoreKind, TransportKind};
-use raft_examples::local::free_ports;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
-use crate::common::{Killed, PATIENCE, bash, http, on_free_ports, succeeds, texts};
+use crate::common::{Killed, bash, free_address, http, on_free_ports, repeat, succeeds, texts};
 
 const GUIDE: &str = include_str!("../../../docs/getting-started.md");
 
@@ -47,14 +45,11 @@ impl Server {
 
     /// Sends a request, and repeats it while the group has no leader. Returns the status and the body.
     fn ask(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
-        let (url, deadline) = (format!("{}{path}", self.http), Instant::now() + PATIENCE);
-        loop {
-            // The server waits for a leader before it reports that there is none.
-            let (status, _, body) = http((method, &url), &[], &body.to_string());
-            if status != 503 || Instant::now() > deadline {
-                return (status, serde_json::from_str(&body).unwrap_or(body.into()));
-            }
-        }
+        let url = format!("{}{path}", self.http);
+        // The server waits for a leader before it reports that there is none.
+        let request = || http((method, &url), &[], &body.to_string());
+        let (status, _, body) = repeat(request, |answer| answer.0 != 503);
+        (status, serde_json::from_str(&body).unwrap_or(body.into()))
     }
 
     fn acquire(&self, owner: &str) -> (u16, Value) {
@@ -83,14 +78,9 @@ impl Server {
     }
 
     fn leader(&self) -> u64 {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let (_, status) = self.ask("GET", "/raft/status", &Value::Null);
-            if let Some(leader) = status["leader"].as_u64() {
-                return leader;
-            }
-            assert!(Instant::now() < deadline, "{status}");
-        }
+        let status = || self.ask("GET", "/raft/status", &Value::Null).1;
+        let status = repeat(status, |status| status["leader"].is_u64());
+        status["leader"].as_u64().unwrap()
     }
 }
 
@@ -188,10 +178,8 @@ fn survives_its_leader(place: &Path, store: StoreKind, transport: TransportKind)
     assert_eq!(released, (200, json!("released")));
     assert_eq!(servers[0].owner(), Value::Null);
     let second = token_of(&servers[0].acquire_for("cid", "1ms"));
-    let deadline = Instant::now() + PATIENCE;
-    while servers[1].owner() != Value::Null {
-        assert!(Instant::now() < deadline, "a lease ends by itself");
-    }
+    // A lease ends by itself.
+    repeat(|| servers[1].owner(), Value::is_null);
     let third = token_of(&servers[1].acquire("bob"));
     assert!(
         first < second && second < third,
@@ -258,10 +246,7 @@ fn a_dead_machine_of_the_lock_service_is_replaced_by_another() {
     servers.push(Server::start(place.path(), 4));
 
     // It asks the others to add it. Then the dead one can go.
-    let deadline = Instant::now() + PATIENCE;
-    while !servers[0].voters().contains(&4) {
-        assert!(Instant::now() < deadline, "node 4 has joined");
-    }
+    repeat(|| servers[0].voters(), |voters| voters.contains(&4));
     let (leader, dead) = (servers[0].leader(), 6 - servers[0].id - servers[1].id);
     let leader = servers.iter().find(|server| server.id == leader).unwrap();
     let change = json!({ "remove": [dead] });
@@ -303,17 +288,13 @@ fn a_token_of_the_lock_service_is_revoked_without_a_restart() {
     assert!(admits("old") && !admits("new"));
     grant("new");
     kill_process(Pid::from_child(&server.process.0), Signal::HUP).unwrap();
-    let deadline = Instant::now() + PATIENCE;
-    while !admits("new") {
-        assert!(Instant::now() < deadline, "the new token is not valid");
-    }
+    repeat(|| admits("new"), |is_admitted| *is_admitted);
     assert!(!admits("old"));
 }
 
 /// Writes `1.toml` for a cluster of one node, with `founders` instead of `[peers]`.
 fn configure_one(place: &Path) {
-    let ports = free_ports(2).unwrap();
-    let [http, raft] = [0, 1].map(|at| format!("127.0.0.1:{}", ports[at]));
+    let (http, raft) = (free_address(), free_address());
     let file = format!(
         "cluster = 'locks'\nid = 1\nhttp = '{http}'\nfounders = ['{raft}']\n\
          raft = {{ directory = 'data', transport = 'tcp', listen = '{raft}' }}"
@@ -385,9 +366,7 @@ fn ended_leases_are_swept_but_not_by_every_command() {
 fn the_runtime_gives_the_service_its_command_line() {
     let said = |argument| {
         let mut locks = Command::new(env!("CARGO_BIN_EXE_locks"));
-        let output = locks.arg(argument).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).unwrap()
+        succeeds(&locks.arg(argument).output().unwrap())
     };
     let (help, version) = (said("--help"), said("--version"));
     assert!(help.contains("serve") && help.contains("check"), "{help}");

@@ -1,6 +1,6 @@
 //! The log of a server, as programs read it.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::Write as _;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::process::{Child, Stdio};
 use serde_json::Value;
 
 use crate::cluster::Cluster;
-use crate::common::{PATIENCE, mentions, serve};
+use crate::common::{PATIENCE, log_of, mentions, serve};
 
 fn start(config: &Path) -> Child {
     let mut command = serve(config);
@@ -30,8 +30,7 @@ fn every_line_of_the_log_can_be_a_json_object() {
     let cluster = Cluster::create(1, |_| {});
     let config = cluster.config_path(1);
     let mut server = start(&config);
-    let mut lines = BufReader::new(server.stderr.take().unwrap()).lines();
-    let mut log = lines.by_ref().map(|line| read(&line.unwrap()));
+    let mut log = log_of(&mut server).map(|line| read(&line));
     assert!(log.any(|(_, message)| message.contains("node 1 of cluster test is up")));
 
     let refused = start(&config).wait_with_output().unwrap();
@@ -45,9 +44,7 @@ fn every_line_of_the_log_can_be_a_json_object() {
     assert!(log.any(|(_, message)| message == "node 1 stops"));
     log.for_each(drop);
     assert!(server.wait().unwrap().success());
-    let mut printed = String::new();
-    let mut output = server.stdout.take().unwrap();
-    output.read_to_string(&mut printed).unwrap();
+    let printed = std::io::read_to_string(server.stdout.take().unwrap()).unwrap();
     assert_eq!(printed, "");
 }
 

@@ -1,32 +1,17 @@
 //! The demonstration on every store and over every transport of this build: three processes, the leader
 //! killed half way, and equal digests at the end.
 
-use crate::common::{fails, kv, succeeds};
+use crate::common::{fails, kv};
+use crate::demo::demonstrate;
 use crate::sampled::sampled;
-
-/// Runs the demonstration with this store and this transport.
-fn demonstrate(store: &str, transport: &str) {
-    let (entries, values) = sampled(("100", "300"), ("600", "1,800"));
-    let entries = ["demo", "--entries", entries, "--writers", "16"];
-    let output = kv(&[&entries[..], &["--store", store, "--transport", transport]].concat());
-    let told = succeeds(&output);
-    let read_back = format!(" {values} values, all as written");
-    assert!(told.contains(&read_back), "{told}");
-    let digests: Vec<&str> = told
-        .lines()
-        .filter(|line| line.starts_with("digest of node"))
-        .filter_map(|line| line.split_whitespace().last())
-        .collect();
-    assert_eq!(digests.len(), 3, "{told}");
-    assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "{told}");
-}
 
 macro_rules! pairs {
     ($($(#[$built:meta])* $name:ident: $store:literal, $transport:literal;)*) => {$(
         $(#[$built])*
         #[test]
         fn $name() {
-            demonstrate($store, $transport);
+            let options = ["--writers", "16", "--store", $store, "--transport", $transport];
+            demonstrate(sampled(("100", "300"), ("600", "1,800")), &options);
         }
     )*};
 }

@@ -3,14 +3,12 @@
 #![cfg(any(feature = "wal", feature = "redb", feature = "rocksdb"))]
 
 use std::fs;
-use std::path::Path;
 
 use raft_admin::server::NodeReport;
 use raft_examples::config::NodeName;
-use raft_examples::local::{NodeProcess, free_ports};
 
 use crate::cluster::Cluster;
-use crate::common::{KV, image, kv, succeeds};
+use crate::common::{free_address, image, kv, start, succeeds};
 
 #[tokio::test]
 async fn a_copy_of_a_running_node_is_reported_and_does_not_take_its_place() {
@@ -29,13 +27,10 @@ async fn a_copy_of_a_running_node_is_reported_and_does_not_take_its_place() {
     cluster.start(2).unwrap();
     cluster.put("city", "Leiden").await;
 
-    let ports = free_ports(2).unwrap();
     let own = config.peers.get_mut(&NodeName(2)).unwrap();
-    [own.raft, own.http] = [0, 1].map(|at| format!("127.0.0.1:{}", ports[at]).parse().unwrap());
+    (own.raft, own.http) = (free_address(), free_address());
     (config.raft.listen, config.http) = (own.raft.clone(), own.http.clone());
-    let path = cluster.file("copy.toml");
-    fs::write(&path, config.to_string()).unwrap();
-    let _copy = NodeProcess::start(Path::new(KV), &path, cluster.file("copy.log")).unwrap();
+    let _copy = start(&config);
     let log = cluster.file("node-1.log");
     let copy = config.raft.listen.to_string();
     let is_reported = |report: &NodeReport| {

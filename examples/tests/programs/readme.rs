@@ -24,6 +24,5 @@ fn the_readme_stays_short() {
 #[test]
 fn the_hello_program_runs() {
     let output = Command::new(env!("CARGO_BIN_EXE_hello")).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    assert!(!output.stdout.is_empty());
+    assert!(!crate::common::succeeds(&output).is_empty());
 }

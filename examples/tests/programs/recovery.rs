@@ -9,7 +9,9 @@ use raft_examples::client::Client;
 use raft_examples::config::NodeName;
 
 use crate::cluster::Cluster;
-use crate::common::{PATIENCE, fails, image, kv, mentions, refused, succeeds, texts, unhurried};
+use crate::common::{
+    PATIENCE, fails, image, kv, mentions, refused, repeat, succeeds, texts, unhurried,
+};
 
 #[tokio::test]
 async fn a_cluster_that_lost_two_of_three_nodes_goes_on_with_the_last() {
@@ -111,17 +113,6 @@ fn go_on_with(cluster: &mut Cluster, (first, second): (u64, u64)) {
     cluster.start(second).unwrap();
 }
 
-fn until_it_rejects_writes(cluster: &Cluster, id: u64) {
-    let began = tokio::time::Instant::now();
-    loop {
-        let (_, _, text) = cluster.http(id, "PUT /kv/city", &[], "Astray");
-        if text.contains("was given up by a recovery") {
-            return;
-        }
-        assert!(began.elapsed() < PATIENCE, "{text}");
-    }
-}
-
 /// Of five nodes, one has had its disk replaced. Three are lost; that one and the leader continue. Then the
 /// lost nodes come back with their data, elect a leader, and acknowledge writes that the recovered group
 /// does not know.
@@ -159,7 +150,8 @@ async fn a_lost_majority_that_comes_back_acknowledges_nothing_to_clients_of_the_
     cluster.start(first).unwrap();
     cluster.start(replaced).unwrap();
     for id in &lost {
-        until_it_rejects_writes(&cluster, *id);
+        let put = || cluster.http(*id, "PUT /kv/city", &[], "Astray").2;
+        repeat(put, |text| text.contains("was given up by a recovery"));
     }
 
     // A client that has seen the recovered cluster refuses every answer of the lost nodes.

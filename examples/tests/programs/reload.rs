@@ -1,33 +1,29 @@
 //! SIGHUP: a running server takes new settings from its file.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use raft_core::units::ByteSize;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::Cluster;
-use crate::common::{KV, kv, serve, succeeds, texts};
+use crate::common::{KV, kv, log_of, serve, succeeds, texts};
 
 #[test]
 fn a_server_takes_what_may_change_and_names_the_rest() {
     let cluster = Cluster::create(1, |config| config.https = true);
     let (path, url) = (cluster.config_path(1), cluster.url(1));
     let mut server = serve(&path).spawn().unwrap();
-    let mut said = BufReader::new(server.stderr.take().unwrap()).lines();
-    let mut next_line = || said.next().unwrap().unwrap();
-    while !next_line().contains("is up") {}
+    let mut log = log_of(&mut server);
+    log.find(|line| line.contains("is up")).unwrap();
 
     let process = Pid::from_child(&server);
     let mut reload = |text: &str| {
         fs::write(&path, text).unwrap();
         kill_process(process, Signal::HUP).unwrap();
-        loop {
-            if let Some((_, said)) = next_line().split_once("server::reload: ") {
-                return said.to_owned();
-            }
-        }
+        let said = |line: String| Some(line.split_once("server::reload: ")?.1.to_owned());
+        log.find_map(said).unwrap()
     };
     let mut config = cluster.config(1);
     config.raft.tuning.reads_max = 7;
@@ -81,8 +77,8 @@ fn a_signal_during_the_start_does_not_end_the_server() {
     fs::rename(file, path).unwrap();
     slow.write_all(&text).unwrap();
     drop(slow);
-    let mut said = BufReader::new(server.stderr.take().unwrap()).lines();
-    assert!(said.any(|line| line.unwrap().contains("no setting has changed")));
+    let mut log = log_of(&mut server);
+    assert!(log.any(|line| line.contains("no setting has changed")));
     kill_process(process, Signal::TERM).unwrap();
     assert!(server.wait().unwrap().success());
 }

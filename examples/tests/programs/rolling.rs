@@ -4,8 +4,9 @@ use std::cell::Cell;
 use std::fs;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use axum::body::Body;
+use axum::extract::Request;
+use raft_admin::http::HttpClient;
 use tokio::time::{interval, timeout};
 
 use crate::cluster::Cluster;
@@ -13,17 +14,9 @@ use crate::common::{PATIENCE, unhurried};
 
 /// Whether a node answers its readiness probe with 200.
 async fn is_ready(cluster: &Cluster, id: u64) -> bool {
-    let url = cluster.url(id);
-    let address = url.trim_start_matches("http://");
-    let Ok(mut stream) = TcpStream::connect(address).await else {
-        return false;
-    };
-    let probe =
-        format!("GET /raft/readyz HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
-    let mut answer = String::new();
-    stream.write_all(probe.as_bytes()).await.is_ok()
-        && stream.read_to_string(&mut answer).await.is_ok()
-        && answer.starts_with("HTTP/1.1 200")
+    let probe = Request::get(cluster.url(id) + "/raft/readyz").body(Body::empty());
+    let answer = HttpClient::new().send(probe.unwrap()).await;
+    answer.is_ok_and(|answer| answer.status() == 200)
 }
 
 async fn await_readiness(cluster: &Cluster, id: u64) {

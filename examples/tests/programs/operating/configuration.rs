@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{BufRead as _, BufReader};
 
 use raft_service::config::NoSettings;
 use raft_service::{Failure, ServiceConfig};
@@ -11,7 +10,7 @@ use toml::{Table, Value};
 
 use super::text::{page, quoted, rows, section, sections};
 use crate::cluster::Cluster;
-use crate::common::serve;
+use crate::common::{log_of, serve};
 
 /// Exactly the required keys.
 const MINIMAL: &str = r#"
@@ -152,8 +151,7 @@ fn a_server_reloads_exactly_the_keys_that_the_page_says() {
     let path = cluster.config_path(1);
     let file = fs::read_to_string(&path).unwrap();
     let mut server = serve(&path).spawn().unwrap();
-    let log = BufReader::new(server.stderr.take().unwrap());
-    let mut log = log.lines().map(Result::unwrap);
+    let mut log = log_of(&mut server);
     log.find(|line| line.contains("is up")).unwrap();
     for key in documented() {
         fs::write(&path, changed(&file, &key.path)).unwrap();

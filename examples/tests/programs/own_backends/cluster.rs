@@ -1,6 +1,5 @@
 //! Three nodes on the store and the transport of this folder.
 
-use std::future::Future;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,6 +10,9 @@ use raft_examples::kv::{Change, Command, KvMachine, SharedState};
 use raft_examples::own::{file_store, unix_transport};
 use raft_transport_stream::TransportConfig;
 use tempfile::TempDir;
+use tokio::time::timeout;
+
+use crate::common::PATIENCE;
 
 async fn start(directory: &Path, id: u64) -> (Node, SharedState) {
     let socket = |id: u64| directory.join(format!("{id}.sock")).display().to_string();
@@ -32,10 +34,7 @@ async fn start(directory: &Path, id: u64) -> (Node, SharedState) {
 }
 
 async fn soon<T>(what: impl Future<Output = T>) -> T {
-    let patience = Duration::from_secs(60);
-    tokio::time::timeout(patience, what)
-        .await
-        .expect("it never happened")
+    timeout(PATIENCE, what).await.expect("it never happened")
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,12 +10,11 @@ use axum::extract::Request;
 use raft_admin::server::{Access, Certificates, Problem, Right, Tokens};
 use raft_core::id::ClusterId;
 use raft_core::node::{ReadError, RestoreError, StopReason};
-use raft_examples::local::free_ports;
 use serde_json::Value;
 
 use super::{Offered, command, output};
 use crate::cluster::Cluster;
-use crate::common::{Killed, PATIENCE, unhurried};
+use crate::common::{Killed, PATIENCE, free_address, unhurried};
 
 /// Requests to the leader of `kv`, in their order: method, path, and perhaps a header and a body. Bodies have every
 /// field, and unknown fields are refused.
@@ -86,8 +85,7 @@ async fn kv_and_raftctl_have_every_released_route_field_and_metric() {
 #[test]
 fn locks_has_every_released_key_route_and_field() {
     let place = tempfile::tempdir().unwrap();
-    let ports = free_ports(2).unwrap();
-    let [http, raft] = [0, 1].map(|at| format!("127.0.0.1:{}", ports[at]));
+    let (http, raft) = (free_address(), free_address());
     let file = format!(
         "cluster = 'locks'\nid = 1\nhttp = '{http}'\nhttps = false\naccess = {{}}\nautopilot = {{}}\n\
          others = []\nfounders = ['{raft}']\nraft = {{ directory = 'data', transport = 'tcp', listen = '{raft}' }}"
@@ -99,7 +97,7 @@ fn locks_has_every_released_key_route_and_field() {
     let mut said = BufReader::new(server.0.stdout.take().unwrap()).lines();
     assert!(said.next().is_some(), "locks refuses a released file");
     let mut offered = Offered::default();
-    note_answers(&mut offered, &http, LOCKS_REQUESTS);
+    note_answers(&mut offered, http.as_str(), LOCKS_REQUESTS);
     offered.includes("locks.txt");
 }
 

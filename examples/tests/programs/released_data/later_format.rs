@@ -124,15 +124,9 @@ async fn a_server_with_an_old_file_warns_once_and_does_not_repair_later_data() {
             &format!("[peers.{id}]\nraft = '127.0.0.1:{raft}'\nclients = '127.0.0.1:{clients}'\n");
     }
     fs::write(fixture.path("1.toml"), text).unwrap();
-    let said = refused(&fixture.path("1.toml"), &[]).await;
-    assert_eq!(
-        said.matches("rename `clients` to `http`").count(),
-        1,
-        "{said}"
-    );
-    assert!(
-        said.contains("has format 3, this build reads 1 and 2"),
-        "{said}"
-    );
+    let versions = "has format 3, this build reads 1 and 2";
+    let said = refused(&fixture.path("1.toml"), &[versions]).await;
+    let warnings = said.matches("rename `clients` to `http`");
+    assert_eq!(warnings.count(), 1, "{said}");
     assert!(image(&fixture.path(1)) == before);
 }

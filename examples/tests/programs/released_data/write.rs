@@ -15,13 +15,10 @@ use raft_core::node::{Node, ReadMode};
 use raft_core::sessions::{Proposer as _, SessionClient, SessionLimits, Sessions};
 use raft_examples::kv::{Change, Command, KvMachine};
 
-const WITHIN: Duration = Duration::from_secs(60);
+use crate::common::PATIENCE;
 
 fn command(key: &str, value: Option<&str>) -> Bytes {
-    let change = match value {
-        Some(value) => Change::put(key, value.to_owned()),
-        None => Change::delete(key),
-    };
+    let change = value.map_or(Change::delete(key), |it| Change::put(key, it.to_owned()));
     Command(vec![change]).encode().unwrap()
 }
 
@@ -40,7 +37,7 @@ async fn start(id: u64, store: StoreKind, directory: &Path, network: &Network) -
 async fn set(nodes: &Vec<Node>, key: &str, value: Option<&str>) {
     let command = command(key, value);
     // Only an election makes a proposal fail, and the commands are idempotent.
-    while nodes.propose(command.clone(), WITHIN).await.is_err() {
+    while nodes.propose(command.clone(), PATIENCE).await.is_err() {
         tokio::task::yield_now().await;
     }
 }
@@ -70,11 +67,11 @@ async fn write(store: StoreKind, directory: &Path) {
         lifetime: Duration::from_secs(3600),
         ..SessionLimits::default()
     };
-    let session = SessionClient::open(nodes.clone(), limits, WITHIN)
+    let session = SessionClient::open(nodes.clone(), limits, PATIENCE)
         .await
         .unwrap();
     fs::write(directory.join("session"), session.id().index().to_string()).unwrap();
-    let in_snapshot = session.execute(command("once", Some("first")), WITHIN);
+    let in_snapshot = session.execute(command("once", Some("first")), PATIENCE);
     in_snapshot.await.unwrap();
     set_keys(&nodes, 16..=25).await;
 
@@ -83,7 +80,7 @@ async fn write(store: StoreKind, directory: &Path) {
     writeln!(backup, "{}", serde_json::to_string(&meta).unwrap()).unwrap();
     io::copy(&mut data, &mut backup).unwrap();
 
-    let in_log = session.execute(command("twice", Some("first")), WITHIN);
+    let in_log = session.execute(command("twice", Some("first")), PATIENCE);
     in_log.await.unwrap();
     set(&nodes, "twice", Some("second")).await;
     set_keys(&nodes, 26..=40).await;
