@@ -11,7 +11,7 @@ use crate::node::restore::InitialState;
 use crate::node::startup::stores;
 use crate::node::{BackupMeta, StartError};
 use crate::snapshot::SnapshotMeta;
-use crate::state_machine::{Body, SnapshotView, StateMachine};
+use crate::state_machine::{SnapshotView, StateMachine};
 use crate::store::Stores;
 use crate::transport::IncomingSnapshot;
 
@@ -70,7 +70,7 @@ pub fn recover_with_state(
 
 /// Whether the view is a [placeholder](SnapshotView::placeholder).
 pub fn is_placeholder(view: &SnapshotView) -> bool {
-    matches!(view.body(), Body::Placeholder)
+    view.is_placeholder()
 }
 
 /// The request to send `to` a snapshot that reaches this index.

@@ -16,7 +16,8 @@ use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::id::LogIndex;
+use crate::id::{LogId, LogIndex};
+use crate::snapshot::ContentDigest;
 use crate::time::ClusterTime;
 
 /// One entry's part in a restore.
@@ -36,7 +37,7 @@ pub enum Restoration {
         begin: LogIndex,
         /// The number of bytes before this chunk.
         offset: u64,
-        /// The bytes.
+        /// The bytes. A chunk without any says that every voter has the log through the previous such chunk.
         data: Bytes,
     },
     /// Ends the restore: the backup replaces the state.
@@ -52,6 +53,16 @@ pub enum Restoration {
         /// The entry that began the restore.
         begin: LogIndex,
     },
+}
+
+/// A restore that has begun and not ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Unfinished {
+    pub(crate) begin: LogId,
+    /// Size and checksum of the backup, according to its begin.
+    pub(crate) expected: ContentDigest,
+    /// Size and checksum of the chunks so far.
+    pub(crate) gathered: ContentDigest,
 }
 
 const BEGIN: u8 = 0;

@@ -5,6 +5,7 @@
 //! active                names the database that is the state
 //! state-N/              that database; any other is unfinished or replaced
 //! checkpoint-N/         `manifest` and `files/`; it counts only if a snapshot in the node's store names it
+//!                       (while a backup is restored, its files grow: see `spool.rs`)
 //! incoming/             the files of a checkpoint that is being received, named by their hashes
 //! ```
 //!
@@ -237,9 +238,13 @@ impl StateDirectory {
         }
         drop(holds);
         for number in needless {
-            remove_needless(&self.path_of(number));
+            self.remove_checkpoint(number);
         }
         Ok(())
+    }
+
+    pub(super) fn remove_checkpoint(&self, number: u64) {
+        remove_needless(&self.path_of(number));
     }
 
     fn hold(&self, number: u64) -> Hold {
@@ -307,9 +312,8 @@ impl Checkpoint {
         Manifest::new(listed.collect::<io::Result<_>>()?)
     }
 
-    /// Makes the checkpoint durable. It is removed at the next sweep, unless a snapshot names it before the hold
-    /// is dropped.
-    pub(super) fn seal(mut self, manifest: &Manifest) -> io::Result<Hold> {
+    /// Makes the checkpoint durable, and [keeps](Self::keep) it. The digests in `manifest` must be verified.
+    pub(super) fn seal(self, manifest: &Manifest) -> io::Result<Hold> {
         let (files, mut known) = (self.files(), BTreeMap::new());
         for Listed { name, digest } in &manifest.files {
             sync_file(&files.join(name))?;
@@ -318,10 +322,16 @@ impl Checkpoint {
             }
         }
         *lock(&self.home.0.known) = known;
+        self.keep(manifest)
+    }
+
+    /// Makes the manifest and the names of the files durable. The checkpoint is removed at the next sweep, unless a
+    /// snapshot names it before the hold is dropped.
+    pub(super) fn keep(mut self, manifest: &Manifest) -> io::Result<Hold> {
         let path = self.directory.path.join(MANIFEST);
         fs::write(&path, &manifest.encoded).map_err(at(&path))?;
         sync_file(&path)?;
-        for directory in [&files, &self.directory.path, &self.home.0.path] {
+        for directory in [&self.files(), &self.directory.path, &self.home.0.path] {
             sync_directory(directory)?;
         }
         self.directory.keep();

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use super::directory::StateDirectory;
 use super::files::{
-    Digester, at, joined, link_or_copy, names, remove_file, remove_needless, sync_file,
+    Digester, SYNC_BYTES, at, joined, link_or_copy, names, remove_file, remove_needless, sync_file,
 };
 use super::manifest::{Listed, Manifest, invalid};
 use super::reader::Hold;
@@ -19,8 +19,6 @@ use crate::snapshot::ContentDigest;
 
 /// The file with the index of the snapshot that was received last.
 const INDEX: &str = "index";
-/// A file is synced after this many bytes, so that no single fsync holds up the log's for long.
-const SYNC_BYTES: u64 = 16 << 20;
 
 /// The files of one checkpoint that is being received. A later one takes over, and this one fails from then on.
 pub(super) struct Incoming {

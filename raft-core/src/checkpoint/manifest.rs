@@ -34,7 +34,7 @@ pub(super) struct Listed {
 
 /// A valid list of files, in the order of the stream.
 #[derive(Clone, Debug)]
-pub(super) struct Manifest {
+pub(crate) struct Manifest {
     pub(super) files: Vec<Listed>,
     pub(super) encoded: Vec<u8>,
 }
@@ -114,6 +114,16 @@ impl Manifest {
     pub(super) fn digest_after(&self, head: &[u8]) -> ContentDigest {
         let files = self.files.iter().map(|file| file.digest.content);
         files.fold(self.digest_before_files(head), joined)
+    }
+
+    /// The files, each with the offset of its end in a stream that begins with these bytes.
+    pub(super) fn ends_after(self, head: &[u8]) -> Vec<(Listed, u64)> {
+        let mut end = (head.len() + self.encoded.len()) as u64;
+        let files = self.files.into_iter().map(|file| {
+            end += file.digest.content.size;
+            (file, end)
+        });
+        files.collect()
     }
 
     pub(super) fn digest_before_files(&self, head: &[u8]) -> ContentDigest {

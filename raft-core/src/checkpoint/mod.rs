@@ -14,6 +14,8 @@ mod files;
 mod incoming;
 mod manifest;
 mod reader;
+pub(crate) mod search;
+pub(crate) mod spool;
 pub(crate) mod store;
 pub(crate) mod stub;
 

@@ -12,7 +12,7 @@ use crate::store::SnapshotRead;
 use crate::store::error::is_unreadable;
 
 /// Keeps the stored checkpoint with this number from being removed.
-pub(super) type Hold = Arc<u64>;
+pub(crate) type Hold = Arc<u64>;
 
 /// The last bytes of a file are returned only if its checksum is right.
 pub(super) struct CheckpointReader {
@@ -29,15 +29,9 @@ pub(super) struct CheckpointReader {
 
 impl CheckpointReader {
     pub(super) fn new(head: &[u8], manifest: Manifest, directory: PathBuf, hold: Hold) -> Self {
-        let start = [head, &manifest.encoded].concat();
-        let mut end = start.len() as u64;
-        let files = manifest.files.into_iter().map(|file| {
-            end += file.digest.content.size;
-            (file, end)
-        });
         Self {
-            files: files.collect(),
-            start,
+            start: [head, &manifest.encoded].concat(),
+            files: manifest.ends_after(head),
             directory,
             offset: 0,
             open: None,

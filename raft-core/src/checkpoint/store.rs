@@ -2,21 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::io::{self, Cursor, ErrorKind, Read, Write};
+use std::io::{self, Cursor, Read, Write};
 use std::sync::Arc;
 
 use super::directory::{Checkpoint, StateDirectory};
 use super::incoming::Incoming;
-use super::manifest::{Manifest, SIGNATURE_BYTES, begins_stream};
+use super::manifest::Manifest;
 use super::reader::CheckpointReader;
-use super::stub::{self, Stub, store_error};
+use super::search::{Found, Search};
+use super::spool::Spool;
+use super::stub::{Spooled, Stub, store_error};
 use crate::id::{LogId, LogIndex};
 use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 
-/// A receiver looks for a manifest within this many bytes. After a longer session table, a checkpoint is stored as
-/// a stream.
-const HEAD_BYTES_MAX: usize = 64 << 20;
+const NO_DIRECTORY: &str = "it is a checkpoint in a StateDirectory, and the state machine has none: return the \
+                            directory from StateMachine::state_directory";
 
 /// A snapshot store in which a checkpoint opens as its stream. [`SnapshotStore::list`] has the size of each stub.
 pub struct NodeSnapshots {
@@ -31,7 +32,77 @@ impl NodeSnapshots {
 
     /// Whether the snapshot has no state, because the state machine has that.
     pub(crate) fn is_placeholder(&self, meta: &SnapshotMeta) -> Result<bool, StoreError> {
-        Ok(Stub::of(self.store.as_ref(), meta)? == Some(Stub::Placeholder))
+        let stub = Stub::of(self.store.as_ref(), meta)?;
+        Ok(matches!(stub, Some(Stub::Placeholder(_))))
+    }
+
+    /// Whether the state machine has a directory for checkpoints.
+    pub(crate) fn has_directory(&self) -> bool {
+        self.directory.is_some()
+    }
+
+    /// The restore within which the snapshot ends, if it does.
+    pub(crate) fn spooled(&self, meta: &SnapshotMeta) -> Result<Option<Spooled>, StoreError> {
+        match Stub::of(self.store.as_ref(), meta)? {
+            Some(Stub::Placeholder(spooled)) => Ok(spooled),
+            Some(Stub::Checkpoint(_)) | None => Ok(None),
+        }
+    }
+
+    /// Makes the spool of a backup with the digest `whole`. `None` if the manifest is not that of the whole backup.
+    pub(crate) fn create_spool(
+        &self,
+        head: &[u8],
+        manifest: Manifest,
+        whole: ContentDigest,
+    ) -> io::Result<Option<Spool>> {
+        let directory = self.directory.as_ref();
+        let Some(directory) = directory.filter(|_| manifest.digest_after(head) == whole) else {
+            return Ok(None);
+        };
+        // A crash may have left a spool of the same backup.
+        directory.sweep(|| self.named_checkpoints())?;
+        Spool::create(directory, head, manifest).map(Some)
+    }
+
+    pub(crate) fn open_spool(&self, number: u64, whole: ContentDigest) -> io::Result<Spool> {
+        let directory = self.directory.as_ref();
+        let directory = directory.ok_or_else(|| io::Error::other(NO_DIRECTORY))?;
+        Spool::open(directory, number, whole)
+    }
+
+    /// Makes a complete and durable spool the snapshot of `header`. `whole` is the digest of its stream.
+    pub(crate) fn store_spool(
+        &self,
+        header: &SnapshotHeader,
+        spool: &Spool,
+        whole: ContentDigest,
+    ) -> Result<SnapshotMeta, StoreError> {
+        let stored = Stub::Checkpoint(*spool.hold).store(self.store.as_ref(), header, &spool.head);
+        Ok(described(stored?, whole))
+    }
+
+    /// As [`SnapshotStore::create`], for bytes that `meta` describes. The files of a checkpoint go to the directory.
+    pub(crate) fn import(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StoreError> {
+        Ok(self.receiver(meta, self.store.create(&meta.header)?))
+    }
+
+    fn receiver(
+        &self,
+        meta: &SnapshotMeta,
+        stream: Box<dyn SnapshotSink>,
+    ) -> Box<dyn SnapshotSink> {
+        let Some(home) = self.directory.clone().filter(|_| stream.kept().size == 0) else {
+            return stream;
+        };
+        Box::new(Receiver {
+            store: Arc::clone(&self.store),
+            home,
+            meta: meta.clone(),
+            head: Vec::new(),
+            stream: Some(stream),
+            form: Form::Unknown(Search::new(meta.size)),
+        })
     }
 
     /// The newest snapshot that reaches this index and is no placeholder.
@@ -48,8 +119,9 @@ impl NodeSnapshots {
         &self,
         header: &SnapshotHeader,
         head: &[u8],
+        spooled: Option<Spooled>,
     ) -> Result<SnapshotMeta, StoreError> {
-        Stub::Placeholder.store(self.store.as_ref(), header, head)
+        Stub::Placeholder(spooled).store(self.store.as_ref(), header, head)
     }
 
     /// Whether the checkpoint can stay where it is. Otherwise it has to be written as a stream.
@@ -75,9 +147,8 @@ impl NodeSnapshots {
     fn named_checkpoints(&self) -> Result<BTreeSet<u64>, StoreError> {
         let mut named = BTreeSet::new();
         for meta in self.store.list()? {
-            if let Some(Stub::Checkpoint(number)) = Stub::of(self.store.as_ref(), &meta)? {
-                named.insert(number);
-            }
+            let stub = Stub::of(self.store.as_ref(), &meta)?;
+            named.extend(stub.and_then(|stub| stub.number()));
         }
         Ok(named)
     }
@@ -97,18 +168,7 @@ impl SnapshotStore for NodeSnapshots {
     }
 
     fn receive(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        let stream = self.store.receive(meta)?;
-        let Some(home) = self.directory.clone().filter(|_| stream.kept().size == 0) else {
-            return Ok(stream);
-        };
-        Ok(Box::new(Receiver {
-            store: Arc::clone(&self.store),
-            home,
-            meta: meta.clone(),
-            head: Vec::new(),
-            stream: Some(stream),
-            form: Form::Unknown { searched: 0 },
-        }))
+        Ok(self.receiver(meta, self.store.receive(meta)?))
     }
 
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
@@ -116,15 +176,12 @@ impl SnapshotStore for NodeSnapshots {
         let Some(found) = Stub::of(self.store.as_ref(), &meta)? else {
             return Ok((meta, data));
         };
-        let head = stub::head(self.store.as_ref(), &meta)?;
+        let head = found.head(self.store.as_ref(), &meta)?;
         let Stub::Checkpoint(number) = found else {
             return Ok((meta, Box::new(PlaceholderReader(Cursor::new(head)))));
         };
         let Some(directory) = &self.directory else {
-            let place = meta.to_string();
-            let detail = "it is a checkpoint in a StateDirectory, and the state machine has none: return the \
-                          directory from StateMachine::state_directory";
-            let detail = detail.to_owned();
+            let (place, detail) = (meta.to_string(), NO_DIRECTORY.to_owned());
             return Err(StoreError::Misuse { place, detail });
         };
         let loaded = directory.load(number);
@@ -175,12 +232,12 @@ impl Read for PlaceholderReader {
 
 impl SnapshotRead for PlaceholderReader {}
 
-/// Receives a snapshot that may be a checkpoint. A member with an older program sends a different stream.
+/// Receives a snapshot that may be a checkpoint.
 struct Receiver {
     store: Arc<dyn SnapshotStore>,
     home: StateDirectory,
     meta: SnapshotMeta,
-    /// The bytes before the manifest; all bytes, while the form is unknown.
+    /// The bytes before the manifest.
     head: Vec<u8>,
     /// The store's sink, until the snapshot turns out to be a checkpoint.
     stream: Option<Box<dyn SnapshotSink>>,
@@ -188,62 +245,51 @@ struct Receiver {
 }
 
 enum Form {
-    /// No manifest begins before the offset `searched`.
-    Unknown {
-        searched: usize,
-    },
+    Unknown(Search),
     Stream,
     Checkpoint(Box<Incoming>),
 }
 
 impl Receiver {
-    /// Decides the form of the snapshot, if the bytes so far tell it.
-    fn search(&mut self, searched: usize) -> io::Result<()> {
-        let rest = |at: usize| self.head.get(at..).unwrap_or_default();
-        let begins = |at: &usize| begins_stream(rest(*at), self.meta.size.wrapping_sub(*at as u64));
-        let end = (self.head.len() + 1).saturating_sub(SIGNATURE_BYTES);
-        let Some(at) = (searched..end).find(begins) else {
-            self.form = Form::Unknown { searched: end };
-            return match self.head.len() > HEAD_BYTES_MAX {
-                true => self.take_as_stream(),
-                false => Ok(()),
-            };
-        };
-        let mut after = rest(at);
-        let manifest = match Manifest::read(&mut after) {
-            Ok(manifest) => manifest,
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-                self.form = Form::Unknown { searched: at };
-                return Ok(());
+    /// Takes the next bytes while the form is unknown, and decides it if they tell it.
+    fn search(&mut self, mut search: Search, bytes: &[u8]) -> io::Result<()> {
+        match search.add(bytes) {
+            Found::NotYet => self.form = Form::Unknown(search),
+            Found::Stream => self.write_all(&search.bytes)?,
+            Found::Checkpoint {
+                head,
+                manifest,
+                rest,
+            } => {
+                if let Some(stream) = self.stream.take() {
+                    stream.discard();
+                }
+                let incoming = Incoming::begin(&self.home, self.meta.id().index, head, manifest)?;
+                (self.head, self.form) = (head.to_vec(), Form::Checkpoint(Box::new(incoming)));
+                self.write_all(rest)?;
             }
-            Err(_) => return self.take_as_stream(),
-        };
-        let after = after.to_vec();
-        self.head.truncate(at);
-        if let Some(stream) = self.stream.take() {
-            stream.discard();
         }
-        let incoming = Incoming::begin(&self.home, self.meta.id().index, &self.head, manifest)?;
-        self.form = Form::Checkpoint(Box::new(incoming));
-        self.write_all(&after)
+        Ok(())
     }
 
-    fn take_as_stream(&mut self) -> io::Result<()> {
-        self.form = Form::Stream;
-        let bytes = std::mem::take(&mut self.head);
-        self.write_all(&bytes)
+    /// Ends the search, if there is one, as if it had found a stream.
+    fn take_search(&mut self) -> Option<Search> {
+        match std::mem::replace(&mut self.form, Form::Stream) {
+            Form::Unknown(search) => return Some(search),
+            form => self.form = form,
+        }
+        None
     }
 }
 
 impl Write for Receiver {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Some(search) = self.take_search() {
+            return self.search(search, bytes).map(|()| bytes.len());
+        }
         match (&mut self.form, &mut self.stream) {
             (Form::Checkpoint(incoming), _) => incoming.write(bytes),
-            (Form::Stream, Some(stream)) => stream.write(bytes),
-            (&mut Form::Unknown { searched }, Some(_)) => {
-                self.head.extend_from_slice(bytes);
-                self.search(searched).map(|()| bytes.len())
-            }
+            (_, Some(stream)) => stream.write(bytes),
             (_, None) => Err(io::Error::other("an earlier write has failed")),
         }
     }
@@ -257,15 +303,15 @@ impl SnapshotSink for Receiver {
     fn skip_held(&mut self) -> io::Result<Option<ContentDigest>> {
         match &mut self.form {
             Form::Checkpoint(incoming) => incoming.skip(),
-            Form::Unknown { .. } | Form::Stream => Ok(None),
+            Form::Unknown(_) | Form::Stream => Ok(None),
         }
     }
 
     fn finish(mut self: Box<Self>) -> Result<SnapshotMeta, StoreError> {
         let meta = self.meta.clone();
         let failed = |error| store_error(&meta, "write", error);
-        if matches!(self.form, Form::Unknown { .. }) {
-            self.take_as_stream().map_err(failed)?;
+        if let Some(search) = self.take_search() {
+            self.write_all(&search.bytes).map_err(failed)?;
         }
         match (self.form, self.stream) {
             (Form::Checkpoint(incoming), _) => {

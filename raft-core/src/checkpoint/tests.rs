@@ -10,12 +10,13 @@ use super::files::{Digester, names};
 use super::incoming::Incoming;
 use super::manifest::{Listed, Manifest};
 use super::store::NodeSnapshots;
-use super::stub::Stub;
-use super::{Checkpoint, StateDirectory};
+use super::stub::{Spooled, Stub};
+use super::{Checkpoint, NewState, StateDirectory};
 use crate::id::{ChainLink, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::memory::MemoryStores;
-use crate::snapshot::{SnapshotHeader, SnapshotMeta};
+use crate::restoration::Unfinished;
+use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 use crate::time::ClusterTime;
 use crate::transport::{Inbox, OutboundSnapshot, SnapshotReceiver};
@@ -401,7 +402,7 @@ fn a_checkpoint_stays_while_a_snapshot_names_it_or_somebody_uses_it() {
     assert_eq!(remain(), 1);
     member
         .snapshots
-        .store_placeholder(&header(8), HEAD)
+        .store_placeholder(&header(8), HEAD, None)
         .unwrap();
     assert_eq!(remain(), 0);
 }
@@ -460,11 +461,6 @@ fn a_directory_that_does_not_name_its_state_is_not_taken_for_a_new_one() {
 /// These bytes are stored. A change needs a new version, and a reader for this one.
 #[test]
 fn the_formats_are_those_of_version_one() {
-    let hex = |bytes: &[u8]| {
-        bytes
-            .iter()
-            .fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"))
-    };
     let member = Member::with(&[("a", 1, 2)]);
     let active = fs::read_to_string(member.root.path().join("active")).unwrap();
     assert_eq!(active, "raftstate1 state-0\n");
@@ -478,9 +474,69 @@ fn the_formats_are_those_of_version_one() {
     let stream = "72616674636b7074010000003c000000000000001e00000001610200000000000000a66ca810\
                   f36568a7d6800d07a100da6abd8ce5501943509d0101";
     assert_eq!(hex(&member.stream()), stream);
-    bytes[12] = 2;
+    bytes[12] = 3;
     let mut sink = member.store.create(&header(5)).unwrap();
     sink.write_all(&bytes).unwrap();
     let newer = member.snapshots.is_placeholder(&sink.finish().unwrap());
     assert!(matches!(newer, Err(StoreError::Format { .. })), "{newer:?}");
+}
+
+#[test]
+fn a_placeholder_within_a_restore_has_the_format_of_version_two() {
+    let member = Member::with(&[]);
+    let digest = |size, checksum| ContentDigest { size, checksum };
+    let spooled = Spooled {
+        spool: Arc::new(9),
+        restore: Unfinished {
+            begin: LogId::new(Term::new(1), LogIndex::new(2)),
+            expected: digest(3, 4),
+            gathered: digest(5, 6),
+        },
+    };
+    let snapshots = &member.snapshots;
+    let meta = snapshots.store_placeholder(&header(5), b"h", Some(spooled.clone()));
+    let (mut bytes, meta) = (Vec::new(), meta.unwrap());
+    let (_, mut data) = member.store.open(meta.id()).unwrap();
+    data.read_to_end(&mut bytes).unwrap();
+    let stored = "7261667473747562718ae5f0020000000900000000000000\
+                  01000000000000000200000000000000\
+                  03000000000000000400000005000000000000000600000068";
+    assert_eq!(hex(&bytes), stored);
+    assert_eq!(snapshots.spooled(&meta).unwrap(), Some(spooled));
+    let (mut head, (_, mut data)) = ([0], snapshots.open(meta.id()).unwrap());
+    data.read_exact(&mut head).unwrap();
+    assert_eq!(&head, b"h");
+}
+
+fn hex(bytes: &[u8]) -> String {
+    let add = |hex: String, byte: &u8| hex + &format!("{byte:02x}");
+    bytes.iter().fold(String::new(), add)
+}
+
+#[test]
+fn a_spool_takes_parts_of_any_size_again_and_is_verified_when_it_becomes_the_state() {
+    let source = Member::with(&FILES);
+    let stream = [HEAD, &source.stream()].concat();
+    let mut whole = ContentDigest::NOTHING;
+    whole.add(&stream);
+    for (part_bytes, is_intact) in [(7, true), (1_000, true), (stream.len(), true), (900, false)] {
+        let member = Member::with(&[]);
+        let manifest = Manifest::read(&mut &stream[HEAD.len()..]).unwrap();
+        let create = |head| member.snapshots.create_spool(head, manifest.clone(), whole);
+        assert!(create(b"a different head").unwrap().is_none());
+        let mut spool = create(HEAD).unwrap().unwrap();
+        spool.write(4_000, &[0xff; 4_000]).unwrap();
+        let mut spool = member.snapshots.open_spool(*spool.hold(), whole).unwrap();
+        for (number, part) in stream.chunks(part_bytes).enumerate() {
+            if is_intact || number != 5 {
+                spool.write((number * part_bytes) as u64, part).unwrap();
+            }
+        }
+        let meta = member.snapshots.store_spool(&header(5), &spool, whole);
+        let (_, mut data) = member.snapshots.open(meta.unwrap().id()).unwrap();
+        data.read_exact(&mut [0; HEAD.len()]).unwrap();
+        let restored = member.home.restore(&mut data).and_then(NewState::commit);
+        assert_eq!(restored.is_ok(), is_intact, "{restored:?}");
+        assert_eq!(member.state() == source.state(), is_intact);
+    }
 }

@@ -119,6 +119,14 @@ impl Raft {
         self.role.as_leader().map_or(0, |it| it.unapplied_bytes)
     }
 
+    /// On a leader: a running member that has reported a full disk.
+    pub(crate) fn full_member(&self) -> Option<NodeId> {
+        let leader = self.role.as_leader()?;
+        let has_heard = |progress| self.state.has_heard(progress);
+        let mut full = leader.full_disks.iter().copied();
+        full.find(|node| leader.peers.get(node).is_some_and(has_heard))
+    }
+
     /// The state of the core.
     pub fn status(&self) -> RaftStatus {
         let state = &self.state;

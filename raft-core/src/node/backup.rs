@@ -66,8 +66,8 @@ pub enum BackupRejection {
     },
     /// The disk of a member is too small for the backup.
     #[error(
-        "node {member} has {} MiB of free disk space, and the restore needs {} MiB (the backup in the log, the \
-         backup as a snapshot, and disk_reserve): free some space there, or lower disk_reserve",
+        "node {member} has {} MiB of free disk space, and the restore needs {} MiB, disk_reserve included: \
+         free some space there, or lower disk_reserve",
         .free >> 20,
         .needed.div_ceil(1 << 20)
     )]
@@ -134,21 +134,6 @@ impl BackupDescription {
     pub fn into_meta_for(self, machine: &dyn StateMachine) -> Result<BackupMeta, BackupRejection> {
         self.check_machine(&machine.backup_kind(), machine.command_versions().latest())?;
         Ok(self.meta())
-    }
-
-    /// Checks that `member`, with `free` bytes on its disk and this
-    /// [`disk_reserve`](crate::config::Config::disk_reserve), can restore the backup and then accept writes.
-    ///
-    /// # Errors
-    /// [`BackupRejection::NoSpace`].
-    pub fn check_space(
-        &self,
-        member: NodeId,
-        free: u64,
-        disk_reserve: u64,
-    ) -> Result<(), BackupRejection> {
-        let copies = self.snapshot.size.saturating_mul(2);
-        check_space(member, free, copies.saturating_add(disk_reserve))
     }
 
     /// Checks a machine of this kind that knows commands through the version `known`.

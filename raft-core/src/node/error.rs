@@ -255,8 +255,9 @@ pub enum RestoreError {
     /// The caller has dropped the future.
     #[error("the caller cancelled the restore")]
     Cancelled,
-    /// The node rejected an entry of the restore.
-    #[error("the node rejected the backup's entries: {0}")]
+    /// The node rejected an entry of the restore. [`ProposeError::DiskFull`] names a member that has no room for the
+    /// backup.
+    #[error("the node rejected the backup's entries: {}", for_restore(.0))]
     Refused(ProposeError),
     /// The node has stopped.
     #[error("{reason}")]
@@ -671,6 +672,17 @@ impl ReadError {
             Refusal::TooStale { lag, behind } => Self::TooStale { lag, behind },
             Refusal::Transferring(to) => Self::NotLeader { leader: Some(to) },
         }
+    }
+}
+
+/// Unlike a command, a backup needs room on every member.
+fn for_restore(error: &ProposeError) -> String {
+    match error {
+        ProposeError::DiskFull { node } => format!(
+            "node {node} has too little disk space for the backup and its disk_reserve: free some space there, or \
+             lower disk_reserve"
+        ),
+        other => other.to_string(),
     }
 }
 

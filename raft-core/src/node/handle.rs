@@ -65,6 +65,8 @@ pub(super) struct Shared {
     pub(super) session_meter: Option<SessionMeter>,
     /// Whether a backup is being restored through one of the handles.
     pub(super) restores: AtomicBool,
+    /// The disk space that an unfinished restore still needs on this node, in bytes. Only the event loop sets it.
+    pub(super) restore_needs: AtomicU64,
     pub(super) snapshots: Arc<NodeSnapshots>,
     /// A handle must not keep the transport of a stopped node.
     pub(super) transport: Weak<dyn Transport>,

@@ -151,7 +151,7 @@ impl Cursor {
             }
             // The backup has replaced the session table too.
             (Gathered::Whole(_), _) => self.sessions.reload(entry.index()),
-            // Only the entries from its begin on show whether a restore is complete. No snapshot ends within one.
+            // Only the entries from its begin on show whether a restore is complete.
             (_, Some(Restoration::End { begin, .. }))
                 if is_wanted
                     && begin.previous() < self.start
@@ -205,8 +205,9 @@ impl Cursor {
         };
         let started = self.starting.ask(&self.node, request).await?;
         self.check_hold(next)?;
-        let (after, replay) = started?;
+        let (after, gathering, replay) = started?;
         self.move_to(after);
+        self.gathering = gathering;
         self.sessions = Sessions::Replayed(begin, replay);
         Ok(())
     }

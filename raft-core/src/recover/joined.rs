@@ -280,7 +280,8 @@ fn first_usable(
 }
 
 fn is_placeholder((meta, directory): &(SnapshotMeta, PathBuf)) -> Result<bool, StoreError> {
-    Ok(Stub::of(&ReadOnlySnapshots::open(directory)?, meta)? == Some(Stub::Placeholder))
+    let stub = Stub::of(&ReadOnlySnapshots::open(directory)?, meta)?;
+    Ok(matches!(stub, Some(Stub::Placeholder(_))))
 }
 
 fn describe(remains: &Remains, is_current: bool) -> String {
@@ -357,7 +358,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let header = header(link(1, 1, 0));
         let store = Arc::new(FileSnapshotStore::open(root.path()).unwrap());
-        let stored = NodeSnapshots::new(store, None).store_placeholder(&header, &[]);
+        let stored = NodeSnapshots::new(store, None).store_placeholder(&header, &[], None);
         let listed = vec![(stored.unwrap(), root.path().to_owned())];
         assert!(first_usable(listed.clone(), &[]).unwrap().is_none());
         let own = [root.path().to_owned()];

@@ -6,6 +6,7 @@ use std::io::Write;
 use bytes::Bytes;
 
 use crate::checkpoint::Checkpoint;
+use crate::checkpoint::stub::Spooled;
 
 /// A frozen state. It can be written once, on any thread.
 #[doc(alias("FSMSnapshot", "RaftSnapshotBuilder"))]
@@ -19,7 +20,7 @@ pub struct SnapshotView {
 pub(crate) enum Body {
     Stream(WriteOnce),
     Checkpoint(Checkpoint),
-    Placeholder,
+    Placeholder(Option<Spooled>),
     Declined(String),
 }
 
@@ -61,7 +62,7 @@ impl SnapshotView {
     /// node takes a whole snapshot. If the machine later starts with an earlier state than the log can continue, the
     /// node reports corruption.
     pub fn placeholder() -> Self {
-        Self::of(Body::Placeholder)
+        Self::of(Body::Placeholder(None))
     }
 
     /// Writes the state.
@@ -73,7 +74,7 @@ impl SnapshotView {
         match self.body {
             Body::Stream(write) => write(out),
             Body::Checkpoint(checkpoint) => Ok(checkpoint.write(out)?),
-            Body::Placeholder => Err(StateMachineError::new(
+            Body::Placeholder(_) => Err(StateMachineError::new(
                 "a placeholder has no state: return it only from snapshot_for_purge, and do not wrap it",
             )),
             Body::Declined(reason) => Err(StateMachineError::new(format!(
@@ -89,6 +90,16 @@ impl SnapshotView {
     {
         self.head.insert(0, Box::new(write));
         self
+    }
+
+    /// The same placeholder, for an entry within a restore.
+    pub(crate) fn within(mut self, spooled: Spooled) -> Self {
+        self.body = Body::Placeholder(Some(spooled));
+        self
+    }
+
+    pub(crate) fn is_placeholder(&self) -> bool {
+        matches!(self.body, Body::Placeholder(_))
     }
 
     pub(crate) fn body(&self) -> &Body {

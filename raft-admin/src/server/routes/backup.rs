@@ -99,7 +99,7 @@ async fn check_space_of_peers(api: &Api, backup: &BackupDescription) -> Result<(
     let checks = peers
         .iter()
         .map(async |peer| match disk(api, peer.id).await {
-            Some((free, reserve)) => backup.check_space(peer.id, free, reserve),
+            Some((free, reserve)) => api.node.check_restore_space(backup, peer.id, free, reserve),
             None => Ok(()),
         });
     let checked: Result<(), _> = join_all(checks).await.into_iter().collect();

@@ -12,29 +12,20 @@
 //! ```
 //!
 //! If a snapshot ended between begin and end, the first chunks could be purged. A member that starts from
-//! that snapshot could then not restore the backup.
+//! that snapshot could then not restore the backup. Only a placeholder may end there, because its node has the
+//! chunks elsewhere (`node/workers/spooling.rs`).
 
 use bytes::Bytes;
 
 use crate::entry::Entry;
 use crate::id::{LogId, LogIndex};
-use crate::restoration::Restoration;
+use crate::restoration::{Restoration, Unfinished};
 use crate::snapshot::ContentDigest;
 
 /// Follows the entries as they are applied, beginning with the first one after a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Gathering {
-    open: Option<Open>,
-}
-
-/// A restoration that has begun and not ended.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Open {
-    begin: LogId,
-    /// Size and checksum of the backup, according to its begin.
-    expected: ContentDigest,
-    /// Size and checksum of the chunks so far.
-    gathered: ContentDigest,
+    pub(crate) open: Option<Unfinished>,
 }
 
 /// The effect of an entry.
@@ -76,7 +67,7 @@ impl Gathering {
         };
         match part {
             Restoration::Begin { size, checksum } => {
-                self.open = Some(Open {
+                self.open = Some(Unfinished {
                     begin: entry.id(),
                     expected: ContentDigest {
                         size: *size,

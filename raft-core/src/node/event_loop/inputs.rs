@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::EventLoop;
-use crate::consensus::Event;
+use crate::consensus::{Event, RoleName};
 use crate::id::LogId;
 use crate::message::{Body, Message};
 use crate::node::error::{SnapshotError, StopReason};
@@ -163,6 +163,19 @@ impl EventLoop {
         self.step(Event::DiskSpaceChanged { is_full });
     }
 
+    /// Notes the disk space that an unfinished restore still needs. A leader checks its own before the end. If it
+    /// counted as full, it would give up the leadership, and the caller would not learn the reason.
+    fn claim_space(&self, bytes: u64) {
+        if bytes == 0 && self.shared.restore_needs.load(Ordering::Relaxed) == 0 {
+            return;
+        }
+        self.shared.restore_needs.store(bytes, Ordering::Relaxed);
+        if let Some(disk) = &self.workers.disk {
+            let leads = self.raft.leadership().role == RoleName::Leader;
+            disk.claim(if leads { 0 } else { bytes });
+        }
+    }
+
     /// A view of the state was frozen, or there is no state yet.
     pub(super) fn on_frozen(&mut self, frozen: Option<Frozen>) {
         match frozen {
@@ -234,6 +247,7 @@ impl EventLoop {
             (self.applied, self.pending.time) = (through.index, progress.time);
             self.publish_reads();
         }
+        self.claim_space(progress.restore_needs);
         self.pending.progressed(&mut progress);
         for (to, responses) in self.pending.owed.take_ready() {
             self.step(Event::Responded { to, responses });

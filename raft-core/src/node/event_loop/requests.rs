@@ -27,6 +27,7 @@ use crate::node::status::{Counters, SessionMeter, Status};
 use crate::node::workers::disk_space::DiskSpace;
 use crate::node::workers::jobs::Job;
 use crate::node::workers::snapshot_worker::SnapshotJob;
+use crate::restoration::Restoration;
 
 /// Proposals for one step.
 #[derive(Default)]
@@ -149,6 +150,14 @@ impl EventLoop {
         let Some(part) = self.restoring.take_next(&self.raft) else {
             return false;
         };
+        let adds_state = matches!(
+            part.proposal.payload().as_restoration(),
+            Some(Restoration::Chunk { .. } | Restoration::End { .. })
+        );
+        if let Some(node) = self.raft.full_member().filter(|_| adds_state) {
+            part.responder.answer(Err(ProposeError::DiskFull { node }));
+            return true;
+        }
         let conditions = Conditions {
             expected_term: part.expected_term,
             forward: false,

@@ -13,13 +13,14 @@ use std::sync::Arc;
 
 use super::checking::{next_piece, take_all};
 use super::identifiers::check_index;
+use crate::checkpoint::store::NodeSnapshots;
 use crate::id::{ChainLink, LogId, LogIndex, Term};
 use crate::membership::Membership;
 use crate::node::backup::BackupMeta;
 use crate::node::error::StartError;
 use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::state_machine::RestoreCheck;
-use crate::store::{LogStore, SnapshotStore, StoreError};
+use crate::store::{LogStore, StoreError};
 
 /// The size of the pieces in which the data is read.
 const PIECE_BYTES: usize = 64 << 10;
@@ -40,7 +41,7 @@ impl InitialState {
         mut self,
         membership: Membership,
         check: Option<&RestoreCheck>,
-        snapshots: &dyn SnapshotStore,
+        snapshots: &NodeSnapshots,
         log: &mut dyn LogStore,
     ) -> Result<SnapshotMeta, StartError> {
         // The log continues above the backup, so that no index in the state is handed out again.
@@ -57,8 +58,11 @@ impl InitialState {
             membership: Arc::new(membership),
             membership_at: first.id,
         };
-        let mut sink = snapshots.create(&header)?;
         let announced = &self.meta.snapshot;
+        let mut sink = snapshots.import(&SnapshotMeta {
+            header,
+            ..announced.clone()
+        })?;
         let mut read = ContentDigest::NOTHING;
         let next = || {
             let piece = next_piece(self.data.as_mut(), announced, &mut read, PIECE_BYTES);
@@ -66,8 +70,10 @@ impl InitialState {
             sink.write_all(&piece).map_err(unwritable)?;
             Ok(piece)
         };
-        // Done before the snapshot is finished, because dropping an unfinished one removes it.
-        take_all(announced, check, next, StartError::UnreadableState)?;
+        if let Err(error) = take_all(announced, check, next, StartError::UnreadableState) {
+            sink.discard();
+            return Err(error);
+        }
         let meta = sink.finish()?;
         log.purge_prefix(first)?;
         log.sync()?;

@@ -12,7 +12,7 @@
 //! The backup could also be sent as a snapshot, with one small entry that a member acknowledges only when it has
 //! the snapshot. But a member acknowledges entries in order, so every later write would wait until a majority has
 //! the whole backup. In pieces, it travels between the writes. The price is that the log holds the backup until
-//! the next snapshot.
+//! the next snapshot, unless the state machine can take it out earlier (`workers/spooling.rs`).
 //!
 //! While the bytes are read, they are verified, and checked by the state machine if it has a check
 //! (`checking.rs`). The same is done with the initial state of a new group (`initial_state.rs`).
@@ -39,10 +39,11 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use self::restorer::Restorer;
-use super::backup::{BackupDescription, BackupMeta};
+use super::backup::{BackupDescription, BackupMeta, BackupRejection, check_space};
 use super::error::{Outcome, RestoreError};
 use super::handle::{Node, Shared};
 use crate::consensus::RaftStatus;
+use crate::id::NodeId;
 use crate::time::Timestamp;
 
 impl Node {
@@ -55,8 +56,8 @@ impl Node {
     /// - its [kind](crate::state_machine::StateMachine::backup_kind), unless it is [for
     ///   any](BackupDescription::for_any_kind);
     /// - that every member knows its command version;
-    /// - the [free space](BackupDescription::check_space) on this node's disk. The node does not know the
-    ///   free space of other members; the admin API of `raft-admin` checks that too;
+    /// - the [free space](Node::check_restore_space) on this node's disk. The other members measure theirs when
+    ///   the restore has begun, and report a lack with their next heartbeats;
     /// - its size and checksum, and its bytes by the machine's
     ///   [check](crate::state_machine::StateMachine::restore_check), if there is one.
     ///
@@ -73,7 +74,7 @@ impl Node {
     ///
     /// `data` is read on a thread, in chunks, and verified against the size and the checksum in `backup`
     /// before the restore is completed. Until the restore ends or is cancelled, no member takes a
-    /// snapshot, so the log keeps the chunks. A new leader cancels it too. If the future is dropped, the
+    /// whole snapshot. The log keeps the chunks, unless they are those of a [checkpoint](crate::checkpoint). A new leader cancels it too. If the future is dropped, the
     /// restore is cancelled with its next chunk, or completes.
     ///
     /// # Errors
@@ -131,6 +132,30 @@ impl Node {
     ) -> Result<Restored, RestoreError> {
         self.restore_backup_within(meta.into(), data, deadline)
             .await
+    }
+
+    /// Checks that `member`, with `free` bytes on its disk and this
+    /// [`disk_reserve`](crate::config::Config::disk_reserve), can restore the backup and then accept writes. It needs
+    /// the backup's size once if this node's machine has a
+    /// [state directory](crate::state_machine::StateMachine::state_directory), and otherwise twice: in the log and
+    /// as a snapshot.
+    ///
+    /// # Errors
+    /// [`BackupRejection::NoSpace`].
+    pub fn check_restore_space(
+        &self,
+        backup: &BackupDescription,
+        member: NodeId,
+        free: u64,
+        disk_reserve: u64,
+    ) -> Result<(), BackupRejection> {
+        let copies = if self.shared.snapshots.has_directory() {
+            1
+        } else {
+            2
+        };
+        let needed = backup.snapshot.size.saturating_mul(copies);
+        check_space(member, free, needed.saturating_add(disk_reserve))
     }
 
     async fn restore_until(

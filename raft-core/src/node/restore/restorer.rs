@@ -7,6 +7,7 @@
 
 use std::collections::VecDeque;
 use std::io::Read;
+use std::sync::atomic::Ordering;
 use std::{fmt, thread};
 
 use bytes::Bytes;
@@ -18,7 +19,7 @@ use super::identifiers::{PROGRESS_INTERVAL, check_index, pad, without_sessions};
 use crate::config::Config;
 use crate::consensus::{RaftStatus, RoleName};
 use crate::entry::{Payload, Proposal};
-use crate::id::{LogId, Term};
+use crate::id::{LogId, LogIndex, Term};
 use crate::node::backup::{BackupDescription, check_space};
 use crate::node::error::{Outcome, ProposeError, RestoreError, StopReason};
 use crate::node::handle::Node;
@@ -47,6 +48,9 @@ pub(super) struct Restorer {
     /// The begin of a restore that has failed, and may be open in the log.
     failed: Option<LogId>,
 }
+
+/// The number of heartbeats in which a member learns of the begin, measures its disk, and reports the result.
+const REPORT_HEARTBEATS: u32 = 3;
 
 type Answer = oneshot::Receiver<ProposeResult>;
 
@@ -79,7 +83,8 @@ impl Restorer {
         }
         if let Some(free) = self.free_bytes() {
             let reserve = self.node.config().disk_reserve;
-            self.backup.check_space(self.node.id(), free, reserve)?;
+            let node = &self.node;
+            node.check_restore_space(&self.backup, node.id(), free, reserve)?;
         }
         let is_given_up = || reply.is_closed();
         let check = self.node.shared.restore_check.clone();
@@ -102,8 +107,9 @@ impl Restorer {
                 return Err(RestoreError::before_end(error));
             }
         };
+        let reported_by = self.now() + REPORT_HEARTBEATS * self.node.config().heartbeat_interval;
         let sent = Pieces::new(self, begun, &is_given_up).send(check.as_ref());
-        let ended = sent.and_then(|()| self.end(begun));
+        let ended = sent.and_then(|()| self.end(begun, reported_by));
         if let Err(error) = &ended
             && error.outcome() == Outcome::NeverApplied
         {
@@ -169,11 +175,34 @@ impl Restorer {
         self.node.shared.snapshots.free_bytes().ok().flatten()
     }
 
-    /// Proposes the end, which is the point of no return.
-    fn end(&self, begun: LogId) -> RestoreResult {
+    fn now(&self) -> Timestamp {
+        self.node.shared.clock.now()
+    }
+
+    /// Waits until `is_done` accepts the node's status, the leadership ends, or the deadline passes.
+    fn wait_until(&self, mut is_done: impl FnMut(&RaftStatus) -> bool) {
+        let mut steps = 0;
+        while self.deadline.is_none_or(|deadline| self.now() < deadline) {
+            let (reply, answer) = oneshot::channel();
+            // If the node has stopped, the reply is dropped.
+            let _ = self.node.requests.send(Request::StatusAfter(steps, reply));
+            let Ok(status) = answer.blocking_recv() else {
+                return;
+            };
+            if status.raft.leadership.role != RoleName::Leader || is_done(&status.raft) {
+                return;
+            }
+            steps = status.counters.steps;
+        }
+    }
+
+    /// Proposes the end, which is the point of no return. Members without space have said so at `reported_by`.
+    fn end(&self, begun: LogId, reported_by: Timestamp) -> RestoreResult {
         // The disk may have filled meanwhile, and a node that cannot write the snapshot stops.
         if let Some(free) = self.free_bytes() {
-            check_space(self.node.id(), free, self.backup.snapshot.size)?;
+            let needed = self.node.shared.restore_needs.load(Ordering::Relaxed);
+            check_space(self.node.id(), free, needed)?;
+            self.wait_until(|status| status.peers.is_empty() || self.now() >= reported_by);
         }
         let end = Restoration::End {
             begin: begun.index,
@@ -244,6 +273,8 @@ fn text(response: &Bytes) -> String {
 
 /// The largest number of pieces that were read and are not applied yet.
 const PIECES_MAX: usize = 4;
+/// The most bytes between two empty pieces. Each lets the log be purged (`workers/spooling.rs`).
+const PURGE_STEP_BYTES_MAX: u64 = 16 << 20;
 
 /// The data of a backup, and how far it is in the log.
 struct Pieces<'a> {
@@ -252,11 +283,17 @@ struct Pieces<'a> {
     is_given_up: &'a dyn Fn() -> bool,
     read: ContentDigest,
     sent: VecDeque<Answer>,
+    /// The number of bytes before the last attempt to let the log be purged.
+    purge_step_at: u64,
+    /// The last index of the voter that has the least, and since when that is so.
+    slowest: (LogIndex, Timestamp),
 }
 
 impl<'a> Pieces<'a> {
     fn new(restorer: &'a mut Restorer, begun: LogId, is_given_up: &'a dyn Fn() -> bool) -> Self {
         Self {
+            purge_step_at: 0,
+            slowest: (LogIndex::ZERO, restorer.now()),
             restorer,
             begun,
             is_given_up,
@@ -269,8 +306,38 @@ impl<'a> Pieces<'a> {
     fn send(mut self, check: Option<&RestoreCheck>) -> Result<(), RestoreError> {
         let meta = self.restorer.backup.snapshot.clone();
         take_all(&meta, check, || self.next(), RestoreError::Unreadable)?;
+        self.wait_for_all()
+    }
+
+    fn wait_for_all(&mut self) -> Result<(), RestoreError> {
         while let Some(answer) = self.sent.pop_front() {
             self.restorer.wait_for(Some(answer))?;
+        }
+        Ok(())
+    }
+
+    /// Proposes an empty piece when every voter has the log so far. Does not wait for one that has stored nothing
+    /// for an election timeout.
+    fn permit_purge(&mut self) -> Result<(), RestoreError> {
+        self.wait_for_all()?;
+        let (restorer, timeout) = (
+            &*self.restorer,
+            self.restorer.node.config().election_timeout,
+        );
+        let (mut wanted, mut all_have) = (None, false);
+        restorer.wait_until(|status| {
+            let wanted = *wanted.get_or_insert(status.applied);
+            let voters = status.peers.iter();
+            let voters = voters.filter(|peer| status.membership.is_voter(peer.id));
+            let least = voters.map(|peer| peer.matched).min().unwrap_or(wanted);
+            if least > self.slowest.0 {
+                self.slowest = (least, restorer.now());
+            }
+            all_have = least >= wanted;
+            all_have || restorer.now().since(self.slowest.1) >= timeout || (self.is_given_up)()
+        });
+        if all_have {
+            self.propose(self.read.size, Bytes::new())?;
         }
         Ok(())
     }
@@ -280,22 +347,32 @@ impl<'a> Pieces<'a> {
         if (self.is_given_up)() {
             return Err(RestoreError::Cancelled);
         }
-        let offset = self.read.size;
-        let data = self.restorer.read_piece(&mut self.read)?;
-        if data.is_empty() {
-            return Ok(data);
+        let (offset, node) = (self.read.size, &self.restorer.node);
+        let step = (node.config().snapshot_bytes / 4).clamp(1, PURGE_STEP_BYTES_MAX);
+        if node.shared.snapshots.has_directory() && offset - self.purge_step_at >= step {
+            self.purge_step_at = offset;
+            self.permit_purge()?;
         }
+        let data = self.restorer.read_piece(&mut self.read)?;
+        if !data.is_empty() {
+            self.propose(offset, data.clone())?;
+        }
+        Ok(data)
+    }
+
+    fn propose(&mut self, offset: u64, data: Bytes) -> Result<(), RestoreError> {
+        let begin = self.begun.index;
         let piece = Restoration::Chunk {
-            begin: self.begun.index,
+            begin,
             offset,
-            data: data.clone(),
+            data,
         };
         let answer = self.restorer.propose(&piece, Some(self.begun.term));
         self.sent.push_back(answer);
         if self.sent.len() >= PIECES_MAX {
             self.restorer.wait_for(self.sent.pop_front())?;
         }
-        Ok(data)
+        Ok(())
     }
 }
 

@@ -241,6 +241,7 @@ fn assemble(
         command_versions: recovered.command_versions,
         session_meter: surroundings.session_meter.clone(),
         restores: AtomicBool::new(false),
+        restore_needs: AtomicU64::new(0),
         snapshots: recovered.snapshots,
         transport: Arc::downgrade(transport),
         proposals_failed: AtomicU64::new(0),

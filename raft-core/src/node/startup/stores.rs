@@ -141,12 +141,16 @@ pub(crate) fn recover(
     };
     let recovery = Recovery::new(config, hard_state, base.clone(), bounds.purged)?;
     let mut scan = Scan::new(recovery.after(former), base.as_ref(), kept);
+    let spooled = base.as_ref().map_or(Ok(None), |it| snapshots.spooled(it))?;
+    scan.gathering.open = spooled.as_ref().map(|it| it.restore);
     scan.read_all(reader.as_mut(), &bounds, &log.outline()?)?;
     let recovery = scan.recovery.of_epoch(identity.epoch);
     let applied = scan.position.last.id.index;
     let begin = (scan.position, scan.gathering);
     let mut applier = Applier::new(machine, begin, Arc::clone(&snapshots) as _, log.reader()?);
     applier.pass_over(ahead);
+    let base_end = base.as_ref().map(|it| it.id().index);
+    applier.spool_into(&snapshots, spooled.zip(base_end));
     let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;
     begin_with(&mut applier, base.as_ref(), kept.or(ahead))?;
     let restore_check = applier.restore_check().map_err(StartError::StateMachine)?;
@@ -255,7 +259,7 @@ fn bootstrap(
     epoch: RecoveryEpoch,
     initial_state: Option<InitialState>,
     machine: &dyn StateMachine,
-    snapshots: &dyn SnapshotStore,
+    snapshots: &NodeSnapshots,
     log: &mut dyn LogStore,
 ) -> Result<Option<SnapshotMeta>, StartError> {
     // A group of a later epoch was recovered. Nodes join it, and never found it again.

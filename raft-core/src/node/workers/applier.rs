@@ -9,15 +9,18 @@ use bytes::Bytes;
 
 use super::jobs::{Frozen, Job, Progress, Replaced};
 use super::replacing::make_snapshot;
-use crate::checkpoint::stub::store_error;
+use super::spooling::Spooling;
+use crate::checkpoint::store::NodeSnapshots;
+use crate::checkpoint::stub::{Spooled, store_error};
 use crate::consensus::{Backup, Fault, Gathered, Gathering};
 use crate::entry::{Entry, Payload};
-use crate::id::{ChainLink, LogId};
+use crate::id::{ChainLink, LogId, LogIndex};
 use crate::membership::Membership;
 use crate::node::error::{StopReason, panic_message};
+use crate::restoration::Restoration;
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::state_machine::{
-    Body, CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
+    CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
 };
 use crate::store::{LogReader, SnapshotStore, StoreError};
 use crate::time::ClusterTime;
@@ -31,6 +34,9 @@ pub struct Applier {
     /// The log, from which the chunks of a backup are read.
     pub(crate) log: Box<dyn LogReader>,
     gathering: Gathering,
+    /// Set if a backup that is a checkpoint is moved out of the log while it arrives.
+    spools: Option<Arc<NodeSnapshots>>,
+    spooling: Option<Box<Spooling>>,
     /// Whether a requested snapshot has to wait for the end of a restoration.
     pub(crate) is_delayed: bool,
     /// Whether a placeholder is enough for that snapshot.
@@ -107,6 +113,8 @@ impl Applier {
             snapshots,
             log,
             gathering,
+            spools: None,
+            spooling: None,
             is_delayed: false,
             is_for_purge: false,
             is_overtaken: false,
@@ -120,6 +128,21 @@ impl Applier {
     /// that has applied everything through `kept`.
     pub(crate) fn pass_over(&mut self, kept: Option<LogId>) {
         self.kept = kept;
+    }
+
+    /// Spools backups, if the machine has a directory and a thread for that. `resumed` is the restore within which
+    /// the node's snapshot ends, with the index of that end.
+    pub(crate) fn spool_into(
+        &mut self,
+        snapshots: &Arc<NodeSnapshots>,
+        resumed: Option<(Spooled, LogIndex)>,
+    ) {
+        let spools = snapshots.has_directory() && self.may_block();
+        self.spools = spools.then(|| Arc::clone(snapshots));
+        let resume = |(it, last)| Box::new(Spooling::resume(Arc::clone(snapshots), &it, last));
+        // If the machine is past the restore's end, the spool may have become a snapshot.
+        let is_open = |it: &Spooling| self.gathering.open.is_some_and(|open| it.is_of(&open));
+        self.spooling = resumed.map(resume).filter(|it| is_open(it));
     }
 
     /// Whether the machine needs a thread of its own.
@@ -168,7 +191,22 @@ impl Applier {
         }
         self.flush(&mut progress)?;
         progress.time = self.position.time;
+        progress.restore_needs = self.restore_needs();
         Ok(progress)
+    }
+
+    /// The rest of a checkpoint goes to its spool. Any other backup is completed in the log, and then copied.
+    fn restore_needs(&self) -> u64 {
+        let Some(restore) = self.gathering.open else {
+            return 0;
+        };
+        let whole = restore.expected.size;
+        let spooled = match &self.spooling {
+            Some(spooling) => spooling.lacks(),
+            None => self.spools.as_ref().map(|_| whole),
+        };
+        let rest = whole.saturating_sub(restore.gathered.size);
+        spooled.unwrap_or(rest.saturating_add(whole))
     }
 
     /// Replaces the machine's state by a snapshot from this node's store. May block.
@@ -189,8 +227,9 @@ impl Applier {
         })?;
         self.kept = None;
         self.position = Position::after(&meta.header);
-        // No snapshot ends within a restoration.
+        // No snapshot with a state ends within a restoration.
         self.gathering = Gathering::default();
+        self.drop_stale_spool();
         self.is_overtaken = false;
         self.tell_membership()?;
         Ok(meta.id())
@@ -219,7 +258,10 @@ impl Applier {
             self.must_know(entry.command_version(), entry.id())?;
             match self.gathering.take(entry) {
                 Gathered::Other => self.take_one(entry, progress)?,
-                Gathered::Part => self.pass(entry, "", progress)?,
+                Gathered::Part => {
+                    self.pass(entry, "", progress)?;
+                    self.spool(entry, progress)?;
+                }
                 Gathered::Incomplete(reason) => self.pass(entry, reason, progress)?,
                 Gathered::Whole(_) if self.has_kept(entry)? => self.pass(entry, "", progress)?,
                 Gathered::Whole(backup) => {
@@ -227,9 +269,50 @@ impl Applier {
                     self.replace(entry, &backup, progress)?;
                 }
             }
+            self.drop_stale_spool();
             self.freeze_delayed(progress)?;
         }
         Ok(())
+    }
+
+    /// Moves the chunk in `entry`, if it has one, to the spool. May block.
+    fn spool(&mut self, entry: &Entry, progress: &mut Progress) -> Result<(), StopReason> {
+        let (Some(restore), Some(Restoration::Chunk { offset, data, .. })) =
+            (self.gathering.open, entry.payload().as_restoration())
+        else {
+            return Ok(());
+        };
+        let begin = |snapshots| Box::new(Spooling::begin(snapshots, restore));
+        let spools = self.spools.clone().filter(|_| !self.is_ahead());
+        let Some(mut spooling) = self.spooling.take().or_else(|| spools.map(begin)) else {
+            return Ok(());
+        };
+        if let Err(error) = spooling.add(self.log.as_mut(), entry.index(), *offset, data) {
+            tracing::debug!(%error, "a chunk of the backup stays in the log for now");
+        }
+        if data.is_empty() && self.is_delayed && !spooling.has_no_placeholders {
+            if let Some(frozen) = spooling.frozen.take() {
+                self.is_delayed = false;
+                progress.frozen.push(Some(frozen));
+            } else if let Some(spooled) = spooling.persist(restore)
+                && let Some(header) = self.prepare_snapshot()?
+            {
+                let view = self.view_for_purge(&header)?;
+                let view = view.filter(SnapshotView::is_placeholder);
+                spooling.has_no_placeholders = view.is_none();
+                spooling.frozen = view.map(|view| (header, view.within(spooled)));
+            }
+        }
+        self.spooling = Some(spooling);
+        Ok(())
+    }
+
+    /// Removes the spool of a restore that is over, and has not become the state.
+    fn drop_stale_spool(&mut self) {
+        let is_open = |it: &Spooling| self.gathering.open.is_some_and(|open| it.is_of(&open));
+        if let Some(stale) = self.spooling.take_if(|it| !is_open(it)) {
+            stale.give_up();
+        }
     }
 
     /// Takes a part of a restoration, which changes nothing yet. Its proposer is told if the restoration
@@ -261,14 +344,12 @@ impl Applier {
             let text = format!("entry {} comes before every membership", end.id());
             failed(StateMachineError::new(text))
         })?;
-        match make_snapshot(
-            self.log.as_mut(),
-            self.snapshots.as_ref(),
-            &header,
-            backup,
-            end.index(),
-        ) {
+        let (log, snapshots) = (self.log.as_mut(), self.snapshots.as_ref());
+        let spooled = self.spooling.as_mut().map(|it| it.finish(log, &header));
+        let made = spooled.and_then(Result::transpose);
+        match made.unwrap_or_else(|| make_snapshot(log, snapshots, &header, backup, end.index())) {
             Ok(meta) => {
+                self.spooling = None;
                 progress.through = Some(self.restore(&meta)?);
                 progress.responses.push((end.id(), Bytes::new()));
                 let ends_delay = std::mem::take(&mut self.is_delayed);
@@ -350,30 +431,44 @@ impl Applier {
     }
 
     fn freeze(&mut self) -> Result<Option<Frozen>, StopReason> {
-        let is_ahead = |kept: LogId| self.position.last.id.index < kept.index;
-        if self.kept.is_some_and(is_ahead) {
-            return Ok(None); // The machine's state is later already.
-        }
-        let Some(header) = self.position.header() else {
+        let Some(header) = self.prepare_snapshot()? else {
             return Ok(None);
         };
-        self.call(|machine| machine.advance_to(header.last.id))?;
-        if self.is_for_purge {
-            let view = self.call(StateMachine::snapshot_for_purge)?;
-            // A machine that reports an earlier entry would not start from this placeholder.
-            let is_usable = !matches!(view.body(), Body::Placeholder)
-                || self.call(|machine| Ok(machine.last_applied()))? == Some(header.last.id);
-            if is_usable {
-                return Ok(Some((header, view)));
-            }
+        if self.is_for_purge
+            && let Some(view) = self.view_for_purge(&header)?
+        {
+            return Ok(Some((header, view)));
         }
         let view = match self.call(StateMachine::snapshot)? {
-            view if matches!(view.body(), Body::Placeholder) => {
+            view if view.is_placeholder() => {
                 SnapshotView::declined("only snapshot_for_purge may return a placeholder")
             }
             view => view,
         };
         Ok(Some((header, view)))
+    }
+
+    /// Tells the machine its position, and returns the header of a snapshot there, if it can take one.
+    fn prepare_snapshot(&mut self) -> Result<Option<SnapshotHeader>, StopReason> {
+        let Some(header) = self.position.header().filter(|_| !self.is_ahead()) else {
+            return Ok(None);
+        };
+        self.call(|machine| machine.advance_to(header.last.id))?;
+        Ok(Some(header))
+    }
+
+    /// `None` if the machine reports an earlier entry, and so would not start from its own placeholder.
+    fn view_for_purge(&mut self, at: &SnapshotHeader) -> Result<Option<SnapshotView>, StopReason> {
+        let view = self.call(StateMachine::snapshot_for_purge)?;
+        let is_usable = !view.is_placeholder()
+            || self.call(|machine| Ok(machine.last_applied()))? == Some(at.last.id);
+        Ok(is_usable.then_some(view))
+    }
+
+    /// Whether the machine's state is later than the position.
+    fn is_ahead(&self) -> bool {
+        let position = self.position.last.id.index;
+        self.kept.is_some_and(|kept| position < kept.index)
     }
 
     /// Calls the machine. A panic counts as a failure of the machine, so that the node's thread can still

@@ -3,6 +3,9 @@
 //! A thread measures the space once in a second and tells the event loop when the disk becomes full, or has room
 //! again. It has this task alone, because the disk may not answer. Without a reserve it sleeps. The log thread asks for
 //! further measurements, because it can fill the rest of a disk in less than a second.
+//!
+//! The space that an unfinished restore still needs counts as taken. So a follower that lacks it reports a full disk, and
+//! its leader ends the restore before the state changes.
 
 use std::io;
 use std::sync::Arc;
@@ -28,6 +31,7 @@ const UNKNOWN: u64 = u64::MAX;
 #[derive(Debug)]
 pub(crate) struct DiskSpace {
     free_bytes: Arc<AtomicU64>,
+    claimed_bytes: Arc<AtomicU64>,
     /// Asks for a measurement, and may give a new reserve.
     reserve: Sender<Option<u64>>,
 }
@@ -65,7 +69,8 @@ impl DiskSpace {
         }
         let free_bytes = Arc::new(AtomicU64::new(UNKNOWN));
         let (reserve, changes) = channel();
-        let measured = Arc::clone(&free_bytes);
+        let claimed_bytes = Arc::new(AtomicU64::new(0));
+        let (measured, claimed) = (Arc::clone(&free_bytes), Arc::clone(&claimed_bytes));
         threads.start("disk", move |events| {
             let (mut reserve_bytes, mut was_full) = (reserve_bytes, false);
             loop {
@@ -73,7 +78,8 @@ impl DiskSpace {
                     // Without a reserve, nothing measures again.
                     let shown = if reserve_bytes == 0 { UNKNOWN } else { free };
                     measured.store(shown, Ordering::Relaxed);
-                    let is_full = is_full(free, reserve_bytes, was_full);
+                    let unclaimed = free.checked_sub(claimed.load(Ordering::Relaxed));
+                    let is_full = unclaimed.is_none_or(|it| is_full(it, reserve_bytes, was_full));
                     if is_full != was_full {
                         // If the event loop has ended, this thread ends as well.
                         let _ = events.send(Completion::DiskSpaceChanged { is_full, free });
@@ -88,6 +94,7 @@ impl DiskSpace {
         })?;
         Ok(Some(Self {
             free_bytes,
+            claimed_bytes,
             reserve,
         }))
     }
@@ -96,6 +103,15 @@ impl DiskSpace {
     pub(crate) fn set_reserve(&self, bytes: u64) {
         // Fails if the thread has ended with the node.
         let _ = self.reserve.send(Some(bytes));
+    }
+
+    /// Counts this many bytes as taken, and lets the thread measure if that is a change.
+    pub(crate) fn claim(&self, bytes: u64) {
+        if self.claimed_bytes.load(Ordering::Relaxed) != bytes {
+            self.claimed_bytes.store(bytes, Ordering::Relaxed);
+            // Fails if the thread has ended with the node.
+            let _ = self.reserve.send(None);
+        }
     }
 
     /// A counter for the log thread.

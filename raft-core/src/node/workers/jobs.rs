@@ -42,6 +42,8 @@ pub struct Progress {
     pub replaced: Vec<Replaced>,
     /// Whether the requested snapshot has to wait for the end of a restoration.
     pub is_delayed: bool,
+    /// The disk space that an unfinished restore still needs on this node, in bytes.
+    pub restore_needs: u64,
 }
 
 impl Job {

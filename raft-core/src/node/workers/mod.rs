@@ -11,6 +11,7 @@ pub(crate) mod log_writer;
 mod replacing;
 pub(super) mod replay_start;
 pub(crate) mod snapshot_worker;
+mod spooling;
 pub(super) mod threads;
 
 use std::collections::VecDeque;

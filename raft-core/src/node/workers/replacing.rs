@@ -3,9 +3,10 @@
 //! When the end of a restoration is applied, its pieces are read from this node's own log and become a
 //! snapshot at that entry. The machine is restored from it as from any other snapshot. So the backup is
 //! collected only in the log, a crash finds either the log or the snapshot, and the pieces can be purged at
-//! once. One piece of the log at a time is in memory.
+//! once. One piece of the log at a time is in memory. A checkpoint takes a shorter way (`spooling.rs`).
 
 use std::io::Write;
+use std::ops::Range;
 
 use crate::consensus::Backup;
 use crate::entry::Entry;
@@ -30,23 +31,36 @@ pub(super) fn make_snapshot(
     let place = || format!("snapshot {}", header.last.id);
     let mut sink = snapshots.create(header)?;
     let mut copied = ContentDigest::NOTHING;
-    let mut next = backup.begin.index.next();
-    while next < end {
-        let entries = log.read(next..end, READ_BYTES)?;
-        for data in entries.iter().filter_map(|entry| backup.piece(entry)) {
-            sink.write_all(data)
-                .map_err(StoreError::io(place(), "write a backup"))?;
-            copied.add(data);
-        }
-        let last = entries.last().map_or(next, Entry::index);
-        next = last.next();
-    }
+    for_each_chunk(log, backup, backup.begin.index.next()..end, |_, data| {
+        copied.add(data);
+        let written = sink.write_all(data);
+        written.map_err(StoreError::io(place(), "write a backup"))
+    })?;
     if copied != backup.all {
         let what = format!("restore {}", backup.begin);
         let detail = format!("the log holds {copied:?}, but {:?} was applied", backup.all);
         return Err(StoreError::damaged("log", what, &detail));
     }
     sink.finish()
+}
+
+/// Passes each chunk in `entries` that belongs to `backup` to `take`, with the index of its entry.
+pub(super) fn for_each_chunk(
+    log: &mut dyn LogReader,
+    backup: &Backup,
+    mut entries: Range<LogIndex>,
+    mut take: impl FnMut(LogIndex, &[u8]) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    while !entries.is_empty() {
+        let read = log.read(entries.clone(), READ_BYTES)?;
+        for entry in &read {
+            if let Some(data) = backup.piece(entry) {
+                take(entry.index(), data)?;
+            }
+        }
+        entries.start = read.last().map_or(entries.start, Entry::index).next();
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -7,11 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::oneshot;
 
+use crate::checkpoint::store::NodeSnapshots;
+use crate::consensus::Gathering;
 use crate::id::LogIndex;
 use crate::node::error::SubscriptionError;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{BeginReplay, Replay};
-use crate::store::SnapshotStore;
+use crate::store::{SnapshotStore, StoreError};
 
 /// The request of a subscription.
 #[derive(Debug)]
@@ -22,12 +24,12 @@ pub(crate) struct ReplayStart {
     pub(crate) reply: oneshot::Sender<Started>,
 }
 
-/// The index after which the replay continues, and the replay.
-pub(crate) type Started = Result<(LogIndex, Box<dyn Replay>), SubscriptionError>;
+/// The index after which the replay continues, the restore that is open there, and the replay.
+pub(crate) type Started = Result<(LogIndex, Gathering, Box<dyn Replay>), SubscriptionError>;
 
 impl ReplayStart {
     /// Answers the request, unless the node stops. Blocks.
-    pub(super) fn perform(self, snapshots: &dyn SnapshotStore, stopping: &AtomicBool) {
+    pub(super) fn perform(self, snapshots: &NodeSnapshots, stopping: &AtomicBool) {
         if self.reply.is_closed() {
             return;
         }
@@ -38,18 +40,22 @@ impl ReplayStart {
         }
     }
 
-    fn start(&self, snapshots: &dyn SnapshotStore, stopping: &AtomicBool) -> Started {
+    fn start(&self, snapshots: &NodeSnapshots, stopping: &AtomicBool) -> Started {
         let unreadable = SubscriptionError::Unreadable;
-        let newest_first = snapshots.list().map_err(|it| unreadable(it.to_string()))?;
+        let failed = |error: StoreError| unreadable(error.to_string());
+        let newest_first = snapshots.list().map_err(failed)?;
         let mut ids = newest_first.iter().map(SnapshotMeta::id);
+        let mut gathering = Gathering::default();
         let (after, data): (_, Box<dyn Read>) = match ids
             .clone()
             .find(|id| self.within.contains(&id.index))
         {
             Some(id) => {
-                let (_, data) = snapshots
-                    .open(id)
-                    .map_err(|it| unreadable(it.to_string()))?;
+                let (meta, data) = snapshots.open(id).map_err(failed)?;
+                gathering.open = snapshots
+                    .spooled(&meta)
+                    .map_err(failed)?
+                    .map(|it| it.restore);
                 (id.index, Box::new(data))
             }
             None if self.within.start == LogIndex::ZERO => (LogIndex::ZERO, Box::new(io::empty())),
@@ -61,7 +67,7 @@ impl ReplayStart {
             }
         };
         let replay = (self.begin)(after, &mut UntilStop { data, stopping });
-        Ok((after, replay.map_err(unreadable)?))
+        Ok((after, gathering, replay.map_err(unreadable)?))
     }
 }
 

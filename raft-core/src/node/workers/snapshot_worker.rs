@@ -61,7 +61,7 @@ pub(crate) fn run(
                 None
             }
             SnapshotJob::StartReplay(start) => {
-                start.perform(worker.snapshots.as_ref(), &worker.stopping);
+                start.perform(&worker.snapshots, &worker.stopping);
                 None
             }
         };
@@ -160,7 +160,7 @@ impl<'a> SnapshotKeeper<'a> {
         frozen: Frozen,
         corrupt: impl FnOnce(String),
     ) -> Result<SnapshotMeta, String> {
-        let is_placeholder = matches!(frozen.1.body(), Body::Placeholder);
+        let is_placeholder = frozen.1.is_placeholder();
         match self.verify(frozen.0.last.id, is_placeholder) {
             Ok(Some(intact)) => return Ok(intact),
             Ok(None) => {}
@@ -197,7 +197,7 @@ impl<'a> SnapshotKeeper<'a> {
         let text = |error: &dyn fmt::Display| format!("snapshot {}: {error}", header.last.id);
         let is_stub = match view.body() {
             Body::Checkpoint(checkpoint) => self.snapshots.can_keep(checkpoint),
-            Body::Placeholder => true,
+            Body::Placeholder(_) => true,
             Body::Stream(_) | Body::Declined(_) => false,
         };
         if is_stub {
@@ -206,9 +206,10 @@ impl<'a> SnapshotKeeper<'a> {
                 (head, Body::Checkpoint(checkpoint)) => snapshots
                     .store_checkpoint(&header, &head, checkpoint)
                     .map_err(|e| text(&e)),
-                (head, _) => snapshots
-                    .store_placeholder(&header, &head)
+                (head, Body::Placeholder(spooled)) => snapshots
+                    .store_placeholder(&header, &head, spooled)
                     .map_err(|e| text(&e)),
+                (_, Body::Stream(_) | Body::Declined(_)) => Err(text(&"it is no stub")),
             };
         }
         let sink = self.snapshots.create(&header).map_err(|e| text(&e))?;

@@ -1,0 +1,68 @@
+//! Tells from the first bytes of a snapshot whether it is a checkpoint. A member with an older program, or a backup
+//! of one, has a different stream.
+
+use std::io::ErrorKind;
+
+use super::manifest::{Manifest, SIGNATURE_BYTES, begins_stream};
+
+/// The manifest must begin within this many bytes. After a longer session table, a checkpoint counts as a stream.
+const HEAD_BYTES_MAX: usize = 64 << 20;
+
+/// The search for the manifest.
+pub(crate) struct Search {
+    /// All bytes so far.
+    pub(crate) bytes: Vec<u8>,
+    /// The size of the whole snapshot.
+    size: u64,
+    /// No manifest begins before this offset.
+    searched: usize,
+}
+
+/// The result of the search so far.
+pub(crate) enum Found<'a> {
+    NotYet,
+    Stream,
+    Checkpoint {
+        head: &'a [u8],
+        manifest: Manifest,
+        /// The bytes after the manifest.
+        rest: &'a [u8],
+    },
+}
+
+impl Search {
+    pub(crate) fn new(size: u64) -> Self {
+        Self {
+            bytes: Vec::new(),
+            size,
+            searched: 0,
+        }
+    }
+
+    pub(crate) fn add(&mut self, bytes: &[u8]) -> Found<'_> {
+        self.bytes.extend_from_slice(bytes);
+        let begins = |at: &usize| {
+            let rest = self.bytes.get(*at..).unwrap_or_default();
+            begins_stream(rest, self.size.wrapping_sub(*at as u64))
+        };
+        let end = (self.bytes.len() + 1).saturating_sub(SIGNATURE_BYTES);
+        let Some(at) = (self.searched..end).find(begins) else {
+            self.searched = end;
+            return match self.bytes.len() > HEAD_BYTES_MAX {
+                true => Found::Stream,
+                false => Found::NotYet,
+            };
+        };
+        self.searched = at;
+        let (head, mut rest) = self.bytes.split_at(at);
+        match Manifest::read(&mut rest) {
+            Ok(manifest) => Found::Checkpoint {
+                head,
+                manifest,
+                rest,
+            },
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Found::NotYet,
+            Err(_) => Found::Stream,
+        }
+    }
+}

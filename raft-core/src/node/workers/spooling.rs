@@ -1,0 +1,227 @@
+//! Moves the chunks of a backup out of the log, into the directory of a machine whose snapshots are checkpoints.
+//!
+//! ```text
+//! | begin | chunk | chunk | empty | chunk | chunk | empty | chunk | end |
+//!                           ^                       ^               ^ the spool is the snapshot
+//!                           a placeholder is frozen   and stored, so the log before it is purged
+//! ```
+//!
+//! A placeholder never leaves its node, so unlike other snapshots it may end within a restore. It names the spool, and
+//! says how much of the backup is there. But no member can be sent a snapshot until the restore ends, and a group that
+//! needs such a member for its quorum would never get there. So entries are purged only if every voter has them. The
+//! leader says so with an empty chunk, which covers all entries through the previous one.
+//!
+//! An error costs nothing until the end of the restore: the chunks stay in the log, and the next one tries again.
+
+use std::io;
+use std::sync::Arc;
+
+use super::jobs::Frozen;
+use super::replacing::for_each_chunk;
+use crate::checkpoint::search::{Found, Search};
+use crate::checkpoint::spool::Spool;
+use crate::checkpoint::store::NodeSnapshots;
+use crate::checkpoint::stub::{Spooled, store_error};
+use crate::consensus::Backup;
+use crate::id::LogIndex;
+use crate::restoration::Unfinished;
+use crate::snapshot::{SnapshotHeader, SnapshotMeta};
+use crate::store::{LogReader, StoreError};
+
+/// One restore, as far as it is outside the log.
+pub(crate) struct Spooling {
+    snapshots: Arc<NodeSnapshots>,
+    /// The restore, as of its begin.
+    restore: Unfinished,
+    form: Form,
+    written: Place,
+    /// The part that is durable.
+    synced: Place,
+    /// The placeholder that waits for the next empty chunk.
+    pub(super) frozen: Option<Frozen>,
+    /// Whether the machine has answered with a different view than a placeholder.
+    pub(super) has_no_placeholders: bool,
+}
+
+/// The beginning of a backup: its size, and the entry after its last chunk.
+#[derive(Clone, Copy)]
+struct Place {
+    bytes: u64,
+    next: LogIndex,
+}
+
+enum Form {
+    /// No manifest was found yet.
+    Unknown(Search),
+    /// The backup is no checkpoint, so it stays in the log.
+    Stream,
+    /// A placeholder names the spool with this number, which is not open yet.
+    Named(u64),
+    Spool(Spool),
+}
+
+impl Spooling {
+    /// Begins with the first chunk of `restore`.
+    pub(super) fn begin(snapshots: Arc<NodeSnapshots>, restore: Unfinished) -> Self {
+        let start = Place {
+            bytes: 0,
+            next: restore.begin.index.next(),
+        };
+        Self {
+            snapshots,
+            restore,
+            form: Form::Unknown(Search::new(restore.expected.size)),
+            written: start,
+            synced: start,
+            frozen: None,
+            has_no_placeholders: false,
+        }
+    }
+
+    /// Continues after a placeholder that ends with the entry `last`.
+    pub(super) fn resume(snapshots: Arc<NodeSnapshots>, spooled: &Spooled, last: LogIndex) -> Self {
+        let start = Place {
+            bytes: spooled.restore.gathered.size,
+            next: last.next(),
+        };
+        Self {
+            form: Form::Named(*spooled.spool),
+            written: start,
+            synced: start,
+            ..Self::begin(snapshots, spooled.restore)
+        }
+    }
+
+    pub(super) fn is_of(&self, restore: &Unfinished) -> bool {
+        self.restore.begin == restore.begin
+    }
+
+    /// The number of bytes that the backup still has to write here. `None` if it is no checkpoint.
+    pub(super) fn lacks(&self) -> Option<u64> {
+        let lacking = self
+            .restore
+            .expected
+            .size
+            .saturating_sub(self.written.bytes);
+        (!matches!(self.form, Form::Stream)).then_some(lacking)
+    }
+
+    /// Takes the chunk in the entry `index`, after the chunks before it that are only in the log.
+    pub(super) fn add(
+        &mut self,
+        log: &mut dyn LogReader,
+        index: LogIndex,
+        offset: u64,
+        data: &[u8],
+    ) -> Result<(), StoreError> {
+        if self.written.bytes != offset {
+            self.catch_up(log, index)?;
+        }
+        self.take(index, data)
+    }
+
+    /// Makes the spool durable, if it has all chunks of `restore`, and returns what a placeholder records.
+    pub(super) fn persist(&mut self, restore: Unfinished) -> Option<Spooled> {
+        self.sync().ok()?;
+        let Form::Spool(spool) = &self.form else {
+            return None;
+        };
+        let spool = spool.hold();
+        (self.synced.bytes == restore.gathered.size).then_some(Spooled { spool, restore })
+    }
+
+    /// Makes the spool the snapshot of `header`, which is that of the restore's end. `None` if the backup is no
+    /// checkpoint.
+    pub(super) fn finish(
+        &mut self,
+        log: &mut dyn LogReader,
+        header: &SnapshotHeader,
+    ) -> Result<Option<SnapshotMeta>, StoreError> {
+        let whole = self.restore.expected;
+        if self.written.bytes != whole.size {
+            self.catch_up(log, header.last.id.index)?;
+        }
+        self.open().map_err(|error| self.failed(error))?;
+        self.sync().map_err(|error| self.failed(error))?;
+        let Form::Spool(spool) = &self.form else {
+            return Ok(None);
+        };
+        if self.synced.bytes != whole.size {
+            let what = format!("restore {}", self.restore.begin);
+            return Err(StoreError::damaged("log", what, &"a chunk is missing"));
+        }
+        self.snapshots.store_spool(header, spool, whole).map(Some)
+    }
+
+    /// Frees the space of a restore that will never take effect here.
+    pub(super) fn give_up(mut self) {
+        // A spool that cannot be opened is swept together with its placeholder.
+        let _ = self.open();
+        if let Form::Spool(spool) = self.form {
+            spool.remove();
+        }
+    }
+
+    /// Takes the chunks before the entry `end` from the log.
+    fn catch_up(&mut self, log: &mut dyn LogReader, end: LogIndex) -> Result<(), StoreError> {
+        if matches!(self.form, Form::Stream) {
+            return Ok(());
+        }
+        let (begin, all) = (self.restore.begin, self.restore.expected);
+        let (backup, unread) = (Backup { begin, all }, self.written.next..end);
+        for_each_chunk(log, &backup, unread, |index, data| self.take(index, data))
+    }
+
+    fn take(&mut self, index: LogIndex, data: &[u8]) -> Result<(), StoreError> {
+        self.write(data).map_err(|error| self.failed(error))?;
+        self.written = Place {
+            bytes: self.written.bytes + data.len() as u64,
+            next: index.next(),
+        };
+        if matches!(&self.form, Form::Spool(spool) if spool.wants_sync()) {
+            self.sync().map_err(|error| self.failed(error))?;
+        }
+        Ok(())
+    }
+
+    /// Writes the bytes after those that are written. Can be repeated after an error.
+    fn write(&mut self, data: &[u8]) -> io::Result<()> {
+        self.open()?;
+        if let Form::Unknown(search) = &mut self.form {
+            let is_new = search.bytes.len() as u64 == self.written.bytes;
+            self.form = match search.add(if is_new { data } else { &[] }) {
+                Found::NotYet => return Ok(()),
+                Found::Stream => Form::Stream,
+                Found::Checkpoint { head, manifest, .. } => {
+                    let whole = self.restore.expected;
+                    let spool = self.snapshots.create_spool(head, manifest, whole)?;
+                    spool.map_or(Form::Stream, Form::Spool)
+                }
+            };
+        }
+        match &mut self.form {
+            Form::Spool(spool) => spool.write(self.written.bytes, data),
+            Form::Unknown(_) | Form::Stream | Form::Named(_) => Ok(()),
+        }
+    }
+
+    fn open(&mut self) -> io::Result<()> {
+        if let Form::Named(number) = self.form {
+            self.form = Form::Spool(self.snapshots.open_spool(number, self.restore.expected)?);
+        }
+        Ok(())
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        if let Form::Spool(spool) = &mut self.form {
+            // A failed fsync may have dropped the written bytes.
+            spool.sync().inspect_err(|_| self.written = self.synced)?;
+            self.synced = self.written;
+        }
+        Ok(())
+    }
+
+    fn failed(&self, error: io::Error) -> StoreError {
+        store_error(&format!("restore {}", self.restore.begin), "write", error)
+    }
+}

@@ -1,0 +1,277 @@
+//! A backup that is a checkpoint needs room once: its chunks leave the log while it is restored.
+
+use std::fs;
+use std::io::{self, Cursor, Read};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
+
+use raft_core::id::LogIndex;
+use raft_core::node::{
+    BackupDescription, NodeEvent, RestoreError, Restored, Status, SubscriptionError,
+};
+use raft_core::typed::DurableStateMachine;
+use raft_core::{MemoryStores, Node, ProposeError};
+use tokio::task::JoinHandle;
+
+use crate::assertions::assert_matches;
+use crate::hooks::with_free_bytes;
+use crate::node::shelf::Shelf;
+use crate::node::support::{
+    Cluster, happens, in_memory, known_leader, snapshot_of, sole_voter, soon, succeeds,
+};
+
+const FILES: u64 = 30;
+const CHUNK_BYTES: u64 = 1024;
+/// The reader of the backup stops after this many chunks, of about 50.
+const CHUNKS_BEFORE_PAUSE: u64 = 40;
+
+fn backup() -> (BackupDescription, Vec<u8>) {
+    let (mut source, mut bytes) = (Shelf::new(true), Vec::new());
+    let current = source.directory.current();
+    for name in (1..=FILES)
+        .map(|it| it.to_string())
+        .chain(["records".into()])
+    {
+        fs::write(current.join(&name), name.repeat(999)).unwrap();
+    }
+    source.snapshot().unwrap().write(&mut bytes).unwrap();
+    let description = BackupDescription::of_raw(bytes.as_slice(), LogIndex::FIRST);
+    (description.unwrap(), bytes)
+}
+
+/// Has no bytes. Waits for a message, and fails if its sender is dropped.
+struct Pause(mpsc::Receiver<()>);
+
+impl Read for Pause {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        self.0.recv().map(|()| 0).map_err(io::Error::other)
+    }
+}
+
+/// Three voters that keep few entries. The first one leads.
+struct Group {
+    cluster: Cluster,
+    /// Each with its id.
+    nodes: Vec<(u64, Node)>,
+    shelves: [Shelf; 3],
+    free: [Arc<AtomicU64>; 3],
+}
+
+/// A restore that waits for the rest of its backup.
+struct Paused {
+    resume: mpsc::Sender<()>,
+    result: JoinHandle<Result<Restored, RestoreError>>,
+    begin: LogIndex,
+}
+
+impl Group {
+    async fn start() -> Self {
+        let mut cluster = Cluster::unstarted(3);
+        cluster.config.entry_bytes_max = CHUNK_BYTES as usize;
+        cluster.config.snapshot_bytes = 4 * CHUNK_BYTES;
+        cluster.config.trailing_entries = 0;
+        cluster.config.snapshots_retained = 1;
+        cluster.config.disk_reserve = 0;
+        let mut group = Self {
+            cluster,
+            nodes: Vec::new(),
+            shelves: [(); 3].map(|()| Shelf::new(true)),
+            free: [(); 3].map(|()| Arc::new(AtomicU64::new(1 << 40))),
+        };
+        for id in 1..=3 {
+            let node = group.open(id).await;
+            group.nodes.push((id, node));
+        }
+        let leader = known_leader(group.node(0)).await;
+        group.nodes.sort_by_key(|(_, node)| node.id() != leader);
+        let is_founded = |it: &Status| {
+            it.raft.membership.unrecorded().next().is_none()
+                && it.raft.applied == it.raft.last.index
+        };
+        succeeds(group.node(0).wait_for(is_founded)).await;
+        group
+    }
+
+    async fn open(&self, id: u64) -> Node {
+        let at = usize::try_from(id - 1).unwrap();
+        let stores = with_free_bytes(self.cluster.disks[&id].open(), &self.free[at]);
+        let builder = self
+            .cluster
+            .builder_on(id, stores, self.shelves[at].machine());
+        builder.start().await.unwrap()
+    }
+
+    fn node(&self, rank: usize) -> &Node {
+        &self.nodes[rank].1
+    }
+
+    fn place(&self, rank: usize) -> usize {
+        usize::try_from(self.nodes[rank].0 - 1).unwrap()
+    }
+
+    async fn start_again(&mut self, rank: usize) {
+        self.nodes[rank].1 = self.open(self.nodes[rank].0).await;
+    }
+
+    async fn begin_restore(&self) -> Paused {
+        let ((description, mut first), (resume, pause)) = (backup(), mpsc::channel());
+        let rest = first.split_off(usize::try_from(CHUNKS_BEFORE_PAUSE * CHUNK_BYTES).unwrap());
+        let data = Cursor::new(first)
+            .chain(Pause(pause))
+            .chain(Cursor::new(rest));
+        let leader = self.node(0).clone();
+        let begin = leader.status().await.unwrap().raft.last.index.next();
+        let result = tokio::spawn(async move { leader.restore_backup(description, data).await });
+        Paused {
+            resume,
+            result,
+            begin,
+        }
+    }
+
+    /// Waits until the node has purged a part of the backup, and returns the last purged index.
+    async fn purges_within(&self, rank: usize, restore: &Paused) -> LogIndex {
+        let some = LogIndex::new(restore.begin.get() + 5);
+        let purged = self.node(rank).wait_for(|it| it.raft.purged >= some);
+        succeeds(purged).await.raft.purged
+    }
+
+    async fn has_backup(&self, rank: usize, restored: Restored) {
+        let has_applied = |it: &Status| it.raft.applied >= restored.id.index;
+        succeeds(self.node(rank).wait_for(has_applied)).await;
+        let shelf = &self.shelves[self.place(rank)];
+        assert_eq!(shelf.count(), FILES);
+        assert_no_stream(&self.cluster.disks[&self.nodes[rank].0]);
+    }
+
+    fn checkpoints(&self, rank: usize) -> usize {
+        let current = self.shelves[self.place(rank)].directory.current();
+        let names = fs::read_dir(current.parent().unwrap()).unwrap();
+        let names = names.map(|it| it.unwrap().file_name().into_string().unwrap());
+        names.filter(|it| it.starts_with("checkpoint-")).count()
+    }
+}
+
+impl Paused {
+    async fn finish(self) -> Result<Restored, RestoreError> {
+        // Fails if the restore has ended.
+        let _ = self.resume.send(());
+        soon(self.result).await.unwrap()
+    }
+}
+
+fn assert_no_stream(disk: &MemoryStores) {
+    let stored = disk.open().snapshots.list().unwrap();
+    assert!(stored.iter().all(|meta| meta.size < 999), "{stored:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_is_purged_during_the_restore_and_a_member_restarts_within_it() {
+    let mut group = Group::start().await;
+    let restore = group.begin_restore().await;
+    group.purges_within(0, &restore).await;
+    group.purges_within(1, &restore).await;
+    succeeds(group.node(1).shutdown()).await;
+    group.start_again(1).await;
+    let restored = restore.finish().await.unwrap();
+    for rank in 0..3 {
+        group.has_backup(rank, restored).await;
+    }
+    let shelf = &group.shelves[group.place(0)];
+    assert_eq!(shelf.snapshots_and_restores(), (0, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_chunk_is_purged_that_a_voter_lacks() {
+    let mut group = Group::start().await;
+    succeeds(group.node(2).shutdown()).await;
+    let restore = group.begin_restore().await;
+    let most = LogIndex::new(restore.begin.get() + CHUNKS_BEFORE_PAUSE);
+    let status = succeeds(group.node(0).wait_for(|it| it.raft.applied >= most)).await;
+    assert!(status.raft.purged < restore.begin);
+    // The quorum now needs the voter that was away.
+    group.start_again(2).await;
+    succeeds(group.node(2).wait_for(|it| it.raft.applied >= most)).await;
+    succeeds(group.node(1).shutdown()).await;
+    let restored = restore.finish().await.unwrap();
+    group.has_backup(2, restored).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_restore_frees_its_spool_although_a_placeholder_names_it() {
+    let mut group = Group::start().await;
+    let restore = group.begin_restore().await;
+    group.purges_within(1, &restore).await;
+    // No further snapshot removes that placeholder.
+    let mut config = group.node(1).config();
+    config.snapshot_bytes = 1 << 30;
+    succeeds(group.node(1).shutdown()).await;
+    group.cluster.config = config;
+    group.start_again(1).await;
+    assert_eq!(group.checkpoints(1), 1);
+    drop(restore.resume);
+    assert_matches!(
+        soon(restore.result).await.unwrap(),
+        Err(RestoreError::Data(_))
+    );
+    let abort = snapshot_of(group.node(0)).await.id().index;
+    succeeds(group.node(1).wait_for(|it| it.raft.applied >= abort)).await;
+    assert_eq!(group.checkpoints(1), 0);
+    succeeds(group.node(1).shutdown()).await;
+    group.start_again(1).await;
+    succeeds(group.node(1).wait_for(|it| it.raft.applied >= abort)).await;
+    assert_eq!(group.shelves[group.place(1)].count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_that_begins_within_a_restore_reports_it() {
+    let group = Group::start().await;
+    let restore = group.begin_restore().await;
+    group.purges_within(0, &restore).await;
+    let next = group.node(0).status().await.unwrap().raft.last.index.next();
+    let mut subscription = group.node(0).subscribe(next, u64::MAX);
+    let at = restore.finish().await.unwrap().id;
+    let reported = soon(subscription.next()).await;
+    assert_matches!(reported, Err(SubscriptionError::Restored { at: end, .. }) if end == at);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_without_room_for_the_rest_of_the_backup_ends_the_restore() {
+    let group = Group::start().await;
+    let (small, leader, config) = (group.node(1), group.node(0), &group.cluster.config);
+    let (free, mut events) = (&group.free[group.place(1)], small.events());
+    free.store(CHUNK_BYTES, Ordering::SeqCst);
+    let restore = group.begin_restore().await;
+    happens(&mut events, |it| matches!(it, NodeEvent::DiskFull { .. })).await;
+    tokio::time::sleep(config.election_timeout).await;
+    let error = restore.finish().await.unwrap_err();
+    assert!(
+        error.to_string().contains("too little disk space"),
+        "{error}"
+    );
+    assert_matches!(error, RestoreError::Refused(ProposeError::DiskFull { node }) if node == small.id());
+    happens(&mut events, |it| {
+        matches!(it, NodeEvent::DiskHasRoom { .. })
+    })
+    .await;
+    assert_eq!(group.shelves.each_ref().map(Shelf::count), [0; 3]);
+
+    // Even the smallest restore leaves the members time to report.
+    free.store(1 << 40, Ordering::SeqCst);
+    tokio::time::sleep(config.election_timeout).await;
+    let (description, bytes) = in_memory(succeeds(leader.create_backup()).await);
+    let began = tokio::time::Instant::now();
+    succeeds(leader.restore_backup(description, Cursor::new(bytes))).await;
+    assert!(began.elapsed() >= 3 * config.heartbeat_interval);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_that_is_bootstrapped_from_a_checkpoint_stores_no_stream() {
+    let ((description, bytes), shelf) = (backup(), Shelf::new(true));
+    let (disk, machine) = (MemoryStores::new(), shelf.machine());
+    let meta = description.into_meta_for(&machine).unwrap();
+    let builder = sole_voter(disk.open(), machine).initial_state(meta, Cursor::new(bytes));
+    builder.start().await.unwrap();
+    assert_eq!(shelf.count(), FILES);
+    assert_no_stream(&disk);
+}
