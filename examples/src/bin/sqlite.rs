@@ -1,7 +1,5 @@
 //! `sqlite`: a replicated SQLite database. `docs/state-on-disk.md` runs it, and explains this file.
 
-use std::{fs, fs::File, io, io::Read, path::Path, path::PathBuf, process::ExitCode, sync::mpsc};
-
 use axum::{Router, http::StatusCode, routing::post};
 use raft_core::typed::{Batch, DurableError, DurableStateMachine, Records};
 use raft_core::{SnapshotView, StateMachineError, snapshot::SnapshotMeta};
@@ -9,11 +7,11 @@ use raft_service::{App, DurableReplica, OrFail, Problem, ReadMode, Service, conf
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::{Connection, Error, MAIN_DB, OpenFlags, Row, limits::Limit, types::Value as Sql};
 use serde_json::{Value, json};
+use std::{fs, fs::File, io, io::Read, path::Path, path::PathBuf, process::ExitCode, sync::mpsc};
 
 type Done<T> = Result<T, DurableError>;
 /// The rows of each statement as JSON, or the reason why the transaction was rejected.
 type Answer = Result<String, String>;
-
 pub(crate) struct Database(pub(crate) Connection, PathBuf);
 
 impl DurableStateMachine for Database {
@@ -41,6 +39,12 @@ impl DurableStateMachine for Database {
     fn records(&self) -> Done<Vec<(u64, Vec<u8>)>> {
         let mut all = self.0.prepare("SELECT key, value FROM _raft")?;
         all.query_and_then([], |row| Ok(row.try_into()?))?.collect()
+    }
+
+    fn snapshot_for_purge(&mut self) -> Done<SnapshotView> {
+        let fsync = "PRAGMA synchronous=FULL; PRAGMA user_version=0; PRAGMA synchronous=NORMAL";
+        self.0.execute_batch(fsync)?; // This one commit makes all earlier ones durable.
+        Ok(SnapshotView::placeholder())
     }
 
     fn snapshot(&mut self) -> Done<SnapshotView> {
@@ -84,10 +88,9 @@ pub(crate) fn open(file: &Path) -> rusqlite::Result<Database> {
 
 fn commit(sql: &Connection, records: Records) -> Done<()> {
     for (key, value) in records {
-        match value {
-            Some(value) => sql.execute("REPLACE INTO _raft VALUES (?, ?)", (key, value))?,
-            None => sql.execute("DELETE FROM _raft WHERE key = ?", [key])?,
-        };
+        let insert = "INSERT INTO _raft SELECT ?1, ?2 WHERE ?2 NOT NULL";
+        sql.execute("DELETE FROM _raft WHERE key = ?", [key])?;
+        sql.execute(insert, (key, value))?;
     }
     Ok(sql.execute_batch("COMMIT")?)
 }
@@ -128,6 +131,13 @@ fn run(sql: &mut Connection, statements: &str) -> Done<String> {
     let (mut results, (note, largest)) = (Vec::new(), mpsc::channel());
     let hook = move |_, _: &_, _: &_, rowid| _ = (rowid == i64::MAX).then(|| note.send(()));
     sql.update_hook(Some(hook))?;
+    let to_json = |value| match value {
+        Sql::Null => Value::Null,
+        Sql::Integer(number) => json!(number),
+        Sql::Real(number) => json!(number),
+        Sql::Text(text) => json!(text),
+        Sql::Blob(bytes) => json!(bytes),
+    };
     let mut items = sql.prepare("SELECT value FROM json_each(?)")?; // Converts to SQL values.
     for list in serde_json::from_str::<Vec<Value>>(statements)? {
         let list = items.query_map([list.to_string()], |row| row.get(0))?;
@@ -161,16 +171,6 @@ fn authorize(context: AuthContext<'_>) -> Authorization {
         | CreateIndex { table_name: "_raft", .. } | CreateTrigger { table_name: "_raft", .. } => Deny,
         Read { table_name: "sqlite_master", column_name: "rootpage" } => Ignore,
         _ => Allow,
-    }
-}
-
-fn to_json(value: Sql) -> Value {
-    match value {
-        Sql::Null => Value::Null,
-        Sql::Integer(number) => json!(number),
-        Sql::Real(number) => json!(number),
-        Sql::Text(text) => json!(text),
-        Sql::Blob(bytes) => json!(bytes),
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_conformance::{TestedMachine, directory};
 use raft_core::id::{LogId, LogIndex, Term};
+use raft_core::internal::is_placeholder;
 use raft_core::sessions::Sessions;
 use raft_core::time::ClusterTime;
 use raft_core::typed::Durable;
@@ -219,4 +220,19 @@ fn values_and_schema_changes_work() {
     let expected = r#"[[],[],[],[],[],[],[],[],[[null]],[[null,-1,0.5,"ä'",1,[1]]]]"#;
     let answers = apply(&mut Sqlite.open(place.path()), &[transaction]);
     assert_eq!(answers, [Ok(expected.to_owned())]);
+}
+
+#[test]
+fn a_purge_takes_one_small_commit_and_no_copy() {
+    let place = directory();
+    let mut machine = Sqlite.open(place.path());
+    apply(&mut machine, &[json!([CREATE])]);
+    let wal_bytes = || place.path().join("sqlite.db-wal").metadata().unwrap().len();
+    let before = wal_bytes();
+    assert!(is_placeholder(&machine.snapshot_for_purge().unwrap()));
+    // SQLite fsyncs only a commit that writes something.
+    assert!(wal_bytes() > before);
+    let sql = &machine.machine().machine().0;
+    let mode = sql.query_one("PRAGMA synchronous", [], |row| row.get(0));
+    assert_eq!(mode, Ok(1), "later commits are not fsynced");
 }
