@@ -48,7 +48,8 @@ impl Replicated for Locks {
     type Command = Command;
     type Response = Answer;
     const COMMAND_VERSION: u16 = 1;
-    // Older members need these two lines. Leave them out of a new service.
+    // Older members need these two lines. Leave them out of a new service: without a session, a delayed copy of an
+    // `Acquire` can take a released lock again, until that lease ends. The lock never has two owners.
     const IDEMPOTENT: bool = true;
     const JSON_SNAPSHOTS: bool = true;
 
