@@ -58,8 +58,8 @@ impl<A: DeserializeOwned> Service<A> {
         let parser = Options::command().name(name).version(version);
         let options = Options::from_arg_matches(&parser.get_matches());
         let Options { file, command } = options.unwrap_or_else(|error| error.exit());
-        if command.is_none() {
-            // Files for this command line have never had to name other nodes.
+        if !matches!(command, Some(Command::Serve { .. })) {
+            // Files for `NAME FILE` have never had to name other nodes, and `check` accepts whatever runs.
             self.parts.members = Members::Optional;
         }
         let command = command.unwrap_or_else(|| Command::Serve {

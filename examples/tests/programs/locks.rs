@@ -8,7 +8,9 @@ use raft_backends::{StoreKind, TransportKind};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use crate::common::{Killed, bash, free_address, http, on_free_ports, repeat, succeeds, texts};
+use crate::common::{
+    Killed, bash, free_address, http, mentions, on_free_ports, repeat, succeeds, texts,
+};
 
 const GUIDE: &str = include_str!("../../../docs/getting-started.md");
 
@@ -318,6 +320,11 @@ fn a_file_with_founders_finds_its_data_from_any_directory() {
     let file = std::fs::read_to_string(old.join("1.toml")).unwrap();
     let lines = file.lines().filter(|line| !line.starts_with("founders"));
     std::fs::write(etc.join("1.toml"), lines.collect::<Vec<_>>().join("\n")).unwrap();
+    let check = bash(&old, "locks check --config ../etc/1.toml")
+        .output()
+        .unwrap();
+    mentions(&succeeds(&check), &["is valid"]);
+    mentions(&texts(&check).1, &["names no other node"]);
     // The data is beside the file in the first case, and in the working directory in the second.
     for (directory, file) in [(&elsewhere, &old), (&old, &etc)] {
         let server = Server::start_in(directory, &file.join("1.toml"), 1);

@@ -36,7 +36,13 @@ impl<A: DeserializeOwned> Service<A> {
     pub fn check(&self, path: &Path) -> Result<(), Failure> {
         let (config, _) = self.read(path)?;
         warn_of(&self.parts, &config);
-        config.membership()?;
+        if config.membership()?.is_none() && config.join.is_empty() {
+            tracing::warn!(
+                "the file names no other node, so node {} needs its data or must be added to a cluster: \
+                 `serve --config` requires [peers], join or `others = []`",
+                config.id
+            );
+        }
         config.backup.check().map_err(|error| Failure::of(&error))?;
         credentials(&config, true).map(drop)
     }
