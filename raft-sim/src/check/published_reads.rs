@@ -49,7 +49,7 @@ impl Checks {
         let view = view_of(raft, applied);
         let mut due = LogIndex::ZERO;
         if let Some(as_of) = view.complete_as_of.filter(|_| !clocks_jump) {
-            let then = node.clock.world(as_of);
+            let then = node.clock.earliest(as_of);
             let later = self.progress.partition_point(|(at, _)| *at < then);
             let before = later.checked_sub(1).and_then(|at| self.progress.get(at));
             due = before.map_or(due, |(_, committed)| *committed);

@@ -39,6 +39,17 @@ impl Clock {
     }
 
     /// The first time of the simulation at which this clock shows at least `local`.
+    pub(crate) fn earliest(&self, local: Timestamp) -> Timestamp {
+        let world = self.world(local);
+        let before = Timestamp::from_nanos(world.as_nanos().saturating_sub(1));
+        if self.local(before) >= local {
+            before
+        } else {
+            world
+        }
+    }
+
+    /// As [`Clock::earliest`], or a nanosecond later: a slow clock shows some times twice.
     pub(crate) fn world(&self, local: Timestamp) -> Timestamp {
         let since_start = i128::from(local.as_nanos()) - i128::from(self.offset_nanos);
         let world = divide(since_start.max(0) * 1_000_000, 1_000_000 + self.drift);
@@ -68,6 +79,14 @@ mod tests {
             let expected = Timestamp::from_nanos(1_000_000_000 + shown * 1_000_000);
             assert_eq!(clock.local(second), expected);
             assert_eq!(clock.world(expected), second);
+        }
+    }
+
+    #[test]
+    fn a_slow_clock_does_not_date_a_reading_after_the_moment_it_was_taken() {
+        let clock = Clock::new(12_345, -100_000);
+        for now in (1_000..1_100).map(Timestamp::from_nanos) {
+            assert!(clock.earliest(clock.local(now)) <= now);
         }
     }
 
