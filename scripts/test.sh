@@ -48,19 +48,42 @@ if ! command -v chromedriver >/dev/null; then
 fi
 echo "$left_out"
 
+# beside COMMAND...: runs it in the background. `finish` prints its output.
+beside() {
+  "$@" >"$outputs/${#jobs[@]}" 2>&1 &
+  jobs+=($!)
+}
+
+# finish COMMAND...: runs it, and waits for the others. Fails if any of them fails.
+finish() {
+  local code=0 job
+  "$@" || code=$?
+  for job in "${!jobs[@]}"; do
+    wait "${jobs[job]}" || code=$?
+    cat "$outputs/$job"
+  done
+  return "$code"
+}
+
+jobs=()
+outputs="$(mktemp -d)"
+trap 'rm -rf "$outputs"' EXIT
+
 # The Bash of macOS takes an empty array for an unset variable, hence the long expansions.
-if [ $# = 0 ] && command -v cargo-nextest >/dev/null; then
-  cargo nextest run "${options[@]}" --no-run
-  # The documentation examples use one core, so they run beside the other tests.
-  examples_output="$(mktemp)"
-  trap 'rm -f "$examples_output"' EXIT
-  cargo test "${options[@]}" --doc >"$examples_output" 2>&1 &
-  code=0
-  cargo nextest run "${options[@]}" ${skipped[@]+"${skipped[@]}"} || code=$?
-  wait $! || code=$?
-  cat "$examples_output"
-  [ "$code" = 0 ] || exit "$code"
-else
+if [ $# != 0 ]; then
   cargo test "${options[@]}" "$@" ${skipped[@]+"${skipped[@]}"}
+else
+  cargo test "${options[@]}" --no-run
+  # The documentation examples use one core, so they run beside the other tests.
+  beside cargo test "${options[@]}" --doc
+  if command -v cargo-nextest >/dev/null; then
+    finish cargo nextest run "${options[@]}" ${skipped[@]+"${skipped[@]}"}
+  else
+    # Cargo runs one test binary at a time, and leaves cores idle at the end of each. So `programs`, whose tests mostly
+    # wait for other processes, runs beside all others.
+    RUST_TEST_THREADS=$((RUST_TEST_THREADS / 2 + 1))
+    beside cargo test "${options[@]}" --test 'p*'
+    finish cargo test "${options[@]}" --lib --bins --test '[!p]*' ${skipped[@]+"${skipped[@]}"}
+  fi
 fi
 printf '\nThe tests passed in %s s.\n%s\n' "$SECONDS" "$left_out"
