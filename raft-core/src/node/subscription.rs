@@ -14,7 +14,7 @@ use super::workers::log_reader::LogRead;
 use super::workers::replay_start::{ReplayStart, Started};
 use crate::consensus::{Gathered, Gathering};
 use crate::entry::{Entry, Payload};
-use crate::id::LogIndex;
+use crate::id::{LogId, LogIndex};
 use crate::restoration::Restoration;
 use crate::state_machine::{BeginReplay, Committed, Replay};
 
@@ -40,6 +40,8 @@ struct Cursor {
     /// The entries after it that were read.
     entries: VecDeque<Entry>,
     gathering: Gathering,
+    /// The end of a restore for whose begin the cursor has moved back.
+    doubtful_end: Option<LogId>,
     sessions: Sessions,
     reading: Question<Result<Vec<Entry>, LogIndex>>,
     starting: Question<Started>,
@@ -85,6 +87,7 @@ impl Node {
             taken: next.previous(),
             entries: VecDeque::new(),
             gathering: Gathering::default(),
+            doubtful_end: None,
             sessions: begin.map_or(Sessions::Unused, |it| Sessions::Needed(it, LogIndex::ZERO)),
             reading: Question(None),
             starting: Question(None),
@@ -157,6 +160,7 @@ impl Cursor {
                     && begin.previous() < self.start
                     && matches!(self.sessions, Sessions::Unused) =>
             {
+                self.doubtful_end = Some(entry.id());
                 self.move_to(begin.previous());
             }
             _ => {}
@@ -181,6 +185,10 @@ impl Cursor {
         match (read, &self.sessions) {
             (Ok(entries), _) => self.entries = entries.into(),
             (Err(purged), Sessions::Unused) => {
+                // A leader proposes an end only after all chunks, so the restore has almost certainly taken effect.
+                if let Some(at) = self.doubtful_end.filter(|end| end.index == next) {
+                    return Err(SubscriptionError::Restored { at });
+                }
                 let first = purged.max(next).next();
                 return Err(SubscriptionError::Purged { next, first });
             }

@@ -47,6 +47,12 @@ pub enum RecoverError {
     /// The new membership has the goal of a different change.
     #[error("the new membership ({0}) is part of an unfinished change: name the final members")]
     Unsettled(String),
+    /// The node could not send its state to a member that the new quorum may need.
+    #[error(
+        "a backup was being restored, and node {0} can send no snapshot until a quorum has ended that restore: \
+         recover it as the only voter, and add the others afterwards"
+    )]
+    WithinRestore(NodeId),
     /// The stores have changed since the plan was made, or it was made on other stores.
     #[error(
         "the plan is for different stores or is out of date: it was made on {planned}, and the stores now have \

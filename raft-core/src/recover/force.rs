@@ -4,10 +4,13 @@ use super::error::RecoverError;
 use super::plan::{RecoveryPlan, earliest_epoch};
 use super::print::nodes;
 use super::survey::{Found, survey};
+use crate::checkpoint::stub::Stub;
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
 use crate::id::{Incarnation, NodeId, RecoveryEpoch};
+use crate::restoration::Restoration;
 use crate::store::rng::entropy;
+use crate::store::walk::for_each_entry;
 use crate::store::{ProtectiveStop, StableRecord, Stores};
 
 impl RecoveryPlan {
@@ -41,7 +44,7 @@ impl RecoveryPlan {
 /// # Errors
 /// [`RecoverError::NotLost`] if the members that keep their data could decide without a recovery;
 /// [`RecoverError::Overtaken`] or [`RecoverError::OlderEpoch`] if the plan was not made on what is there;
-/// [`RecoverError::Store`], after which the stores must be opened again.
+/// [`RecoverError::WithinRestore`]; [`RecoverError::Store`], after which the stores must be opened again.
 #[doc(alias("RecoverCluster", "force_new_cluster"))]
 pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), RecoverError> {
     plan.check_lost()?;
@@ -75,6 +78,9 @@ pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), 
         return finish(stores);
     }
     if !is_fenced {
+        if plan.membership.voters().len() > 1 && may_withhold_snapshot(stores, &now)? {
+            return Err(RecoverError::WithinRestore(identity.node));
+        }
         identity.save(stores.stable.as_mut())?;
     }
     if !is_voted {
@@ -90,6 +96,25 @@ pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), 
     finish(stores)?;
     tracing::warn!(%identity, membership = %plan.membership, epoch = %plan.epoch, "membership forced");
     Ok(())
+}
+
+/// Whether the node has only a placeholder, and may be within a restore, where it takes no whole snapshot.
+fn may_withhold_snapshot(stores: &Stores, found: &Found) -> Result<bool, RecoverError> {
+    let mut list = stores.snapshots.list()?.into_iter();
+    let Some(newest) = list.find(|meta| Some(meta.id()) == found.snapshot) else {
+        return Ok(false);
+    };
+    let Some(Stub::Placeholder(spooled)) = Stub::of(stores.snapshots.as_ref(), &newest)? else {
+        return Ok(false);
+    };
+    let mut has_begun = spooled.is_some();
+    let later = newest.id().index.next()..found.last.id.index.next();
+    for_each_entry(stores.log.reader()?.as_mut(), later, |entry| {
+        let part = entry.payload().as_restoration();
+        has_begun |= matches!(part, Some(Restoration::Begin { .. }));
+        Ok::<(), RecoverError>(())
+    })?;
+    Ok(has_begun)
 }
 
 /// Completes a recovery whose entry is in the log but may not be synced yet. By the recovery the operator

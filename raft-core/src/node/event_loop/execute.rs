@@ -211,7 +211,13 @@ impl EventLoop {
         if let Some(last) = entries.last() {
             self.latency.given_to_machine(last.index(), count, self.now);
         }
-        Job::apply(entries, |job| self.workers.applier.push(job));
+        Job::apply(entries, |job| {
+            if let Job::End(end) = &job {
+                self.restore_end = end.index();
+                self.claim_space(0);
+            }
+            self.workers.applier.push(job);
+        });
     }
 
     fn take_snapshot(&mut self) {

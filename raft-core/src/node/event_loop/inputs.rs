@@ -164,15 +164,20 @@ impl EventLoop {
     }
 
     /// Notes the disk space that an unfinished restore still needs. A leader checks its own before the end. If it
-    /// counted as full, it would give up the leadership, and the caller would not learn the reason.
-    fn claim_space(&self, bytes: u64) {
+    /// counted as full, it would give up the leadership, and the caller would not learn the reason. While the end is
+    /// applied, the space is really taken.
+    pub(super) fn claim_space(&self, bytes: u64) {
         if bytes == 0 && self.shared.restore_needs.load(Ordering::Relaxed) == 0 {
             return;
         }
         self.shared.restore_needs.store(bytes, Ordering::Relaxed);
         if let Some(disk) = &self.workers.disk {
             let leads = self.raft.leadership().role == RoleName::Leader;
-            disk.claim(if leads { 0 } else { bytes });
+            disk.claim(if leads || self.applied < self.restore_end {
+                0
+            } else {
+                bytes
+            });
         }
     }
 

@@ -58,6 +58,8 @@ pub(super) struct EventLoop {
     spin: Spin,
     pending: PendingRequests,
     restoring: WaitingParts,
+    /// The last end of a restore that the machine was given, or zero.
+    restore_end: LogIndex,
     workers: Workers,
     /// The number of times that entries were to be removed from the log.
     removals: u64,
@@ -119,6 +121,7 @@ impl EventLoop {
             spin: Spin::new(config.spin_timeout),
             pending,
             restoring: WaitingParts::new(&config),
+            restore_end: LogIndex::ZERO,
             workers,
             removals: 0,
             snapshotting,

@@ -127,6 +127,11 @@ pub(crate) fn recover(
     {
         kept = Some(newest);
     }
+    let is_repairing = damaged_before.is_some_and(|former| !former.is_repaired);
+    if is_repairing && purged.id == LogId::ORIGIN {
+        // The corruption may be in the spool that a placeholder names, which nothing verifies before the restore ends.
+        list.retain(|meta| !matches!(snapshots.spooled(meta), Ok(Some(_))));
+    }
     let base = newest_usable(snapshots.as_ref(), list, unreadable, purged.id, kept)?;
     if let Some(base) = &base {
         align(log.as_mut(), reader.as_mut(), base.header.last)?;
@@ -134,7 +139,6 @@ pub(crate) fn recover(
     let bounds = log.bounds()?;
     let hard_state = hard_state.unwrap_or_default(); // New stores have none.
     // A machine with its own disk survives damage of the log, and its state says nothing about the new log.
-    let is_repairing = damaged_before.is_some_and(|former| !former.is_repaired);
     let (kept, ahead) = match is_repairing {
         true => (None, kept),
         false => (kept, None),

@@ -72,14 +72,16 @@ impl DiskSpace {
         let claimed_bytes = Arc::new(AtomicU64::new(0));
         let (measured, claimed) = (Arc::clone(&free_bytes), Arc::clone(&claimed_bytes));
         threads.start("disk", move |events| {
-            let (mut reserve_bytes, mut was_full) = (reserve_bytes, false);
+            let (mut reserve_bytes, mut was_full, mut is_low) = (reserve_bytes, false, false);
             loop {
                 if let Ok(Some(free)) = store.free_bytes() {
                     // Without a reserve, nothing measures again.
                     let shown = if reserve_bytes == 0 { UNKNOWN } else { free };
                     measured.store(shown, Ordering::Relaxed);
-                    let unclaimed = free.checked_sub(claimed.load(Ordering::Relaxed));
-                    let is_full = unclaimed.is_none_or(|it| is_full(it, reserve_bytes, was_full));
+                    is_low = is_full(free, reserve_bytes, is_low);
+                    // A claim ends at once, so it needs no margin.
+                    let needed = reserve_bytes.saturating_add(claimed.load(Ordering::Relaxed));
+                    let is_full = is_low || free < needed;
                     if is_full != was_full {
                         // If the event loop has ended, this thread ends as well.
                         let _ = events.send(Completion::DiskSpaceChanged { is_full, free });

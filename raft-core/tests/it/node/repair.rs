@@ -19,7 +19,7 @@ use crate::node::support::{
 };
 
 /// Replaces the stores of node `id` by new ones, which know whose they are.
-fn rebuild(cluster: &mut Cluster, id: u64) {
+pub(super) fn rebuild(cluster: &mut Cluster, id: u64) {
     let old = cluster.disks[&id].open();
     let identity = Identity::load(&*old.stable).unwrap();
     let before = FormerIncarnations::load(&*old.stable).unwrap();

@@ -9,12 +9,15 @@ use raft_core::id::LogIndex;
 use raft_core::node::{
     BackupDescription, NodeEvent, RestoreError, Restored, Status, SubscriptionError,
 };
+use raft_core::recover::{self, RecoverError};
 use raft_core::typed::DurableStateMachine;
-use raft_core::{MemoryStores, Node, ProposeError};
+use raft_core::{Membership, MemoryStores, Node, ProposeError, ReadMode};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::assertions::assert_matches;
 use crate::hooks::with_free_bytes;
+use crate::node::repair::rebuild;
 use crate::node::shelf::Shelf;
 use crate::node::support::{
     Cluster, happens, in_memory, known_leader, snapshot_of, sole_voter, soon, succeeds,
@@ -40,10 +43,11 @@ fn backup() -> (BackupDescription, Vec<u8>) {
 }
 
 /// Has no bytes. Waits for a message, and fails if its sender is dropped.
-struct Pause(mpsc::Receiver<()>);
+struct Pause(mpsc::Receiver<()>, watch::Sender<bool>);
 
 impl Read for Pause {
     fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        self.1.send_replace(true);
         self.0.recv().map(|()| 0).map_err(io::Error::other)
     }
 }
@@ -60,6 +64,7 @@ struct Group {
 /// A restore that waits for the rest of its backup.
 struct Paused {
     resume: mpsc::Sender<()>,
+    is_reached: watch::Receiver<bool>,
     result: JoinHandle<Result<Restored, RestoreError>>,
     begin: LogIndex,
 }
@@ -69,6 +74,8 @@ impl Group {
         let mut cluster = Cluster::unstarted(3);
         cluster.config.entry_bytes_max = CHUNK_BYTES as usize;
         cluster.config.snapshot_bytes = 4 * CHUNK_BYTES;
+        // A member asks for a snapshot before it has handed all chunks to its machine.
+        cluster.config.applying_bytes_max = 2 * cluster.config.entry_bytes_max;
         cluster.config.trailing_entries = 0;
         cluster.config.snapshots_retained = 1;
         cluster.config.disk_reserve = 0;
@@ -116,14 +123,16 @@ impl Group {
     async fn begin_restore(&self) -> Paused {
         let ((description, mut first), (resume, pause)) = (backup(), mpsc::channel());
         let rest = first.split_off(usize::try_from(CHUNKS_BEFORE_PAUSE * CHUNK_BYTES).unwrap());
+        let (reached, is_reached) = watch::channel(false);
         let data = Cursor::new(first)
-            .chain(Pause(pause))
+            .chain(Pause(pause, reached))
             .chain(Cursor::new(rest));
         let leader = self.node(0).clone();
         let begin = leader.status().await.unwrap().raft.last.index.next();
         let result = tokio::spawn(async move { leader.restore_backup(description, data).await });
         Paused {
             resume,
+            is_reached,
             result,
             begin,
         }
@@ -134,6 +143,14 @@ impl Group {
         let some = LogIndex::new(restore.begin.get() + 5);
         let purged = self.node(rank).wait_for(|it| it.raft.purged >= some);
         succeeds(purged).await.raft.purged
+    }
+
+    /// Waits until the leader has read the backup up to the pause, and the node has applied all of that.
+    async fn is_at_pause(&self, rank: usize, restore: &Paused) {
+        let mut is_reached = restore.is_reached.clone();
+        succeeds(is_reached.wait_for(|it| *it)).await;
+        let last = succeeds(self.node(0).status()).await.raft.last.index;
+        succeeds(self.node(rank).wait_for(|it| it.raft.applied >= last)).await;
     }
 
     async fn has_backup(&self, rank: usize, restored: Restored) {
@@ -202,12 +219,18 @@ async fn a_failed_restore_frees_its_spool_although_a_placeholder_names_it() {
     let mut group = Group::start().await;
     let restore = group.begin_restore().await;
     group.purges_within(1, &restore).await;
+    group.is_at_pause(1, &restore).await;
     // No further snapshot removes that placeholder.
     let mut config = group.node(1).config();
     config.snapshot_bytes = 1 << 30;
     succeeds(group.node(1).shutdown()).await;
     group.cluster.config = config;
     group.start_again(1).await;
+    // Once the leader replicates to it again, it cannot fall behind the purged log, and receive a checkpoint.
+    let is_back = |it: &Status| it.raft.peers.iter().all(|peer| peer.state == "replicate");
+    known_leader(group.node(1)).await;
+    succeeds(group.node(1).read_barrier(ReadMode::Linearizable)).await;
+    succeeds(group.node(0).wait_for(is_back)).await;
     assert_eq!(group.checkpoints(1), 1);
     drop(restore.resume);
     assert_matches!(
@@ -236,11 +259,60 @@ async fn a_subscription_that_begins_within_a_restore_reports_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_that_is_repaired_does_not_rely_on_its_spool() {
+    let mut group = Group::start().await;
+    let restore = group.begin_restore().await;
+    group.purges_within(1, &restore).await;
+    group.is_at_pause(1, &restore).await;
+    succeeds(group.node(1).shutdown()).await;
+    let member = group.nodes[1].0;
+    let kept = group.cluster.disks[&member].open().snapshots;
+    let (meta, mut stub) = kept.open(kept.list().unwrap()[0].id()).unwrap();
+    rebuild(&mut group.cluster, member);
+    let rebuilt = group.cluster.disks[&member].open().snapshots;
+    let mut sink = rebuilt.create(&meta.header).unwrap();
+    io::copy(&mut stub, &mut sink).unwrap();
+    sink.finish().unwrap();
+    group.start_again(1).await;
+    assert_eq!(succeeds(group.node(1).status()).await.raft.snapshot, None);
+    let restored = restore.finish().await.unwrap();
+    group.has_backup(1, restored).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_survivor_within_a_restore_is_recovered_alone() {
+    let mut group = Group::start().await;
+    let restore = group.begin_restore().await;
+    group.purges_within(0, &restore).await;
+    group.is_at_pause(0, &restore).await;
+    for rank in [1, 2, 0] {
+        succeeds(group.node(rank).shutdown()).await;
+    }
+    let own = group.nodes[0].0;
+    let mut stores = group.cluster.disks[&own].open();
+    let two = Membership::of_voters([(own, format!("memory:{own}")), (9, "memory:9".into())]);
+    let plan = recover::plan(&stores, Some(two.unwrap())).unwrap();
+    let forced = recover::force_membership(&mut stores, &plan);
+    assert_matches!(forced, Err(RecoverError::WithinRestore(_)));
+    let plan = recover::plan(&stores, None).unwrap();
+    recover::force_membership(&mut stores, &plan).unwrap();
+    drop(stores);
+    group.start_again(0).await;
+    known_leader(group.node(0)).await;
+    succeeds(group.node(0).read_barrier(ReadMode::Linearizable)).await;
+    assert_eq!(group.checkpoints(0), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_without_room_for_the_rest_of_the_backup_ends_the_restore() {
     let group = Group::start().await;
     let (small, leader, config) = (group.node(1), group.node(0), &group.cluster.config);
     let (free, mut events) = (&group.free[group.place(1)], small.events());
-    free.store(CHUNK_BYTES, Ordering::SeqCst);
+    // A disk that had really been full would not count as usable with this little.
+    let mut with_reserve = config.clone();
+    with_reserve.disk_reserve = 8 * CHUNK_BYTES;
+    succeeds(small.set_config(with_reserve)).await;
+    free.store(9 * CHUNK_BYTES, Ordering::SeqCst);
     let restore = group.begin_restore().await;
     happens(&mut events, |it| matches!(it, NodeEvent::DiskFull { .. })).await;
     tokio::time::sleep(config.election_timeout).await;

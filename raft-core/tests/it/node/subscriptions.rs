@@ -261,3 +261,20 @@ async fn a_restore_ends_the_subscriptions_from_before_it_and_from_within_it() {
         assert_eq!(lines(&mut future, 1).await, ["line 0"]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_is_reported_although_its_begin_is_purged() {
+    let mut config = forgetful();
+    config.trailing_entries = 1;
+    let cluster = Cluster::start_with(1, config, Book::new).await;
+    let node = cluster.node(1);
+    let (backup, bytes) = in_memory(soon(node.create_backup()).await.unwrap());
+    let restored = soon(node.restore_backup(backup, Cursor::new(bytes))).await;
+    let end = restored.unwrap().id;
+    let is_purged = node.wait_for(|it| it.raft.purged == end.index.previous());
+    soon(is_purged).await.unwrap();
+    // The store has purged too once a later write is durable.
+    cluster.write(1, 0..1).await;
+    let error = end_of(node.subscribe(end.index, MUCH)).await;
+    assert!(matches!(error, SubscriptionError::Restored { at, .. } if at == end));
+}
