@@ -1,19 +1,17 @@
 //! Runs with a user's state machine that keeps its state on disk.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
-use raft_core::id::NodeId;
 use raft_core::state_machine::StateMachine;
 
-use crate::check::Held;
+use crate::faults::directories::DirectoryFaults;
+use crate::operator::restoring::Restorer;
 use crate::plan::Plan;
 use crate::report::{Report, Violation};
 use crate::run::Run;
-use crate::user_machine::{Directories, Opener, Trial, Workload};
-use crate::world::{Cluster, Fault, Occasion};
+use crate::user_machine::{Directories, Root, Trial, Workload};
+use crate::world::Fault;
 use crate::{Replay, told};
 
 /// Like [`run_plan`](crate::run_plan), for a state machine that keeps its state in the directory that `open` gets.
@@ -21,6 +19,10 @@ use crate::{Replay, told};
 /// A node that crashes opens a copy of its directory, from after its last transaction or after an earlier one. It
 /// must then have the state of its [`last_applied`](StateMachine::last_applied). So the machine's files must not
 /// change between its calls: turn background compaction off. The files are real, and in memory on Linux.
+///
+/// The nodes purge their logs behind [placeholders](raft_core::SnapshotView::placeholder), and take, send and adopt
+/// [checkpoints](raft_core::checkpoint), with the library's own code and with crashes at each step. Open a
+/// `StateDirectory` within the given directory. See also [`Workload::fsyncs`] and [`Workload::restores_backups`].
 ///
 /// # Errors
 /// The first [`Violation`].
@@ -54,36 +56,20 @@ fn on_disk<M: StateMachine>(
     open: impl Fn(&Path) -> M + 'static,
     workload: impl Workload<M>,
 ) -> Run {
-    let opener = Rc::new(Opener::new(open));
-    let directories = Directories::new(plan.seed, Rc::clone(&opener));
-    let trial = Trial::new(plan.seed, move || opener.fresh(), workload).on(directories);
+    let (root, open) = (Rc::new(Root::new()), Rc::new(open));
+    let directories = Directories::new(plan.seed, Rc::clone(&root));
+    let (restores_backups, reopen) = (workload.restores_backups(), Rc::clone(&open));
+    let trial = Trial::new(plan.seed, move || open(&root.empty()), workload);
+    let trial = trial.on(directories, Box::new(move |directory| reopen(directory)));
     let mut run = Run::new(plan.clone()).with(Box::new(trial));
-    run.cluster.add_fault(Rc::new(SharedDisk::default()));
+    run.cluster
+        .add_fault(Rc::new(DirectoryFaults::new(plan.seed)));
+    if restores_backups {
+        let restorer = Rc::new(Restorer::for_user(plan.seed));
+        Rc::clone(&restorer).begin(&mut run.cluster);
+        run.cluster.add_fault(restorer);
+    }
     run.shown_by(|seed| {
         format!("raft_sim::replay_durable(&Plan::from_seed({seed}), open, workload)")
     })
-}
-
-/// The machine's directory is lost with a disk that is emptied or replaced by an old copy. It outlives a repair.
-#[derive(Default)]
-struct SharedDisk {
-    /// How often the stores of each node had been replaced at its last start.
-    replaced: RefCell<BTreeMap<NodeId, usize>>,
-}
-
-impl Fault for SharedDisk {
-    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
-        if let Occasion::Starting(id) = occasion
-            && let (Some(node), Some(subject)) = (cluster.nodes.get(&id), &mut cluster.subject)
-        {
-            let replaced = node.former_disks.len() + node.overwritten.len();
-            let is_new = self.replaced.borrow_mut().insert(id, replaced) != Some(replaced);
-            let former = node.disk.durable().former.as_ref();
-            let is_repair = former.is_some_and(|it| !it.stores_were_empty && !it.is_repaired);
-            if is_new && !is_repair {
-                subject.lose_disk(id);
-            }
-        }
-        Ok(())
-    }
 }

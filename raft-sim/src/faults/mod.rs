@@ -4,6 +4,7 @@
 mod actions;
 pub(crate) mod corrupt_messages;
 mod deposed;
+pub(crate) mod directories;
 mod hardware;
 mod healing;
 pub(crate) mod late_messages;

@@ -11,16 +11,19 @@ pub(crate) mod start;
 pub(crate) mod stores;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use raft_core::config::Config;
 use raft_core::consensus::{Raft, Setup};
 use raft_core::id::{ChainLink, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
-use raft_core::internal::{Applier, Job, LogWriter, Peers, Progress, StatedAddresses};
+use raft_core::internal::{
+    Applier, Frozen, Job, LogWriter, NodeSnapshots, Peers, Progress, StatedAddresses,
+};
 use raft_core::membership::Membership;
 use raft_core::node::{StartError, StopReason};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::StateMachine;
-use raft_core::store::Stores;
+use raft_core::store::{SnapshotStore, Stores};
 use raft_core::time::Timestamp;
 use raft_core::transport::Inbox;
 use raft_core::{FormerIncarnations, Identity};
@@ -29,7 +32,7 @@ use self::calls::{Calls, SnapshotRequests};
 use self::clock::Clock;
 use self::disk::{Disk, Image};
 use self::machine::Machine;
-use self::partial_snapshot::Parts;
+use self::partial_snapshot::{INBOX_BYTES, Parts};
 use self::replica::Replica;
 use self::start::Backup;
 use self::stores::LentDisk;
@@ -91,6 +94,12 @@ pub(crate) struct SimNode {
     pub(crate) shown: LogIndex,
     /// The snapshot in progress, and the callers that wait for it.
     pub(crate) snapshotting: SnapshotRequests,
+    /// Whether its state machine keeps its state in a directory.
+    pub(crate) has_directory: bool,
+    /// The snapshots of a running node that has a directory. They may be placeholders and checkpoints.
+    pub(crate) snapshots: Option<Arc<NodeSnapshots>>,
+    /// The view that is to be stored in `snapshots`.
+    pub(crate) frozen: Option<Frozen>,
     /// Receives snapshots. Parts of them survive a restart, like the disk.
     pub(crate) inbox: Inbox,
     pub(crate) parts: Parts,
@@ -147,6 +156,9 @@ impl SimNode {
             busy_until: Timestamp::ZERO,
             shown: LogIndex::ZERO,
             snapshotting: SnapshotRequests::default(),
+            has_directory: false,
+            snapshots: None,
+            frozen: None,
             inbox: parts.inbox(),
             parts,
             sender: None,
@@ -164,6 +176,7 @@ impl SimNode {
         now: Timestamp,
     ) -> Result<(Option<LogId>, Vec<Situation>), StartError> {
         let identity = self.identity(epoch);
+        self.lent.parts = self.parts.clone();
         let started = self.lent.start_from(
             self.initial_state.clone(),
             &mut self.disk,
@@ -193,6 +206,10 @@ impl SimNode {
         self.raft = Some(Raft::new(setup, started.recovery, started.applied, local));
         self.applier = Some(started.applier);
         self.writer = Some(started.writer);
+        if self.has_directory {
+            self.inbox = Inbox::new(INBOX_BYTES, Arc::clone(&started.snapshots) as _).0;
+            self.snapshots = Some(started.snapshots);
+        }
         Ok((restored, started.situations))
     }
 
@@ -200,6 +217,8 @@ impl SimNode {
     pub(crate) fn stop(&mut self) -> Option<Raft> {
         self.applier = None;
         self.writer = None;
+        self.snapshots = None;
+        self.frozen = None;
         self.raft.take()
     }
 
@@ -207,6 +226,12 @@ impl SimNode {
     pub(crate) fn perform(&mut self, jobs: Vec<Job>) -> Option<Result<Progress, StopReason>> {
         let applier = self.applier.as_mut()?;
         Some(self.lent.during(&mut self.disk, || applier.perform(jobs)))
+    }
+
+    /// Works on the [`snapshots`](Self::snapshots), if there are any.
+    pub(crate) fn on_snapshots<T>(&mut self, work: impl FnOnce(&NodeSnapshots) -> T) -> Option<T> {
+        let snapshots = self.snapshots.as_deref()?;
+        Some(self.lent.during(&mut self.disk, || work(snapshots)))
     }
 
     /// Runs an offline tool on the stores.
@@ -233,9 +258,21 @@ impl SimNode {
 
     /// Removes old snapshots, unless one of them may still have to be restored.
     pub(crate) fn retain_snapshots(&mut self) {
-        if self.restores == 0 {
+        if self.restores > 0 {
+            return;
+        }
+        let (count, applied) = (self.config.snapshots_retained, self.machine.applied());
+        // As in a real node, a failure costs only disk space.
+        let retained = self.on_snapshots(|snapshots| snapshots.retain(count, applied));
+        if retained.is_none() {
             self.disk.retain_snapshots();
         }
+    }
+
+    /// Whether a fault explains that the node finds corruption. An old copy of a disk comes without the directory
+    /// to which its placeholders and checkpoints refer.
+    pub(crate) fn may_be_corrupt(&self) -> bool {
+        self.disk.is_damaged() || (self.has_directory && !self.overwritten.is_empty())
     }
 
     /// Records the position of the machine in the log, and its state if it is the simulator's own machine.

@@ -57,7 +57,7 @@ struct PartSink {
 const MARKS: u64 = 12;
 const SYNC_EVERY_MARKS: u64 = 4;
 const PLACE: &str = "the simulated disk";
-const INBOX_BYTES: u32 = 1 << 20;
+pub(crate) const INBOX_BYTES: u32 = 1 << 20;
 
 impl Parts {
     /// The inbox of a node that receives into this part.

@@ -1,10 +1,12 @@
 //! Starts a node on its disk. The node's own code reads the disk (`node::stores`).
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::consensus::Recovery;
 use raft_core::id::{ClusterId, GroupId, Incarnation, LogIndex, NodeId, RecoveryEpoch};
-use raft_core::internal::{Applier, LogWriter, Who};
+use raft_core::internal::{Applier, LogWriter, NodeSnapshots, Who};
 use raft_core::membership::Membership;
 use raft_core::node::{BackupMeta, StartError};
 use raft_core::snapshot::SnapshotMeta;
@@ -30,6 +32,8 @@ pub(crate) struct Started {
     pub(crate) writer: LogWriter,
     /// Feeds the state machine, which was restored.
     pub(crate) applier: Applier,
+    /// The snapshot store, with its placeholders and checkpoints resolved.
+    pub(crate) snapshots: Arc<NodeSnapshots>,
     /// The snapshot from which it was restored.
     pub(crate) base: Option<SnapshotMeta>,
     /// The rare situations of this start.
@@ -100,6 +104,7 @@ impl LentDisk {
             command_version: found.command_versions.latest(),
             writer: LogWriter::new(found.log, found.stable),
             applier: found.applier,
+            snapshots: found.snapshots,
             base,
             situations,
         })

@@ -22,10 +22,15 @@ use raft_core::{HardState, Identity};
 use super::damage::Damaged;
 use super::disk::Disk;
 use super::machine::Machine;
+use super::partial_snapshot::Parts;
 
 /// The disk while it is lent, otherwise an empty one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LentDisk(Arc<Mutex<Disk>>);
+pub(crate) struct LentDisk {
+    disk: Arc<Mutex<Disk>>,
+    /// The received part of a snapshot.
+    pub(super) parts: Parts,
+}
 
 const PLACE: &str = "the simulated disk";
 
@@ -51,7 +56,7 @@ impl LentDisk {
     }
 
     fn disk(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -77,6 +82,10 @@ impl SnapshotStore for LentDisk {
             header: header.clone(),
             bytes: Vec::new(),
         }))
+    }
+
+    fn receive(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StoreError> {
+        self.parts.receive(meta)
     }
 
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::consensus::{Conditions, Raft, RoleName};
 use raft_core::entry::{Entry, Payload, Proposal};
-use raft_core::id::{LogId, NodeId, Term};
+use raft_core::id::{LogId, LogIndex, NodeId, Term};
 use raft_core::restoration::Restoration;
 use raft_core::snapshot::{ContentDigest, SnapshotMeta};
 
@@ -31,6 +31,10 @@ pub(crate) struct Restorer {
     begun: RefCell<BTreeMap<LogId, ContentDigest>>,
     /// The restorations that will never take effect, as their callers were told.
     refused: RefCell<BTreeSet<LogId>>,
+    /// Whether it restores the backups that callers have taken of a user's machine.
+    is_for_user: bool,
+    /// The latest of those backups.
+    taken: RefCell<Option<Bytes>>,
 }
 
 #[derive(Clone, Debug)]
@@ -38,6 +42,8 @@ struct Attempt {
     begin: LogId,
     backup: Bytes,
     sent: usize,
+    /// The latest chunk, unless an empty one has followed it.
+    unpurged: Option<LogIndex>,
     /// Whether the caller was told that the restoration failed, although somebody continues it.
     is_stale: bool,
     /// Whether the restoration is to be aborted as soon as a leader accepts that.
@@ -66,17 +72,32 @@ impl Restorer {
             attempt: Cell::new(None),
             begun: RefCell::default(),
             refused: RefCell::default(),
+            is_for_user: false,
+            taken: RefCell::default(),
         }
+    }
+
+    /// The caller that restores backups of a user's machine on disk.
+    pub(crate) fn for_user(seed: u64) -> Self {
+        Self {
+            is_for_user: true,
+            ..Self::new(seed)
+        }
+    }
+
+    /// Whether its backups are states of the cluster's machines.
+    fn fits(&self, cluster: &Cluster) -> bool {
+        self.is_for_user == cluster.subject.is_some()
     }
 
     /// Proposes the next part, or begins the next backup.
     fn restore_turn(self: Rc<Self>, cluster: &mut Cluster) -> Held {
-        if cluster.subject.is_some() {
-            return Ok(()); // A user's machine chooses its own states.
+        if !self.fits(cluster) {
+            return Ok(());
         }
         let chance = &self.chance;
         let pause = chance.duration(Duration::from_millis(2), Duration::from_millis(60));
-        let begins = chance.below(20) == 0;
+        let begins = chance.below(if self.is_for_user { 4 } else { 20 }) == 0;
         let goes_on = cluster.faults_go_on();
         match self.attempt.take() {
             None if !goes_on => return Ok(()),
@@ -94,7 +115,11 @@ impl Restorer {
         let nodes = cluster.ids();
         let source = self.chance.pick(&nodes).copied();
         let machine = source.and_then(|id| cluster.nodes.get(&id));
-        let Some(backup) = machine.map(|node| node.machine.encode()) else {
+        let backup = match self.is_for_user {
+            true => self.taken.borrow().clone(),
+            false => machine.map(|node| node.machine.encode()),
+        };
+        let Some(backup) = backup else {
             return Ok(());
         };
         let mut all = ContentDigest::NOTHING;
@@ -111,6 +136,7 @@ impl Restorer {
             begin,
             backup,
             sent: 0,
+            unpurged: None,
             is_stale: false,
             is_given_up: false,
         }));
@@ -131,6 +157,9 @@ impl Restorer {
                 return Ok(None);
             }
         }
+        if self.is_for_user && self.permit_purge(cluster, &mut attempt)? {
+            return Ok(Some(attempt));
+        }
         let whim = self.chance.below(40);
         if whim == 0 || attempt.is_given_up {
             return self.give_up(cluster, attempt);
@@ -144,7 +173,11 @@ impl Restorer {
             let ended = propose_part(cluster, &Restoration::End { begin, time }, term)?;
             return Ok((ended == Proposed::Refused).then_some(attempt));
         }
-        let size = self.chance.between(1, 24);
+        let size_max = match self.is_for_user {
+            true => attempt.backup.len() as u64 / 3 + 1,
+            false => 24,
+        };
+        let size = self.chance.between(1, size_max);
         let size = usize::try_from(size).unwrap_or(1).min(left.len());
         let chunk = Restoration::Chunk {
             begin,
@@ -155,10 +188,39 @@ impl Restorer {
             // A part is lost, and the caller does not notice.
             self.refused.borrow_mut().insert(attempt.begin);
             attempt.sent += size;
-        } else if propose_part(cluster, &chunk, term)? != Proposed::Refused {
+            return Ok(Some(attempt));
+        }
+        let proposed = propose_part(cluster, &chunk, term)?;
+        if proposed != Proposed::Refused {
             attempt.sent += size;
         }
+        if let Proposed::Taken(id) = proposed {
+            attempt.unpurged = Some(id.index);
+        }
         Ok(Some(attempt))
+    }
+
+    /// As a real leader does, proposes an empty chunk when every voter has the chunks so far. Machines with a state
+    /// directory then purge them. Returns whether this turn is used for that, or for waiting.
+    fn permit_purge(&self, cluster: &mut Cluster, attempt: &mut Attempt) -> Result<bool, Broken> {
+        let leader = leader_of(cluster, attempt.begin.term).and_then(|id| cluster.raft(id));
+        let Some((status, wanted)) = leader.map(Raft::status).zip(attempt.unpurged) else {
+            return Ok(false);
+        };
+        let mut voters = status
+            .peers
+            .iter()
+            .filter(|peer| status.membership.is_voter(peer.id));
+        if status.applied < wanted || voters.any(|peer| peer.matched < wanted) {
+            return Ok(self.chance.coin());
+        }
+        attempt.unpurged = None;
+        let empty = Restoration::Chunk {
+            begin: attempt.begin.index,
+            offset: attempt.sent as u64,
+            data: Bytes::new(),
+        };
+        propose_part(cluster, &empty, Some(attempt.begin.term)).map(|_| true)
     }
 
     /// Aborts a restoration that has not ended, as soon as a leader accepts that.
@@ -223,15 +285,19 @@ impl Restorer {
 
 impl Fault for Restorer {
     fn begin(self: Rc<Self>, cluster: &mut Cluster) {
-        if cluster.plan.seed % ONE_RUN_IN == 4 {
+        if self.is_for_user || cluster.plan.seed % ONE_RUN_IN == 4 {
             cluster.after(Duration::ZERO, |cluster| self.restore_turn(cluster));
         }
     }
 
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
         match occasion {
-            Occasion::RestoredBackup(id, meta, applied) => {
+            Occasion::RestoredBackup(id, meta, applied) if self.fits(cluster) => {
                 self.judge_replaced(cluster, id, meta, applied)
+            }
+            Occasion::BackupTaken(backup) => {
+                self.taken.replace(Some(backup.clone()));
+                Ok(())
             }
             _ => Ok(()),
         }

@@ -1,115 +1,233 @@
 //! The directories of a user's state machines on disk, and what a crash leaves of them.
 //!
-//! The machines use real files. A copy of a directory between two calls of its machine is what a kill leaves. An
-//! earlier copy is what a power failure leaves if the later transactions were not fsynced.
+//! The machines use real files. A copy of a directory between two calls of its machine is what a kill leaves. A
+//! power failure leaves an earlier copy of the machine's database, if the later transactions were not fsynced.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
+use raft_core::checkpoint::StateDirectory;
 use raft_core::id::NodeId;
 use tempfile::TempDir;
 
+use super::probe::{Moment, Probe, copy};
 use crate::rng::Chance;
 
-/// Opens machines, each in a directory of its own. All directories are removed with it.
-pub(crate) struct Opener<M> {
-    open: Box<dyn Fn(&Path) -> M>,
+/// Contains all directories of a run. They are removed with it.
+pub(crate) struct Root {
     root: TempDir,
     made: Cell<u64>,
 }
 
 /// The directories of all nodes.
-pub(crate) struct Directories<M> {
-    opener: Rc<Opener<M>>,
+pub(crate) struct Directories {
+    root: Rc<Root>,
     chance: Chance,
-    in_use: BTreeMap<NodeId, PathBuf>,
-    /// The copies that a power failure leaves. A node without one would lose everything.
-    synced: BTreeMap<NodeId, PathBuf>,
+    homes: BTreeMap<NodeId, Home>,
+    /// The latest time that a file was given.
+    dated: Duration,
 }
 
-/// About one transaction in this many is fsynced.
+/// The directory of one node.
+#[derive(Default)]
+struct Home {
+    probe: Probe,
+    /// The copy that the end of the process has left.
+    left: Option<Left>,
+    /// The path of the database within the directory, and the copy of it that a power failure leaves.
+    synced: Option<(PathBuf, PathBuf)>,
+    /// The number of fsyncs that the machine has reported.
+    fsyncs: Option<u64>,
+}
+
+struct Left {
+    copy: PathBuf,
+    /// The path of the database within it. `None` if the process was killed within a restore.
+    database: Option<PathBuf>,
+}
+
+/// The operating system writes about one transaction in this many to the disk without being asked.
 const SYNC_EVERY: u64 = 16;
+/// Files with a later time than this after 1970 have it from the real clock.
+const REAL_TIME: Duration = Duration::from_secs(1_000_000_000);
 const WRITABLE: &str = "the temporary directory can be read and written";
 
-impl<M> Opener<M> {
-    pub(crate) fn new(open: impl Fn(&Path) -> M + 'static) -> Self {
+impl Root {
+    pub(crate) fn new() -> Self {
         // In memory if possible, so that fsyncs cost nothing.
         let root = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new());
         Self {
-            open: Box::new(open),
             root: root.expect(WRITABLE),
             made: Cell::new(0),
         }
     }
 
-    /// A machine in an empty directory.
-    pub(crate) fn fresh(&self) -> M {
-        (self.open)(&self.copy_of(None))
+    /// A new directory without files.
+    pub(crate) fn empty(&self) -> PathBuf {
+        let path = self.unused();
+        fs::create_dir(&path).expect(WRITABLE);
+        path
     }
 
-    fn copy_of(&self, original: Option<&PathBuf>) -> PathBuf {
-        let number = self.made.replace(self.made.get() + 1);
-        let path = self.root.path().join(number.to_string());
-        let made = original.map_or_else(|| fs::create_dir(&path), |from| copy(from, &path));
-        made.expect(WRITABLE);
+    fn copy_of(&self, original: &Path) -> PathBuf {
+        let path = self.unused();
+        copy(original, &path).expect(WRITABLE);
         path
+    }
+
+    fn unused(&self) -> PathBuf {
+        let number = self.made.replace(self.made.get() + 1);
+        self.root.path().join(number.to_string())
     }
 }
 
-impl<M> Directories<M> {
-    pub(crate) fn new(seed: u64, opener: Rc<Opener<M>>) -> Self {
+impl Directories {
+    pub(crate) fn new(seed: u64, root: Rc<Root>) -> Self {
         Self {
-            opener,
+            root,
             chance: Chance::new(seed, 42),
-            in_use: BTreeMap::new(),
-            synced: BTreeMap::new(),
+            homes: BTreeMap::new(),
+            dated: Duration::ZERO,
         }
     }
 
-    /// Opens the machine of a node that starts. `close` drops its former machine, whose last writes do not count.
-    pub(super) fn reopen(&mut self, node: NodeId, close: impl FnOnce()) -> M {
-        let left = match self.chance.coin() {
-            true => self.in_use.get(&node),
-            false => self.synced.get(&node),
+    /// The process of a node ends. Later changes of its files do not count.
+    pub(crate) fn crash(&mut self, node: NodeId) {
+        let Some(home) = self.homes.get_mut(&node).filter(|home| home.left.is_none()) else {
+            return;
         };
-        let directory = self.opener.copy_of(left);
-        close();
-        discard(self.in_use.insert(node, directory.clone()));
-        (self.opener.open)(&directory)
+        let mut watch = home.probe.watch();
+        let (copy, database) = match watch.killed.take() {
+            Some(copy) => (copy, None),
+            None => (self.root.copy_of(&watch.directory), Some(watch.database())),
+        };
+        home.left = Some(Left { copy, database });
     }
 
-    /// The node's machine has ended a transaction.
-    pub(super) fn committed(&mut self, node: NodeId) {
-        if self.chance.below(SYNC_EVERY) == 0 {
-            let copy = self.opener.copy_of(self.in_use.get(&node));
-            discard(self.synced.insert(node, copy));
+    /// Returns the directory of a node that starts. `close` drops its former machine.
+    pub(super) fn reopen(&mut self, node: NodeId, close: impl FnOnce()) -> PathBuf {
+        self.crash(node); // The last start may have failed.
+        close();
+        let is_power_failure = self.chance.coin();
+        let home = self.homes.entry(node).or_default();
+        let Some(Left {
+            copy: left,
+            database,
+        }) = home.left.take()
+        else {
+            return self.root.empty();
+        };
+        let former = std::mem::take(&mut *home.probe.watch()).directory;
+        discard(&former);
+        if let Some((of, synced)) = &home.synced
+            && is_power_failure
+            && database.as_ref() == Some(of)
+        {
+            let database: PathBuf = left.join(of).components().collect();
+            let replaced = fs::remove_dir_all(&database).and_then(|()| copy(synced, &database));
+            replaced.expect(WRITABLE);
+        }
+        left
+    }
+
+    /// The node's machine is open in `directory`. Returns the probe for its calls.
+    pub(super) fn opened(
+        &mut self,
+        node: NodeId,
+        directory: PathBuf,
+        state: Option<StateDirectory>,
+        fsyncs: Option<u64>,
+    ) -> Probe {
+        let home = self.homes.entry(node).or_default();
+        (home.probe, home.fsyncs) = (Probe::default(), fsyncs);
+        let mut watch = home.probe.watch();
+        (watch.directory, watch.state) = (directory, state);
+        let empty = || (watch.database(), self.root.empty());
+        home.synced.get_or_insert_with(empty);
+        home.probe.clone()
+    }
+
+    /// The node's machine has ended its jobs. `fsyncs` is the number of its fsyncs, if that is known. Otherwise
+    /// a placeholder is believed.
+    pub(super) fn worked(&mut self, node: NodeId, fsyncs: Option<u64>) {
+        let Some(home) = self.homes.get_mut(&node) else {
+            return;
+        };
+        let mut watch = home.probe.watch();
+        let is_believed = std::mem::take(&mut watch.has_promised) && fsyncs.is_none();
+        let has_synced = std::mem::replace(&mut home.fsyncs, fsyncs) != fsyncs;
+        let database = watch.database();
+        // A state directory switches only to a database that is durable.
+        let has_switched = home.synced.as_ref().is_some_and(|(of, _)| *of != database);
+        if self.chance.below(SYNC_EVERY) == 0 || is_believed || has_synced || has_switched {
+            let copy = self.root.copy_of(&watch.directory.join(&database));
+            if let Some((_, former)) = home.synced.replace((database, copy)) {
+                discard(&former);
+            }
+        }
+    }
+
+    /// Decides whether the node's process is killed if its next jobs restore a snapshot.
+    pub(crate) fn aim_at_restore(&mut self, node: NodeId, kills: bool) {
+        let kill = kills.then(|| {
+            let moment = match self.chance.below(3) {
+                0 => Moment::Switching,
+                _ => Moment::Reading((1 << self.chance.below(14)) - 1),
+            };
+            (moment, self.root.unused())
+        });
+        if let Some(home) = self.homes.get(&node) {
+            home.probe.watch().kill = kill;
+        }
+    }
+
+    /// Whether the node's process was killed within a restore.
+    pub(crate) fn is_killed(&self, node: NodeId) -> bool {
+        let home = self.homes.get(&node);
+        home.is_some_and(|home| home.probe.watch().killed.is_some())
+    }
+
+    /// Replaces the real time of the node's new files by a count. A checkpoint lists its files by their age, so
+    /// the real clock would change the run.
+    pub(crate) fn date_new_files(&mut self, node: NodeId) {
+        let Some(watch) = self.homes.get(&node).map(|home| home.probe.watch()) else {
+            return;
+        };
+        if watch.state.is_some() {
+            self.dated += Duration::from_secs(1);
+            date(&watch.directory, SystemTime::UNIX_EPOCH + self.dated).expect(WRITABLE);
         }
     }
 
     /// The node's next machine has an empty directory.
-    pub(super) fn lose(&mut self, node: NodeId) {
-        self.in_use.remove(&node); // Its machine is still open.
-        discard(self.synced.remove(&node));
+    pub(crate) fn lose(&mut self, node: NodeId) {
+        self.homes.remove(&node); // Its machine is still open.
     }
 }
 
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir(to)?;
-    for item in fs::read_dir(from)? {
-        let item = item?;
-        let (from, to) = (item.path(), to.join(item.file_name()));
-        match item.file_type()?.is_dir() {
-            true => copy(&from, &to)?,
-            false => drop(fs::copy(from, to)?),
+fn date(directory: &Path, time: SystemTime) -> io::Result<()> {
+    for item in fs::read_dir(directory)? {
+        let path = item?.path();
+        let found = fs::symlink_metadata(&path)?;
+        if found.is_dir() {
+            date(&path, time)?;
+        } else if found.is_file() && found.modified()? > SystemTime::UNIX_EPOCH + REAL_TIME {
+            // Windows dates only files that are open for writing. Elsewhere the file may be read-only.
+            let file = fs::File::options()
+                .read(true)
+                .write(cfg!(windows))
+                .open(&path);
+            file?.set_modified(time)?;
         }
     }
     Ok(())
 }
 
-fn discard(directory: Option<PathBuf>) {
+fn discard(directory: &Path) {
     // If this fails, the directory goes at the end of the run.
-    let _ = directory.map(fs::remove_dir_all);
+    let _ = fs::remove_dir_all(directory);
 }

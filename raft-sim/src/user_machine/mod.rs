@@ -9,12 +9,13 @@
 //! ```
 
 mod directories;
+mod probe;
 mod reference;
 mod subject;
 mod trial;
 mod workload;
 
-pub(super) use directories::{Directories, Opener};
+pub(super) use directories::{Directories, Root};
 pub(super) use subject::Subject;
 pub(super) use trial::Trial;
 pub(super) use workload::Asked;

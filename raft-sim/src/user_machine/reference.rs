@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
+use raft_core::consensus::{Backup, Gathered, Gathering};
 use raft_core::entry::{Entry, Payload};
 use raft_core::id::{LogId, LogIndex, NodeId};
 use raft_core::state_machine::{Committed, StateMachine, StateMachineError};
@@ -26,6 +27,9 @@ pub(super) struct Reference<M> {
     twin_since: Option<LogId>,
     /// The position of the machines in the log.
     position: Machine,
+    gathering: Gathering,
+    /// The entries of the restore in progress.
+    gathered: Vec<Entry>,
     chance: Chance,
     responses: BTreeMap<LogIndex, Bytes>,
     /// The checksum of the state after each entry.
@@ -44,6 +48,8 @@ impl<M: StateMachine> Reference<M> {
             twin: make(),
             twin_since: None,
             position: Machine::default(),
+            gathering: Gathering::default(),
+            gathered: Vec::new(),
             chance,
             responses: BTreeMap::new(),
             states: BTreeMap::new(),
@@ -70,6 +76,14 @@ impl<M: StateMachine> Reference<M> {
             self.replace_twin(make)?;
         }
         self.position.apply(entry);
+        match self.gathering.take(entry) {
+            Gathered::Part => self.gathered.push(entry.clone()),
+            Gathered::Whole(backup) => {
+                self.replace_all(&backup, make)?;
+                workload.restored(&self.original);
+            }
+            Gathered::Other | Gathered::Incomplete(_) => {}
+        }
         match entry.payload() {
             Payload::Command(command) => {
                 let committed = Committed {
@@ -121,6 +135,19 @@ impl<M: StateMachine> Reference<M> {
         };
         judged(workload.check(&observed))?;
         self.responses.insert(id.index, ours);
+        Ok(())
+    }
+
+    /// Replaces all machines by new ones that are restored from a backup.
+    fn replace_all(&mut self, backup: &Backup, make: &impl Fn() -> M) -> Held {
+        let entries = std::mem::take(&mut self.gathered);
+        let pieces = entries.iter().filter_map(|entry| backup.piece(entry));
+        let mut position = self.position.clone();
+        position.saved = Some(pieces.flatten().copied().collect());
+        for machine in [&mut self.original, &mut self.double, &mut self.twin] {
+            *machine = restored(make(), &position)?;
+        }
+        self.twin_since = None;
         Ok(())
     }
 
@@ -291,7 +318,7 @@ fn checksum<M: StateMachine, W: Workload<M>>(workload: &W, machine: &mut M) -> R
 }
 
 /// Restores the machine from the snapshot `from`. Does nothing if there is none.
-fn restored<M: StateMachine>(mut machine: M, from: &Machine) -> Result<M, Broken> {
+pub(super) fn restored<M: StateMachine>(mut machine: M, from: &Machine) -> Result<M, Broken> {
     let (Some(bytes), Some(meta)) = (&from.saved, from.meta()) else {
         return Ok(machine);
     };

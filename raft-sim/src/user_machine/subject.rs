@@ -7,8 +7,10 @@ use raft_core::entry::Entry;
 use raft_core::id::{LogId, NodeId};
 use raft_core::state_machine::StateMachine;
 
+use super::directories::Directories;
 use super::workload::{Asked, Ending};
 use crate::check::{Broken, Held};
+use crate::node::machine::Machine;
 
 /// All replicas of a user's state machine, and the user's workload.
 pub(crate) trait Subject: fmt::Debug {
@@ -18,8 +20,14 @@ pub(crate) trait Subject: fmt::Debug {
     /// Creates the state machine for a new process of a node.
     fn machine(&mut self, node: NodeId) -> Result<Box<dyn StateMachine>, Broken>;
 
-    /// The node's next state machine finds nothing on its disk.
-    fn lose_disk(&mut self, node: NodeId);
+    /// The directories of the machines. `None` if they are in memory.
+    fn directories(&mut self) -> Option<&mut Directories>;
+
+    /// These entries are committed, and follow those that were applied or announced before.
+    fn committed(&mut self, entries: &[Entry]) -> Held;
+
+    /// Checks that this snapshot of a node has the state after its last entry.
+    fn judge_backup(&mut self, node: NodeId, backup: &Machine) -> Held;
 
     /// A replica was restored from this snapshot. `None` if it starts without one.
     fn restored(&mut self, node: NodeId, from: Option<LogId>);

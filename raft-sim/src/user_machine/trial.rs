@@ -3,20 +3,25 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Read;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use raft_core::checkpoint::StateDirectory;
 use raft_core::entry::{Entry, Payload};
 use raft_core::id::{LogId, LogIndex, NodeId};
+use raft_core::internal;
 use raft_core::membership::Membership;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 
 use super::directories::Directories;
-use super::reference::{Reference, Who, judged};
+use super::probe::Probe;
+use super::reference::{Reference, Who, judged, restored};
 use super::subject::Subject;
 use super::workload::{Asked, Ending, Workload};
 use crate::check::{Broken, Held, broken};
+use crate::node::machine::Machine;
 use crate::rng::Chance;
 
 /// One run of a user's state machine and workload.
@@ -29,8 +34,11 @@ pub(crate) struct Trial<M, F, W> {
     /// The queries of the clients that wait for a read.
     queries: BTreeMap<u64, Bytes>,
     /// `None` for machines in memory.
-    directories: Option<Directories<M>>,
+    directories: Option<(Directories, Open<M>)>,
 }
+
+/// Opens a machine in a directory.
+type Open<M> = Box<dyn Fn(&Path) -> M>;
 
 /// The state machine of one process of a node.
 struct Replica<M> {
@@ -60,8 +68,8 @@ where
     }
 
     /// The same trial with replicas that keep their state in these directories.
-    pub(crate) fn on(self, directories: Directories<M>) -> Self {
-        let directories = Some(directories);
+    pub(crate) fn on(self, directories: Directories, open: Open<M>) -> Self {
+        let directories = Some((directories, open));
         Self {
             directories,
             ..self
@@ -89,6 +97,15 @@ where
         Ok(())
     }
 
+    /// The machine of a node has ended its jobs.
+    fn worked(&mut self, node: NodeId) {
+        if let (Some((directories, _)), Some(replica)) =
+            (&mut self.directories, self.replicas.get(&node))
+        {
+            directories.worked(node, self.workload.fsyncs(&replica.machine.lock()));
+        }
+    }
+
     fn replica(&mut self, node: NodeId) -> Result<&mut Replica<M>, Broken> {
         self.replicas.get_mut(&node).ok_or_else(|| Broken {
             property: "every node that is up has a machine",
@@ -112,14 +129,19 @@ where
     }
 
     fn machine(&mut self, node: NodeId) -> Result<Box<dyn StateMachine>, Broken> {
-        let mut fresh = match &mut self.directories {
-            Some(directories) => directories.reopen(node, || drop(self.replicas.remove(&node))),
-            None => (self.make)(),
+        let (mut fresh, probe) = match &mut self.directories {
+            Some((directories, open)) => {
+                let directory = directories.reopen(node, || drop(self.replicas.remove(&node)));
+                let fresh = open(&directory);
+                let (state, fsyncs) = (fresh.state_directory(), self.workload.fsyncs(&fresh));
+                (fresh, directories.opened(node, directory, state, fsyncs))
+            }
+            None => ((self.make)(), Probe::default()),
         };
         if let Some(kept) = fresh.last_applied() {
             self.judge_reopened(node, kept, &mut fresh)?;
         }
-        let machine = Shared(Arc::new(Mutex::new(fresh)));
+        let machine = Shared(Arc::new(Mutex::new(fresh)), probe);
         let replica = Replica {
             machine: machine.clone(),
             at: LogIndex::ZERO,
@@ -129,13 +151,30 @@ where
         Ok(Box::new(machine))
     }
 
-    fn lose_disk(&mut self, node: NodeId) {
-        if let Some(directories) = &mut self.directories {
-            directories.lose(node);
-        }
+    fn directories(&mut self) -> Option<&mut Directories> {
+        self.directories
+            .as_mut()
+            .map(|(directories, _)| directories)
+    }
+
+    fn committed(&mut self, entries: &[Entry]) -> Held {
+        let extend = |entry| self.reference.extend(entry, &self.make, &mut self.workload);
+        entries.iter().try_for_each(extend)
+    }
+
+    fn judge_backup(&mut self, node: NodeId, backup: &Machine) -> Held {
+        let (mut machine, last) = (restored((self.make)(), backup)?, backup.last.id);
+        let since = Some(last);
+        self.reference.judge_state(
+            &Who { node, since },
+            last.index,
+            &mut machine,
+            &self.workload,
+        )
     }
 
     fn restored(&mut self, node: NodeId, from: Option<LogId>) {
+        self.worked(node);
         if let Some(replica) = self.replicas.get_mut(&node) {
             replica.since = from;
             replica.move_to(from.map_or(LogIndex::ZERO, |from| from.index));
@@ -143,16 +182,11 @@ where
     }
 
     fn applied(&mut self, node: NodeId, entries: &[Entry], responses: &[(LogId, Bytes)]) -> Held {
+        self.worked(node);
         let Some(last) = entries.last() else {
             return Ok(());
         };
-        for entry in entries {
-            self.reference
-                .extend(entry, &self.make, &mut self.workload)?;
-        }
-        if let Some(directories) = &mut self.directories {
-            directories.committed(node);
-        }
+        self.committed(entries)?;
         let replica = self.replica(node)?;
         replica.move_to(last.index());
         let (who, at, machine) = (replica.who(node), replica.at, replica.machine.clone());
@@ -192,7 +226,7 @@ where
 }
 
 /// A state machine that an applier uses, and that the trial can read.
-struct Shared<M>(Arc<Mutex<M>>);
+struct Shared<M>(Arc<Mutex<M>>, Probe);
 
 impl<M> Shared<M> {
     fn lock(&self) -> MutexGuard<'_, M> {
@@ -202,7 +236,7 @@ impl<M> Shared<M> {
 
 impl<M> Clone for Shared<M> {
     fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
+        Self(Arc::clone(&self.0), self.1.clone())
     }
 }
 
@@ -215,12 +249,22 @@ impl<M: StateMachine> StateMachine for Shared<M> {
         self.lock().snapshot()
     }
 
+    fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
+        let view = self.lock().snapshot_for_purge()?;
+        self.1.watch().has_promised |= internal::is_placeholder(&view);
+        Ok(view)
+    }
+
+    fn state_directory(&self) -> Option<StateDirectory> {
+        self.1.watch().state.clone()
+    }
+
     fn restore(
         &mut self,
         meta: &SnapshotMeta,
         from: &mut dyn Read,
     ) -> Result<(), StateMachineError> {
-        self.lock().restore(meta, from)
+        self.1.restore(from, |from| self.lock().restore(meta, from))
     }
 
     fn last_applied(&self) -> Option<LogId> {

@@ -54,7 +54,7 @@ pub trait Workload<M: StateMachine>: Clone + 'static {
     }
 
     /// Returns equal bytes for equal states. The default is the snapshot. Implement this if the machine can
-    /// encode equal states in different ways.
+    /// encode equal states in different ways, as a [checkpoint](raft_core::checkpoint) does.
     ///
     /// # Errors
     /// The [`StateMachineError`] of the machine.
@@ -62,6 +62,26 @@ pub trait Workload<M: StateMachine>: Clone + 'static {
         let mut bytes = Vec::new();
         machine.snapshot()?.write(&mut bytes)?;
         Ok(bytes.into())
+    }
+
+    /// The number of times that a machine on disk has fsynced all its transactions since it was opened, for example
+    /// from the statistics of its database. [`run_durable`](crate::run_durable) cannot see an fsync. With `None`, it
+    /// assumes one for each [placeholder](raft_core::SnapshotView::placeholder), and so cannot find a missing one.
+    fn fsyncs(&self, machine: &M) -> Option<u64> {
+        let _ = machine;
+        None
+    }
+
+    /// Whether [`run_durable`](crate::run_durable) also restores backups into the running cluster. The state then goes
+    /// back to an earlier one, so a workload with a model must implement [`restored`](Self::restored).
+    fn restores_backups(&self) -> bool {
+        false
+    }
+
+    /// A backup has replaced the state by that of `machine`. This is called once for each restore, in log order with
+    /// [`check`](Self::check).
+    fn restored(&mut self, machine: &M) {
+        let _ = machine;
     }
 
     /// Describes a command in words, for the report of a violation.

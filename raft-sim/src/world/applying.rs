@@ -60,6 +60,7 @@ impl Cluster {
         if is_within && todo.restored.is_some() {
             self.meet(Situation::RestorationLeftToSnapshot);
         }
+        self.announce(Occasion::Working(id, &todo.entries))?;
         let Some(progress) = self.perform(id, jobs)? else {
             return Ok(());
         };
@@ -74,7 +75,12 @@ impl Cluster {
         let (applied, _) = todo.entries.split_at(applied);
         match (&mut self.subject, todo.restored) {
             (Some(subject), Some(from)) => subject.restored(id, Some(from)),
-            (Some(subject), None) => subject.applied(id, applied, &progress.responses)?,
+            (Some(subject), None) => {
+                if let Some(replaced) = progress.replaced.last() {
+                    subject.restored(id, Some(replaced.meta.id()));
+                }
+                subject.applied(id, applied, &progress.responses)?;
+            }
             (None, _) => self.judge_commands(id)?,
         }
         for replaced in &progress.replaced {
@@ -103,7 +109,7 @@ impl Cluster {
                 })
             }
             Ok(progress) => Ok(Some(progress)),
-            Err(StopReason::Store(error)) if error.is_damage() && node.disk.is_damaged() => {
+            Err(StopReason::Store(error)) if error.is_damage() && node.may_be_corrupt() => {
                 self.stop_for_damage(id, &Damaged(error.to_string()))?;
                 Ok(None)
             }
@@ -175,6 +181,12 @@ impl Cluster {
             return self.snapshot_ended(id, Err(SnapshotError::NothingApplied));
         };
         self.count("snapshots taken");
+        if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.has_directory) {
+            node.frozen = Some((header, view));
+            let after = 4 * self.latency();
+            self.schedule(after, Happening::Own(id, process, Own::StoreView));
+            return Ok(());
+        }
         let mut bytes = Vec::new();
         view.write(&mut bytes).map_err(|error| Broken {
             property: "the machine goes on",

@@ -12,6 +12,7 @@ use raft_core::time::Timestamp;
 
 use super::{Cluster, Failure, Happening, Occasion, Own, Work};
 use crate::check::{Broken, Held, Stepped, Watched};
+use crate::node::SimNode;
 use crate::node::calls::Calls;
 use crate::node::damage::Damaged;
 use crate::node::replica::Replica;
@@ -25,9 +26,11 @@ impl Cluster {
             return Ok(());
         }
         self.announce(Occasion::Starting(id))?;
+        let has_directory = self.directories().is_some();
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
+        node.has_directory = has_directory;
         node.replica = Replica::new(node.command_version);
         node.config = self.plan.config_of(id, node.process);
         let machine = match &mut self.subject {
@@ -60,7 +63,7 @@ impl Cluster {
         let (text, node) = (error.to_string(), self.nodes.get(&id));
         let violation = no_start(id, &text);
         match error {
-            _ if error.is_damage() && node.is_some_and(|node| node.disk.is_damaged()) => {
+            _ if error.is_damage() && node.is_some_and(SimNode::may_be_corrupt) => {
                 self.fail(id, Failure::CorruptAtStart(&Damaged(text)), violation)
             }
             StartError::Restore { reason, .. } => {
@@ -85,6 +88,7 @@ impl Cluster {
         for situation in situations {
             self.meet(situation);
         }
+        self.observe_base(id);
         self.announce(Occasion::Started(id))?;
         self.observe_return(id);
         self.wake_when_due(id);
@@ -111,6 +115,9 @@ impl Cluster {
 
     /// A process ends. Its unsynced data may be lost.
     pub(crate) fn go_down(&mut self, id: NodeId, how: &'static str) {
+        if let Some(directories) = self.directories() {
+            directories.crash(id);
+        }
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };

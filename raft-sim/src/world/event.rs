@@ -80,6 +80,7 @@ impl Cluster {
                 }
                 self.snapshot_ended(id, Ok(meta))
             }
+            Own::StoreView => self.store_view(id),
             Own::Fetch(reader, range, bytes, later) => {
                 let node = self.nodes.get(&id);
                 let event = match node.map(|node| node.disk.fetch(reader, range, bytes)) {

@@ -13,6 +13,7 @@ mod hooks;
 mod in_force;
 mod judge;
 mod lanes;
+mod large_state;
 mod network;
 mod observe;
 mod operations;
@@ -26,6 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft_core::consensus::{Effect, Event, IndexRange, InvalidMessage, Reader};
 use raft_core::entry::Entry;
 use raft_core::id::{LogId, NodeId, RecoveryEpoch, Term};
@@ -42,12 +44,13 @@ use self::timeline::Timeline;
 use crate::check::{Broken, Checks, Futures, GroupTime, Held, SentOnce, Watched, broken};
 use crate::node::SimNode;
 use crate::node::damage::Damaged;
+use crate::node::disk::Image;
 use crate::node::machine::Machine;
 use crate::plan::Plan;
 use crate::report::Report;
 use crate::report::trace::{Arrow, Line, Mark, Story};
 use crate::rng::Chance;
-use crate::user_machine::Subject;
+use crate::user_machine::{Directories, Subject};
 use crate::workload::{Clients, Write};
 
 /// A simulated cluster.
@@ -161,6 +164,14 @@ pub(crate) enum Occasion<'a> {
     /// The node has stored a part of a snapshot that it receives.
     ReceivedPart(NodeId),
     SnapshotTaken(NodeId),
+    /// The node's state machine is about to get its next jobs, with these entries.
+    Working(NodeId, &'a [Entry]),
+    /// A node with a directory is about to store a snapshot that it has taken.
+    Storing(NodeId),
+    /// It has stored a snapshot, taken or received, and has not told its core. Its disk had this image before.
+    Stored(NodeId, &'a Image),
+    /// A node with a directory has given these bytes to a caller that has asked for a snapshot.
+    BackupTaken(&'a Bytes),
     /// A backup has become the node's state while it applied these entries.
     RestoredBackup(NodeId, &'a SnapshotMeta, &'a [Entry]),
     /// All nodes are down, and the group is about to be recovered or replaced by a new one.
@@ -226,6 +237,8 @@ pub(crate) enum Own {
     /// The disk, which was nearly full, has room again.
     DiskHasRoom,
     SnapshotWritten(Box<(SnapshotMeta, Machine)>),
+    /// A node with a directory stores its frozen view.
+    StoreView,
     /// Entries are read from the disk now, and the node gets them after this time.
     Fetch(Reader, IndexRange, usize, Duration),
     /// Entries that were read earlier arrive.
@@ -369,6 +382,11 @@ impl Cluster {
         self.streams.open.clear();
         self.sent_once = SentOnce::default();
         self.announce(Occasion::Disaster)
+    }
+
+    /// The directories of the state machines. `None` for machines in memory.
+    pub(crate) fn directories(&mut self) -> Option<&mut Directories> {
+        self.subject.as_mut()?.directories()
     }
 
     fn faults(&self) -> Rc<[Rc<dyn Fault>]> {

@@ -19,7 +19,7 @@ impl Cluster {
             return;
         };
         if node.snapshotting.own.core_asks() {
-            self.give_to_machine(id, vec![Job::TakeSnapshot]);
+            self.give_to_machine(id, vec![Job::SnapshotForPurge]);
         }
     }
 
@@ -75,6 +75,9 @@ impl Cluster {
         self.futures.answer(id, Asked::SnapshotEnd);
         self.follow_snapshot(id);
         self.hear_of_snapshots(id)?;
+        for delivery in ended.deliveries {
+            self.deliver(id, &delivery, result.is_ok())?;
+        }
         if ended.again {
             self.give_to_machine(id, vec![Job::TakeSnapshot]);
         }
@@ -104,6 +107,9 @@ impl Cluster {
             self.end_call(id, Asked::Snapshot(call), answer.is_some())?;
             let taken = answer.and_then(Result::ok);
             holds_what_was_asked_for(id, taken.as_ref(), applied)?;
+            if let Some(meta) = taken {
+                self.back_up(id, meta.id())?;
+            }
         }
         Ok(())
     }

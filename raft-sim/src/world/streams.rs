@@ -5,7 +5,6 @@
 //! lacks, and [`IncomingSnapshot`] verifies them and reports when a stream is no longer needed. Only the
 //! connection between them is simulated. Streams and messages never wait for each other.
 
-use std::io::Cursor;
 use std::time::Duration;
 
 use raft_core::consensus::Event;
@@ -15,6 +14,7 @@ use raft_core::snapshot::ContentDigest;
 use raft_core::transport::{IncomingSnapshot, OutboundSnapshot, SnapshotPart, SnapshotReceiver};
 
 use super::connections::{Stage, Stream};
+use super::large_state::Newest;
 use super::{Cluster, Happening, Occasion, Own};
 use crate::check::{Broken, Held, broken};
 use crate::report::coverage::Situation;
@@ -33,20 +33,23 @@ impl Cluster {
         term: Term,
         reaches: LogIndex,
     ) -> Held {
+        let found = self.open_newest(from, reaches)?;
+        if matches!(found, Newest::Placeholder) {
+            self.member_needs_state(from, to, term, reaches);
+            return Ok(());
+        }
         self.count("snapshots sent");
-        let node = self.nodes.get(&from);
-        let Some(snapshot) = node.and_then(|node| node.disk.snapshot_to_send(reaches)) else {
+        let Newest::Whole(snapshot, data) = found else {
             let unreadable = Own::SnapshotUnreadable(to, term);
             self.schedule(Duration::ZERO, Happening::Own(from, process, unreadable));
             return Ok(());
         };
         self.announce(Occasion::SendingSnapshot(from, to, term, &snapshot))?;
-        let (meta, machine) = snapshot;
-        let data = machine.saved.clone().unwrap_or_default();
+        let (meta, machine) = *snapshot;
         let outbound = OutboundSnapshot {
             term,
             meta: meta.clone(),
-            data: Box::new(Cursor::new(data)),
+            data,
         };
         let stream = Stream {
             from,
@@ -221,6 +224,9 @@ impl Cluster {
             return Ok(Next::End(None)); // Another transfer has replaced this one.
         }
         stream.has_moved = true;
+        if self.skip_held(stream, part).is_err() {
+            return Ok(Next::End(None));
+        }
         self.announce(Occasion::ReceivedPart(stream.to))?;
         if self.streams.chance.coin() {
             let confirmed = part.offset + part.data.len() as u64;
@@ -268,6 +274,11 @@ impl Cluster {
             self.end_stream(&stream, outcome);
             return Ok(());
         }
+        if self.directories().is_some() {
+            let outcome = self.store_received(&mut stream)?;
+            self.end_stream(&stream, outcome);
+            return outcome.map_or(Ok(()), |_| self.tell_received(stream));
+        }
         let (to, incoming) = (stream.to, stream.incoming.take());
         let parts = self.nodes.get(&to).map(|node| node.parts.clone());
         let (Some(incoming), Some(parts)) = (incoming, parts) else {
@@ -296,16 +307,20 @@ impl Cluster {
             let detail = format!("node {to} has received what is no state as {}", stream.meta);
             return broken("a received snapshot is the one that was sent", detail);
         };
-        let Stream {
-            from, term, meta, ..
-        } = &stream;
-        let (from, term, meta) = (*from, *term, meta.clone());
-        self.end_stream(&stream, Some(meta.id()));
+        self.end_stream(&stream, Some(stream.meta.id()));
         if let Some(node) = self.nodes.get_mut(&to) {
-            node.disk.keep_snapshot(meta.clone(), machine);
+            node.disk.keep_snapshot(stream.meta.clone(), machine);
+        }
+        self.tell_received(stream)
+    }
+
+    /// The receiver has stored the snapshot of this stream.
+    fn tell_received(&mut self, stream: Stream) -> Held {
+        let (from, term, meta) = (stream.from, stream.term, stream.meta);
+        if let Some(node) = self.nodes.get_mut(&stream.to) {
             node.snapshotting.stored(&meta);
         }
-        self.step(to, Event::SnapshotReceived { from, term, meta })
+        self.step(stream.to, Event::SnapshotReceived { from, term, meta })
     }
 
     /// Whether there is no room for a snapshot on the disk of this node.

@@ -137,13 +137,19 @@ fn a_correct_machine_passes_although_crashes_lose_transactions() {
         }
         till
     };
-    for seed in 0..sampled(2, 1_000) {
+    let has_lost = || {
+        starts
+            .borrow()
+            .iter()
+            .any(|(opened, closed)| opened < closed)
+    };
+    for seed in (0..1_000).take_while(|seed| *seed < sampled(2, 1_000) || !has_lost()) {
         let report = raft_sim::run_durable(&plan(seed), open.clone(), Customers);
         assert_eq!(report.err().map(|it| (it.again, it.detail)), None);
     }
+    assert!(has_lost());
     let starts = starts.borrow();
     assert!(starts.iter().any(|(opened, closed)| opened == closed));
-    assert!(starts.iter().any(|(opened, closed)| opened < closed));
 }
 
 #[test]

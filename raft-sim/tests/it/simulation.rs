@@ -13,9 +13,10 @@ use crate::sampled::sampled;
 /// Seeds that once found a fault, with its description.
 const PAST: &str = include_str!("../seeds.txt");
 
-fn seeds() -> Range<u64> {
+/// The seeds in `SIM_SEEDS`, if that is set.
+pub(crate) fn seeds_or(usual: Range<u64>) -> Range<u64> {
     let Ok(text) = env::var("SIM_SEEDS") else {
-        return 0..sampled(20, 150);
+        return usual;
     };
     let (from, to) = text.split_once("..").expect("SIM_SEEDS is FROM..TO");
     from.parse().expect("FROM is a number")..to.parse().expect("TO is a number")
@@ -34,7 +35,7 @@ fn live(seed: u64) -> Report {
 #[test]
 fn no_seed_breaks_a_promise() {
     let mut total = Report::default();
-    for seed in seeds() {
+    for seed in seeds_or(0..sampled(20, 150)) {
         total.add(&live(seed));
     }
     println!("{total:#?}");

@@ -1,0 +1,104 @@
+//! The faults of state machines on disk: lost directories, and crashes while a snapshot is taken, stored or restored.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use raft_core::id::NodeId;
+
+use super::actions::crash_and_restart;
+use crate::check::{Broken, Held};
+use crate::rng::SharedChance;
+use crate::world::{Cluster, Failure, Fault, Occasion};
+
+/// Active in the runs of [`run_durable`](crate::run_durable). It crashes nodes only if the plan has crashes.
+pub(crate) struct DirectoryFaults {
+    chance: SharedChance,
+    /// How often the stores of each node had been replaced at its last start.
+    replaced: RefCell<BTreeMap<NodeId, usize>>,
+}
+
+/// The rate of backups, for each millisecond, in a million.
+const BACKUPS: u64 = 4_000;
+
+impl DirectoryFaults {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            chance: SharedChance::new(seed, 43),
+            replaced: RefCell::default(),
+        }
+    }
+
+    /// Whether a node crashes at this moment. On average it does at one in `many`.
+    fn strikes(&self, cluster: &Cluster, many: u64) -> bool {
+        let has_crashes = cluster.plan.crash > 0 || cluster.plan.aimed_crash > 0;
+        has_crashes && cluster.faults_go_on() && self.chance.below(many) == 0
+    }
+
+    /// The machine's directory is lost with a disk that is emptied or replaced by an old copy. It outlives a repair.
+    fn lose_with_disk(&self, cluster: &mut Cluster, id: NodeId) {
+        let Some(node) = cluster.nodes.get(&id) else {
+            return;
+        };
+        let replaced = node.former_disks.len() + node.overwritten.len();
+        let is_new = self.replaced.borrow_mut().insert(id, replaced) != Some(replaced);
+        let former = node.disk.durable().former.as_ref();
+        let is_repair = former.is_some_and(|it| !it.stores_were_empty && !it.is_repaired);
+        if let Some(directories) = cluster.directories().filter(|_| is_new && !is_repair) {
+            directories.lose(id);
+        }
+    }
+}
+
+impl Fault for DirectoryFaults {
+    fn tick(&self, cluster: &mut Cluster) -> Held {
+        let node = cluster.any_node(self.chance.number());
+        match node.filter(|id| cluster.is_up(*id) && self.chance.happens(BACKUPS)) {
+            Some(id) => cluster.ask_for_snapshot(id),
+            None => Ok(()),
+        }
+    }
+
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+        match occasion {
+            Occasion::Starting(id) => self.lose_with_disk(cluster, id),
+            Occasion::Working(id, entries) => {
+                let kills = self.strikes(cluster, 3);
+                if let Some(directories) = cluster.directories() {
+                    directories.aim_at_restore(id, kills);
+                }
+                // A machine that is killed may keep entries that it has not reported.
+                if let Some(subject) = &mut cluster.subject {
+                    subject.committed(entries)?;
+                }
+            }
+            Occasion::Storing(id) if self.strikes(cluster, 32) => {
+                crash(cluster, id, "crashes while a snapshot is taken");
+            }
+            Occasion::ReceivedPart(id) if !cluster.is_down(id) && self.strikes(cluster, 12) => {
+                crash(cluster, id, "crashes while a snapshot is received");
+            }
+            Occasion::Stored(id, before) if self.strikes(cluster, 32) => {
+                // The files of a checkpoint are durable before a snapshot in the store names them.
+                if let Some(node) = cluster.nodes.get_mut(&id).filter(|_| self.chance.coin()) {
+                    *node.disk.durable_mut() = before.clone();
+                }
+                crash(cluster, id, "crashes while a snapshot is stored");
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn explains(&self, cluster: &mut Cluster, id: NodeId, _: Failure<'_>) -> Result<bool, Broken> {
+        let is_killed = cluster.directories().is_some_and(|all| all.is_killed(id));
+        if is_killed {
+            crash(cluster, id, "crashes while a snapshot is restored");
+        }
+        Ok(is_killed)
+    }
+}
+
+fn crash(cluster: &mut Cluster, id: NodeId, count: &'static str) {
+    cluster.count(count);
+    crash_and_restart(cluster, id);
+}

@@ -1,0 +1,120 @@
+//! Watches the calls of a state machine on disk, and kills its process within a restore.
+
+use std::fs;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use raft_core::checkpoint::StateDirectory;
+use raft_core::state_machine::StateMachineError;
+
+/// Is shared by the state machine of one process and the simulator.
+#[derive(Clone, Default)]
+pub(super) struct Probe(Arc<Mutex<Watch>>);
+
+#[derive(Default)]
+pub(super) struct Watch {
+    /// The directory that the machine was opened in.
+    pub(super) directory: PathBuf,
+    pub(super) state: Option<StateDirectory>,
+    /// Whether the machine has returned a placeholder since this was reset.
+    pub(super) has_promised: bool,
+    /// The moment at which the next restore is killed, and an unused path for the copy of the directory.
+    pub(super) kill: Option<(Moment, PathBuf)>,
+    /// The copy of the directory that a killed restore has left.
+    pub(super) killed: Option<PathBuf>,
+}
+
+/// A moment within a restore.
+#[derive(Clone, Copy)]
+pub(super) enum Moment {
+    /// The machine asks for more than this many bytes of the snapshot, or else has ended its work.
+    Reading(u64),
+    /// The new database in a [`StateDirectory`] is complete, and is not the state yet.
+    Switching,
+}
+
+impl Probe {
+    pub(super) fn watch(&self) -> MutexGuard<'_, Watch> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Calls the machine's `restore`. Fails if the process is killed within it.
+    pub(super) fn restore(
+        &self,
+        from: &mut dyn Read,
+        restore: impl FnOnce(&mut dyn Read) -> Result<(), StateMachineError>,
+    ) -> Result<(), StateMachineError> {
+        let mut watch = self.watch();
+        let Some((moment, image)) = watch.kill.take() else {
+            return restore(from);
+        };
+        let directory = &watch.directory;
+        match moment {
+            Moment::Reading(left) => restore(&mut Copying {
+                from,
+                left,
+                directory,
+                image: &image,
+            })?,
+            Moment::Switching => {
+                copy(directory, &image)?;
+                restore(from)?;
+                let new = watch.database();
+                if !image.join(&new).exists() {
+                    copy(&directory.join(&new), &image.join(&new))?;
+                }
+            }
+        }
+        if !image.exists() {
+            copy(directory, &image)?;
+        }
+        watch.killed = Some(image);
+        Err(StateMachineError::new("the process is killed"))
+    }
+}
+
+impl Watch {
+    /// The machine's own files, relative to its directory. The library makes all others durable itself.
+    pub(super) fn database(&self) -> PathBuf {
+        let current = self.state.as_ref().map(StateDirectory::current);
+        let relative = current.and_then(|it| Some(it.strip_prefix(&self.directory).ok()?.into()));
+        relative.unwrap_or_default()
+    }
+}
+
+/// Reads a snapshot, and copies a directory after `left` bytes.
+struct Copying<'a> {
+    from: &'a mut dyn Read,
+    left: u64,
+    directory: &'a Path,
+    image: &'a Path,
+}
+
+impl Read for Copying<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if self.left > 0 {
+            let count = self.from.take(self.left).read(out)?;
+            self.left -= count as u64;
+            return Ok(count);
+        }
+        if !self.image.exists() {
+            copy(self.directory, self.image)?;
+        }
+        self.from.read(out)
+    }
+}
+
+/// Copies a directory with everything in it.
+pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir(to)?;
+    for item in fs::read_dir(from)? {
+        let item = item?;
+        let (from, to) = (item.path(), to.join(item.file_name()));
+        match item.file_type()?.is_dir() {
+            true => copy(&from, &to)?,
+            false => drop(fs::copy(from, to)?),
+        }
+    }
+    Ok(())
+}

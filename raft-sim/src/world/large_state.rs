@@ -1,0 +1,290 @@
+//! The snapshots of nodes whose state machines keep their state in a directory: placeholders, checkpoints and
+//! backups. The code of the node's snapshot thread stores and opens them (`node::workers::snapshot_worker`).
+
+use std::io::{self, Cursor, Read};
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::id::{LogId, LogIndex, NodeId, Term};
+use raft_core::internal::{self, Applier, Delivery, Job, NodeSnapshots, SnapshotKeeper};
+use raft_core::membership::Peer;
+use raft_core::node::SnapshotError;
+use raft_core::restoration::Restoration;
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::store::{SnapshotRead, SnapshotStore};
+use raft_core::transport::SnapshotPart;
+
+use super::connections::Stream;
+use super::{Cluster, Happening, Occasion, Own};
+use crate::check::{Broken, Held, broken};
+use crate::node::SimNode;
+use crate::node::machine::Machine;
+
+/// The newest snapshot of a node that is to send it.
+pub(super) enum Newest {
+    /// The snapshot, and the reader of its bytes.
+    Whole(Box<(SnapshotMeta, Machine)>, Box<dyn SnapshotRead>),
+    Placeholder,
+    Unreadable,
+}
+
+impl Cluster {
+    /// Stores the view that the node's state machine has frozen.
+    pub(super) fn store_view(&mut self, id: NodeId) -> Held {
+        self.announce(Occasion::Storing(id))?;
+        let Some(frozen) = self.nodes.get_mut(&id).and_then(|node| node.frozen.take()) else {
+            return Ok(()); // The node has crashed.
+        };
+        if self.has_no_room(id) {
+            return self.snapshot_ended(id, Err(SnapshotError::Failed("no room".to_owned())));
+        }
+        let is_placeholder = internal::is_placeholder(&frozen.1);
+        if let Some(directories) = self.directories().filter(|_| !is_placeholder) {
+            directories.date_new_files(id);
+        }
+        let mut corruption = None;
+        let taken = self.store(id, |node| {
+            // Asked first, because the new snapshot replaces the corrupt one.
+            let is_explained = node.may_be_corrupt();
+            let corrupt = |detail| corruption = (!is_explained).then_some(detail);
+            node.on_snapshots(|snapshots| keeper(snapshots).take(frozen, corrupt))
+        })?;
+        corruption.map_or(Ok(()), |detail| self.explain_unreadable(id, &detail))?;
+        let Some(taken) = taken else {
+            return Ok(());
+        };
+        let meta = taken.map_err(|detail| Broken {
+            property: "the machine goes on",
+            detail: format!("node {id}: its snapshot cannot be written: {detail}"),
+        })?;
+        if is_placeholder {
+            self.count("placeholders");
+            if self.is_within_purged_restore(id) {
+                self.count("placeholders within a purged restore");
+            }
+        } else if self.is_checkpoint(id, &meta) {
+            self.count("checkpoints taken");
+        }
+        if let Some(node) = self.nodes.get_mut(&id) {
+            node.retain_snapshots();
+        }
+        self.snapshot_ended(id, Ok(meta))
+    }
+
+    /// Ends a stream whose bytes have all arrived. Returns its last entry if the receiver has stored the snapshot,
+    /// and is still running.
+    pub(super) fn store_received(&mut self, stream: &mut Stream) -> Result<Option<LogId>, Broken> {
+        let (to, incoming) = (stream.to, stream.incoming.take());
+        let completed = self.store(to, |node| {
+            let incoming = incoming?;
+            let completed = node.on_snapshots(|_| internal::complete(incoming))?;
+            // The bytes of a checkpoint are in the directory instead.
+            if let Some(bytes) = node.parts.take_finished() {
+                let (meta, machine) = Machine::saved(stream.meta.header.clone(), bytes);
+                node.disk.keep_snapshot(meta, machine);
+            }
+            Some(completed)
+        })?;
+        let Some(Ok(meta)) = completed else {
+            return Ok(None);
+        };
+        let stored = self.read_snapshot(to, meta.id())?.map(|(_, bytes)| bytes);
+        if stored != stream.machine.saved {
+            let detail = format!("node {to} has received other bytes as {meta}");
+            return Err(Broken {
+                property: "a received snapshot is the one that was sent",
+                detail,
+            });
+        }
+        if self.is_checkpoint(to, &meta) {
+            self.count("checkpoints received");
+        }
+        Ok(Some(meta.id()))
+    }
+
+    /// Does work that stores a snapshot. `None` if the node crashes meanwhile.
+    fn store<T>(
+        &mut self,
+        id: NodeId,
+        work: impl FnOnce(&mut SimNode) -> Option<T>,
+    ) -> Result<Option<T>, Broken> {
+        let Some(node) = self.nodes.get_mut(&id) else {
+            return Ok(None);
+        };
+        let before = node.disk.durable().clone();
+        let done = work(node);
+        self.announce(Occasion::Stored(id, &before))?;
+        Ok(done.filter(|_| !self.is_down(id)))
+    }
+
+    /// Opens the newest snapshot of any node, if it contains the entry at `reaches`.
+    pub(super) fn open_newest(&mut self, id: NodeId, reaches: LogIndex) -> Result<Newest, Broken> {
+        let Some(node) = self.nodes.get_mut(&id) else {
+            return Ok(Newest::Unreadable);
+        };
+        let (snapshot, data) = match node.on_snapshots(|all| keeper(all).newest(reaches)) {
+            None => {
+                let snapshot = node.disk.snapshot_to_send(reaches);
+                let bytes = snapshot.as_ref().and_then(|(_, it)| it.saved.clone());
+                let data: Box<dyn SnapshotRead> = Box::new(Cursor::new(bytes.unwrap_or_default()));
+                (snapshot, data)
+            }
+            Some(Ok(Some((meta, data)))) => {
+                let read = self.read_snapshot(id, meta.id())?;
+                let whole = |(meta, bytes): (SnapshotMeta, _)| Machine::saved(meta.header, bytes);
+                (read.map(whole), data)
+            }
+            Some(Ok(None)) => return Ok(Newest::Placeholder),
+            Some(Err(detail)) => {
+                self.explain_unreadable(id, &detail)?;
+                return Ok(Newest::Unreadable);
+            }
+        };
+        Ok(snapshot.map_or(Newest::Unreadable, |it| Newest::Whole(Box::new(it), data)))
+    }
+
+    /// A member needs the state, and the newest snapshot of its leader `id` is a placeholder.
+    pub(super) fn member_needs_state(
+        &mut self,
+        id: NodeId,
+        to: NodeId,
+        term: Term,
+        reaches: LogIndex,
+    ) {
+        self.count("members that wait for a whole snapshot");
+        let address = String::new();
+        let delivery = internal::delivery(Peer { id: to, address }, term, reaches);
+        let node = self.nodes.get_mut(&id);
+        if node.is_some_and(|node| node.snapshotting.own.member_needs(delivery)) {
+            self.give_to_machine(id, vec![Job::TakeSnapshot]);
+        }
+    }
+
+    /// The snapshot for which a member has waited is stored, or could not be taken.
+    pub(super) fn deliver(&mut self, id: NodeId, delivery: &Delivery, is_stored: bool) -> Held {
+        let Some(node) = self.nodes.get(&id) else {
+            return Ok(());
+        };
+        let (to, term, process) = (delivery.to.id, delivery.term, node.process);
+        if is_stored {
+            return self.send_snapshot((id, process), to, term, delivery.reaches);
+        }
+        let newest = node.snapshotting.own.newest();
+        let failed = Own::SnapshotOutcome(
+            to,
+            term,
+            Err(newest.map_or(LogId::ORIGIN, SnapshotMeta::id)),
+        );
+        self.schedule(Duration::ZERO, Happening::Own(id, process, failed));
+        Ok(())
+    }
+
+    /// The receiver passes the files that it has. The sender may have sent more of them when it learns that.
+    pub(super) fn skip_held(&mut self, stream: &mut Stream, part: &SnapshotPart) -> io::Result<()> {
+        let (Some(incoming), Some(parts)) = (&mut stream.incoming, &mut stream.parts) else {
+            return Ok(());
+        };
+        incoming.skip_held()?;
+        let held = incoming.kept().size;
+        if held > part.offset + part.data.len() as u64 && self.streams.chance.coin() {
+            parts.skip_to(held)?;
+            if parts.offset() == held {
+                self.count("skips of files that a receiver has");
+            }
+        }
+        Ok(())
+    }
+
+    /// A caller has got the snapshot of the entry `last`. If the node has a directory, the caller reads it.
+    pub(super) fn back_up(&mut self, id: NodeId, last: LogId) -> Held {
+        let (Some((meta, bytes)), Some(subject)) =
+            (self.read_snapshot(id, last)?, &mut self.subject)
+        else {
+            return Ok(());
+        };
+        subject.judge_backup(id, &Machine::saved(meta.header, bytes.clone()).1)?;
+        self.count("backups taken");
+        self.announce(Occasion::BackupTaken(&bytes))
+    }
+
+    /// Counts a start with a purged log that only the state machine's directory can continue.
+    pub(super) fn observe_base(&mut self, id: NodeId) {
+        let Some(node) = self.nodes.get_mut(&id) else {
+            return;
+        };
+        let purged = node.disk.durable().purged().id;
+        let newest = node.on_snapshots(|snapshots| keeper(snapshots).newest(purged.index));
+        if purged != LogId::ORIGIN && matches!(newest, Some(Ok(None))) {
+            self.count("starts from a placeholder");
+        }
+        if self.is_within_purged_restore(id) {
+            self.count("starts within a purged restore");
+        }
+    }
+
+    /// Whether the node is within a restore whose beginning is no longer in its log.
+    fn is_within_purged_restore(&self, id: NodeId) -> bool {
+        self.nodes.get(&id).is_some_and(|node| {
+            let queued = node.disk.unsynced().iter().flat_map(|write| &write.append);
+            let entries = node.disk.durable().entries.iter().chain(queued);
+            let mut parts = entries.filter_map(|entry| entry.payload().as_restoration());
+            let is_within = node
+                .applier
+                .as_ref()
+                .is_some_and(Applier::is_within_restoration);
+            node.has_directory
+                && is_within
+                && !parts.any(|part| matches!(part, Restoration::Begin { .. }))
+        })
+    }
+
+    /// The whole stream of a snapshot. `None` if the node has no directory, or if a fault has corrupted the snapshot.
+    fn read_snapshot(
+        &mut self,
+        id: NodeId,
+        last: LogId,
+    ) -> Result<Option<(SnapshotMeta, Bytes)>, Broken> {
+        let read = |snapshots: &NodeSnapshots| {
+            let (meta, mut data) = snapshots.open(last).map_err(io::Error::other)?;
+            let mut bytes = Vec::new();
+            data.read_to_end(&mut bytes).map(|_| (meta, bytes.into()))
+        };
+        match self
+            .nodes
+            .get_mut(&id)
+            .and_then(|node| node.on_snapshots(read))
+        {
+            Some(Err(error)) => self
+                .explain_unreadable(id, &error.to_string())
+                .map(|()| None),
+            read => Ok(read.and_then(Result::ok)),
+        }
+    }
+
+    /// Only a fault may make a snapshot unreadable. A machine does so if it changes the files of a checkpoint.
+    fn explain_unreadable(&self, id: NodeId, detail: &str) -> Held {
+        match self.nodes.get(&id).is_some_and(SimNode::may_be_corrupt) {
+            true => Ok(()),
+            false => broken(
+                "what was stored can be read",
+                format!("node {id}: {detail}"),
+            ),
+        }
+    }
+
+    /// Whether the store has only a stub of this whole snapshot.
+    fn is_checkpoint(&self, id: NodeId, whole: &SnapshotMeta) -> bool {
+        let stored = self
+            .nodes
+            .get(&id)
+            .map(|node| node.disk.durable().snapshots());
+        let mut stored = stored.into_iter().flatten();
+        stored.any(|(meta, _)| meta.id() == whole.id() && meta.size != whole.size)
+    }
+}
+
+fn keeper(snapshots: &NodeSnapshots) -> SnapshotKeeper<'_> {
+    static STOPPING: AtomicBool = AtomicBool::new(false);
+    SnapshotKeeper::new(snapshots, &STOPPING)
+}
