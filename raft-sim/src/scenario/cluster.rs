@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::consensus::{Effect, Event, IndexRange, Raft, Reader, Refusal, Write};
-use raft_core::id::{Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
+use raft_core::id::{Incarnation, LogId, NodeId, RecoveryEpoch, Term};
 use raft_core::membership::Membership;
-use raft_core::message::{Message, ReadId};
+use raft_core::message::Message;
 use raft_core::time::Timestamp;
 use raft_core::wire::{Hello, Lane};
 
@@ -170,11 +170,12 @@ impl Cluster {
     }
 
     fn execute(&mut self, node: NodeId, effect: Effect) {
+        let line = print::report(&effect).map(|report| format!("{node}: {report}"));
+        self.seen.extend(line);
         match effect {
             Effect::Persist(write) => self.write(node, write),
             Effect::Send(message) => self.send(node, message),
             Effect::Connect(to) if self.shows_calls => self.see(format!("{node}: calls {to}")),
-            told @ Effect::MemberMoved { .. } => self.see(print::moved(node, &told)),
             Effect::Connect(_) => {} // In a scenario every node is reachable at any address.
             Effect::SendSnapshot { to, term, reaches } => {
                 self.send_snapshot(node, to, term, reaches);
@@ -189,60 +190,22 @@ impl Cluster {
             Effect::TakeSnapshot => self.snapshot_is_due(node),
             Effect::Accepted { term, indexes } => {
                 self.answer = Some(Ok(LogId::new(term, indexes.start)));
-                self.see(format!("{node}: accepts {}", print::range(&indexes, term)));
             }
-            Effect::Refused { count, reason } => {
-                self.see(print::refused(node, count, &reason));
-                self.answer = Some(Err(reason));
+            Effect::Refused { reason, .. } => self.answer = Some(Err(reason)),
+            Effect::ReadReady { index, .. } => {
+                let applied = self.members[&node].machine.applied();
+                assert!(
+                    applied >= index,
+                    "a read at {index} after {applied} was applied"
+                );
             }
-            told @ (Effect::Forwarded { .. }
-            | Effect::ForwardAnswered { .. }
-            | Effect::ForwardLost { .. }) => self.see(print::forwarded(node, &told)),
-            Effect::ReadReady { reads, index } => self.serve(node, &reads, index),
-            Effect::ReadFailed { reads, reason } => {
-                self.see(print::reads_failed(node, &reads, &reason));
-            }
-            Effect::LeadershipLost { term } => {
-                self.offices_lost.push((node, term));
-                self.see(format!("{node}: no longer leads term {term}"));
-            }
-            Effect::StatusChanged(leadership) => {
-                self.see(format!("{node}: {}", print::leadership(leadership)));
-            }
-            Effect::MembershipChanged { at, membership } => {
-                self.see(print::membership(node, at, &membership));
-            }
-            Effect::ChangeAnswered(answer) => self.see(print::change(node, answer)),
-            Effect::MembershipSettled { at } => self.see(print::settled(node, at)),
-            Effect::TransferEnded(outcome) => self.see(print::transfer(node, outcome)),
-            Effect::Leaderless { reason, .. } => self.see(print::leaderless(node, reason)),
-            Effect::Removed { at } => self.see(print::removed(node, at)),
-            Effect::IncarnationSuperseded { by } => self.see(print::superseded(node, by)),
-            Effect::Rebuilding { reason } => self.see(print::rebuilding(node, &reason)),
-            told @ (Effect::LossFound { .. } | Effect::PeerLostEntries { .. }) => {
-                self.see(print::loss(node, &told));
-            }
-            Effect::Obstructed(obstacle) => self.see(format!("{node}: no leader: {obstacle}")),
-            Effect::Rebuilt => self.see(format!("{node}: is repaired")),
-            // No caller waits for these responses.
-            Effect::ForwardResponded { .. } | Effect::TakenFrom { .. } => {}
-            Effect::Dropped(message) => self.see(print::dropped(node, &message)),
-            Effect::Halt(fault) => {
-                self.see(format!("{node}: halts: {fault}"));
+            Effect::LeadershipLost { term } => self.offices_lost.push((node, term)),
+            Effect::Halt(_) => {
                 let keep = self.durable_machine;
                 self.member(node).stop(keep);
             }
+            _ => {} // All other effects are only shown.
         }
-    }
-
-    fn serve(&mut self, node: NodeId, reads: &[ReadId], index: LogIndex) {
-        let applied = self.members[&node].machine.applied();
-        assert!(
-            applied >= index,
-            "a read at {index} after {applied} was applied"
-        );
-        let reads = print::reads(reads);
-        self.see(format!("{node}: reads {reads} may be served at {index}"));
     }
 
     fn send(&mut self, node: NodeId, message: Message) {
@@ -416,11 +379,8 @@ impl Cluster {
     /// Advances the time without any node noticing it before the end.
     pub(crate) fn pause(&mut self, duration: Duration) {
         self.now = self.now + duration;
-        let nodes = self.members.keys().copied();
-        let nodes: Vec<NodeId> = nodes
-            .filter(|node| !self.suspended.contains(node))
-            .collect();
-        for node in nodes {
+        let nodes: BTreeSet<NodeId> = self.members.keys().copied().collect();
+        for node in &nodes - &self.suspended {
             self.step(node, Event::TimePassed);
         }
     }

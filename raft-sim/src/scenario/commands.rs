@@ -59,7 +59,7 @@ use raft_core::change::MembershipChange;
 use raft_core::config::Config;
 use raft_core::consensus::{Conditions, Event, TransferTarget};
 use raft_core::entry::Proposal;
-use raft_core::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
+use raft_core::id::{LogIndex, NodeId, RecoveryEpoch, Term};
 use raft_core::internal::Job;
 use raft_core::membership::Membership;
 use raft_core::message::ReadId;
@@ -246,17 +246,10 @@ impl Harness {
     fn outcome(&mut self, command: &Command<'_>) {
         let to = NodeId::new(command.number("to").unwrap_or_default());
         let term = Term::new(command.number("term").unwrap_or_default());
+        let last = command.log_id("last");
         let event = match command.value("last") {
-            Some(_) => Event::SnapshotSent {
-                to,
-                term,
-                last: command.log_id("last"),
-            },
-            None => Event::SnapshotNotSent {
-                to,
-                term,
-                last: LogId::ORIGIN,
-            },
+            Some(_) => Event::SnapshotSent { to, term, last },
+            None => Event::SnapshotNotSent { to, term, last },
         };
         self.cluster.step(command.node(), event);
     }
@@ -384,10 +377,8 @@ impl Harness {
     }
 
     fn transfer(&mut self, command: &Command<'_>) {
-        let target = command.pairs.iter().find(|(key, _)| *key == "to");
-        let to = target.map_or(TransferTarget::Best, |(_, node)| {
-            TransferTarget::Node(NodeId::new(node.parse().expect("a node")))
-        });
+        let target = command.number("to").map(NodeId::new);
+        let to = target.map_or(TransferTarget::Best, TransferTarget::Node);
         self.step(command, &Event::TransferRequested(to));
     }
 
@@ -396,21 +387,13 @@ impl Harness {
             self.reads += 1;
             let read = ReadId(self.reads);
             self.cluster.see(format!("{node}: read {}", read.0));
-            let event = match command.pairs.iter().find(|(key, _)| *key == "at") {
-                Some((_, index)) => {
-                    let index = LogIndex::new(index.parse().expect("an index"));
-                    Event::AppliedAwaited(vec![read], index)
-                }
-                None if command.value("lag").is_some() => {
-                    let lag = command.number("lag").unwrap_or_default();
-                    Event::BoundedReadsRequested(vec![read], Duration::from_millis(lag))
-                }
-                None if command.value("timed").is_some() => {
-                    let age = command.number("timed").unwrap_or_default();
-                    Event::TimedReadsRequested(vec![read], Duration::from_millis(age))
-                }
-                None if command.words.contains(&"lease") => Event::LeaseReadsRequested(vec![read]),
-                None => Event::ReadsRequested(vec![read]),
+            let millis = |key| command.number(key).map(Duration::from_millis);
+            let event = match (command.number("at"), millis("lag"), millis("timed")) {
+                (Some(index), ..) => Event::AppliedAwaited(vec![read], LogIndex::new(index)),
+                (_, Some(lag), _) => Event::BoundedReadsRequested(vec![read], lag),
+                (.., Some(age)) => Event::TimedReadsRequested(vec![read], age),
+                _ if command.words.contains(&"lease") => Event::LeaseReadsRequested(vec![read]),
+                _ => Event::ReadsRequested(vec![read]),
             };
             self.cluster.step(node, event);
         }
@@ -480,15 +463,9 @@ impl Harness {
     /// Removes the messages that `command` selects from the pool.
     fn choose(&mut self, command: &Command<'_>) -> Vec<Parcel> {
         let limit = command.number("count").map_or(usize::MAX, to_usize);
-        let mut chosen = Vec::new();
-        let pool = std::mem::take(&mut self.cluster.pool);
-        for parcel in pool {
-            match chosen.len() < limit && command.chooses(&parcel) {
-                true => chosen.push(parcel),
-                false => self.cluster.pool.push(parcel),
-            }
-        }
-        chosen
+        let pool = &mut self.cluster.pool;
+        let chosen = pool.extract_if(.., |parcel| command.chooses(parcel));
+        chosen.take(limit).collect()
     }
 }
 

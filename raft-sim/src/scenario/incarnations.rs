@@ -68,20 +68,13 @@ fn rebuild(
     former: FormerIncarnations,
 ) {
     // A copy that was put back has an earlier incarnation. No incarnation is used twice.
-    let disks = world
-        .members
-        .get(&node)
-        .into_iter()
-        .flat_map(|member| member.disks());
+    let lost = world.members.get(&node);
+    let disks = lost.into_iter().flat_map(|member| member.disks());
     let latest = disks.map(|(of, _)| of.get()).fold(node.get(), u64::max);
     let membership = voters.as_ref().or(world.membership.as_ref());
     let membership = membership.expect("nodes come first");
     // The node is started with the epoch of its group. After a recovery it ignores initial members.
-    let epoch = world
-        .members
-        .get(&node)
-        .map(|member| member.epoch)
-        .unwrap_or_default();
+    let epoch = lost.map(|member| member.epoch).unwrap_or_default();
     let terms = if epoch == RecoveryEpoch::default() {
         terms
     } else {

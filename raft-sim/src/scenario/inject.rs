@@ -37,23 +37,21 @@ fn message(command: &Command<'_>, world: &Cluster) -> Message {
     let number = |key| command.number(key).unwrap_or_default();
     let index = |key| LogIndex::new(number(key));
     let granted = command.value("granted") == Some("yes");
+    let (last, transfer) = (
+        command.log_id("last"),
+        command.value("transfer") == Some("yes"),
+    );
     let round = Round(number("round"));
     let body = match command.word(0) {
-        "pre-vote" => Body::PreVote {
-            last: command.log_id("last"),
-            transfer: command.value("transfer") == Some("yes"),
-        },
+        "pre-vote" => Body::PreVote { last, transfer },
         "pre-vote-reply" => Body::PreVoteReply {
             granted,
-            transfer: command.value("transfer") == Some("yes"),
+            transfer,
             removed: command
                 .value("removed-by")
                 .map(|_| command.log_id("removed-by")),
         },
-        "vote" => Body::Vote {
-            last: command.log_id("last"),
-            transfer: command.value("transfer") == Some("yes"),
-        },
+        "vote" => Body::Vote { last, transfer },
         "vote-reply" => Body::VoteReply { granted },
         "append" => append(command, world),
         "append-accepted" => Body::AppendAccepted {

@@ -1,12 +1,13 @@
 //! The output format of the scenarios.
 
+use std::fmt::Display;
+
 use raft_core::consensus::{
-    ChangeRefusal, Effect, IndexRange, InvalidMessage, Leadership, LeadershipReason, PeerStatus,
-    RaftStatus, Refusal, TransferError, Write,
+    Effect, IndexRange, InvalidMessage, Leadership, PeerStatus, RaftStatus, Refusal, Write,
 };
 use raft_core::entry::Entry;
-use raft_core::id::{Incarnation, LogId, NodeId, Term};
-use raft_core::membership::{Membership, Priority};
+use raft_core::id::{LogId, NodeId, Term};
+use raft_core::membership::Priority;
 use raft_core::message::{Body, Message, ReadId};
 
 use super::machine::command_of;
@@ -108,10 +109,8 @@ fn body(message: &Message) -> String {
             command_version: _,
         } => {
             let able = if *may_lead { "" } else { " cannot-lead" };
-            let lost = lost_after.map(|last| format!(" lost-after={last}"));
-            let lost = lost.unwrap_or_default();
-            let over = supersedes.map(|incarnation| format!(" supersedes={incarnation}"));
-            let over = over.unwrap_or_default();
+            let lost = labelled("lost-after", *lost_after);
+            let over = labelled("supersedes", *supersedes);
             format!(" round={} verified={verified}{able}{over}{lost}", round.0)
         }
         Body::SnapshotInstalled { through } => format!(" through={through}"),
@@ -148,35 +147,82 @@ fn answer(granted: bool) -> &'static str {
     if granted { " granted" } else { " refused" }
 }
 
-/// The results of forwarded proposals. Their numbers are random, so they are not shown.
-pub(crate) fn forwarded(node: NodeId, told: &Effect) -> String {
-    match told {
-        Effect::Forwarded { count, .. } => format!("{node}: forwards {count}"),
+/// The text for a value that may be missing.
+fn labelled(label: &str, value: Option<impl Display>) -> String {
+    value.map_or(String::new(), |value| format!(" {label}={value}"))
+}
+
+/// Describes an effect that only reports something. `None` for those that are not shown.
+pub(crate) fn report(effect: &Effect) -> Option<String> {
+    Some(match effect {
+        Effect::Accepted { term, indexes } => format!("accepts {}", range(indexes, *term)),
+        Effect::Refused { count, reason } => format!("refuses {count}: {}", refusal(reason)),
+        // The numbers of forwarded proposals are random, so they are not shown.
+        Effect::Forwarded { count, .. } => format!("forwards {count}"),
         Effect::ForwardAnswered {
             term,
             indexes,
             refused,
             ..
-        } => forward_answer(node, indexes, *term, refused.as_ref()),
-        _ => format!("{node}: nobody knows of what it has forwarded"),
-    }
+        } => forward_answer(indexes, *term, refused.as_ref()),
+        Effect::ForwardLost { .. } => "nobody knows of what it has forwarded".to_owned(),
+        Effect::ReadReady { reads, index } => {
+            format!("reads {} may be served at {index}", numbers(reads))
+        }
+        Effect::ReadFailed { reads, reason } => {
+            format!("reads {} fail: {}", numbers(reads), refusal(reason))
+        }
+        Effect::LeadershipLost { term } => format!("no longer leads term {term}"),
+        Effect::StatusChanged(now) => leadership(*now),
+        Effect::Leaderless { reason, .. } => format!("has no leader: {reason}"),
+        Effect::Obstructed(obstacle) => format!("no leader: {obstacle}"),
+        Effect::MemberMoved { node, address } => {
+            format!("hears that {node} is reached at {address}")
+        }
+        Effect::MembershipChanged { at, membership } => format!("membership of {at}: {membership}"),
+        Effect::MembershipSettled { at } => format!("membership of {at} is settled"),
+        Effect::ChangeAnswered(Ok(at)) => format!("change begins with {at}"),
+        Effect::ChangeAnswered(Err(refusal)) => format!("change refused: {refusal}"),
+        Effect::TransferEnded(Ok(leader)) => format!("transfer ended: {leader} leads"),
+        Effect::TransferEnded(Err(error)) => format!("transfer failed: {error}"),
+        Effect::Removed { at } => format!("learns that {at} has removed it"),
+        Effect::IncarnationSuperseded { by } => {
+            format!("abstains, for its incarnation {by} has the vote")
+        }
+        Effect::Rebuilding { reason } => format!("repairs its stores, for {reason}"),
+        Effect::Rebuilt => "is repaired".to_owned(),
+        Effect::LossFound { acknowledged, last } => {
+            format!("has acknowledged {acknowledged}, and its log ends with {last}")
+        }
+        Effect::PeerLostEntries {
+            node,
+            acknowledged,
+            last,
+        } => format!("{node} has acknowledged {acknowledged}, and its log ends with {last}"),
+        Effect::Dropped(message) => format!("drops {}", invalid_message(message)),
+        Effect::Halt(fault) => format!("halts: {fault}"),
+        // No caller waits for these responses.
+        Effect::ForwardResponded { .. } | Effect::TakenFrom { .. } => return None,
+        // The cluster shows these as it executes them.
+        Effect::Persist(_)
+        | Effect::Send(_)
+        | Effect::Connect(_)
+        | Effect::SendSnapshot { .. }
+        | Effect::Fetch { .. }
+        | Effect::Apply(_)
+        | Effect::Restore(_)
+        | Effect::TakeSnapshot => return None,
+    })
 }
 
-fn forward_answer(
-    node: NodeId,
-    indexes: &IndexRange,
-    term: Term,
-    refused: Option<&Refusal>,
-) -> String {
+fn forward_answer(indexes: &IndexRange, term: Term, refused: Option<&Refusal>) -> String {
     let taken = match indexes.start == indexes.end {
         true => "nothing".to_owned(),
         false => range(indexes, term),
     };
     let rest = refused.map(|reason| format!(", and not the rest: {}", refusal(reason)));
-    format!(
-        "{node}: what it has forwarded became {taken}{}",
-        rest.unwrap_or_default()
-    )
+    let rest = rest.unwrap_or_default();
+    format!("what it has forwarded became {taken}{rest}")
 }
 
 /// Entries as `index.term`, as in the thesis.
@@ -202,7 +248,7 @@ fn run(entries: &[Entry]) -> String {
 }
 
 /// The indexes of new entries of one term.
-pub(crate) fn range(indexes: &IndexRange, term: Term) -> String {
+fn range(indexes: &IndexRange, term: Term) -> String {
     let (first, last) = (indexes.start, indexes.end.previous());
     match first == last {
         true => format!("{first}.{term}"),
@@ -211,14 +257,9 @@ pub(crate) fn range(indexes: &IndexRange, term: Term) -> String {
 }
 
 /// Reads by their numbers.
-pub(crate) fn reads(reads: &[ReadId]) -> String {
+fn numbers(reads: &[ReadId]) -> String {
     let reads: Vec<String> = reads.iter().map(|read| read.0.to_string()).collect();
     reads.join(",")
-}
-
-pub(crate) fn reads_failed(node: NodeId, failed: &[ReadId], reason: &Refusal) -> String {
-    let (failed, reason) = (reads(failed), refusal(reason));
-    format!("{node}: reads {failed} fail: {reason}")
 }
 
 /// Entries with their payloads.
@@ -255,11 +296,8 @@ pub(crate) fn write(write: &Write) -> String {
 }
 
 /// Role, term and leader.
-pub(crate) fn leadership(leadership: Leadership) -> String {
-    let leader = match leadership.leader {
-        Some(leader) => format!(" leader={leader}"),
-        None => String::new(),
-    };
+fn leadership(leadership: Leadership) -> String {
+    let leader = labelled("leader", leadership.leader);
     let Leadership { role, term, .. } = leadership;
     format!("{} term={term}{leader}", role.as_str())
 }
@@ -287,19 +325,9 @@ pub(crate) fn log(disk: &Disk) -> String {
 
 /// The important values of one node in one line.
 pub(crate) fn status(status: &RaftStatus, disk: &Disk) -> String {
-    let state = status.hard_state;
-    let vote = match state.vote {
-        Some(vote) => format!(" vote={vote}"),
-        None => String::new(),
-    };
-    let snapshot = match status.snapshot {
-        Some(snapshot) => format!(" snapshot={snapshot}"),
-        None => String::new(),
-    };
-    let dropped = match status.dropped {
-        0 => String::new(),
-        count => format!(" dropped={count}"),
-    };
+    let vote = labelled("vote", status.hard_state.vote);
+    let snapshot = labelled("snapshot", status.snapshot);
+    let dropped = labelled("dropped", Some(status.dropped).filter(|count| *count > 0));
     format!(
         "{}: {}{vote} log={}{snapshot} committed={} applied={}{}{dropped}",
         status.id,
@@ -309,36 +337,6 @@ pub(crate) fn status(status: &RaftStatus, disk: &Disk) -> String {
         status.applied,
         peers(status),
     )
-}
-
-/// A node has been superseded by another incarnation.
-pub(crate) fn superseded(node: NodeId, by: Incarnation) -> String {
-    format!("{node}: abstains, for its incarnation {by} has the vote")
-}
-
-/// A node has known no leader for a while.
-pub(crate) fn leaderless(node: NodeId, reason: LeadershipReason) -> String {
-    format!("{node}: has no leader: {reason}")
-}
-
-/// Another membership is in force.
-pub(crate) fn membership(node: NodeId, at: LogId, membership: &Membership) -> String {
-    format!("{node}: membership of {at}: {membership}")
-}
-
-/// A node no longer belongs to the group.
-pub(crate) fn removed(node: NodeId, at: LogId) -> String {
-    format!("{node}: learns that {at} has removed it")
-}
-
-/// A change of the membership has ended.
-pub(crate) fn settled(node: NodeId, at: LogId) -> String {
-    format!("{node}: membership of {at} is settled")
-}
-
-/// A node whose stores were rebuilt.
-pub(crate) fn rebuilding(node: NodeId, reason: &str) -> String {
-    format!("{node}: repairs its stores, for {reason}")
 }
 
 /// The recorded incarnation of each voter.
@@ -403,18 +401,6 @@ fn peers(status: &RaftStatus) -> String {
     format!(" matched={{{}}}", peers.join(", "))
 }
 
-pub(crate) fn dropped(node: NodeId, message: &InvalidMessage) -> String {
-    format!("{node}: drops {}", invalid_message(message))
-}
-
-/// A leader gets a member's new address.
-pub(crate) fn moved(leader: NodeId, told: &Effect) -> String {
-    let Effect::MemberMoved { node, address } = told else {
-        return format!("{leader}: {told:?}");
-    };
-    format!("{leader}: hears that {node} is reached at {address}")
-}
-
 /// An invalid message, with its sender.
 pub(crate) fn invalid_message(invalid_message: &InvalidMessage) -> String {
     match invalid_message {
@@ -431,27 +417,8 @@ pub(crate) fn invalid_message(invalid_message: &InvalidMessage) -> String {
     }
 }
 
-/// A disk has lost acknowledged data: the node's own disk, or another node's.
-pub(crate) fn loss(node: NodeId, told: &Effect) -> String {
-    let (whose, acknowledged, last) = match told {
-        Effect::PeerLostEntries {
-            node: peer,
-            acknowledged,
-            last,
-        } => (format!("{peer} "), acknowledged, last),
-        Effect::LossFound { acknowledged, last } => (String::new(), acknowledged, last),
-        other => panic!("{other:?} tells of no loss"),
-    };
-    format!("{node}: {whose}has acknowledged {acknowledged}, and its log ends with {last}")
-}
-
-/// This many proposals were refused.
-pub(crate) fn refused(node: NodeId, count: usize, reason: &Refusal) -> String {
-    format!("{node}: refuses {count}: {}", refusal(reason))
-}
-
 /// The reason of a refusal.
-pub(crate) fn refusal(reason: &Refusal) -> String {
+fn refusal(reason: &Refusal) -> String {
     match reason {
         Refusal::NotLeader(Some(leader)) => format!("not the leader, {leader} is"),
         Refusal::NotLeader(None) => "not the leader, and none is known".to_owned(),
@@ -479,19 +446,5 @@ pub(crate) fn refusal(reason: &Refusal) -> String {
             known: None,
         } => format!("{member} has not said whether it knows commands of version {version}"),
         other => format!("{other:?}"),
-    }
-}
-
-pub(crate) fn change(node: NodeId, answer: Result<LogId, ChangeRefusal>) -> String {
-    match answer {
-        Ok(at) => format!("{node}: change begins with {at}"),
-        Err(refusal) => format!("{node}: change refused: {refusal}"),
-    }
-}
-
-pub(crate) fn transfer(node: NodeId, outcome: Result<NodeId, TransferError>) -> String {
-    match outcome {
-        Ok(leader) => format!("{node}: transfer ended: {leader} leads"),
-        Err(error) => format!("{node}: transfer failed: {error}"),
     }
 }

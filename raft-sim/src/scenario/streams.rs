@@ -113,14 +113,11 @@ fn connect(world: &mut Cluster, from: NodeId, to: NodeId) -> Option<Stream> {
             world.step(from, Event::SnapshotSent { to, term, last });
             return None;
         }
-        Some(Err(error)) => {
-            world.see(format!("{to}: refuses it: {error}"));
-            world.lose(&parcel);
-            world.drain();
-            return None;
-        }
-        None => {
-            world.see(format!("{to}: is down"));
+        failed => {
+            world.see(match failed {
+                Some(Err(error)) => format!("{to}: refuses it: {error}"),
+                _ => format!("{to}: is down"),
+            });
             world.lose(&parcel);
             world.drain();
             return None;
