@@ -7,7 +7,6 @@ use raft_core::message::Message;
 use raft_core::wire::{Frame, FrameLimits, OutBuffer};
 
 use crate::check::{Broken, Held, broken};
-use crate::report::trace::Mark;
 use crate::rng::{Chance, SharedChance};
 use crate::world::{Cluster, Fault, Happening, Own, Work};
 
@@ -46,9 +45,7 @@ impl Fault for CorruptMessages {
         is_rejected(frame, message)?;
         let Message { from, to, .. } = *message;
         cluster.count("messages corrupted");
-        cluster.tell(Some(to), Mark::Fault, || {
-            format!("rejects a corrupt frame from {from}")
-        });
+        cluster.mark(to, format_args!("rejects a corrupt frame from {from}"));
         let (process, after) = (
             cluster.nodes.get(&from).map_or(0, |node| node.process),
             cluster.latency(),

@@ -20,7 +20,6 @@ use super::healing::Healing;
 use crate::check::Held;
 use crate::operator::Operator;
 use crate::report::coverage::Situation;
-use crate::report::trace::Mark;
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Fault, Happening};
 
@@ -64,9 +63,7 @@ impl DeposedLeaders {
         let ids = cluster.ids();
         let length = 8 * cluster.plan.config.election_timeout;
         cluster.count("leaders deposed by aim");
-        cluster.tell(Some(leader), Mark::Fault, || {
-            "is cut off with its last entries".to_owned()
-        });
+        cluster.mark(leader, "is cut off with its last entries");
         cluster.network.heal();
         cluster.network.cut_off(leader, ids.iter().copied());
         burst_at(cluster, leader)?;

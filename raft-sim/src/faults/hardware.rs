@@ -54,7 +54,7 @@ impl HardwareFaults {
 
     fn begin_flapping(&self, cluster: &mut Cluster, id: NodeId) {
         cluster.count("flapping links");
-        cluster.tell(Some(id), Mark::Fault, || "its links flap".to_owned());
+        cluster.mark(id, "its links flap");
         let one_way = self.chance.coin();
         let others = cluster.ids();
         cluster.network.flap(id, &others, one_way);
@@ -75,9 +75,7 @@ impl HardwareFaults {
             Rot::Data(_) => "rotten snapshots",
             Rot::Description(_) => "rotten descriptions",
         });
-        cluster.tell(Some(id), Mark::Fault, || {
-            format!("its disk is corrupted: {rot:?}")
-        });
+        cluster.mark(id, format_args!("its disk is corrupted: {rot:?}"));
         match self.chance.coin() {
             true => self
                 .operator
@@ -162,14 +160,14 @@ impl Fault for HardwareFaults {
                 return fill_disk(cluster, victim, length);
             }
             cluster.count("full disks");
-            cluster.tell(Some(victim), Mark::Fault, || "its disk is full".to_owned());
+            cluster.mark(victim, "its disk is full");
             on_hardware(cluster, victim, |hardware| hardware.full_until = until);
         }
         if self.chance.happens(mishaps.slow_disk) {
             let length = Duration::from_secs(2);
             let until = cluster.now + self.chance.duration(Duration::ZERO, length);
             cluster.count("slow disks");
-            cluster.tell(Some(victim), Mark::Fault, || "its disk is slow".to_owned());
+            cluster.mark(victim, "its disk is slow");
             on_hardware(cluster, victim, |hardware| hardware.slow_until = until);
         }
         if self.chance.happens(mishaps.clock_jump) {

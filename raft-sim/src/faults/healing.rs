@@ -9,7 +9,6 @@ use raft_core::id::NodeId;
 use raft_core::time::Timestamp;
 
 use super::actions::{crash_and_restart, kick_after};
-use crate::report::trace::Mark;
 use crate::world::Cluster;
 
 /// The faults that cut links share this.
@@ -45,7 +44,7 @@ impl Healing {
                 return Ok(());
             }
             let victims = cluster.network.heal();
-            cluster.tell(None, Mark::Fault, || "the network heals".to_owned());
+            cluster.mark(None, "the network heals");
             strike_at_healing(cluster, &victims);
             Ok(())
         });

@@ -11,7 +11,6 @@ use super::actions::{burst_at, on_hardware};
 use super::healing::Healing;
 use super::stalled_sync::StalledSync;
 use crate::check::{Broken, Held};
-use crate::report::trace::Mark;
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Fault, Occasion};
 
@@ -53,7 +52,7 @@ impl Overtaking {
             .cut_off
             .set(Some((leader, cluster.now + heals)));
         cluster.count("disks stalled by aim");
-        cluster.tell(Some(friend), Mark::Fault, || "its disk stalls".to_owned());
+        cluster.mark(friend, "its disk stalls");
         on_hardware(cluster, friend, |hardware| {
             hardware.gathers_until = gathers_until;
             hardware.stands_until = stands_until;

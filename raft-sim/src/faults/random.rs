@@ -10,7 +10,6 @@ use raft_core::id::NodeId;
 use super::actions::{burst_at, crash_and_restart};
 use super::healing::Healing;
 use crate::check::Held;
-use crate::report::trace::Mark;
 use crate::world::{Cluster, Fault, Occasion};
 
 /// Active in every run, at the rates of the plan.
@@ -35,7 +34,7 @@ impl Fault for RandomFaults {
             } else {
                 "partitions"
             });
-            cluster.tell(None, Mark::Fault, || "the network is cut".to_owned());
+            cluster.mark(None, "the network is cut");
             cluster.observe_cut();
             burst(cluster)?;
             let heals = cluster

@@ -12,7 +12,6 @@ use super::actions::{burst_at, hurry_succession, on_hardware, reach_only};
 use super::healing::Healing;
 use super::moments::Moments;
 use crate::check::Held;
-use crate::report::trace::Mark;
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Fault, Happening};
 
@@ -110,9 +109,7 @@ impl Fault for StalledSync {
         let timeout = cluster.plan.config.election_timeout;
         let (gathers_until, until) = (cluster.now + 5 * timeout, cluster.now + 6 * timeout);
         cluster.count("disks stalled by aim");
-        cluster.tell(Some(follower), Mark::Fault, || {
-            "its disk stalls for two elections".to_owned()
-        });
+        cluster.mark(follower, "its disk stalls for two elections");
         on_hardware(cluster, follower, |hardware| {
             hardware.gathers_until = gathers_until;
             hardware.stands_until = until;

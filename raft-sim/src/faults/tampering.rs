@@ -14,7 +14,6 @@ use crate::node::damage::Damaged;
 use crate::operator::{Operator, lose};
 use crate::plan::Plan;
 use crate::report::coverage::Situation;
-use crate::report::trace::Mark;
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Failure, Fault, Happening};
 
@@ -98,7 +97,7 @@ impl Fault for Tampering {
             Tampered::Restored => "disks restored from a copy",
             Tampered::Swapped(_) => "disks swapped",
         });
-        cluster.tell(Some(victim), Mark::Fault, || tampered.to_string());
+        cluster.mark(victim, tampered);
         self.operator.stop_and_reopen(cluster, victim, "is stopped")
     }
 
@@ -117,7 +116,7 @@ impl Fault for Tampering {
             .is_some_and(|node| node.disk.is_replaced());
         cluster.meet_if(was_replaced, Situation::ForeignDiskFound);
         cluster.meet(Situation::DamageFoundAtStart);
-        cluster.tell(Some(id), Mark::Fault, || format!("finds {what}"));
+        cluster.mark(id, format_args!("finds {what}"));
         lose(cluster, id);
         Ok(true)
     }
@@ -165,7 +164,7 @@ impl Fault for Reverts {
         put_copy_back(cluster, victim);
         self.operator.count_harm();
         cluster.count("disks restored from a copy");
-        cluster.tell(Some(victim), Mark::Fault, || Tampered::Restored.to_string());
+        cluster.mark(victim, Tampered::Restored);
         cluster.stop(victim, "is stopped")?;
         let after = self
             .chance

@@ -13,7 +13,6 @@ use super::overtaking::Overtaking;
 use crate::check::{Broken, Held};
 use crate::plan::adversary::Adversary;
 use crate::report::coverage::Situation;
-use crate::report::trace::Mark;
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Failure, Fault, Happening, Occasion, Way, Work};
 
@@ -46,7 +45,7 @@ impl TargetedFaults {
             newest.unwrap_or(leader)
         };
         cluster.count("partitions");
-        cluster.tell(Some(victim), Mark::Fault, || "is cut off".to_owned());
+        cluster.mark(victim, "is cut off");
         let ids = cluster.ids();
         let timeout = cluster.plan.config.election_timeout;
         // Sometimes one follower stays connected to it, because a leader that is alone notices the cut

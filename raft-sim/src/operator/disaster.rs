@@ -9,7 +9,6 @@ use raft_core::store::Stores;
 
 use crate::check::{Broken, Held};
 use crate::node::Condition;
-use crate::report::trace::Mark;
 use crate::rng::Chance;
 use crate::world::Cluster;
 
@@ -86,12 +85,13 @@ fn plan_recovery(
 fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Broken> {
     let best = plan.found.identity.node;
     cluster.count("forced recoveries");
-    cluster.tell(Some(best), Mark::Fault, || {
-        format!(
+    cluster.mark(
+        best,
+        format_args!(
             "is recovered as {}, with new disks for {:?}",
             plan.membership, plan.new_disks
-        )
-    });
+        ),
+    );
     for id in cluster.ids() {
         if id == best {
             on_stores(cluster, id, |stores| {
@@ -142,9 +142,7 @@ pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance)
     cluster.forget_group();
     cluster.clients.forget_after(backup.applied());
     cluster.count("new groups from a backup");
-    cluster.tell(None, Mark::Fault, || {
-        format!("a new group begins with {snapshot}")
-    });
+    cluster.mark(None, format_args!("a new group begins with {snapshot}"));
     let membership = of_voters(cluster, (1..=cluster.plan.nodes).map(NodeId::new));
     let meta = BackupMeta {
         cluster: None,

@@ -126,9 +126,7 @@ impl Operator {
         }
         if let Some(id) = astray {
             let address = cluster.address(id);
-            cluster.tell(Some(leader), Mark::Fault, || {
-                format!("is told where {id} is")
-            });
+            cluster.mark(leader, format_args!("is told where {id} is"));
             return cluster
                 .request_change(leader, MembershipChange::new().set_address(id, address));
         }
@@ -209,9 +207,7 @@ impl Fault for Operator {
             Failure::CorruptAtStart(damaged) => self.on_damage_at_start(cluster, id, damaged)?,
             // If the corruption is still there when the node is started again, the node does not start.
             Failure::CorruptWhileRunning(damaged) => {
-                cluster.tell(Some(id), Mark::Fault, || {
-                    format!("{} is corrupt", damaged.0)
-                });
+                cluster.mark(id, format_args!("{} is corrupt", damaged.0));
                 cluster.meet(Situation::DamageFoundWhileRunning);
                 self.stop_and_reopen(cluster, id, "reads corrupt data, and stops")?;
             }
@@ -243,7 +239,7 @@ pub(crate) fn lose(cluster: &mut Cluster, id: NodeId) {
         .filter(|node| node.condition != Condition::Lost)
     {
         node.condition = Condition::Lost;
-        cluster.tell(Some(id), Mark::Fault, || "is lost permanently".to_owned());
+        cluster.mark(id, "is lost permanently");
     }
 }
 

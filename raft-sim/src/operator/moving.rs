@@ -5,7 +5,6 @@ use raft_core::id::NodeId;
 
 use crate::check::Held;
 use crate::report::coverage::Situation;
-use crate::report::trace::Mark;
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Fault, Occasion};
 
@@ -37,7 +36,7 @@ impl Fault for Moves {
             let is_away = others.any(|(_, node)| node.raft.is_none());
             cluster.meet_if(is_away, Situation::MovedWhileAnotherIsAway);
             let address = format!("node-{id}.{}", cluster.now);
-            cluster.tell(Some(id), Mark::Fault, || format!("is reached at {address}"));
+            cluster.mark(id, format_args!("is reached at {address}"));
             cluster.moved.insert(id, address);
         }
         return_to_known_place(cluster, id);

@@ -30,9 +30,7 @@ impl Operator {
         damaged: &Damaged,
     ) -> Held {
         cluster.meet(Situation::DamageFoundAtStart);
-        cluster.tell(Some(id), Mark::Fault, || {
-            format!("{} is corrupt", damaged.0)
-        });
+        cluster.mark(id, format_args!("{} is corrupt", damaged.0));
         if !self.lets_rebuild(cluster) {
             lose(cluster, id);
             return Ok(());
@@ -56,7 +54,7 @@ impl Operator {
         if let Some(node) = cluster.nodes.get_mut(&id) {
             node.rebuild("the disk is lost", false, false);
         }
-        cluster.tell(Some(id), Mark::Fault, || "gets another disk".to_owned());
+        cluster.mark(id, "gets another disk");
         let after = self.new_disk_takes();
         cluster.schedule(after, Happening::Restart(id));
     }

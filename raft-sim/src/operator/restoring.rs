@@ -18,7 +18,6 @@ use raft_core::snapshot::{ContentDigest, SnapshotMeta};
 use crate::check::{Broken, Held, broken};
 use crate::node::calls::SentProposal;
 use crate::report::coverage::Situation;
-use crate::report::trace::Mark;
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Fault, Occasion};
 
@@ -329,7 +328,7 @@ fn propose_part(
     let Some(before) = end_of_log(cluster, leader) else {
         return Ok(Proposed::Refused);
     };
-    cluster.tell(Some(leader), Mark::Fault, || format!("is asked: {part:?}"));
+    cluster.mark(leader, format_args!("is asked: {part:?}"));
     let conditions = Conditions {
         expected_term: term,
         forward: false,

@@ -16,7 +16,6 @@ use raft_core::node::StopReason;
 
 use crate::check::{Broken, Held};
 use crate::report::coverage::Situation;
-use crate::report::trace::Mark;
 use crate::rng::SharedChance;
 use crate::workload::Write;
 use crate::world::{Cluster, Failure, Fault, Happening, Occasion};
@@ -104,7 +103,7 @@ impl Fault for Upgrades {
         upgrade(cluster, id);
         cluster.meet(Situation::ProgramTooOld);
         cluster.go_down(id, "needs a newer program");
-        cluster.tell(Some(id), Mark::Fault, || "gets a newer program".to_owned());
+        cluster.mark(id, "gets a newer program");
         cluster.schedule(Duration::ZERO, Happening::Restart(id));
         Ok(true)
     }

@@ -17,7 +17,6 @@ use crate::check::Broken;
 use crate::node::Condition;
 use crate::plan::Plan;
 use crate::report::coverage::Situation;
-use crate::report::trace::Mark;
 use crate::rng::Chance;
 use crate::world::{Cluster, Happening};
 
@@ -32,7 +31,7 @@ impl Operator {
             node.forget_everything(founds_again);
         }
         cluster.count("disks wiped");
-        cluster.tell(Some(id), Mark::Fault, || "is set up again".to_owned());
+        cluster.mark(id, "is set up again");
         cluster.schedule(after, Happening::Restart(id));
     }
 
@@ -70,9 +69,10 @@ impl Operator {
                 (true, true) => change.remove(id),
                 (_, false) => continue,
             };
-            cluster.tell(Some(leader), Mark::Fault, || {
-                format!("is asked to add {id}, which is empty, again")
-            });
+            cluster.mark(
+                leader,
+                format_args!("is asked to add {id}, which is empty, again"),
+            );
             cluster.request_change(leader, change)?;
             return Ok(true);
         }
@@ -102,9 +102,7 @@ impl Operator {
         }
         self.rolling.borrow_mut().pop_front();
         cluster.count("machines replaced");
-        cluster.tell(Some(next), Mark::Fault, || {
-            "gets another machine, with an empty disk".to_owned()
-        });
+        cluster.mark(next, "gets another machine, with an empty disk");
         cluster.go_down(next, "is taken out of service");
         self.come_back_empty(cluster, next, true);
         let was_last = self.rolling.borrow().is_empty();

@@ -9,7 +9,6 @@ use raft_core::membership::Priority;
 
 use super::serving::{draw_majority, is_served, led_membership};
 use crate::check::Broken;
-use crate::report::trace::Mark;
 use crate::rng::Chance;
 use crate::world::Cluster;
 
@@ -67,9 +66,10 @@ pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken
         }
     }
     cluster.count("lasting partitions");
-    cluster.tell(None, Mark::Fault, || {
-        format!("links are broken permanently; {intact:?} hear each other")
-    });
+    cluster.mark(
+        None,
+        format_args!("links are broken permanently; {intact:?} hear each other"),
+    );
     is_served(cluster, ELECTION_TIMEOUTS, ELECTION_TIMEOUTS)?;
     is_served(cluster, WATCHED_TIMEOUTS, PAUSE_TIMEOUTS).map(|()| true)
 }

@@ -14,7 +14,6 @@ use super::serving::{draw_majority, is_served, led_membership, write_at_leader};
 use crate::check::Held;
 use crate::faults::tolerated::{SingleLoss, Slowness};
 use crate::operator::settings::set_config;
-use crate::report::trace::Mark;
 use crate::rng::{Chance, SharedChance};
 use crate::world::Cluster;
 
@@ -59,9 +58,10 @@ fn slow_down(cluster: &mut Cluster, chance: &mut Chance, nodes: BTreeSet<NodeId>
         chance.duration(Duration::ZERO, timeout),
     );
     cluster.count("lasting slowness");
-    cluster.tell(None, Mark::Fault, || {
-        format!("{nodes:?} are slow: an fsync by {sync:?}, a message by {link:?}")
-    });
+    cluster.mark(
+        None,
+        format_args!("{nodes:?} are slow: an fsync by {sync:?}, a message by {link:?}"),
+    );
     let chance = SharedChance::new(cluster.plan.seed, 73);
     cluster.add_fault(Rc::new(Slowness {
         chance,

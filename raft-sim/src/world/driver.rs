@@ -84,7 +84,7 @@ impl Cluster {
 
     /// The node has started.
     fn begin_process(&mut self, id: NodeId, situations: Vec<Situation>) -> Held {
-        self.tell(Some(id), Mark::Fault, || "starts".to_owned());
+        self.mark(id, "starts");
         for situation in situations {
             self.meet(situation);
         }

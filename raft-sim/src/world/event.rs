@@ -11,7 +11,6 @@ use super::{Cluster, Happening, Occasion, Own, Way};
 use crate::check::Held;
 use crate::node::machine::Machine;
 use crate::report::coverage::Situation;
-use crate::report::trace::Mark;
 
 impl Cluster {
     pub(crate) fn happen(&mut self, happening: Happening) -> Held {
@@ -46,7 +45,7 @@ impl Cluster {
                 }
             }
             Happening::Resume(id) => {
-                self.tell(Some(id), Mark::Fault, || "resumes after a pause".to_owned());
+                self.mark(id, "resumes after a pause");
                 if self.is_up(id) {
                     self.announce(Occasion::Resumed(id))?;
                 }
@@ -173,7 +172,7 @@ impl Cluster {
 
     pub(crate) fn pause(&mut self, victim: NodeId, length: Duration) {
         self.count("pauses");
-        self.tell(Some(victim), Mark::Fault, || "is paused".to_owned());
+        self.mark(victim, "is paused");
         let until = self.now + length;
         if let Some(node) = self.nodes.get_mut(&victim) {
             node.paused_until = node.paused_until.max(until);

@@ -6,7 +6,6 @@ use raft_core::id::NodeId;
 
 use super::{Cluster, Failure, Fault, Happening, Occasion, Work};
 use crate::check::{Broken, Held};
-use crate::report::trace::Mark;
 
 impl Cluster {
     pub(crate) fn faults_go_on(&self) -> bool {
@@ -62,7 +61,7 @@ impl Cluster {
     pub(crate) fn resume_faults(&mut self) {
         self.network.is_healed = false;
         self.schedule(Duration::from_millis(1), Happening::Tick);
-        self.tell(None, Mark::Fault, || "faults begin again".to_owned());
+        self.mark(None, "faults begin again");
     }
 
     /// Ends the faults. Pauses that have begun end by themselves.
@@ -76,7 +75,7 @@ impl Cluster {
         for id in ids {
             self.schedule(Duration::ZERO, Happening::Restart(id));
         }
-        self.tell(None, Mark::Fault, || "faults end".to_owned());
+        self.mark(None, "faults end");
         Ok(())
     }
 }

@@ -24,6 +24,7 @@ mod syncing;
 mod timeline;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -406,6 +407,11 @@ impl Cluster {
                 text: text(),
             });
         }
+    }
+
+    /// Records a fault, or an action of the operator, at a node or in the whole cluster.
+    pub(crate) fn mark(&mut self, node: impl Into<Option<NodeId>>, what: impl Display) {
+        self.tell(node.into(), Mark::Fault, || what.to_string());
     }
 
     /// Records the way of a message. It arrives after `after`, or is lost.

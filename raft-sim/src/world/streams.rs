@@ -18,7 +18,6 @@ use super::large_state::Newest;
 use super::{Cluster, Happening, Occasion, Own};
 use crate::check::{Broken, Held, broken};
 use crate::report::coverage::Situation;
-use crate::report::trace::Mark;
 use crate::rng::Chance;
 
 /// The greatest number of parts of a snapshot.
@@ -153,9 +152,10 @@ impl Cluster {
         } else {
             Situation::SnapshotLost
         });
-        self.tell(Some(stream.to), Mark::Fault, || {
-            format!("the stream of {} from {} breaks", stream.meta, stream.from)
-        });
+        self.mark(
+            stream.to,
+            format_args!("the stream of {} from {} breaks", stream.meta, stream.from),
+        );
         self.end_stream(&stream, None);
     }
 
@@ -260,12 +260,13 @@ impl Cluster {
             Some(Err(_)) | None => None,
         };
         self.meet(Situation::StreamEndedAsStale);
-        self.tell(Some(stream.to), Mark::Fault, || {
-            format!(
+        self.mark(
+            stream.to,
+            format_args!(
                 "the stream of {} from {} is stale",
                 stream.meta, stream.from
-            )
-        });
+            ),
+        );
         Some(Next::End(outcome))
     }
 
