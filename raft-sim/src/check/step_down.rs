@@ -18,7 +18,7 @@ impl Step<'_> {
     pub(crate) fn replaces_what_it_cannot_read(&self, node: &SimNode) -> Held {
         let takes = |effect: &Effect| matches!(effect, Effect::TakeSnapshot);
         let is_replaced = node.restores > 0
-            || node.snapshotting.is_in_progress()
+            || node.snapshotting.own.is_in_progress()
             || self.effects.iter().any(takes);
         if self.moment.took != Took::Unreadable || is_replaced {
             return Ok(());

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use raft_core::change::MembershipChange;
 use raft_core::consensus::{Event, TransferTarget};
-use raft_core::id::NodeId;
 
 use super::actions::{burst_at, crash_and_restart};
 use super::healing::Healing;
@@ -89,25 +88,18 @@ fn change_membership(cluster: &mut Cluster) -> Held {
     let Some(membership) = raft.map(|raft| raft.status().membership) else {
         return Ok(());
     };
-    if membership
-        .members()
-        .keys()
-        .any(|id| cluster.is_impaired(*id))
-    {
+    let mut members = membership.members().keys();
+    if members.any(|id| cluster.is_impaired(*id)) {
         return Ok(()); // The operator first replaces that node.
     }
     // A node that has lost data gets no vote.
-    let ids = cluster.nodes.keys().copied();
-    let ids = ids.filter(|id| !cluster.is_impaired(*id));
-    let ids: Vec<NodeId> = ids.collect();
+    let mut ids = cluster.ids();
+    ids.retain(|id| !cluster.is_impaired(*id));
     let mut change = MembershipChange::new();
     for _ in 0..cluster.chance.between(1, 3) {
         let Some(node) = cluster.chance.pick(&ids).copied() else {
             continue;
         };
-        if cluster.is_impaired(node) && !cluster.plan.mishaps.is_beyond_contract {
-            continue; // A group that adds a damaged node has one intact disk less.
-        }
         let (address, choice) = (cluster.address(node), cluster.chance.coin());
         change = match (membership.contains(node), membership.is_voter(node)) {
             (false, _) if choice => change.add_voter(node, address),

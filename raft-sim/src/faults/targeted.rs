@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use raft_core::consensus::{Effect, Event, InvalidMessage, RoleName};
+use raft_core::consensus::{Effect, Event, InvalidMessage};
 use raft_core::id::{GroupId, Incarnation, NodeId};
 use raft_core::message::{Body, Message, Round};
 
@@ -34,11 +34,10 @@ impl TargetedFaults {
 
     /// Cuts off exactly the newest leader or exactly the newest voter. Clients do not notice.
     fn cut_off(&self, cluster: &mut Cluster) -> Held {
-        let Some((_, leader)) = cluster.newest_leadership() else {
+        let Some((leader, membership)) = cluster.led_membership() else {
             return Ok(());
         };
-        let voters = cluster.raft(leader);
-        let newest = voters.and_then(|raft| raft.membership().voters().last().copied());
+        let newest = membership.voters().last().copied();
         let victim = if self.chance.happens(700_000) {
             leader
         } else {
@@ -76,13 +75,7 @@ impl TargetedFaults {
         let (Some(from), Some(to)) = (pair.0.copied(), pair.1.copied()) else {
             return Ok(());
         };
-        let is_awake = |id: NodeId| {
-            cluster
-                .nodes
-                .get(&id)
-                .filter(|n| n.paused_until <= cluster.now)
-        };
-        let Some(raft) = is_awake(to).and_then(|node| node.raft.as_ref()) else {
+        let Some(raft) = cluster.raft(to).filter(|_| cluster.is_up(to)) else {
             return Ok(());
         };
         let brief = raft.status_brief();
@@ -223,9 +216,7 @@ impl Fault for TargetedFaults {
 /// and after them.
 fn resume(cluster: &mut Cluster, id: NodeId) -> Held {
     let adversary = cluster.plan.adversary.clone();
-    let leads = cluster.raft(id);
-    let leads = leads.is_some_and(|raft| raft.leadership().role == RoleName::Leader);
-    if adversary.asks_the_resumed && leads {
+    if adversary.asks_the_resumed && cluster.leads(id) {
         cluster.meet(Situation::ResumedLeaderAsked);
         let held = cluster.held.remove(&id).unwrap_or_default();
         let clients = cluster.plan.clients;

@@ -130,9 +130,9 @@ impl Node {
         let identity = identity(id, incarnation(id, disks_lost));
         let replica = Replica::default();
         let machine = Box::new(replica.clone());
-        let started =
-            LentDisk::default().start(&mut disk, (identity, initial_members), config, machine);
-        let started = started.map_err(|error| Broken {
+        let who = (identity, initial_members);
+        let started = LentDisk::default().start(None, &mut disk, who, config, machine);
+        let (started, _) = started.map_err(|error| Broken {
             property: "recovery",
             detail: format!("node {id} cannot start: {error}"),
         })?;

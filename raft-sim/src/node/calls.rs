@@ -146,13 +146,4 @@ impl SnapshotRequests {
             callers: Lines::default(),
         }
     }
-
-    pub(crate) fn is_in_progress(&self) -> bool {
-        self.own.is_in_progress()
-    }
-
-    /// A snapshot was received.
-    pub(crate) fn stored(&mut self, meta: &SnapshotMeta) {
-        self.own.stored(meta);
-    }
 }

@@ -300,11 +300,6 @@ impl Disk {
         image.snapshots.sort_by_key(|(meta, _)| meta.id().index);
     }
 
-    /// Removes all snapshots except the two newest.
-    pub(crate) fn retain_snapshots(&mut self) {
-        self.durable.retain(2, LogIndex::new(u64::MAX));
-    }
-
     /// The state in the snapshot that ends with `last`. `None` if there is no such snapshot.
     pub(crate) fn snapshot(&self, last: LogId) -> Result<Option<Machine>, Damaged> {
         let damage = &self.durable.damage;

@@ -177,7 +177,7 @@ impl SimNode {
     ) -> Result<(Option<LogId>, Vec<Situation>), StartError> {
         let identity = self.identity(epoch);
         self.lent.parts = self.parts.clone();
-        let started = self.lent.start_from(
+        let (started, situations) = self.lent.start(
             self.initial_state.clone(),
             &mut self.disk,
             (identity, self.initial_membership.clone()),
@@ -189,8 +189,8 @@ impl SimNode {
         self.busy_until = now;
         self.restores = 0;
         self.shown = LogIndex::ZERO;
-        let restored = started.base.as_ref().map(SnapshotMeta::id);
-        self.snapshotting = SnapshotRequests::new(started.base);
+        let restored = started.newest_snapshot.as_ref().map(SnapshotMeta::id);
+        self.snapshotting = SnapshotRequests::new(started.newest_snapshot);
         self.calls = Calls::new(&self.config, started.applied);
         self.calls.own.time = started.applier.position.time;
         self.woken_at = None;
@@ -199,18 +199,18 @@ impl SimNode {
             incarnation: identity.incarnation,
             group: identity.group,
             config: self.config.clone(),
-            command_version: started.command_version,
+            command_version: started.command_versions.latest(),
             seed,
         };
         let local = self.local(now);
         self.raft = Some(Raft::new(setup, started.recovery, started.applied, local));
         self.applier = Some(started.applier);
-        self.writer = Some(started.writer);
+        self.writer = Some(LogWriter::new(started.log, started.stable));
         if self.has_directory {
             self.inbox = Inbox::new(INBOX_BYTES, Arc::clone(&started.snapshots) as _).0;
             self.snapshots = Some(started.snapshots);
         }
-        Ok((restored, started.situations))
+        Ok((restored, situations))
     }
 
     /// Ends the process, and returns its core. The caller decides what becomes of the unsynced writes.
@@ -244,6 +244,23 @@ impl SimNode {
         self.lent.during(&mut self.disk, || tool(&mut stores))
     }
 
+    /// Whether the last applied entry is part of a restore that has not ended.
+    pub(crate) fn is_gathering(&self) -> bool {
+        let applier = self.applier.as_ref();
+        applier.is_some_and(Applier::is_within_restoration)
+    }
+
+    /// Whether no snapshot may be taken at the moment.
+    pub(crate) fn holds_snapshots_up(&self) -> bool {
+        let applier = self.applier.as_ref();
+        applier.is_some_and(Applier::holds_snapshots_up)
+    }
+
+    /// Whether a snapshot is in progress, and does not wait for the end of a restore.
+    pub(crate) fn is_taking_snapshot(&self) -> bool {
+        self.snapshotting.own.is_in_progress() && !self.holds_snapshots_up()
+    }
+
     /// Tells the receiving end of snapshots the term and the commit index of the core.
     pub(crate) fn update_inbox(&self) {
         if let Some((term, committed)) = self.raft.as_ref().map(Raft::term_and_commit) {
@@ -265,7 +282,7 @@ impl SimNode {
         // As in a real node, a failure costs only disk space.
         let retained = self.on_snapshots(|snapshots| snapshots.retain(count, applied));
         if retained.is_none() {
-            self.disk.retain_snapshots();
+            self.disk.durable_mut().retain(2, LogIndex::new(u64::MAX));
         }
     }
 

@@ -1,12 +1,9 @@
 //! Starts a node on its disk. The node's own code reads the disk (`node::stores`).
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use raft_core::config::Config;
-use raft_core::consensus::Recovery;
-use raft_core::id::{ClusterId, GroupId, Incarnation, LogIndex, NodeId, RecoveryEpoch};
-use raft_core::internal::{Applier, LogWriter, NodeSnapshots, Who};
+use raft_core::id::{ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch};
+use raft_core::internal::{Recovered, Who};
 use raft_core::membership::Membership;
 use raft_core::node::{BackupMeta, StartError};
 use raft_core::snapshot::SnapshotMeta;
@@ -21,25 +18,6 @@ use crate::report::coverage::Situation;
 /// The description and the bytes of a backup.
 pub(crate) type Backup = (BackupMeta, Bytes);
 
-/// The parts of a node that has started.
-#[derive(Debug)]
-pub(crate) struct Started {
-    pub(crate) recovery: Recovery,
-    pub(crate) applied: LogIndex,
-    /// The latest version of commands that the state machine knows.
-    pub(crate) command_version: u16,
-    /// Writes the core's data to the disk.
-    pub(crate) writer: LogWriter,
-    /// Feeds the state machine, which was restored.
-    pub(crate) applier: Applier,
-    /// The snapshot store, with its placeholders and checkpoints resolved.
-    pub(crate) snapshots: Arc<NodeSnapshots>,
-    /// The snapshot from which it was restored.
-    pub(crate) base: Option<SnapshotMeta>,
-    /// The rare situations of this start.
-    pub(crate) situations: Vec<Situation>,
-}
-
 /// The identity of a node in its present incarnation. There is one cluster with one group.
 pub(crate) fn identity(node: NodeId, incarnation: Incarnation) -> Identity {
     Identity {
@@ -53,26 +31,15 @@ pub(crate) fn identity(node: NodeId, incarnation: Incarnation) -> Identity {
 
 impl LentDisk {
     /// Starts the node `identity` on `disk`, with an empty state machine. If the stores are empty, it uses
-    /// the initial membership.
+    /// the initial membership, which begins with `backup` as its state. Also returns the rare situations of this start.
     pub(crate) fn start(
-        &self,
-        disk: &mut Disk,
-        who: (Identity, Option<Membership>),
-        config: &Config,
-        machine: Box<dyn StateMachine>,
-    ) -> Result<Started, StartError> {
-        self.start_from(None, disk, who, config, machine)
-    }
-
-    /// As [`start`](Self::start). The initial membership begins with `backup` as its state.
-    pub(crate) fn start_from(
         &self,
         backup: Option<Backup>,
         disk: &mut Disk,
         (identity, initial_membership): (Identity, Option<Membership>),
         config: &Config,
         machine: Box<dyn StateMachine>,
-    ) -> Result<Started, StartError> {
+    ) -> Result<(Recovered, Vec<Situation>), StartError> {
         let who = Who {
             cluster: identity.cluster,
             group: identity.group,
@@ -86,8 +53,8 @@ impl LentDisk {
             internal::recover_with_state(&who, config, stores, machine, backup)
         })?;
         let mut situations = Vec::new();
-        let base = found.newest_snapshot;
-        if newest != base.as_ref().map(SnapshotMeta::id) {
+        let base = found.newest_snapshot.as_ref();
+        if newest != base.map(SnapshotMeta::id) {
             situations.push(Situation::StartedPastDamagedSnapshot);
         }
         if base.is_some() {
@@ -98,16 +65,7 @@ impl LentDisk {
         if purged != disk.durable().purged() {
             situations.push(Situation::StartedBehindSnapshot);
         }
-        Ok(Started {
-            recovery: found.recovery,
-            applied: found.applied,
-            command_version: found.command_versions.latest(),
-            writer: LogWriter::new(found.log, found.stable),
-            applier: found.applier,
-            snapshots: found.snapshots,
-            base,
-            situations,
-        })
+        Ok((found, situations))
     }
 }
 
@@ -120,7 +78,7 @@ mod tests {
     use raft_core::HardState;
     use raft_core::consensus::Write;
     use raft_core::entry::{Entry, Payload, Proposal};
-    use raft_core::id::{ChainLink, Term};
+    use raft_core::id::{ChainLink, LogIndex, Term};
     use raft_core::time::ClusterTime;
 
     fn disk() -> Disk {
@@ -135,10 +93,11 @@ mod tests {
         Image::bootstrapped(entries)
     }
 
-    fn start(disk: &mut Disk) -> Result<Started, StartError> {
+    fn start(disk: &mut Disk) -> Result<(), StartError> {
         let identity = identity(NodeId::new(1), Incarnation::new(1));
         let (config, machine) = (Config::default(), Box::new(Replica::default()));
-        LentDisk::default().start(disk, (identity, None), &config, machine)
+        let started = LentDisk::default().start(None, disk, (identity, None), &config, machine);
+        started.map(drop)
     }
 
     fn index(index: u64) -> LogIndex {

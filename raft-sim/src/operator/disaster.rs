@@ -10,7 +10,7 @@ use raft_core::store::Stores;
 use crate::check::{Broken, Held};
 use crate::node::Condition;
 use crate::rng::Chance;
-use crate::world::Cluster;
+use crate::world::{Cluster, Happening};
 
 /// All nodes crash, and all but a minority lose their disks. The operator forces a new membership on the survivor
 /// with the greatest log. Returns the entry with that membership, or `None` if no minority is fit to survive.
@@ -170,12 +170,8 @@ fn replace_disk(cluster: &mut Cluster, id: NodeId) {
 }
 
 fn start_all(cluster: &mut Cluster) -> Held {
-    for id in cluster.ids() {
-        if cluster.is_down(id) && !cluster.is_lost(id) {
-            cluster.start(id)?;
-        }
-    }
-    Ok(())
+    let mut ids = cluster.ids().into_iter();
+    ids.try_for_each(|id| cluster.happen(Happening::Restart(id)))
 }
 
 fn of_voters(cluster: &Cluster, voters: impl Iterator<Item = NodeId>) -> Membership {

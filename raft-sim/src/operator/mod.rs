@@ -106,14 +106,9 @@ impl Operator {
     /// Checks the group, and repairs it if necessary.
     fn operate(&self, cluster: &mut Cluster) -> Held {
         self.replace_next(cluster);
-        let Some(leader) = cluster.newest_leader().map(|raft| raft.leadership().leader) else {
+        let Some((leader, membership)) = cluster.led_membership() else {
             return Ok(());
         };
-        let leader = leader.and_then(|id| Some((id, cluster.nodes.get(&id)?.raft.as_ref()?)));
-        let Some((leader, raft)) = leader else {
-            return Ok(());
-        };
-        let membership = raft.membership();
         let astray = cannot_be_found(cluster, leader, &membership);
         if membership.is_joint() || membership.goal().is_some() {
             // Aborts a change that waits for a node that never runs again, or that is to be found first.
@@ -246,14 +241,8 @@ pub(crate) fn lose(cluster: &mut Cluster, id: NodeId) {
 /// A running member that has moved, and knows only nodes that have left the group since. No node could
 /// tell the leader where it is.
 fn cannot_be_found(cluster: &Cluster, leader: NodeId, membership: &Membership) -> Option<NodeId> {
-    let is_up = |id: &NodeId| {
-        cluster
-            .nodes
-            .get(id)
-            .is_some_and(|node| node.raft.is_some())
-    };
     let mut members = membership.members().keys().copied();
-    let is_astray = |id: &NodeId| is_up(id) && !cluster.finds(leader, *id);
+    let is_astray = |id: &NodeId| cluster.raft(*id).is_some() && !cluster.finds(leader, *id);
     members.find(|id| !cluster.faults_go_on() && *id != leader && is_astray(id))
 }
 

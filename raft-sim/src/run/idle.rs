@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use raft_core::consensus::Event;
-use raft_core::id::LogIndex;
+use raft_core::consensus::{Event, Raft};
 
+use super::liveness::time_to_catch_up;
 use crate::check::{Broken, Held, broken};
 use crate::rng::Chance;
 use crate::workload::Kind;
@@ -44,13 +44,8 @@ pub(super) fn be_idle(cluster: &mut Cluster) -> Held {
 /// committed.
 pub(super) fn know_all(cluster: &mut Cluster, after: &str) -> Held {
     let timeout = cluster.plan.config.election_timeout;
-    let backlog = u32::try_from(cluster.checks.committed().get()).unwrap_or(u32::MAX);
-    let apply = cluster.plan.sync.1 + 3 * cluster.plan.latency.1 + Duration::from_millis(1);
-    let catching_up = cluster
-        .network
-        .lanes
-        .time_to_catch_up(&cluster.plan.bandwidth);
-    let end = cluster.now + TIMEOUTS * timeout + backlog * apply + catching_up;
+    let end =
+        cluster.now + TIMEOUTS * timeout + time_to_catch_up(cluster)(cluster.checks.committed());
     while cluster.now < end {
         cluster.run_until(cluster.now + timeout)?;
         if is_all_known(cluster) {
@@ -75,11 +70,8 @@ pub(super) fn know_all(cluster: &mut Cluster, after: &str) -> Held {
 }
 
 fn is_all_known(cluster: &Cluster) -> bool {
-    let leader = cluster
-        .newest_leadership()
-        .and_then(|(_, id)| cluster.nodes.get(&id));
-    let last = leader.and_then(|node| Some(node.raft.as_ref()?.last_index()));
-    last.is_some_and(|last: LogIndex| {
+    let last = cluster.newest_leader().map(Raft::last_index);
+    last.is_some_and(|last| {
         cluster.checks.committed() == last && cluster.is_applied_everywhere(last)
     })
 }

@@ -7,7 +7,7 @@ use raft_core::change::MembershipChange;
 use raft_core::id::NodeId;
 use raft_core::membership::Priority;
 
-use super::serving::{draw_majority, is_served, led_membership};
+use super::serving::{draw_majority, is_served};
 use crate::check::Broken;
 use crate::rng::Chance;
 use crate::world::Cluster;
@@ -32,7 +32,7 @@ pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken
     if !is_apt || chance.below(3) > 0 {
         return Ok(false);
     }
-    let Some((leader, membership)) = led_membership(cluster) else {
+    let Some((leader, membership)) = cluster.led_membership() else {
         return Ok(false);
     };
     if membership.voters().len() < 3 || membership.goal().is_some() {

@@ -18,8 +18,6 @@ pub(super) fn recover(cluster: &mut Cluster) -> Held {
     cluster.run_until(cluster.now + straggling)?;
     let (before, asked) = (cluster.checks.committed(), cluster.clients.asked);
     let goal = before.next();
-    // With the smallest limits, a follower that is behind catches up by one entry in each round trip.
-    let round_trip = cluster.plan.sync.1 + 3 * cluster.plan.latency.1 + Duration::from_millis(1);
     let began = cluster.now;
     // Each of these disks was replaced by a node, or an incarnation, that has to catch up first.
     let renewed = cluster.nodes.values().map(|node| node.former_disks.len());
@@ -31,14 +29,8 @@ pub(super) fn recover(cluster: &mut Cluster) -> Held {
         + renewed.sum::<usize>();
     let lost = u32::try_from(lost).unwrap_or(0);
     let timeouts = RECOVERY_TIMEOUTS * (1 + lost) * cluster.plan.config.election_timeout;
-    let catching_up = cluster
-        .network
-        .lanes
-        .time_to_catch_up(&cluster.plan.bandwidth);
-    let patience_for = |committed: LogIndex| {
-        let backlog = u32::try_from(committed.get()).unwrap_or(u32::MAX);
-        timeouts + (1 + lost) * (backlog * round_trip + catching_up)
-    };
+    let catching_up = time_to_catch_up(cluster);
+    let patience_for = |committed| timeouts + (1 + lost) * catching_up(committed);
     let mut patience = patience_for(goal);
     let most = 5 * patience;
     while cluster.now < began + patience {
@@ -86,6 +78,15 @@ pub(super) fn recover(cluster: &mut Cluster) -> Held {
             states.join("\n")
         ),
     )
+}
+
+/// The time in which a member gets the log through an index, on the links as they are now.
+pub(super) fn time_to_catch_up(cluster: &Cluster) -> impl Fn(LogIndex) -> Duration + use<> {
+    // With the smallest limits, a follower that is behind catches up by one entry in each round trip.
+    let round_trip = cluster.plan.sync.1 + 3 * cluster.plan.latency.1 + Duration::from_millis(1);
+    let lanes = &cluster.network.lanes;
+    let sending = lanes.time_to_catch_up(&cluster.plan.bandwidth);
+    move |last| u32::try_from(last.get()).unwrap_or(u32::MAX) * round_trip + sending
 }
 
 /// Whether all members of the goal have applied everything through this entry.

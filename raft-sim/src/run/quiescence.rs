@@ -5,7 +5,6 @@ use std::ops::Range;
 
 use raft_core::consensus::{Event, Raft};
 use raft_core::id::{LogIndex, NodeId, Term};
-use raft_core::internal::Applier;
 
 use crate::check::{Held, broken};
 use crate::world::Cluster;
@@ -28,18 +27,14 @@ pub(super) fn stay_calm(cluster: &mut Cluster, healed: LogIndex) -> Held {
     state_machines_catch_up(cluster)?;
     end_of_hand_over(cluster)?;
     let leadership = cluster.newest_leadership();
-    let leader = leadership.and_then(|(_, leader)| cluster.nodes.get(&leader));
-    let raft = leader.and_then(|leader| leader.raft.as_ref());
-    let members = raft.map(|raft| raft.membership().members().keys().copied().collect());
-    cluster.calm = members.unwrap_or_default();
+    let calm = cluster.members();
+    cluster.calm = calm.iter().copied().collect();
     cluster.run_until(cluster.now + CALM_TIMEOUTS * timeout)?;
-    let calm: Vec<NodeId> = cluster.calm.iter().copied().collect();
     have_taken_snapshots(cluster, &calm, healed..committed)?;
     cluster.calm.clear();
     end_of_hand_over(cluster)?;
     is_still_led_by(cluster, leadership)?;
-    let members = cluster.ids();
-    for member in members {
+    for member in cluster.ids() {
         cluster.step(member, Event::CampaignRequested)?;
         cluster.run_until(cluster.now + timeout / 2)?;
     }
@@ -54,10 +49,7 @@ pub(super) fn have_taken_snapshots(
     members: &[NodeId],
     commits: Range<LogIndex>,
 ) -> Held {
-    let Range {
-        start: healed,
-        end: committed,
-    } = commits;
+    let (healed, committed) = (commits.start, commits.end);
     for (id, node) in cluster.nodes.iter().filter(|(id, _)| members.contains(id)) {
         let Some(status) = node.raft.as_ref().map(Raft::status) else {
             continue;
@@ -67,12 +59,7 @@ pub(super) fn have_taken_snapshots(
             .map_or(healed, |last| last.index.max(healed));
         let since = committed.min(status.applied).distance_from(newest);
         // A slow state machine may still be taking it, which has a deadline of its own.
-        let is_held_up = node
-            .applier
-            .as_ref()
-            .is_some_and(Applier::holds_snapshots_up);
-        let is_taking = node.snapshotting.is_in_progress() && !is_held_up;
-        if since >= node.config.snapshot_entries && !is_taking {
+        if since >= node.config.snapshot_entries && !node.is_taking_snapshot() {
             let detail = format!("node {id} has applied {since} entries without a snapshot");
             return broken("bounded log", detail);
         }
@@ -102,9 +89,7 @@ fn end_of_hand_over(cluster: &mut Cluster) -> Held {
 
 /// Whether no voter has a higher priority than this leader.
 fn is_wanted_most(cluster: &Cluster, leader: NodeId) -> bool {
-    let node = cluster.nodes.get(&leader);
-    let raft = node.and_then(|node| node.raft.as_ref());
-    raft.is_none_or(|raft| {
+    cluster.raft(leader).is_none_or(|raft| {
         let membership = raft.membership();
         let own = membership.priority(leader);
         let mut voters = membership.voters().iter();

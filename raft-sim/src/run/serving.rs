@@ -67,12 +67,6 @@ fn state_of_leader(cluster: &Cluster) -> (LogIndex, u32) {
     })
 }
 
-pub(super) fn led_membership(cluster: &Cluster) -> Option<(NodeId, Membership)> {
-    let (_, leader) = cluster.newest_leadership()?;
-    let raft = cluster.nodes.get(&leader)?.raft.as_ref()?;
-    Some((leader, Membership::clone(&raft.membership())))
-}
-
 /// A majority of the voters, sometimes with more of them.
 pub(super) fn draw_majority(chance: &mut Chance, membership: &Membership) -> BTreeSet<NodeId> {
     let mut voters: Vec<NodeId> = membership.voters().iter().copied().collect();

@@ -10,7 +10,7 @@ use raft_core::id::NodeId;
 use super::idle::{READERS, are_all_answered, know_all, read_everywhere};
 use super::lasting::{ELECTION_TIMEOUTS, PAUSE_TIMEOUTS};
 use super::liveness::request_patience;
-use super::serving::{draw_majority, is_served, led_membership, write_at_leader};
+use super::serving::{draw_majority, is_served, write_at_leader};
 use crate::check::Held;
 use crate::faults::tolerated::{SingleLoss, Slowness};
 use crate::operator::settings::set_config;
@@ -24,7 +24,7 @@ const LOSSES: u32 = 12;
 
 /// Begins one of the faults in an idle group, and checks the group during it.
 pub(super) fn serve_during_a_fault(cluster: &mut Cluster, chance: &mut Chance) -> Held {
-    let Some((_, membership)) = led_membership(cluster) else {
+    let Some((_, membership)) = cluster.led_membership() else {
         return Ok(());
     };
     let minority = match membership.voters().len() {

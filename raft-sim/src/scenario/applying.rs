@@ -3,7 +3,7 @@
 use raft_core::consensus::Event;
 use raft_core::entry::Entry;
 use raft_core::id::{LogIndex, NodeId, Term};
-use raft_core::internal::{Applier, Frozen, Job, Progress, Replaced};
+use raft_core::internal::{Frozen, Job, Progress, Replaced};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::StateMachine;
 
@@ -97,12 +97,8 @@ impl Cluster {
             all.is_delayed |= done.is_delayed;
         }
         let member = self.member(node);
-        let waits = member
-            .applier
-            .as_ref()
-            .is_some_and(Applier::holds_snapshots_up);
         assert!(
-            !waits || member.is_gathering(),
+            !member.holds_snapshots_up() || member.is_gathering(),
             "the log of {node} lost a backup"
         );
         all

@@ -9,7 +9,6 @@ use raft_core::config::Config;
 use raft_core::consensus::Event;
 use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::id::{ChainLink, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
-use raft_core::internal::Applier;
 use raft_core::membership::Membership;
 use raft_core::message::{ForwardId, ReadId};
 use raft_core::snapshot::SnapshotMeta;
@@ -108,13 +107,6 @@ impl Member {
     /// Makes `count` writes durable.
     pub(crate) fn persist(&mut self, count: usize) -> Option<Event> {
         self.disk.sync(count).map(Event::Persisted)
-    }
-
-    /// Whether a snapshot would end within a restoration.
-    pub(crate) fn is_gathering(&self) -> bool {
-        self.applier
-            .as_ref()
-            .is_some_and(Applier::is_within_restoration)
     }
 
     pub(crate) fn newest_snapshot(&self) -> Option<&Snapshot> {

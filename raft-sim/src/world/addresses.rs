@@ -12,7 +12,7 @@ use raft_core::internal::{Peers, StatedAddresses, change_of};
 
 use super::Cluster;
 use crate::check::Held;
-use crate::node::{KnownPlaces, SimNode};
+use crate::node::KnownPlaces;
 
 impl Cluster {
     /// The present address of a node.
@@ -66,8 +66,7 @@ impl Cluster {
     /// A node connects to another without sending a message.
     fn connect(&mut self, from: NodeId, to: NodeId) {
         let is_cut = self.network.is_cut(from, to) || self.network.is_cut(to, from);
-        let answers = |node: &SimNode| node.raft.is_some() && node.paused_until <= self.now;
-        if !is_cut && self.nodes.get(&to).is_some_and(answers) && self.finds(from, to) {
+        if !is_cut && self.is_up(to) && self.finds(from, to) {
             self.is_called(from, to);
         }
     }

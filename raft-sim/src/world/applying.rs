@@ -4,7 +4,7 @@
 use raft_core::consensus::Event;
 use raft_core::entry::Entry;
 use raft_core::id::{LogId, NodeId};
-use raft_core::internal::{Applier, Frozen, Job, Progress, Replaced};
+use raft_core::internal::{Frozen, Job, Progress, Replaced};
 use raft_core::node::{SnapshotError, StopReason};
 use raft_core::snapshot::SnapshotMeta;
 
@@ -54,10 +54,8 @@ impl Cluster {
         if jobs.is_empty() {
             return Ok(()); // It was done together with the jobs before.
         }
-        let applier = node.applier.as_ref();
-        let is_within = applier.is_some_and(Applier::is_within_restoration);
         let todo = Todo::of(&jobs);
-        if is_within && todo.restored.is_some() {
+        if node.is_gathering() && todo.restored.is_some() {
             self.meet(Situation::RestorationLeftToSnapshot);
         }
         self.announce(Occasion::Working(id, &todo.entries))?;
@@ -166,7 +164,7 @@ impl Cluster {
             return self.snapshot_ended(id, Ok(meta));
         }
         if let Some(node) = self.nodes.get_mut(&id) {
-            node.snapshotting.stored(&meta);
+            node.snapshotting.own.stored(&meta);
             node.retain_snapshots();
         }
         self.step(id, Event::SnapshotTaken(meta))

@@ -100,7 +100,7 @@ impl Cluster {
     }
 
     pub(crate) fn crash(&mut self, id: NodeId) {
-        if self.nodes.get(&id).is_some_and(|node| node.raft.is_some()) {
+        if self.raft(id).is_some() {
             self.count("crashes");
             self.go_down(id, "crashes");
         }

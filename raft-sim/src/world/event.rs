@@ -37,13 +37,8 @@ impl Cluster {
                 self.snapshot_arrives(way, term, *snapshot)
             }
             Happening::Stream(number, stage) => self.stream_goes_on(number, stage),
-            Happening::Restart(id) => {
-                if self.is_down(id) && !self.is_lost(id) {
-                    self.start(id)
-                } else {
-                    Ok(())
-                }
-            }
+            Happening::Restart(id) if self.is_down(id) && !self.is_lost(id) => self.start(id),
+            Happening::Restart(_) => Ok(()),
             Happening::Resume(id) => {
                 self.mark(id, "resumes after a pause");
                 if self.is_up(id) {
@@ -123,20 +118,15 @@ impl Cluster {
         (meta, machine): (SnapshotMeta, Machine),
     ) -> Held {
         let Way { from, process, to } = way;
-        if self.is_down(to) {
-            self.meet(Situation::SnapshotToTheDead);
+        self.meet_if(self.is_down(to), Situation::SnapshotToTheDead);
+        if self.is_down(to) || self.has_no_room(to) {
             let lost = Own::SnapshotOutcome(to, term, Err(meta.id()));
             self.schedule(Duration::ZERO, Happening::Own(from, process, lost));
             return Ok(());
         }
-        if self.has_no_room(to) {
-            let rejected = Own::SnapshotOutcome(to, term, Err(meta.id()));
-            self.schedule(Duration::ZERO, Happening::Own(from, process, rejected));
-            return Ok(());
-        }
         if let Some(node) = self.nodes.get_mut(&to) {
             node.disk.keep_snapshot(meta.clone(), machine);
-            node.snapshotting.stored(&meta);
+            node.snapshotting.own.stored(&meta);
         }
         let last = Ok(meta.id());
         self.step(to, Event::SnapshotReceived { from, term, meta })?;
@@ -164,7 +154,7 @@ impl Cluster {
         self.is_paused(id).then_some(id)
     }
 
-    fn is_paused(&self, id: NodeId) -> bool {
+    pub(crate) fn is_paused(&self, id: NodeId) -> bool {
         self.nodes
             .get(&id)
             .is_some_and(|node| node.paused_until > self.now)

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::id::{LogId, LogIndex, NodeId, Term};
-use raft_core::internal::{self, Applier, Delivery, Job, NodeSnapshots, SnapshotKeeper};
+use raft_core::internal::{self, Delivery, Job, NodeSnapshots, SnapshotKeeper};
 use raft_core::membership::Peer;
 use raft_core::node::SnapshotError;
 use raft_core::restoration::Restoration;
@@ -229,12 +229,8 @@ impl Cluster {
             let queued = node.disk.unsynced().iter().flat_map(|write| &write.append);
             let entries = node.disk.durable().entries.iter().chain(queued);
             let mut parts = entries.filter_map(|entry| entry.payload().as_restoration());
-            let is_within = node
-                .applier
-                .as_ref()
-                .is_some_and(Applier::is_within_restoration);
             node.has_directory
-                && is_within
+                && node.is_gathering()
                 && !parts.any(|part| matches!(part, Restoration::Begin { .. }))
         })
     }

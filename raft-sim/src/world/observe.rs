@@ -1,6 +1,6 @@
 //! Counts the rare situations of a run.
 
-use raft_core::consensus::{Effect, Event, Reader, Refusal, RoleName, Write};
+use raft_core::consensus::{Effect, Event, Raft, Reader, Refusal, RoleName, Write};
 use raft_core::id::{NodeId, Term};
 use raft_core::internal::Brief;
 use raft_core::message::Body;
@@ -37,9 +37,7 @@ impl Cluster {
             Event::TimePassed => Seen::TimePassed,
             Event::Received(message) => {
                 let is_old = message.term < before.term;
-                let sender = self.nodes.get(&message.from);
-                let is_orphan = sender.is_some_and(|node| node.raft.is_none());
-                self.meet_if(is_orphan, Situation::MessageOutlivedSender);
+                self.meet_if(self.is_down(message.from), Situation::MessageOutlivedSender);
                 self.meet_if(!before.is_member, Situation::MessageToStranger);
                 match &message.body {
                     Body::Append { .. } => self.meet_if(is_old, Situation::OldAppend),
@@ -51,9 +49,7 @@ impl Cluster {
                     }
                     Body::TimeoutNow => {
                         self.meet_if(is_old, Situation::OldTimeoutNow);
-                        let sender = self.nodes.get(&message.from);
-                        let sender =
-                            sender.and_then(|node| Some(node.raft.as_ref()?.status_brief()));
+                        let sender = self.raft(message.from).map(Raft::status_brief);
                         let leads_on = |sender: Brief| {
                             sender.is_leader
                                 && sender.term == message.term
@@ -141,11 +137,8 @@ impl Cluster {
     fn observe_election(&mut self, id: NodeId, after: &Brief) {
         self.meet(Situation::LeaderElected);
         self.observe_moments(id);
-        let nodes = self.nodes.iter();
-        let has_rival = nodes
-            .filter(|(other, _)| **other != id)
-            .filter_map(|(_, node)| node.raft.as_ref())
-            .any(|raft| raft.leadership().role == RoleName::Leader);
+        let mut nodes = self.nodes.keys();
+        let has_rival = nodes.any(|other| *other != id && self.leads(*other));
         self.meet_if(has_rival, Situation::TwoLeaders);
         // The last entry is the new leader's own.
         let has_heritage = after.last.index.previous() > after.committed;
@@ -219,26 +212,17 @@ impl Cluster {
 
     /// A node in the state `last` has crashed, and its disk has lost something.
     pub(crate) fn observe_crash(&mut self, last: &Brief, lost: Lost) {
-        let is_leader = last.is_leader;
         let has_uncommitted = last.last.index > last.committed;
-        self.meet_if(
-            is_leader && has_uncommitted,
-            Situation::LeaderCrashedWithUncommitted,
-        );
-        self.meet_if(
-            is_leader && lost.had_entries,
-            Situation::LeaderCrashedUnsynced,
-        );
-        self.meet_if(
-            !is_leader && lost.had_entries,
-            Situation::FollowerCrashedUnsynced,
-        );
-        self.meet_if(is_leader && last.is_joint, Situation::LeaderCrashedInJoint);
-        self.meet_if(
-            is_leader && last.is_transferring,
-            Situation::LeaderCrashedInTransfer,
-        );
-        let is_candidate = last.role == RoleName::Candidate;
+        let down = self.nodes.keys().filter(|id| self.is_down(**id)).count();
+        let (nodes, is_candidate) = (self.nodes.len(), last.role == RoleName::Candidate);
+        if last.is_leader {
+            self.meet_if(has_uncommitted, Situation::LeaderCrashedWithUncommitted);
+            self.meet_if(lost.had_entries, Situation::LeaderCrashedUnsynced);
+            self.meet_if(last.is_joint, Situation::LeaderCrashedInJoint);
+            self.meet_if(last.is_transferring, Situation::LeaderCrashedInTransfer);
+        } else {
+            self.meet_if(lost.had_entries, Situation::FollowerCrashedUnsynced);
+        }
         self.meet_if(is_candidate, Situation::CandidateCrashed);
         self.meet_if(lost.had_vote, Situation::CrashedBetweenVoteAndSync);
         self.meet_if(lost.is_torn, Situation::WriteTorn);
@@ -248,12 +232,6 @@ impl Cluster {
             lost.has_early_hard_state,
             Situation::HardStateAheadOfEntries,
         );
-        let nodes = self.nodes.len();
-        let down = self
-            .nodes
-            .values()
-            .filter(|node| node.raft.is_none())
-            .count();
         self.meet_if(down * 2 > nodes, Situation::MajorityDown);
         self.meet_if(down == nodes, Situation::EveryoneDown);
     }
@@ -273,7 +251,7 @@ impl Cluster {
     /// A node answers a read. `began` was the newest term when the read began.
     pub(crate) fn observe_read(&mut self, id: NodeId, began: Term) {
         let raft = self.raft(id);
-        let Some(brief) = raft.map(raft_core::consensus::Raft::status_brief) else {
+        let Some(brief) = raft.map(Raft::status_brief) else {
             return;
         };
         self.meet(match (brief.is_leader, brief.is_voter) {
@@ -289,19 +267,14 @@ impl Cluster {
         let paused = self.nodes.values().filter(|node| node.paused_until > now);
         let several = paused.count() > 1;
         self.meet_if(several, Situation::SeveralPaused);
-        let raft = self.raft(id);
-        let leads = raft.is_some_and(|raft| raft.leadership().role == RoleName::Leader);
-        self.meet_if(leads, Situation::LeaderPaused);
+        self.meet_if_leads(id, Situation::LeaderPaused);
     }
 
     pub(crate) fn observe_cut(&mut self) {
         let ids = self.ids();
         let is_cut = |from: &NodeId, to: &NodeId| self.network.is_cut(*from, *to);
-        let one_way = ids.iter().any(|from| {
-            let others = ids.iter();
-            let mut others = others.filter(|to| is_cut(from, to));
-            others.any(|to| !is_cut(to, from))
-        });
+        let is_one_way = |from| ids.iter().any(|to| is_cut(from, to) && !is_cut(to, from));
+        let one_way = ids.iter().any(is_one_way);
         let leader = self.any_leader();
         let reached = leader.map(|leader| {
             let others = ids.iter().filter(|id| **id != leader);
@@ -341,10 +314,7 @@ impl Cluster {
         if before.is_some_and(|before| syncs.any(|since| since <= before)) {
             self.meet(Situation::LedTwiceWithinSync);
         }
-        let follows = |at: &NodeId| {
-            let raft = self.nodes.get(at).and_then(|node| node.raft.as_ref());
-            raft.is_some_and(|raft| raft.leadership().role != RoleName::Leader)
-        };
+        let follows = |at: &NodeId| self.raft(*at).is_some() && !self.leads(*at);
         let mut waiting = self.clients.waiting.values();
         if waiting.any(|operation| operation.is_write() && follows(&operation.node)) {
             self.meet(Situation::ElectedWhileForwarding);
@@ -352,9 +322,6 @@ impl Cluster {
     }
 
     pub(crate) fn meet_if_leads(&mut self, id: NodeId, situation: Situation) {
-        let raft = self.raft(id);
-        if raft.is_some_and(|raft| raft.leadership().role == RoleName::Leader) {
-            self.meet(situation);
-        }
+        self.meet_if(self.leads(id), situation);
     }
 }

@@ -24,8 +24,7 @@ impl Cluster {
         if let Some(operation) = self.clients.waiting.get(&client).copied() {
             // Clients wait long, so an answer that never comes is noticed at the end of the run.
             let waited = self.now.since(operation.since);
-            let is_write = operation.kind == Kind::Write;
-            if is_write && waited > 20 * self.plan.config.election_timeout {
+            if operation.is_write() && waited > 20 * self.plan.config.election_timeout {
                 if let Some(node) = self.nodes.get_mut(&operation.node) {
                     node.calls.forget(client);
                 }

@@ -1,7 +1,10 @@
 //! Questions about the current state of the cluster.
 
+use std::sync::Arc;
+
 use raft_core::consensus::{Raft, RoleName};
 use raft_core::id::{LogIndex, NodeId, Term};
+use raft_core::membership::Membership;
 
 use super::Cluster;
 use crate::node::{Condition, SimNode};
@@ -34,9 +37,7 @@ impl Cluster {
     }
 
     pub(crate) fn is_up(&self, id: NodeId) -> bool {
-        self.nodes
-            .get(&id)
-            .is_some_and(|node| node.raft.is_some() && node.paused_until <= self.now)
+        self.raft(id).is_some() && !self.is_paused(id)
     }
 
     pub(crate) fn leads(&self, id: NodeId) -> bool {
@@ -57,11 +58,14 @@ impl Cluster {
 
     /// The newest term with a leader, and that leader.
     pub(crate) fn newest_leadership(&self) -> Option<(Term, NodeId)> {
-        let nodes = self.nodes.iter();
-        let leadership =
-            nodes.filter_map(|(id, node)| Some((id, node.raft.as_ref()?.leadership())));
-        let leaders = leadership.filter(|(_, leadership)| leadership.role == RoleName::Leader);
-        leaders.map(|(id, leadership)| (leadership.term, *id)).max()
+        let leadership = self.newest_leader()?.leadership();
+        Some((leadership.term, leadership.leader?))
+    }
+
+    /// The leader of the newest term, and its membership.
+    pub(crate) fn led_membership(&self) -> Option<(NodeId, Arc<Membership>)> {
+        let (_, leader) = self.newest_leadership()?;
+        Some((leader, self.raft(leader)?.membership()))
     }
 
     /// Whether the disk of this node is full.
@@ -83,15 +87,8 @@ impl Cluster {
 
     /// Whether this node will be replaced by a different one.
     pub(crate) fn is_to_be_replaced(&self, id: NodeId) -> bool {
-        matches!(
-            self.condition(id),
-            Some(
-                Condition::Lost
-                    | Condition::Wiped {
-                        is_added_again: false
-                    }
-            )
-        )
+        let is_added_again = false;
+        self.is_lost(id) || self.condition(id) == Some(Condition::Wiped { is_added_again })
     }
 
     fn condition(&self, id: NodeId) -> Option<Condition> {
@@ -104,22 +101,17 @@ impl Cluster {
 
     /// Whether a member is still waiting until its vote counts again.
     pub(crate) fn is_any_repairing(&self) -> bool {
-        let leader = self.any_leader().and_then(|id| self.nodes.get(&id));
-        let membership = leader.and_then(|node| Some(node.raft.as_ref()?.membership()));
-        membership.is_some_and(|membership| {
-            let mut members = membership.members().keys();
-            members.any(|id| {
-                let node = self.nodes.get(id);
-                node.is_some_and(SimNode::is_repairing)
-            })
-        })
+        let raft = self.any_leader().and_then(|id| self.raft(id));
+        let is_repairing = |id| self.nodes.get(id).is_some_and(SimNode::is_repairing);
+        let membership = raft.map(Raft::membership);
+        let mut members = membership.iter().flat_map(|known| known.members().keys());
+        members.any(is_repairing)
     }
 
     /// Whether all members that the leader knows have applied the entry, and no change of the membership is
     /// in progress.
     pub(crate) fn is_applied_everywhere(&self, goal: LogIndex) -> bool {
-        let leader = self.any_leader().and_then(|id| self.nodes.get(&id));
-        let Some(raft) = leader.and_then(|node| node.raft.as_ref()) else {
+        let Some(raft) = self.any_leader().and_then(|id| self.raft(id)) else {
             return false;
         };
         let membership = raft.status().membership;

@@ -3,7 +3,7 @@
 
 use raft_core::consensus::Event;
 use raft_core::id::{LogIndex, NodeId};
-use raft_core::internal::{Applier, Job, SnapshotResult};
+use raft_core::internal::{Job, SnapshotResult};
 use raft_core::node::StopReason;
 use raft_core::snapshot::SnapshotMeta;
 
@@ -15,10 +15,7 @@ use crate::node::calls::Caller;
 impl Cluster {
     pub(crate) fn core_asks_for_snapshot(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).filter(|node| node.raft.is_some());
-        let Some(node) = node else {
-            return;
-        };
-        if node.snapshotting.own.core_asks() {
+        if node.is_some_and(|node| node.snapshotting.own.core_asks()) {
             self.give_to_machine(id, vec![Job::SnapshotForPurge]);
         }
     }
@@ -47,11 +44,7 @@ impl Cluster {
         let Some(node) = self.nodes.get(&id).filter(|node| node.raft.is_some()) else {
             return;
         };
-        let is_held_up = node
-            .applier
-            .as_ref()
-            .is_some_and(Applier::holds_snapshots_up);
-        if is_held_up || !node.snapshotting.is_in_progress() {
+        if !node.is_taking_snapshot() {
             self.futures.answer(id, Asked::SnapshotEnd);
         } else {
             self.futures.ask(id, Asked::SnapshotEnd, self.now);

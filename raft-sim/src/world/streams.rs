@@ -119,12 +119,11 @@ impl Cluster {
             return false;
         };
         let (from, to) = (stream.from, stream.to);
-        let receiver = self.nodes.get(&to);
-        let process = receiver
-            .filter(|node| node.raft.is_some())
-            .map(|node| node.process);
-        let is_met =
-            process.is_some() && stream.to_process.is_none_or(|known| process == Some(known));
+        let is_sent = self.is_running(from, stream.process);
+        let is_met = match stream.to_process {
+            Some(process) => self.is_running(to, process),
+            None => self.raft(to).is_some(),
+        };
         if !is_met {
             self.meet(Situation::SnapshotToTheDead);
         }
@@ -133,12 +132,7 @@ impl Cluster {
         // The rate is chosen so that a whole snapshot fails about as often as the plan says.
         let rate = self.plan.snapshot_failure / 4;
         let fails = self.faults_go_on() && self.streams.chance.happens(rate);
-        let process = self
-            .streams
-            .open
-            .get(&number)
-            .map_or(0, |stream| stream.process);
-        !is_met || !is_linked || fails || !self.is_running(from, process)
+        !is_met || !is_linked || fails || !is_sent
     }
 
     /// Both ends notice the lost connection. The receiver keeps the part that it has.
@@ -319,7 +313,7 @@ impl Cluster {
     fn tell_received(&mut self, stream: Stream) -> Held {
         let (from, term, meta) = (stream.from, stream.term, stream.meta);
         if let Some(node) = self.nodes.get_mut(&stream.to) {
-            node.snapshotting.stored(&meta);
+            node.snapshotting.own.stored(&meta);
         }
         self.step(stream.to, Event::SnapshotReceived { from, term, meta })
     }
