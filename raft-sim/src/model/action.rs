@@ -153,6 +153,9 @@ impl fmt::Display for Told<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(Action { actor, what }, parcels) = self;
         let node = node_at(*actor);
+        let asked = |f: &mut fmt::Formatter<'_>, to: &str, place: u8, rest: &str| {
+            write!(f, "node {node} is asked to {to} {}{rest}", node_at(place))
+        };
         match what {
             What::Timeout => write!(f, "node {node}: the election timeout expires"),
             What::Heartbeat => write!(f, "node {node} sends heartbeats"),
@@ -174,30 +177,12 @@ impl fmt::Display for Told<'_> {
             ),
             What::MachineWorks => write!(f, "node {node}: the state machine runs its next task"),
             What::Proposes(number) => write!(f, "node {node} receives proposal {number}"),
-            What::Transfers(to) => {
-                write!(
-                    f,
-                    "node {node} is asked to transfer leadership to node {}",
-                    node_at(*to)
-                )
-            }
-            What::Removes(place) => {
-                write!(
-                    f,
-                    "node {node} is asked to remove voter {}",
-                    node_at(*place)
-                )
-            }
-            What::Readds(place) => {
-                let voter = node_at(*place);
-                write!(
-                    f,
-                    "node {node} is asked to remove voter {voter} and add it again"
-                )
-            }
+            What::Transfers(to) => asked(f, "transfer leadership to node", *to, ""),
+            What::Removes(place) => asked(f, "remove voter", *place, ""),
+            What::Readds(place) => asked(f, "remove voter", *place, " and add it again"),
             What::LosesDisk => write!(f, "node {node} restarts on a new, empty disk"),
             What::GetsOldCopy => write!(f, "node {node} restarts on an old copy of its disk"),
-            What::Adds(place) => write!(f, "node {node} is asked to add voter {}", node_at(*place)),
+            What::Adds(place) => asked(f, "add voter", *place, ""),
         }
     }
 }

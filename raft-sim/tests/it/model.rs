@@ -4,20 +4,23 @@ use raft_sim::model::{self, Bounds, End, Report, Start};
 
 use crate::sampled::sampled;
 
+/// Checks a search that is not cut off.
+#[expect(clippy::print_stdout, reason = "a test shows the size of its search")]
 fn search(set: impl FnOnce(&mut Bounds)) -> Report {
     let mut bounds = Bounds::default();
     set(&mut bounds);
     let found = model::check(&bounds, &mut |_| {});
     let violation = found.as_ref().err().map(ToString::to_string);
     assert!(found.is_ok(), "{}", violation.unwrap_or_default());
-    found.expect("it was checked above")
+    let report = found.expect("it was checked above");
+    println!("{report:?}");
+    assert_ne!(report.end, End::CutOff);
+    report
 }
 
 #[test]
 fn a_crash_between_any_two_actions_breaks_nothing() {
     let report = search(|bounds| bounds.depth = sampled(9, 12));
-    println!("{report:?}");
-    assert_ne!(report.end, End::CutOff);
     assert!(report.elections_most >= 2 && report.committed_most >= 2);
 }
 
@@ -30,8 +33,6 @@ fn two_leaders_at_once_break_nothing() {
         bounds.heartbeats = 0;
         bounds.slow_disks = false;
     });
-    println!("{report:?}");
-    assert_ne!(report.end, End::CutOff);
     assert!(report.elections_most >= sampled(2, 3) && report.committed_most >= 3);
 }
 
@@ -47,11 +48,10 @@ fn a_single_node_is_searched_to_the_end() {
 
 #[test]
 fn two_nodes_are_searched() {
-    let report = search(|bounds| {
+    search(|bounds| {
         bounds.nodes = 2;
         bounds.depth = 10;
     });
-    assert_ne!(report.end, End::CutOff);
 }
 
 #[test]
@@ -78,8 +78,6 @@ fn transfers_break_nothing() {
         bounds.depth = sampled(11, 14);
         bounds.transfers = 2;
     });
-    println!("{report:?}");
-    assert_ne!(report.end, End::CutOff);
     assert!(report.elections_most >= 2 && report.committed_most >= 3);
 }
 
@@ -90,8 +88,6 @@ fn changes_of_membership_break_nothing() {
         bounds.depth = sampled(10, 12);
         bounds.changes = 1;
     });
-    println!("{report:?}");
-    assert_ne!(report.end, End::CutOff);
     assert!(report.committed_most >= 3);
 }
 
@@ -103,8 +99,6 @@ fn two_changes_of_membership_break_nothing() {
         bounds.timeouts = 2;
         bounds.changes = 2;
     });
-    println!("{report:?}");
-    assert_ne!(report.end, End::CutOff);
     assert!(report.elections_most >= 2 && report.committed_most >= 3);
 }
 
@@ -114,8 +108,6 @@ fn snapshots_break_nothing() {
         small(bounds);
         bounds.snapshots = true;
     });
-    println!("{report:?}");
-    assert_ne!(report.end, End::CutOff);
     assert!(report.committed_most >= 3);
 }
 
@@ -139,8 +131,6 @@ const FIGURE_DEPTH: u32 = 12;
 #[test]
 fn an_entry_of_an_earlier_term_on_a_majority_may_be_replaced() {
     let report = search(figure_of_two_rivals);
-    println!("{report:?}");
-    assert_ne!(report.end, End::CutOff);
     // The elections of the two rivals, and two more.
     assert!(report.elections_most >= 4);
 }
@@ -152,7 +142,6 @@ fn search_with_liveness(kind: &str, set: impl FnOnce(&mut Bounds)) {
         bounds.liveness = true;
         set(bounds);
     });
-    assert_ne!(report.end, End::CutOff);
     let taken = report.actions.iter().find(|(name, _)| *name == kind);
     assert!(taken.is_some_and(|(_, count)| *count > 0), "no {kind}");
 }
