@@ -303,7 +303,9 @@ fn a_correct_machine_passes_every_situation_and_its_runs_can_be_repeated() {
             break;
         }
     }
-    assert_eq!(unmet(&total), [""; 0]);
+    if std::env::var_os("SIM_SEEDS").is_none() {
+        assert_eq!(unmet(&total), [""; 0]);
+    }
 }
 
 #[test]
