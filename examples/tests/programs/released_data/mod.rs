@@ -1,6 +1,8 @@
 //! The data of every release opens, whole, on every store that the release had. `tests/fixtures/README.md`
 //! describes the data.
 
+#[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+mod interrupted;
 mod later_format;
 mod write;
 
@@ -11,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process;
 
 use raft_backends::{StoreConfig, StoreKind};
+use raft_core::config::Config;
 use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::id::{ChainLink, ClusterId, LogIndex};
 use raft_core::internal::{Call, Reply, Request, Sequence};
@@ -78,12 +81,7 @@ struct Fixture {
 impl Fixture {
     fn new(release: &str, store: StoreKind) -> Self {
         let directory = TempDir::new().unwrap();
-        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
-        let mut tar = process::Command::new("tar");
-        tar.arg("-xzf")
-            .arg(fixtures.join(format!("{release}-{store}.tar.gz")));
-        let unpacked = tar.current_dir(directory.path()).status();
-        assert!(unpacked.expect("the test needs tar").success());
+        unpack(release, store, directory.path());
         Self { directory, store }
     }
 
@@ -101,8 +99,8 @@ impl Fixture {
             let (network, mut nodes, mut states) = (Network::new(), Vec::new(), Vec::new());
             for ids in starts {
                 for id in ids {
-                    let (node, state) =
-                        start(*id, self.stores(*id).open().unwrap(), &network).await;
+                    let stores = self.stores(*id).open().unwrap();
+                    let (node, state) = start(*id, stores, &network, Config::default()).await;
                     nodes.push(node);
                     states.push(state);
                 }
@@ -153,7 +151,7 @@ impl Fixture {
         assert!(matches!(reply, Some(Reply::Applied(_))), "{reply:?}");
     }
 
-    /// Old data is converted when it is read, so there is no step at which a crash could interrupt that.
+    /// Old data is converted when it is read, and stays as it is on the disk.
     fn opens_in_place(self) {
         for id in 1..=3 {
             let snapshots = self.path(id).join("snapshots");
@@ -210,10 +208,20 @@ impl Fixture {
     }
 }
 
-async fn start(id: u64, stores: Stores, network: &Network) -> (Node, SharedState) {
+fn unpack(release: &str, store: StoreKind, directory: &Path) {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+    let mut tar = process::Command::new("tar");
+    tar.arg("-xzf")
+        .arg(fixtures.join(format!("{release}-{store}.tar.gz")));
+    let unpacked = tar.current_dir(directory).status();
+    assert!(unpacked.expect("the test needs tar").success());
+}
+
+async fn start(id: u64, stores: Stores, network: &Network, config: Config) -> (Node, SharedState) {
     let (machine, state) = KvMachine::new();
     let builder = Node::builder(id, stores, network.transport(id), Sessions::new(machine));
-    let started = builder.cluster(ClusterId::from_name("fixture")).start();
+    let builder = builder.cluster(ClusterId::from_name("fixture"));
+    let started = builder.config(config).start();
     (started.await.unwrap(), state)
 }
 

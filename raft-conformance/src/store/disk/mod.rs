@@ -46,7 +46,7 @@ pub use failing::{
 pub use power::{
     a_loss_of_power_at_any_call_leaves_what_was_acknowledged,
     a_loss_of_power_while_opening_after_one_leaves_what_was_acknowledged,
-    a_torn_sector_of_4_kib_leaves_what_was_acknowledged,
+    a_torn_sector_of_4_kib_leaves_what_was_acknowledged, lose_power_during,
 };
 
 use raft_core::store::{StoreError, Stores};

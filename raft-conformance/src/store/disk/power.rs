@@ -1,13 +1,17 @@
 //! Properties of stores when the power fails at any system call.
 
 use std::fmt;
+use std::panic::{self, AssertUnwindSafe};
 use std::path::Path;
+
+use raft_core::store::StoreError;
 
 use super::child::{Bench, Run};
 use super::failing::examine;
 use super::image::Disk;
 use super::{EVERY_CALL, Open};
 use crate::store::history::History;
+use crate::store::kill::Order;
 use crate::store::medium::Crash;
 
 /// Bytes and names that were not synced are lost, kept, torn, or kept in part.
@@ -105,6 +109,46 @@ fn tear_sectors(bench: &Bench, run: &Run, open: Open<'_>, runs: usize) {
             judge(&opening, &second, &format!("{crash}; {second}"));
         }
     });
+}
+
+/// Cuts the power at about `runs` moments of `work`, on the files that `prepare` makes for each case. `judge` gets the
+/// result of `prepare` and what is left. It returns the store's error, and panics if data is wrong.
+///
+/// Only for the tests of this workspace: it may change in any release.
+#[doc(hidden)]
+pub fn lose_power_during<Case: fmt::Debug, Before: Sync>(
+    test: &str,
+    cases: &[Case],
+    prepare: impl Fn(&Case, &Path) -> Before,
+    work: impl Fn(&Path),
+    judge: impl Fn(&Before, &Path) -> Result<(), StoreError> + Sync,
+    runs: usize,
+) {
+    if let Some(order) = Order::given() {
+        return work(&order.directory);
+    }
+    let base = crate::store::directory();
+    let bench = Bench::new(test, base.path());
+    for case in cases {
+        let directory = bench.directory("stores");
+        let before = prepare(case, &directory);
+        let Run { died, disk, .. } = bench.run(&directory, None);
+        assert!(died.is_none(), "{case:?}: {}", died.unwrap_or_default());
+        disk.assert_complete(&directory);
+        // The first crash leaves the files unchanged.
+        let crashes: Vec<Crash> = disk.crashes(runs.saturating_add(1)).skip(1).collect();
+        assert!(!crashes.is_empty(), "{case:?}: nothing is written");
+        let case = format!("{case:?}");
+        assert_few(&bench.in_lanes(&crashes, &|bench, crash| {
+            let image = bench.lay_out("image", &disk, &crash.files);
+            match panic::catch_unwind(AssertUnwindSafe(|| judge(&before, &image))) {
+                Ok(Ok(())) => false,
+                Ok(Err(error)) if error.is_damage() && !crash.is_in_order => true,
+                Ok(Err(error)) => unreachable!("{case}, {crash}: {error}"),
+                Err(_) => unreachable!("{case}, {crash}: see the panic above"),
+            }
+        }));
+    }
 }
 
 /// Whether the store reports damage in what this crash has left. It must not do so if bytes and names have
