@@ -15,7 +15,7 @@ use raft_core::consensus::RoleName;
 use raft_core::id::NodeId;
 use raft_core::membership::Membership;
 use raft_core::memory::Network;
-use raft_core::node::{EventStream, Node, NodeEvent};
+use raft_core::node::{EventStream, Node, NodeEvent, ReadMode};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use tokio::runtime::Handle;
@@ -74,7 +74,7 @@ async fn start(network: &Network, id: u64, directory: &Path) -> (Node, Book) {
     let stores = open_or_rebuild(directory).expect("open");
     let members = (1..=3_u64).map(|id| (id, format!("memory:{id}")));
     let mut config = Config::default();
-    // The election timeout is long, so that a stall of the test machine changes no leader.
+    // The election timeout is long, so that the leader rarely changes. The test allows for a change.
     config.election_timeout = Duration::from_secs(2);
     config.disk_stall_timeout = Duration::from_secs(20);
     let node = Node::builder(id, stores, network.transport(id), book.clone())
@@ -103,12 +103,21 @@ async fn leader(nodes: &BTreeMap<u64, (Node, Book)>) -> u64 {
     .await
 }
 
-async fn write(nodes: &BTreeMap<u64, (Node, Book)>, lines: std::ops::Range<u32>) {
-    let leader = leader(nodes).await;
-    for line in lines {
-        soon(nodes[&leader].0.propose(format!("line {line}")))
-            .await
-            .expect("written");
+/// Writes 30 lines. Adds each attempt to `attempts`, and whether it was acknowledged: the leader may change.
+async fn write(nodes: &BTreeMap<u64, (Node, Book)>, attempts: &mut Vec<(String, bool)>) {
+    for _ in 0..30 {
+        soon(async {
+            loop {
+                let line = format!("line {}", attempts.len());
+                let node = &nodes[&leader(nodes).await].0;
+                let is_written = node.propose(line.clone()).await.is_ok();
+                attempts.push((line, is_written));
+                if is_written {
+                    return;
+                }
+            }
+        })
+        .await;
     }
 }
 
@@ -120,7 +129,8 @@ async fn a_group_writes_on_while_one_of_its_logs_rots_and_gets_the_voter_back() 
     for (id, directory) in (1..).zip(&directories) {
         nodes.insert(id, start(&network, id, directory.path()).await);
     }
-    write(&nodes, 0..30).await;
+    let mut attempts = Vec::new();
+    write(&nodes, &mut attempts).await;
     // The incarnations are recorded, so from here on any node may lose its disk.
     for (node, _) in nodes.values() {
         let mut events = node.events();
@@ -145,7 +155,7 @@ async fn a_group_writes_on_while_one_of_its_logs_rots_and_gets_the_voter_back() 
     change(&newest_file(directories[place].path()), |bytes| {
         bytes.iter_mut().step_by(512).for_each(|byte| *byte ^= 0xff);
     });
-    write(&nodes, 30..60).await;
+    write(&nodes, &mut attempts).await;
     assert_corrupt(directories[place].path(), "");
     let (node, book) = start(&network, victim, directories[place].path()).await;
     let mut events = node.events();
@@ -165,13 +175,19 @@ async fn a_group_writes_on_while_one_of_its_logs_rots_and_gets_the_voter_back() 
         .expect("three");
     let (node, _) = nodes.remove(&other).expect("it runs");
     soon(node.shutdown()).await.expect("stopped");
-    write(&nodes, 60..90).await;
+    write(&nodes, &mut attempts).await;
     let (node, book) = &nodes[&victim];
-    soon(node.read_barrier(raft_core::node::ReadMode::Linearizable))
-        .await
-        .expect("confirmed");
-    let expected: Vec<String> = (0..90).map(|line| format!("line {line}")).collect();
-    assert_eq!(*book.0.lock().expect("no panic"), expected);
+    soon(async {
+        while node.read_barrier(ReadMode::Linearizable).await.is_err() {
+            leader(&nodes).await;
+        }
+    })
+    .await;
+    let mut found = book.0.lock().expect("no panic").clone();
+    // An attempt that failed may have been committed all the same.
+    found.retain(|line| !attempts.contains(&(line.clone(), false)));
+    let written = attempts.into_iter().filter(|(_, is_written)| *is_written);
+    assert_eq!(found, Vec::from_iter(written.map(|(line, _)| line)));
     // RocksDB must be closed before the process ends.
     for (node, _) in nodes.values() {
         soon(node.shutdown()).await.expect("stopped");

@@ -93,9 +93,10 @@ fn bind(id: u64, listen: &str) -> Carrier {
 async fn start(id: u64, transport: Carrier, founders: Option<&Membership>) -> Node {
     let stores = MemoryStores::new().open();
     let mut config = Config::default();
-    // The election timeout is long, so that a stall of the test machine changes no leader.
-    config.election_timeout = Duration::from_secs(5);
-    config.disk_stall_timeout = Duration::from_secs(20);
+    // The election timeout is long, so that a stall of the test machine changes no leader. It is below `PATIENCE`,
+    // because a leader repeats some lost messages only after this time.
+    config.election_timeout = Duration::from_secs(50);
+    config.disk_stall_timeout = config.election_timeout;
     let mut builder = Node::builder(id, stores, transport, Counter::default())
         .cluster(ClusterId::from_name("test"))
         .config(config);
@@ -118,10 +119,28 @@ pub(crate) async fn group(transports: &[Carrier]) -> Vec<Node> {
     }
     let leader = nodes.first().unwrap();
     let mut leadership = leader.watch();
-    leader.campaign();
-    let led = leadership.wait_for(|now| now.role == RoleName::Leader);
-    timeout(PATIENCE, led).await.expect("no leader").unwrap();
-    nodes
+    // A campaign is lost if it comes before the members are connected. The wait doubles, so that on a slow machine an
+    // election can end before the next one begins.
+    for power in 4..=16 {
+        leader.campaign();
+        let led = leadership.wait_for(|now| now.role == RoleName::Leader);
+        if let Ok(led) = timeout(Duration::from_millis(1 << power), led).await {
+            drop(led.unwrap());
+            return nodes;
+        }
+    }
+    panic!("no leader");
+}
+
+/// Stops a [`group`].
+pub(crate) async fn stop(nodes: &[Node]) {
+    // The last leader tries for an election timeout to hand over to a node that has stopped.
+    for node in nodes {
+        node.set_config(Config::default()).await.unwrap();
+    }
+    for node in nodes {
+        node.shutdown().await.unwrap();
+    }
 }
 
 #[tokio::test]
@@ -156,7 +175,5 @@ async fn an_empty_node_joins_a_group_and_leads_it() {
         fourth.shutdown().await.unwrap();
     };
     timeout(PATIENCE, joined).await.expect("it never joined");
-    for node in &nodes {
-        node.shutdown().await.unwrap();
-    }
+    stop(&nodes).await;
 }

@@ -239,31 +239,27 @@ async fn a_sender_sends_so_many_at_once_and_the_others_wait() {
 #[tokio::test]
 async fn heartbeats_pass_while_a_large_snapshot_is_slowed_down() {
     const BYTES: usize = 4 << 20;
-    const RATE: u64 = 4 << 20;
+    // At this rate the snapshot would take more than four minutes.
+    const RATE: u64 = 16 << 10;
     let mut one = End::start_with(1, |config| {
         config.snapshot_rate = Some(ByteSize(RATE));
     });
     let mut two = End::start(2);
-    let bytes = state(BYTES);
+    let snapshot = whole(&state(BYTES));
     let began = Instant::now();
-    one.send_snapshot(&two, whole(&bytes));
-    let mut rounds = 0;
-    let outcome = loop {
-        rounds += 1;
-        let before = two.transport.stats().bytes_received;
-        one.reaches(&mut two, rounds).await;
-        // The receiver ends the stream without waiting for the rest of the snapshot.
-        let meanwhile = two.transport.stats().bytes_received - before;
-        assert!(meanwhile < (BYTES / 2) as u64, "{meanwhile} bytes");
-        if let Ok(Inbound::SnapshotSent { outcome, .. }) = one.receiver.control.try_recv() {
-            break outcome;
-        }
-    };
-    assert_eq!(outcome, Ok(()));
-    // All parts except the first have waited for their turn.
+    one.send_snapshot(&two, snapshot);
+    two.counts(|stats| stats.bytes_received >= RATE).await;
+    // All parts except the first have waited for their turn. A slow machine only adds to this time.
     let least = Duration::from_millis(800);
     assert!(began.elapsed() > least, "sent in {:?}", began.elapsed());
-    assert!(rounds > 20, "{rounds} heartbeats");
+    for round in 1..=21 {
+        one.reaches(&mut two, round).await;
+    }
+    // The heartbeats have not waited for the rest of the snapshot.
+    let meanwhile = two.transport.stats().bytes_received;
+    assert!(meanwhile < (BYTES / 2) as u64, "{meanwhile} bytes");
+    one.transport.set_snapshot_rate(None);
+    assert_eq!(outcome(&mut one).await, Ok(()));
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::authority::{Authority, Files, name};
 use super::identity::{bind, node, proper, secured};
-use super::joining::group;
+use super::joining::{group, stop};
 use super::kind::{self, Carrier};
 use super::snapshots::{outcome, send_halting, state, transfer};
 use super::strangers::{Raw, hello};
@@ -251,7 +251,5 @@ async fn a_cluster_loses_no_proposal_and_no_leader_while_its_certificates_change
     }
     let renewed = transports.iter().map(|one| one.stats().renewed);
     assert!(renewed.sum::<u64>() > 0);
-    for node in &nodes {
-        node.shutdown().await.unwrap();
-    }
+    stop(&nodes).await;
 }
