@@ -82,8 +82,8 @@ else
     # Cargo runs one test binary at a time, and leaves cores idle at the end of each. So `programs`, whose tests mostly
     # wait for other processes, runs beside all others.
     RUST_TEST_THREADS=$((RUST_TEST_THREADS / 2 + 1))
-    beside cargo test "${options[@]}" --test 'p*'
-    finish cargo test "${options[@]}" --lib --bins --test '[!p]*' ${skipped[@]+"${skipped[@]}"}
+    beside cargo test "${options[@]}" --no-fail-fast --test 'p*'
+    finish cargo test "${options[@]}" --no-fail-fast --lib --bins --test '[!p]*' ${skipped[@]+"${skipped[@]}"}
   fi
 fi
 printf '\nThe tests passed in %s s.\n%s\n' "$SECONDS" "$left_out"

@@ -66,6 +66,7 @@ fn every_property_of_the_disk_has_its_broken_store() {
         .iter()
         .flat_map(|suite| suite.lines())
         .filter_map(|line| Some(line.strip_prefix("pub fn ")?.split_once('<')?.0))
+        .filter(|name| *name != "lose_power_during") // The caller brings the property.
         .collect();
     assert_eq!(properties, PROPERTIES.iter().copied().collect());
 }
