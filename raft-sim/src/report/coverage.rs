@@ -4,13 +4,23 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+/// The words for people. They differ from the released text where that lacks the field's term.
+macro_rules! words {
+    ($text:literal) => {
+        $text
+    };
+    ($text:literal, $words:literal) => {
+        $words
+    };
+}
+
 macro_rules! situations {
-    ($($name:ident = $text:literal,)*) => {
+    ($($name:ident = $text:literal $(=> $words:literal)?,)*) => {
         /// A coverage point: a rare situation that a long simulation should reach.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Situation {
             $(
-                #[doc = $text]
+                #[doc = words!($text $(, $words)?)]
                 $name,
             )*
         }
@@ -19,11 +29,19 @@ macro_rules! situations {
             /// All situations.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// Describes the situation in words.
+            /// Describes the situation in words that never change. They are its key in JSON.
             pub const fn text(self) -> &'static str {
                 match self {
                     $(Self::$name => $text,)*
                 }
+            }
+        }
+
+        impl fmt::Display for Situation {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(match self {
+                    $(Self::$name => words!($text $(, $words)?),)*
+                })
             }
         }
     };
@@ -62,15 +80,18 @@ situations! {
     ElectedWithInheritance = "a leader inherits entries that are not committed",
     ElectedInJoint = "a leader is elected in a joint membership",
     ElectedAlone = "a single voter elects itself",
-    CandidateDefeated = "a candidate is refused, or follows another",
+    CandidateDefeated = "a candidate is refused, or follows another"
+        => "a candidate is rejected, or follows another",
     CandidateTimedOut = "a candidate's election ends without a winner",
     PreCandidateDefeated = "a pre-candidate gives up",
     DeposedByTerm = "a leader is deposed by a later term",
     SteppedDownAlone = "a leader steps down in its own term",
     DiskStalledLeader = "a leader steps down because its disk stands still",
     LeaderWithFullDisk = "the disk of a leader is nearly full",
-    PreVoteRefused = "a pre-vote is refused",
-    VoteRefused = "a vote is refused",
+    PreVoteRefused = "a pre-vote is refused"
+        => "a pre-vote is rejected",
+    VoteRefused = "a vote is refused"
+        => "a vote is rejected",
     VoteIgnored = "a request for a vote is ignored under a live leader",
     InheritanceCommitted = "an entry of an earlier term is committed with one of the leader's own",
     CommittedInJoint = "a leader commits in a joint membership",
@@ -110,10 +131,13 @@ situations! {
     AwaitedEntryMissed = "a read waits in vain for an entry",
     LocalReadLags = "a local read reflects less than is known elsewhere",
     LocalReadWithoutLeader = "a local read is answered by a node that knows no leader",
-    WriteOverloaded = "a write is refused as overload",
-    WriteInTransfer = "a write is refused during a transfer",
+    WriteOverloaded = "a write is refused as overload"
+        => "a write is rejected as overload",
+    WriteInTransfer = "a write is refused during a transfer"
+        => "a write is rejected during a transfer",
     WriteLostItsLeader = "a write is appended, and its leader is deposed",
-    WriteInAnotherTerm = "a write is refused, for the term is another than it was meant for",
+    WriteInAnotherTerm = "a write is refused, for the term is another than it was meant for"
+        => "a write is rejected because it was meant for a different term",
     DeadlinePassed = "the deadline of a write passes after it was appended",
     ForwardOverwritten = "a write that was sent on is replaced by another leader's entry",
     ForwardLeftToSnapshot = "a write that was sent on may be in a snapshot that its node got",
@@ -121,7 +145,8 @@ situations! {
     SeveralReplaced = "a joint membership changes more than two votes at once",
     LeaderInOldHalfOnly = "a leader belongs to the old half only",
     ChangeInherited = "a change is led to its end by another leader than began it",
-    ChangeRefused = "a change of membership is refused",
+    ChangeRefused = "a change of membership is refused"
+        => "a change of membership is rejected",
     ChangeSettled = "a change of membership is settled",
     LeaderVotedOut = "a leader without a vote retires",
     VotedOutCampaigned = "a node campaigns that its own newest membership gives no vote",
@@ -137,23 +162,32 @@ situations! {
     StoppedByFailedWrite = "a node stops because a write failed",
     LeaderStoppedByFailedSync = "a leader stops because a sync failed",
     SnapshotWithoutRoom = "a snapshot is given up because the disk is full",
-    DamageFoundWhileRunning = "a node reads damage and stops",
-    DamageFoundAtStart = "a node finds damage when it starts, and does not start",
+    DamageFoundWhileRunning = "a node reads damage and stops"
+        => "a node reads corrupt data and stops",
+    DamageFoundAtStart = "a node finds damage when it starts, and does not start"
+        => "a node finds corruption when it starts, and does not start",
     ForeignDiskFound = "a node finds an old image of its disk, or another node's, and does not start",
-    StartedPastDamagedSnapshot = "a node starts from an older snapshot than its newest, which is damaged",
+    StartedPastDamagedSnapshot = "a node starts from an older snapshot than its newest, which is damaged"
+        => "a node starts from an older snapshot than its newest, which is corrupt",
     SnapshotUnreadable = "a leader cannot read the snapshot that it owes",
     LeaderLostItsDisk = "a leader loses its disk",
     DiskLostBesideDeposed = "a disk is lost while a deposed leader still has entries that nobody else has",
     EveryMachineReplaced = "the last of the machines that a group began with is replaced by an empty one",
     LostNodeReplaced = "a lost node is replaced by a new one",
-    DamagedVoterBack = "a node with a damaged disk became a voter again by itself",
+    DamagedVoterBack = "a node with a damaged disk became a voter again by itself"
+        => "a node with a corrupt disk became a voter again by itself",
     WipedNodeBack = "a node that came back empty is removed, added again, and has its vote",
-    DamagedDuringRepair = "a node finds damage again before it is a voter again",
+    DamagedDuringRepair = "a node finds damage again before it is a voter again"
+        => "a node finds corruption again before it is a voter again",
     StateReplacedByBackup = "a backup replaces the state of a node",
-    LeaderLostInRestoration = "a leader is lost before it has ended a restoration",
-    SnapshotDelayed = "a snapshot waits for the end of a restoration",
-    RestorationLeftToSnapshot = "a snapshot is installed in the middle of a restoration",
-    CommandTooNew = "a command is refused because a member does not know it",
+    LeaderLostInRestoration = "a leader is lost before it has ended a restoration"
+        => "a leader is lost before it has ended a restore",
+    SnapshotDelayed = "a snapshot waits for the end of a restoration"
+        => "a snapshot waits for the end of a restore",
+    RestorationLeftToSnapshot = "a snapshot is installed in the middle of a restoration"
+        => "a snapshot is installed in the middle of a restore",
+    CommandTooNew = "a command is refused because a member does not know it"
+        => "a command is rejected because a member does not know it",
     NewCommandsUsed = "a group begins to use the commands of a newer program",
     TimeRead = "a read tells the group's time",
     ProgramTooOld = "a node joins with an old program, and stops at a command that this does not know",
@@ -189,11 +223,5 @@ impl Situations {
         counts
             .filter_map(|(situation, count)| (count == 0).then_some(situation))
             .collect()
-    }
-}
-
-impl fmt::Display for Situation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.text())
     }
 }

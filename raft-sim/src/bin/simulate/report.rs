@@ -64,7 +64,7 @@ impl Figures {
         if unmet.is_empty() {
             return Ok(());
         }
-        let names: Vec<&str> = unmet.iter().map(|situation| situation.text()).collect();
+        let names: Vec<String> = unmet.iter().map(ToString::to_string).collect();
         Err(Failure::new(format!(
             "so long a run must meet every situation, but it never met: {}",
             names.join("; ")
