@@ -72,7 +72,7 @@ struct Paused {
 impl Group {
     async fn start() -> Self {
         let mut cluster = Cluster::unstarted(3);
-        cluster.config.entry_bytes_max = CHUNK_BYTES as usize;
+        cluster.config.entry_bytes_max = usize::try_from(CHUNK_BYTES).unwrap();
         cluster.config.snapshot_bytes = 4 * CHUNK_BYTES;
         // A member asks for a snapshot before it has handed all chunks to its machine.
         cluster.config.applying_bytes_max = 2 * cluster.config.entry_bytes_max;
