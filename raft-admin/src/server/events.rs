@@ -82,7 +82,7 @@ impl RecentEvents {
                     let (new, all) = recent.after(seen);
                     seen = all;
                     // The node's stop is its last event.
-                    let is_last = recent.events().back().is_some_and(|it| it.kind == STOPPED);
+                    let is_last = new.last().is_some_and(|it| it.kind == STOPPED);
                     let new: Vec<u8> = new.iter().flat_map(EventReport::line).collect();
                     if lines.send(Ok(new.into())).await.is_err() || is_last {
                         return;
