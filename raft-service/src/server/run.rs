@@ -38,8 +38,8 @@ impl<A: DeserializeOwned> Service<A> {
         warn_of(&self.parts, &config);
         if config.membership()?.is_none() && config.join.is_empty() {
             tracing::warn!(
-                "the file names no other node, so node {} needs its data or must be added to a cluster: \
-                 `serve --config` requires [peers], join or `others = []`",
+                "the file names no other node, so node {} needs its data or must be added to a cluster; \
+                 `serve --config` accepts such a file only with `others = []`",
                 config.id
             );
         }
