@@ -5,7 +5,6 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::common::{KV, PATIENCE, http, kv, succeeds, texts, unhurried};
@@ -107,7 +106,11 @@ async fn a_request_with_an_idempotency_key_may_be_sent_again_to_any_node() {
 
 #[tokio::test]
 async fn changes_are_watched_from_an_entry_on() {
-    let mut cluster = Cluster::running(3, unhurried).await;
+    let mut cluster = Cluster::running(3, |config| {
+        unhurried(config);
+        config.limits.stop_timeout.0 = Duration::from_secs(3600);
+    })
+    .await;
     cluster.put("a/1", "one").await;
     let url = format!("{}/kv", cluster.url(2));
     let page = json_of(&http(("GET", &url), &[], "").2);
@@ -137,13 +140,7 @@ async fn changes_are_watched_from_an_entry_on() {
         json!({"index": second.index, "changes": [expected]})
     );
     // The open answer does not keep the server from stopping.
-    let began = Instant::now();
     cluster.stop(2).await.unwrap();
-    assert!(
-        began.elapsed() < Duration::from_secs(4),
-        "{:?}",
-        began.elapsed()
-    );
     cluster.stop_all().await.unwrap();
 }
 

@@ -56,12 +56,16 @@ async fn catches_up(bytes_per_second: u64, delay: Duration) {
     let mut ticks = interval(each);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let catching_up = async {
-        while !is_near(&cluster).await {
+        while !is_within(&cluster, 20).await {
             for _ in 0..10 {
                 ticks.tick().await;
                 put(&cluster, written).await;
                 written += 1;
             }
+        }
+        // Values that were not sent yet would hide repeated ones.
+        while !is_within(&cluster, 0).await {
+            ticks.tick().await;
         }
     };
     let caught_up = timeout(2 * PATIENCE, catching_up).await;
@@ -76,8 +80,8 @@ async fn catches_up(bytes_per_second: u64, delay: Duration) {
     cluster.stop_all().await.unwrap();
 }
 
-/// Whether the follower lacks less than the writes of the last moment.
-async fn is_near(cluster: &Cluster) -> bool {
+/// Whether the follower lacks at most this many committed entries.
+async fn is_within(cluster: &Cluster, entries: u64) -> bool {
     let client = &cluster.client;
     let leader = client.leader(PATIENCE).await.unwrap();
     let (leader, follower) = (
@@ -85,7 +89,7 @@ async fn is_near(cluster: &Cluster) -> bool {
         client.status_of(&cluster.url(REMOTE), PATIENCE).await,
     );
     match (leader, follower) {
-        (Ok(leader), Ok(follower)) => follower.applied + 20 >= leader.committed,
+        (Ok(leader), Ok(follower)) => follower.applied + entries >= leader.committed,
         _ => false,
     }
 }

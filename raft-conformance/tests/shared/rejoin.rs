@@ -15,7 +15,7 @@ use raft_core::consensus::RoleName;
 use raft_core::id::NodeId;
 use raft_core::membership::Membership;
 use raft_core::memory::Network;
-use raft_core::node::{EventStream, Node, NodeEvent, ReadMode};
+use raft_core::node::{EventStream, Node, NodeEvent, ProposeError, ReadMode};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use tokio::runtime::Handle;
@@ -110,7 +110,17 @@ async fn write(nodes: &BTreeMap<u64, (Node, Book)>, attempts: &mut Vec<(String, 
             loop {
                 let line = format!("line {}", attempts.len());
                 let node = &nodes[&leader(nodes).await].0;
-                let is_written = node.propose(line.clone()).await.is_ok();
+                let before = *node.watch().borrow();
+                let result = node.propose(line.clone()).await;
+                let after = node.status().await.expect("it runs").raft.leadership;
+                let has_led = [before, after].map(|it| it.role) == [RoleName::Leader; 2];
+                let is_written = result.is_ok();
+                // A leader that hands over rejects commands.
+                let is_excused = matches!(result, Err(ProposeError::Transferring { .. }));
+                assert!(
+                    is_written || is_excused || !has_led || before.term != after.term,
+                    "{result:?}"
+                );
                 attempts.push((line, is_written));
                 if is_written {
                     return;

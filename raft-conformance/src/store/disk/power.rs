@@ -136,7 +136,17 @@ pub fn lose_power_during<Case: fmt::Debug, Before: Sync>(
         assert!(died.is_none(), "{case:?}: {}", died.unwrap_or_default());
         disk.assert_complete(&directory);
         // The first crash leaves the files unchanged.
-        let crashes: Vec<Crash> = disk.crashes(runs.saturating_add(1)).skip(1).collect();
+        let all = disk.crashes(EVERY_CALL).skip(1);
+        // A small sample must not consist of crashes that may be reported as corruption.
+        let all = all.filter(|crash| crash.is_in_order || runs == EVERY_CALL);
+        let all: Vec<Crash> = all.collect();
+        let step = (all.len() / runs.saturating_add(1)).max(1);
+        let crashes: Vec<Crash> = all
+            .into_iter()
+            .step_by(step)
+            .skip(usize::from(step > 1))
+            .take(runs)
+            .collect();
         assert!(!crashes.is_empty(), "{case:?}: nothing is written");
         let case = format!("{case:?}");
         assert_few(&bench.in_lanes(&crashes, &|bench, crash| {

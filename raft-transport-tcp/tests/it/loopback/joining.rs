@@ -90,13 +90,16 @@ fn bind(id: u64, listen: &str) -> Carrier {
     kind::bind(listen, TransportConfig::default(), identity(id, "test", 0)).unwrap()
 }
 
-async fn start(id: u64, transport: Carrier, founders: Option<&Membership>) -> Node {
+async fn start(
+    id: u64,
+    transport: Carrier,
+    founders: Option<&Membership>,
+    election_timeout: Duration,
+) -> Node {
     let stores = MemoryStores::new().open();
     let mut config = Config::default();
-    // The election timeout is long, so that a stall of the test machine changes no leader. It is below `PATIENCE`,
-    // because a leader repeats some lost messages only after this time.
-    config.election_timeout = Duration::from_secs(50);
-    config.disk_stall_timeout = config.election_timeout;
+    config.election_timeout = election_timeout;
+    config.disk_stall_timeout = 4 * election_timeout;
     let mut builder = Node::builder(id, stores, transport, Counter::default())
         .cluster(ClusterId::from_name("test"))
         .config(config);
@@ -108,14 +111,14 @@ async fn start(id: u64, transport: Carrier, founders: Option<&Membership>) -> No
 
 /// Starts a group over these transports. The first node leads, and only a failure lets the group elect
 /// another.
-pub(crate) async fn group(transports: &[Carrier]) -> Vec<Node> {
+pub(crate) async fn group(transports: &[Carrier], election_timeout: Duration) -> Vec<Node> {
     let addresses = transports
         .iter()
         .map(|one| one.listen_address().to_string());
     let founders = Membership::of_voters((1_u64..).zip(addresses)).unwrap();
     let mut nodes = Vec::new();
     for (id, transport) in (1..).zip(transports) {
-        nodes.push(start(id, transport.clone(), Some(&founders)).await);
+        nodes.push(start(id, transport.clone(), Some(&founders), election_timeout).await);
     }
     let leader = nodes.first().unwrap();
     let mut leadership = leader.watch();
@@ -146,13 +149,15 @@ pub(crate) async fn stop(nodes: &[Node]) {
 #[tokio::test]
 async fn an_empty_node_joins_a_group_and_leads_it() {
     let transports: Vec<Carrier> = (1..=3).map(|id| bind(id, "127.0.0.1:0")).collect();
-    let nodes = group(&transports).await;
+    // Long enough for a stall of the test machine. A leader repeats some lost messages only after this time.
+    let election_timeout = Duration::from_secs(5);
+    let nodes = group(&transports, election_timeout).await;
     let joined = async {
         let leader = &nodes[0];
         leader.propose("a").await.unwrap();
         let transport = bind(4, "0.0.0.0:0");
         let port = transport.listen_address().port();
-        let fourth = start(4, transport, None).await;
+        let fourth = start(4, transport, None, election_timeout).await;
         let mut events = fourth.events();
         let change = MembershipChange::new().add_voter(4, format!("127.0.0.1:{port}"));
         // The leader may still be recording the incarnations of the voters.

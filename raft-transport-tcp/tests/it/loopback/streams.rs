@@ -252,12 +252,17 @@ async fn heartbeats_pass_while_a_large_snapshot_is_slowed_down() {
     // All parts except the first have waited for their turn. A slow machine only adds to this time.
     let least = Duration::from_millis(800);
     assert!(began.elapsed() > least, "sent in {:?}", began.elapsed());
-    for round in 1..=21 {
-        one.reaches(&mut two, round).await;
+    // Heartbeats that waited for the snapshot's pace would each see a part arrive. A slow machine needs more tries.
+    for rounds in (1..).step_by(3) {
+        let before = two.transport.stats().bytes_received;
+        assert!(before < (BYTES / 2) as u64, "{before} bytes");
+        for round in rounds..rounds + 3 {
+            one.reaches(&mut two, round).await;
+        }
+        if two.transport.stats().bytes_received - before < RATE / 8 {
+            break;
+        }
     }
-    // The heartbeats have not waited for the rest of the snapshot.
-    let meanwhile = two.transport.stats().bytes_received;
-    assert!(meanwhile < (BYTES / 2) as u64, "{meanwhile} bytes");
     one.transport.set_snapshot_rate(None);
     assert_eq!(outcome(&mut one).await, Ok(()));
 }

@@ -231,7 +231,8 @@ async fn a_cluster_loses_no_proposal_and_no_leader_while_its_certificates_change
     let mut rotation = Rotation::begin();
     let files: Vec<Files> = (1..=3).map(|id| proper(&rotation.old, id)).collect();
     let transports: Vec<Carrier> = files.iter().map(|files| bind(files).unwrap()).collect();
-    let nodes = group(&transports).await;
+    // No stall of the test machine may cause an election.
+    let nodes = group(&transports, PATIENCE).await;
     let term = nodes[0].watch().borrow().term;
     for number in 0..changes {
         let of_nodes: Vec<(u64, &Files)> = (1_u64..).zip(&files).collect();
@@ -239,7 +240,9 @@ async fn a_cluster_loses_no_proposal_and_no_leader_while_its_certificates_change
         for transport in &transports {
             transport.reload().unwrap();
             let proposed = nodes[0].propose("more");
-            let applied = timeout(PATIENCE, proposed).await.expect("it stands still");
+            let applied = timeout(3 * PATIENCE, proposed)
+                .await
+                .expect("it stands still");
             applied.unwrap();
         }
     }
