@@ -30,7 +30,7 @@ use crate::restoration::{CHUNK_HEAD_BYTES, Restoration};
 use crate::snapshot::ContentDigest;
 use crate::state_machine::RestoreCheck;
 use crate::store::SnapshotStore;
-use crate::time::Timestamp;
+use crate::time::{ClusterTime, Timestamp};
 
 /// A backup that has become the state of the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,9 +107,9 @@ impl Restorer {
                 return Err(RestoreError::before_end(error));
             }
         };
-        let reported_by = self.now() + REPORT_HEARTBEATS * self.node.config().heartbeat_interval;
+        let begun_at = self.status_time();
         let sent = Pieces::new(self, begun, &is_given_up).send(check.as_ref());
-        let ended = sent.and_then(|()| self.end(begun, reported_by));
+        let ended = sent.and_then(|()| self.end(begun, begun_at));
         if let Err(error) = &ended
             && error.outcome() == Outcome::NeverApplied
         {
@@ -175,14 +175,20 @@ impl Restorer {
         self.node.shared.snapshots.free_bytes().ok().flatten()
     }
 
-    fn now(&self) -> Timestamp {
-        self.node.shared.clock.now()
+    /// The group's time. Unlike this thread's clock, it is that of the heartbeats also if a test has paused the runtime.
+    fn status_time(&self) -> ClusterTime {
+        let mut time = ClusterTime::ZERO;
+        self.wait_until(|status| {
+            time = status.time;
+            true
+        });
+        time
     }
 
     /// Waits until `is_done` accepts the node's status, the leadership ends, or the deadline passes.
     fn wait_until(&self, mut is_done: impl FnMut(&RaftStatus) -> bool) {
-        let mut steps = 0;
-        while self.deadline.is_none_or(|deadline| self.now() < deadline) {
+        let (mut steps, clock) = (0, &self.node.shared.clock);
+        while self.deadline.is_none_or(|deadline| clock.now() < deadline) {
             let (reply, answer) = oneshot::channel();
             // If the node has stopped, the reply is dropped.
             let _ = self.node.requests.send(Request::StatusAfter(steps, reply));
@@ -196,13 +202,14 @@ impl Restorer {
         }
     }
 
-    /// Proposes the end, which is the point of no return. Members without space have said so at `reported_by`.
-    fn end(&self, begun: LogId, reported_by: Timestamp) -> RestoreResult {
+    /// Proposes the end, which is the point of no return.
+    fn end(&self, begun: LogId, begun_at: ClusterTime) -> RestoreResult {
         // The disk may have filled meanwhile, and a node that cannot write the snapshot stops.
         if let Some(free) = self.free_bytes() {
             let needed = self.node.shared.restore_needs.load(Ordering::Relaxed);
             check_space(self.node.id(), free, needed)?;
-            self.wait_until(|status| status.peers.is_empty() || self.now() >= reported_by);
+            let enough = REPORT_HEARTBEATS * self.node.config().heartbeat_interval;
+            self.wait_until(|it| it.peers.is_empty() || it.time.since(begun_at) >= enough);
         }
         let end = Restoration::End {
             begin: begun.index,
@@ -286,14 +293,14 @@ struct Pieces<'a> {
     /// The number of bytes before the last attempt to let the log be purged.
     purge_step_at: u64,
     /// The last index of the voter that has the least, and since when that is so.
-    slowest: (LogIndex, Timestamp),
+    slowest: (LogIndex, ClusterTime),
 }
 
 impl<'a> Pieces<'a> {
     fn new(restorer: &'a mut Restorer, begun: LogId, is_given_up: &'a dyn Fn() -> bool) -> Self {
         Self {
             purge_step_at: 0,
-            slowest: (LogIndex::ZERO, restorer.now()),
+            slowest: (LogIndex::ZERO, ClusterTime::ZERO),
             restorer,
             begun,
             is_given_up,
@@ -331,10 +338,10 @@ impl<'a> Pieces<'a> {
             let voters = voters.filter(|peer| status.membership.is_voter(peer.id));
             let least = voters.map(|peer| peer.matched).min().unwrap_or(wanted);
             if least > self.slowest.0 {
-                self.slowest = (least, restorer.now());
+                self.slowest = (least, status.time);
             }
             all_have = least >= wanted;
-            all_have || restorer.now().since(self.slowest.1) >= timeout || (self.is_given_up)()
+            all_have || status.time.since(self.slowest.1) >= timeout || (self.is_given_up)()
         });
         if all_have {
             self.propose(self.read.size, Bytes::new())?;
