@@ -380,6 +380,10 @@ impl Cluster {
             )
         };
         self.timeline.cancel(travels);
+        // A node can be paused while it is down, and then no crash has released these.
+        for held in self.held.values_mut() {
+            held.retain(|happening| !travels(happening));
+        }
         self.streams.open.clear();
         self.sent_once = SentOnce::default();
         self.announce(Occasion::Disaster)
