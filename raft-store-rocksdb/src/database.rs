@@ -1,8 +1,6 @@
 //! The open database, which the log store, the stable store and the readers share.
 
 use std::fmt;
-use std::fs;
-use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -166,9 +164,8 @@ impl Database {
         })
     }
 
-    /// Merges all table files and leaves out removed entries. Returns whether the database became smaller.
-    pub(crate) fn compact(&mut self) -> Result<bool, StoreError> {
-        let before = self.stored_bytes()?;
+    /// Merges all table files and leaves out removed entries.
+    pub(crate) fn compact(self) -> Result<(), StoreError> {
         guarded(&self.place, "compact", || {
             let families = [ENTRIES, RECORDS].map(|name| family(&self.rocks, &self.place, name));
             let [entries, records] = families;
@@ -189,24 +186,7 @@ impl Database {
                 })?;
             }
             Ok(())
-        })?;
-        Ok(self.stored_bytes()? < before)
-    }
-
-    /// The size of all files of the database.
-    fn stored_bytes(&self) -> Result<u64, StoreError> {
-        let size = |directory: &str| {
-            let mut bytes = 0;
-            for item in fs::read_dir(directory)? {
-                bytes += match item?.metadata() {
-                    // RocksDB removes unneeded files in the background.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-                    found => found?.len(),
-                };
-            }
-            Ok(bytes)
-        };
-        size(&self.place).map_err(StoreError::io(&self.place, "measure"))
+        })
     }
 }
 

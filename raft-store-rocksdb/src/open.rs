@@ -1,8 +1,8 @@
 //! Opens, rebuilds and compacts a data directory.
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::{fs, io};
 
 use raft_core::store::records::StableRecords;
 use raft_core::store::{DirectoryLock, ReadOnlySnapshots, ReadOnlyStores, StoreError, Stores};
@@ -69,8 +69,21 @@ raft_storage_common::rebuild_functions!(RocksdbConfig, Rocksdb);
 /// # Errors
 /// As [`open`].
 pub fn compact(directory: impl AsRef<Path>, config: &RocksdbConfig) -> Result<bool, StoreError> {
-    let (mut database, _) = Rocksdb(config).open_directory(directory.as_ref())?;
-    database.compact()
+    let directory = directory.as_ref();
+    let main = Paths::new::<Rocksdb<'_>>(directory).main;
+    // Measured while the database is closed, because RocksDB begins to merge and delete files when it opens.
+    // The opening reports a directory that cannot be read, or creates one that is missing.
+    let before = stored_bytes(&main).unwrap_or(0);
+    let (database, _) = Rocksdb(config).open_directory(directory)?;
+    database.compact()?;
+    let after = stored_bytes(&main).map_err(StoreError::io(main.to_string_lossy(), "measure"))?;
+    Ok(after < before)
+}
+
+/// The size of all files of a database.
+fn stored_bytes(main: &Path) -> io::Result<u64> {
+    let sizes = fs::read_dir(main)?.map(|item| Ok(item?.metadata()?.len()));
+    sizes.sum()
 }
 
 struct Rocksdb<'a>(&'a RocksdbConfig);

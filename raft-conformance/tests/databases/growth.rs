@@ -65,6 +65,11 @@ fn compaction_shrinks_the_database_and_changes_nothing() {
     let purged = append(&mut stores, ChainLink::ORIGIN);
     let kept = entries_of(purged, 20);
     stores.log.append(&kept).expect("append");
+    stores.log.sync().expect("sync");
+    // Now one file has all entries and no background work is due, so the purge itself frees nothing.
+    drop(stores);
+    compact(directory.path()).expect("compact");
+    let mut stores = open_small(directory.path()).expect("open");
     stores.log.purge_prefix(purged).expect("purge");
     stores.log.sync().expect("sync");
     assert_in_use(compact(directory.path()));
