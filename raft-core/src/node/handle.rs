@@ -67,6 +67,8 @@ pub(super) struct Shared {
     pub(super) restores: AtomicBool,
     /// The disk space that an unfinished restore still needs on this node, in bytes. Only the event loop sets it.
     pub(super) restore_needs: AtomicU64,
+    /// Whether a backup of a checkpoint leaves the log while it is restored.
+    pub(super) spools_backups: bool,
     pub(super) snapshots: Arc<NodeSnapshots>,
     /// A handle must not keep the transport of a stopped node.
     pub(super) transport: Weak<dyn Transport>,

@@ -74,8 +74,8 @@ impl Node {
     ///
     /// `data` is read on a thread, in chunks, and verified against the size and the checksum in `backup`
     /// before the restore is completed. Until the restore ends or is cancelled, no member takes a
-    /// whole snapshot. The log keeps the chunks, unless they are those of a [checkpoint](crate::checkpoint). A new leader cancels it too. If the future is dropped, the
-    /// restore is cancelled with its next chunk, or completes.
+    /// whole snapshot. The log keeps the chunks, unless they are those of a [checkpoint](crate::checkpoint).
+    /// A new leader cancels it too. If the future is dropped, the restore is cancelled with its next chunk, or completes.
     ///
     /// # Errors
     /// [`RestoreError`]. Its [outcome](RestoreError::outcome) says whether the backup may still become the
@@ -137,8 +137,8 @@ impl Node {
     /// Checks that `member`, with `free` bytes on its disk and this
     /// [`disk_reserve`](crate::config::Config::disk_reserve), can restore the backup and then accept writes. It needs
     /// the backup's size once if this node's machine has a
-    /// [state directory](crate::state_machine::StateMachine::state_directory), and otherwise twice: in the log and
-    /// as a snapshot.
+    /// [state directory](crate::state_machine::StateMachine::state_directory) and
+    /// [may block](crate::state_machine::StateMachine::may_block), and otherwise twice: in the log and as a snapshot.
     ///
     /// # Errors
     /// [`BackupRejection::NoSpace`].
@@ -149,11 +149,7 @@ impl Node {
         free: u64,
         disk_reserve: u64,
     ) -> Result<(), BackupRejection> {
-        let copies = if self.shared.snapshots.has_directory() {
-            1
-        } else {
-            2
-        };
+        let copies = if self.shared.spools_backups { 1 } else { 2 };
         let needed = backup.snapshot.size.saturating_mul(copies);
         check_space(member, free, needed.saturating_add(disk_reserve))
     }

@@ -356,7 +356,7 @@ impl<'a> Pieces<'a> {
         }
         let (offset, node) = (self.read.size, &self.restorer.node);
         let step = (node.config().snapshot_bytes / 4).clamp(1, PURGE_STEP_BYTES_MAX);
-        if node.shared.snapshots.has_directory() && offset - self.purge_step_at >= step {
+        if node.shared.spools_backups && offset - self.purge_step_at >= step {
             self.purge_step_at = offset;
             self.permit_purge()?;
         }

@@ -222,6 +222,7 @@ fn assemble(
         node: identity.node,
         events: stop_notifier.events.clone(),
     };
+    let spools_backups = recovered.applier.spools();
     let workers = Workers::start(
         LogWriter::new(recovered.log, recovered.stable),
         recovered.reader,
@@ -242,6 +243,7 @@ fn assemble(
         session_meter: surroundings.session_meter.clone(),
         restores: AtomicBool::new(false),
         restore_needs: AtomicU64::new(0),
+        spools_backups,
         snapshots: recovered.snapshots,
         transport: Arc::downgrade(transport),
         proposals_failed: AtomicU64::new(0),

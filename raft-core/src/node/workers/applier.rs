@@ -141,8 +141,12 @@ impl Applier {
         self.spools = spools.then(|| Arc::clone(snapshots));
         let resume = |(it, last)| Box::new(Spooling::resume(Arc::clone(snapshots), &it, last));
         // If the machine is past the restore's end, the spool may have become a snapshot.
-        let is_open = |it: &Spooling| self.gathering.open.is_some_and(|open| it.is_of(&open));
-        self.spooling = resumed.map(resume).filter(|it| is_open(it));
+        self.spooling = resumed.map(resume).filter(|it| it.is_open(&self.gathering));
+    }
+
+    /// Whether a backup of a checkpoint leaves the log while it is restored, and so needs room only once.
+    pub(crate) fn spools(&self) -> bool {
+        self.spools.is_some()
     }
 
     /// Whether the machine needs a thread of its own.
@@ -309,8 +313,7 @@ impl Applier {
 
     /// Removes the spool of a restore that is over, and has not become the state.
     fn drop_stale_spool(&mut self) {
-        let is_open = |it: &Spooling| self.gathering.open.is_some_and(|open| it.is_of(&open));
-        if let Some(stale) = self.spooling.take_if(|it| !is_open(it)) {
+        if let Some(stale) = self.spooling.take_if(|it| !it.is_open(&self.gathering)) {
             stale.give_up();
         }
     }

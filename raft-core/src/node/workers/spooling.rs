@@ -22,7 +22,7 @@ use crate::checkpoint::search::{Found, Search};
 use crate::checkpoint::spool::Spool;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::checkpoint::stub::{Spooled, store_error};
-use crate::consensus::Backup;
+use crate::consensus::{Backup, Gathering};
 use crate::id::LogIndex;
 use crate::restoration::Unfinished;
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
@@ -92,8 +92,11 @@ impl Spooling {
         }
     }
 
-    pub(super) fn is_of(&self, restore: &Unfinished) -> bool {
-        self.restore.begin == restore.begin
+    /// Whether its restore is the one that has not ended.
+    pub(super) fn is_open(&self, gathering: &Gathering) -> bool {
+        gathering
+            .open
+            .is_some_and(|open| open.begin == self.restore.begin)
     }
 
     /// The number of bytes that the backup still has to write here. `None` if it is no checkpoint.

@@ -5,11 +5,15 @@ use std::io::{self, Cursor, Read};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 
+use bytes::Bytes;
+use raft_core::checkpoint::StateDirectory;
 use raft_core::id::LogIndex;
 use raft_core::node::{
     BackupDescription, NodeEvent, RestoreError, Restored, Status, SubscriptionError,
 };
 use raft_core::recover::{self, RecoverError};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_core::typed::DurableStateMachine;
 use raft_core::{Membership, MemoryStores, Node, ProposeError, ReadMode};
 use tokio::sync::watch;
@@ -346,4 +350,46 @@ async fn a_cluster_that_is_bootstrapped_from_a_checkpoint_stores_no_stream() {
     builder.start().await.unwrap();
     assert_eq!(shelf.count(), FILES);
     assert_no_stream(&disk);
+}
+
+/// Has a directory, and says whether it may block. Is never given a command.
+struct Idle(StateDirectory, bool);
+
+impl StateMachine for Idle {
+    fn apply(&mut self, _: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        unreachable!()
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        unreachable!()
+    }
+
+    fn restore(&mut self, _: &SnapshotMeta, _: &mut dyn Read) -> Result<(), StateMachineError> {
+        unreachable!()
+    }
+
+    fn state_directory(&self) -> Option<StateDirectory> {
+        Some(self.0.clone())
+    }
+
+    fn may_block(&self) -> bool {
+        self.1
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_on_the_event_loop_needs_room_for_the_backup_twice() {
+    let (description, _) = backup();
+    for (may_block, copies) in [(true, 1), (false, 2)] {
+        let shelf = Shelf::new(true);
+        let machine = Idle(shelf.directory.clone(), may_block);
+        let builder = sole_voter(MemoryStores::new().open(), machine);
+        let node = builder.start().await.unwrap();
+        let fits = |free| {
+            node.check_restore_space(&description, node.id(), free, 0)
+                .is_ok()
+        };
+        let needed = copies * description.snapshot.size;
+        assert!(fits(needed) && !fits(needed - 1), "{copies}");
+    }
 }
