@@ -33,6 +33,12 @@ impl Checks {
         self.canon_memberships.last().copied()
     }
 
+    /// The newest committed membership up to `index`.
+    pub(crate) fn membership_through(&self, index: LogIndex) -> Option<LogId> {
+        let mut committed = self.canon_memberships.iter().copied();
+        committed.rfind(|at| at.index <= index)
+    }
+
     /// A node that has committed a membership uses that one, or a later one in its own log.
     pub(crate) fn memberships_agree(&self, step: &Step<'_>) -> Held {
         let (own, committed) = (step.raft.membership_at(), step.after.committed);

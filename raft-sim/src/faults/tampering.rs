@@ -188,13 +188,13 @@ fn put_copy_back(cluster: &mut Cluster, id: NodeId) {
 
 /// Whether Raft's guarantees hold if the whole disk of `victim` is replaced by its copy. No node can notice
 /// that before the next heartbeat, so the copy must have the same term and vote, and there must be other voters,
-/// which all have the entries that are lost.
+/// which all have the entries that are lost. That goes for the memberships of the copy, too.
 fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
     let Some(disk) = cluster.nodes.get(&victim).map(|node| &node.disk) else {
         return false;
     };
-    let (present, copy) = (disk.durable(), disk.apart.copy.as_deref());
-    let Some(last) = present.last_link() else {
+    let present = disk.durable();
+    let Some((last, copy)) = present.last_link().zip(disk.apart.copy.as_deref()) else {
         return false;
     };
     let has_all = |voter: &NodeId| {
@@ -204,7 +204,8 @@ fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
             .filter(|_| !cluster.is_impaired(*voter));
         node.is_some_and(|node| node.disk.durable().holds(last))
     };
-    let memberships = cluster.appended.that_may_count(&cluster.checks);
+    let kept = copy.bounds().last.id.index;
+    let memberships = cluster.appended.that_may_count_from(kept, &cluster.checks);
     let mut voters = memberships
         .iter()
         .flat_map(|it| it.voters().union(it.outgoing()));
@@ -212,9 +213,7 @@ fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
     let mut halves = memberships
         .iter()
         .flat_map(|it| [it.voters(), it.outgoing()]);
-    copy.is_some_and(|copy| copy.hard_state == present.hard_state)
-        && voters.all(has_all)
-        && !halves.any(is_alone)
+    copy.hard_state == present.hard_state && voters.all(has_all) && !halves.any(is_alone)
 }
 
 /// Replaces the copy of this database by a new one.

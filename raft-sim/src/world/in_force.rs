@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use raft_core::entry::{Entry, Payload};
-use raft_core::id::LogId;
+use raft_core::id::{LogId, LogIndex};
 use raft_core::membership::Membership;
 
 use crate::check::Checks;
@@ -26,11 +26,21 @@ impl Appended {
     /// The newest committed membership, and every one that may be committed after it. Empty while the group
     /// is being founded.
     pub(crate) fn that_may_count(&self, checks: &Checks) -> Vec<Arc<Membership>> {
-        let Some(newest) = checks.newest_membership() else {
+        self.that_may_count_from(checks.committed(), checks)
+    }
+
+    /// The same for a node whose log is cut back to `last`, and which then passes through all later memberships again.
+    pub(crate) fn that_may_count_from(
+        &self,
+        last: LogIndex,
+        checks: &Checks,
+    ) -> Vec<Arc<Membership>> {
+        if checks.newest_membership().is_none() {
             return Vec::new();
-        };
-        let committed = checks.committed();
-        let may_count = |at: &LogId| *at == newest || at.index > committed;
+        }
+        let last = last.min(checks.committed());
+        let in_force = checks.membership_through(last);
+        let may_count = |at: &LogId| Some(*at) == in_force || at.index > last;
         let memberships = self.0.iter().filter(|(at, _)| may_count(at));
         memberships
             .map(|(_, membership)| Arc::clone(membership))
