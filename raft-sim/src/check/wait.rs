@@ -20,9 +20,9 @@ impl Wait {
         Self { since, excuses: 0 }
     }
 
-    /// The same wait, unless the duty was done at a later time. Then a new wait began at that time.
+    /// The same wait, unless the duty was done since it began or was last excused. Then a new wait began at that time.
     pub(super) fn after(self, done: Timestamp) -> Self {
-        if done > self.since {
+        if done >= self.since {
             Self::new(done)
         } else {
             self
@@ -59,5 +59,15 @@ mod tests {
         wait = wait.after(at(11));
         wait.excuse(at(12));
         assert_eq!(wait.length(at(12)), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_duty_that_is_done_in_the_instant_of_the_last_excuse_renews_the_excuses() {
+        let at = Timestamp::from_millis;
+        let mut wait = Wait::new(at(0));
+        (0..EXCUSES_MAX).for_each(|_| wait.excuse(at(5)));
+        wait = wait.after(at(5));
+        wait.excuse(at(9));
+        assert_eq!(wait.length(at(9)), Duration::ZERO);
     }
 }
