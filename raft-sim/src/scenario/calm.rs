@@ -45,11 +45,12 @@ fn calm(world: &mut Cluster) {
             world.show_status(node);
             continue;
         }
+        // The waiting jobs come first, because the machine now does each new one at once.
+        world.let_apply(node);
         while let Some(event) = world.member(node).fetched.pop_front() {
             world.step(node, event);
         }
         world.step(node, Event::DiskSpaceChanged { is_full: false });
-        world.let_apply(node);
     }
 }
 
