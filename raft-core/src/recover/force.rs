@@ -131,6 +131,10 @@ fn finish(stores: &mut Stores) -> Result<(), RecoverError> {
 /// Its old memberships no longer count: until it has the entry with the new one, it does not campaign, and
 /// it votes only for a node that has that entry.
 ///
+/// The logs of different epochs cannot be compared by their terms. A node that has missed an earlier recovery
+/// may therefore follow although it has committed other entries. It stops to protect them when it hears the
+/// recovered group, so give such a node empty stores.
+///
 /// # Errors
 /// [`RecoverError::Empty`] if it has no data: then it [joins](join). [`RecoverError::Ahead`] if it has more
 /// entries than the recovered node. Another [`RecoverError`] if it is not a member of the plan, or not of that

@@ -113,7 +113,8 @@ fn may_lose_its_disk(world: &Cluster, node: NodeId) -> bool {
 }
 
 /// Raft tolerates an old copy of a disk only if the node forgets no vote, and every other node with a log has
-/// the entries that it forgets. The copy may belong to a former incarnation.
+/// the entries that it forgets. The copy may belong to a former incarnation, which then forgets the entries of
+/// the present one, too.
 fn may_put_back(world: &Cluster, node: NodeId) -> bool {
     let (Some(copy), Some(member)) = (world.copies.get(&node), world.members.get(&node)) else {
         return false;
@@ -131,7 +132,7 @@ fn may_put_back(world: &Cluster, node: NodeId) -> bool {
         .filter(|(of, _)| *of == copy.incarnation);
     let lost = lost.map(|(_, image)| image.bounds().last);
     // A leader sends entries before its own disk has them.
-    let mut forgotten = lost.chain(is_same_disk.then(|| written(&member.disk).bounds().last));
+    let mut forgotten = lost.chain([written(&member.disk).bounds().last]);
     let is_everywhere = |last: ChainLink| {
         let others = world.members.values().filter(|other| other.id != node);
         let mut images = others.map(|other| other.disk.durable());
@@ -171,7 +172,8 @@ fn may_stream(harness: &Harness, ends: (NodeId, NodeId)) -> bool {
     is_awake(ends.0) && is_awake(ends.1) && (is_open || world.pool.iter().any(is_waiting))
 }
 
-/// A node must be down. An operator follows only a plan that was forced, and uses no outdated one.
+/// A node must be down. An operator follows only a plan that was forced, and uses no outdated one. A node that
+/// has missed an earlier recovery follows only if the recovered group has its log.
 fn may_recover(harness: &Harness, command: &Command<'_>) -> bool {
     let (world, Some(plan)) = (&harness.cluster, &harness.survivors.plan) else {
         return false;
@@ -181,7 +183,18 @@ fn may_recover(harness: &Harness, command: &Command<'_>) -> bool {
         "force" => latest < plan.epoch,
         _ => latest == plan.epoch,
     };
-    is_due && harness.streams.open().next().is_none() && all(world, command, |it| it.raft.is_none())
+    let survivor = plan.found.identity;
+    let shares_history = |it: &Member| {
+        let last = it.disk.durable().bounds().last;
+        let recovered = world.members.get(&survivor.node);
+        let theirs = recovered.and_then(|recovered| recovered.disk.durable().entry(last.id.index));
+        it.epoch >= survivor.epoch
+            || last == ChainLink::ORIGIN
+            || theirs.is_some_and(|entry| entry.link() == last)
+    };
+    is_due
+        && harness.streams.open().next().is_none()
+        && all(world, command, |it| it.raft.is_none() && shares_history(it))
 }
 
 /// Whether a node was not started with the initial members of a different group.
