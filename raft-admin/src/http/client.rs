@@ -1,60 +1,45 @@
 //! Sends requests to nodes.
 //!
-//! The client has its own connection pool, because that of `hyper_util::client::legacy` lacks two things:
-//!
-//! - It has one idle timeout for all servers, and ignores their `Keep-Alive` headers. A write could meet a connection
-//!   that its server is closing, and its outcome would be unknown.
-//! - It chooses a connection by scheme and authority alone. One host name may stand for several nodes, and a request
-//!   with [`ConnectTo`] must reach one particular address.
+//! Each server has a pooled client of its own. One for all would have a single idle timeout, and could not tell apart
+//! the nodes behind one host name.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
+use axum::http::Version;
 use axum::http::header::HOST;
-use axum::http::uri::{PathAndQuery, Uri};
-use axum::http::{HeaderValue, uri::Scheme};
+use axum::http::uri::{PathAndQuery, Scheme, Uri};
 use axum::response::Response;
-use futures_util::FutureExt as _;
 use hyper::body::Body as _;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
+use hyper_util::client::legacy::{self, Client};
+use hyper_util::rt::TokioExecutor;
 use raft_core::id::ClusterId;
 use raft_transport_stream::tls::{Credentials, TlsError, https_client};
-use raft_transport_stream::{CredentialExpiry, connect_to_any};
-use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
-use tokio::time::{Instant, timeout};
-use tokio_rustls::TlsConnector;
 
+use super::connector::{Connector, Trust, host_and_port};
 use super::server::KEEP_ALIVE;
-use super::socket;
-use super::trusted::WhileTrusted;
 
 /// Sends HTTP requests. Connections stay open for later requests, also of its clones. It needs a Tokio runtime.
 #[derive(Clone, Debug, Default)]
 pub struct HttpClient {
     trust: Trust,
-    idle: Arc<Mutex<Idle>>,
+    /// The servers that have answered their last request.
+    pools: Arc<Mutex<BTreeMap<Origin, Pool>>>,
 }
 
-/// The open connections to each server. Some may still be receiving an answer.
-type Idle = BTreeMap<Origin, Vec<Reusable>>;
-
-/// A connection that was used before.
-#[derive(Debug)]
-struct Reusable {
-    connection: SendRequest<Body>,
-    /// Soon after this, the server may close the connection.
-    until: Instant,
+/// The open connections to one server.
+#[derive(Clone, Debug)]
+struct Pool {
+    client: Client<Connector, Body>,
+    /// The time for which an idle connection is used again.
+    reuse: Duration,
 }
 
 /// The scheme, the host and the port of a server, and the chosen address of the host.
@@ -63,17 +48,6 @@ type Origin = (Option<String>, Option<String>, Option<SocketAddr>);
 /// An extension of a request: the address to connect to, out of several that the host of the URL has.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConnectTo(pub(crate) SocketAddr);
-
-/// The certificates for HTTPS.
-#[derive(Clone, Debug, Default)]
-enum Trust {
-    /// Only plain HTTP can be used.
-    #[default]
-    Nothing,
-    /// The present certificates of a node.
-    Node(Arc<Credentials>, ClusterId),
-    Fixed(Arc<ClientConfig>),
-}
 
 /// The reason why a request got no response.
 #[derive(Debug, thiserror::Error)]
@@ -86,9 +60,36 @@ pub struct RequestError {
     source: Box<dyn Error + Send + Sync>,
 }
 
-#[cfg(feature = "client")]
 impl RequestError {
+    fn unreached(url: &Uri, source: Box<dyn Error + Send + Sync>) -> Self {
+        Self {
+            is_unsent: true,
+            url: url.to_string(),
+            what: "cannot be reached",
+            source,
+        }
+    }
+
+    fn of(url: &Uri, error: legacy::Error) -> Self {
+        let cause = error.source();
+        let text = cause.map_or_else(|| error.to_string(), ToString::to_string);
+        if error.is_connect() {
+            let io_error = cause.and_then(|cause| cause.downcast_ref::<io::Error>());
+            let kind = io_error.map_or(io::ErrorKind::Other, io::Error::kind);
+            return Self::unreached(url, io::Error::new(kind, text).into());
+        }
+        // Hyper cancels only a request of which it has written nothing.
+        let http_error = cause.and_then(|cause| cause.downcast_ref::<hyper::Error>());
+        Self {
+            is_unsent: http_error.is_some_and(hyper::Error::is_canceled),
+            url: url.to_string(),
+            what: "has not answered",
+            source: text.into(),
+        }
+    }
+
     /// Whether nothing accepts connections at the URL. Otherwise the URL or a certificate may be wrong.
+    #[cfg(feature = "client")]
     pub(crate) fn is_unreachable(&self) -> bool {
         use io::ErrorKind::{InvalidData, InvalidInput, UnexpectedEof};
         let error = self.source.downcast_ref::<io::Error>();
@@ -98,17 +99,8 @@ impl RequestError {
     }
 }
 
-/// A request that has got no answer on a connection.
-struct Unanswered {
-    /// The request, if nothing of it was sent.
-    unsent: Option<Request>,
-    error: hyper::Error,
-}
-
-/// The time for a connection and its TLS handshake. A machine that is off is noticed soon.
-const CONNECT_WITHIN: Duration = Duration::from_secs(2);
-/// How long a server keeps an idle connection if it does not tell.
-const KEPT_BY_DEFAULT: Duration = Duration::from_secs(20);
+/// The longest time for which an idle connection is used again, also if its server tells nothing.
+const REUSE_MAX: Duration = Duration::from_secs(10);
 
 impl HttpClient {
     /// A client for plain HTTP.
@@ -121,7 +113,7 @@ impl HttpClient {
     pub fn of_node(credentials: Arc<Credentials>, cluster: ClusterId) -> Self {
         Self {
             trust: Trust::Node(credentials, cluster),
-            idle: Arc::default(),
+            pools: Arc::default(),
         }
     }
 
@@ -134,7 +126,7 @@ impl HttpClient {
         let config = https_client(authorities, own)?;
         Ok(Self {
             trust: Trust::Fixed(Arc::new(config)),
-            idle: Arc::default(),
+            pools: Arc::default(),
         })
     }
 
@@ -143,119 +135,75 @@ impl HttpClient {
     ///
     /// A server may close an idle connection at the moment when the next request arrives there. Then nobody knows
     /// whether the request was carried out. To avoid this, a connection is not used again after half the time for
-    /// which its server keeps it. Requests that change nothing, such as `GET`, are repeated on another connection.
+    /// which its server keeps it, or after 10 s. A request that changes nothing, such as `GET`, is repeated once on a new
+    /// connection.
     ///
     /// # Errors
     /// [`RequestError`] if there is no response.
-    pub async fn send(&self, request: Request) -> Result<Response, RequestError> {
+    pub async fn send(&self, mut request: Request) -> Result<Response, RequestError> {
         let url = request.uri().clone();
+        let absolute = absolute(&url).map_err(|error| RequestError::unreached(&url, error.into()));
+        *request.uri_mut() = absolute?;
+        // A forwarded request still has the host and the protocol version with which it arrived.
+        *request.version_mut() = Version::HTTP_11;
+        request.headers_mut().remove(HOST);
         let chosen = request.extensions().get::<ConnectTo>();
-        let chosen = chosen.map(|ConnectTo(address)| *address);
-        let origin = origin(&url, chosen);
-        let failed = |is_unsent, what, source| RequestError {
-            is_unsent,
-            url: url.to_string(),
-            what,
-            source,
-        };
-        let mut request = relative(request);
-        while let Some(open) = self.take_idle(&origin) {
-            let repetition = repetition(&request);
-            match self.exchange(&origin, open, request).await {
-                Ok(answer) => return Ok(answer),
-                Err(Unanswered { unsent, error }) => match unsent.or(repetition) {
-                    Some(again) => request = again,
-                    None => return Err(failed(false, "has not answered", error.into())),
-                },
+        let origin = origin(&url, chosen.map(|ConnectTo(address)| *address));
+        let known = self.pools().get(&origin).cloned();
+        let repetition = known.as_ref().and_then(|_| repetition(&request));
+        let answer = match (self.exchange(&origin, known, request).await, repetition) {
+            (Err(error), Some(again)) if !error.is_connect() => {
+                self.exchange(&origin, None, again).await
             }
-        }
-        let connected = timeout(CONNECT_WITHIN, self.connect(&url, chosen)).await;
-        let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        let stream = connected.map_err(|error| failed(true, "cannot be reached", error.into()))?;
-        let (open, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|error| failed(true, "cannot be reached", error.into()))?;
-        // Ends when it is no longer used. The error is that of the request or of the body.
-        tokio::spawn(connection.with_upgrades());
-        let answer = self.exchange(&origin, open, request).await;
-        answer.map_err(|Unanswered { unsent, error }| {
-            failed(unsent.is_some(), "has not answered", error.into())
-        })
+            (answer, _) => answer,
+        };
+        answer.map_err(|error| RequestError::of(&url, error))
     }
 
-    /// Sends the request on this connection, and keeps the connection for later requests if there is an answer.
+    /// Sends the request through this pool, or a new one. Keeps the pool for later requests if there is an answer.
     async fn exchange(
         &self,
         origin: &Origin,
-        mut open: SendRequest<Body>,
+        pool: Option<Pool>,
         request: Request,
-    ) -> Result<Response, Unanswered> {
-        match open.try_send_request(request).await {
-            Ok(answer) => {
-                self.keep(origin, open, kept_by_server(&answer) / 2);
-                Ok(answer.map(Body::new))
-            }
-            Err(mut error) => Err(Unanswered {
-                unsent: error.take_message(),
-                error: error.into_error(),
-            }),
+    ) -> Result<Response, legacy::Error> {
+        let pool = pool.unwrap_or_else(|| self.new_pool(origin, REUSE_MAX));
+        let answer = pool.client.request(request).await;
+        let answer = answer.inspect_err(|_| drop(self.pools().remove(origin)))?;
+        let reuse = kept_by_server(&answer).map_or(REUSE_MAX, |kept| REUSE_MAX.min(kept / 2));
+        let mut pools = self.pools();
+        let kept = pools.entry(origin.clone()).or_insert(pool);
+        if kept.reuse != reuse {
+            *kept = self.new_pool(origin, reuse);
         }
+        Ok(answer.map(Body::new))
     }
 
-    /// An open connection that is not in use.
-    fn take_idle(&self, origin: &Origin) -> Option<SendRequest<Body>> {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        let open = idle.get_mut(origin)?;
-        let now = Instant::now();
-        open.retain(|idle| !idle.connection.is_closed() && now < idle.until);
-        let ready = open.iter().position(|idle| idle.connection.is_ready())?;
-        Some(open.swap_remove(ready).connection)
+    fn new_pool(&self, (.., chosen): &Origin, reuse: Duration) -> Pool {
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder.pool_idle_timeout(reuse);
+        if reuse.is_zero() {
+            builder.pool_max_idle_per_host(0);
+        }
+        let (trust, chosen) = (self.trust.clone(), *chosen);
+        let client = builder.build(Connector { trust, chosen });
+        Pool { client, reuse }
     }
 
-    /// Keeps a connection for later requests.
-    fn keep(&self, origin: &Origin, connection: SendRequest<Body>, time: Duration) {
-        let until = Instant::now() + time;
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        let open = idle.entry(origin.clone()).or_default();
-        open.push(Reusable { connection, until });
+    fn pools(&self) -> MutexGuard<'_, BTreeMap<Origin, Pool>> {
+        self.pools.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
 
-    async fn connect(&self, url: &Uri, chosen: Option<SocketAddr>) -> io::Result<Box<dyn Stream>> {
-        let (host, port) = host_and_port(url)?;
-        let is_secure = url.scheme() == Some(&Scheme::HTTPS);
-        let config = match &self.trust {
-            _ if !is_secure => None,
-            Trust::Nothing => {
-                return Err(invalid(
-                    "https needs the cluster's CA certificate (--ca or RAFT_CA)",
-                ));
-            }
-            Trust::Node(credentials, cluster) => Some(credentials.https_client(*cluster).into()),
-            Trust::Fixed(config) => Some(Arc::clone(config)),
-        };
-        let stream = match chosen {
-            Some(address) => TcpStream::connect(address).await?,
-            None => connect_to_any(lookup_host((host, port)).await?, TcpStream::connect).await?,
-        };
-        socket::prepare(&stream)?;
-        let Some(config) = config else {
-            return Ok(Box::new(stream));
-        };
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let stream = TlsConnector::from(config).connect(name, stream).await?;
-        let chain = stream.get_ref().1.peer_certificates();
-        let distrusted = match &self.trust {
-            Trust::Node(credentials, _) => {
-                let chain = chain.unwrap_or_default().to_vec();
-                Arc::clone(credentials).server_distrusted(chain).boxed()
-            }
-            Trust::Fixed(_) | Trust::Nothing => CredentialExpiry::never()
-                .until_expiry_of(chain)
-                .due()
-                .boxed(),
-        };
-        Ok(Box::new(WhileTrusted::new(stream, distrusted)))
-    }
+/// The URL as the pool needs it. `HOST:PORT` stands for plain HTTP.
+fn absolute(url: &Uri) -> io::Result<Uri> {
+    host_and_port(url)?;
+    let mut parts = url.clone().into_parts();
+    parts.scheme.get_or_insert(Scheme::HTTP);
+    parts
+        .path_and_query
+        .get_or_insert(PathAndQuery::from_static("/"));
+    Uri::from_parts(parts).map_err(io::Error::other)
 }
 
 fn origin(url: &Uri, chosen: Option<SocketAddr>) -> Origin {
@@ -263,31 +211,13 @@ fn origin(url: &Uri, chosen: Option<SocketAddr>) -> Origin {
     (url.scheme_str().map(str::to_owned), authority, chosen)
 }
 
-fn invalid(text: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidInput, text.to_owned())
-}
-
-/// The host of a URL, without the brackets of an IPv6 address, and the port.
-pub(crate) fn host_and_port(url: &Uri) -> io::Result<(&str, u16)> {
-    let host = url.host();
-    let host = host.ok_or_else(|| invalid("write http://HOST:PORT or https://HOST:PORT"))?;
-    let standard = match url.scheme() == Some(&Scheme::HTTPS) {
-        true => 443,
-        false => 80,
-    };
-    let port = url.port_u16().unwrap_or(standard);
-    Ok((host.trim_matches(['[', ']']), port))
-}
-
-/// How long the server keeps the connection of this answer when it is idle.
-fn kept_by_server<B>(answer: &axum::http::Response<B>) -> Duration {
+/// How long the server keeps the connection of this answer when it is idle, if it tells.
+fn kept_by_server<B>(answer: &axum::http::Response<B>) -> Option<Duration> {
     let told = answer.headers().get(KEEP_ALIVE);
     let told = told.and_then(|value| value.to_str().ok());
     let mut parameters = told.into_iter().flat_map(|told| told.split(','));
     let seconds = parameters.find_map(|one| one.trim().strip_prefix("timeout=")?.parse().ok());
-    seconds.map_or(KEPT_BY_DEFAULT, |seconds: u32| {
-        Duration::from_secs(seconds.into())
-    })
+    seconds.map(Duration::from_secs)
 }
 
 /// The same request, if it may be carried out twice and has no body.
@@ -300,22 +230,4 @@ fn repetition(request: &Request) -> Option<Request> {
     *again.uri_mut() = request.uri().clone();
     *again.headers_mut() = request.headers().clone();
     Some(again)
-}
-
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
-
-/// The request as HTTP/1.1 sends it: the path in the first line, and the host in a header.
-fn relative(mut request: Request) -> Request {
-    let url = request.uri().clone();
-    let host = url
-        .authority()
-        .map(|authority| HeaderValue::from_str(authority.as_str()));
-    if let Some(Ok(host)) = host {
-        request.headers_mut().insert(HOST, host);
-    }
-    let path = url.path_and_query().cloned();
-    *request.uri_mut() = path.unwrap_or(PathAndQuery::from_static("/")).into();
-    request
 }

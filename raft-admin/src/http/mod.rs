@@ -34,6 +34,7 @@
 mod body;
 mod buffers;
 mod client;
+mod connector;
 mod limits;
 mod preconditions;
 mod retry;
@@ -44,8 +45,9 @@ mod trusted;
 pub(crate) mod watchdog;
 
 pub use buffers::Buffers;
-pub(crate) use client::{ConnectTo, host_and_port};
+pub(crate) use client::ConnectTo;
 pub use client::{HttpClient, RequestError};
+pub(crate) use connector::host_and_port;
 pub use limits::HttpLimits;
 pub use preconditions::without_entity_tags;
 pub use raft_transport_stream::tls::{ClientCertificate, Credentials, TlsConfig, TlsError};

@@ -303,3 +303,20 @@ async fn a_connection_is_not_used_again_when_its_server_may_close_it() {
     let answer = client.send(get_request(format!("http://{address}/"))).await;
     assert_eq!(answer.unwrap().headers()["keep-alive"], "timeout=9");
 }
+
+#[tokio::test]
+async fn a_forwarded_request_gets_the_host_and_the_protocol_of_its_new_server() {
+    let host = get(|request: Request| async move {
+        format!("{:?} {:?}", request.version(), request.headers()["host"])
+    });
+    let (address, _stop, _) = start(Router::new().route("/", host), |server| server).await;
+    let request = Request::get(address.to_string()).header("host", "elsewhere");
+    let request = request.version(axum::http::Version::HTTP_2);
+    let answer = HttpClient::new()
+        .send(request.body(Body::empty()).unwrap())
+        .await;
+    assert_eq!(
+        text_of(answer.unwrap()).await,
+        format!("HTTP/1.1 \"{address}\"")
+    );
+}

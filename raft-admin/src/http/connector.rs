@@ -1,0 +1,129 @@
+//! Opens the connections of the HTTP client.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::http::uri::{Scheme, Uri};
+use futures_util::future::{BoxFuture, FutureExt as _};
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use hyper_util::rt::TokioIo;
+use raft_core::id::ClusterId;
+use raft_transport_stream::tls::Credentials;
+use raft_transport_stream::{CredentialExpiry, connect_to_any};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tower_service::Service;
+
+use super::socket;
+use super::trusted::WhileTrusted;
+
+/// The time for a connection and its TLS handshake. A machine that is off is noticed soon.
+const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug)]
+pub(super) struct Connector {
+    pub(super) trust: Trust,
+    /// The address to connect to. Without it, all addresses of the host are tried.
+    pub(super) chosen: Option<SocketAddr>,
+}
+
+/// The certificates for HTTPS.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Trust {
+    /// Only plain HTTP can be used.
+    #[default]
+    Nothing,
+    /// The present certificates of a node.
+    Node(Arc<Credentials>, ClusterId),
+    Fixed(Arc<ClientConfig>),
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Box<dyn Stream>>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, url: Uri) -> Self::Future {
+        let connector = self.clone();
+        Box::pin(async move {
+            let stream = timeout(CONNECT_WITHIN, connector.connect(&url)).await??;
+            Ok(TokioIo::new(stream))
+        })
+    }
+}
+
+impl Connector {
+    async fn connect(&self, url: &Uri) -> io::Result<Box<dyn Stream>> {
+        let (host, port) = host_and_port(url)?;
+        let is_secure = url.scheme() == Some(&Scheme::HTTPS);
+        let config = match &self.trust {
+            _ if !is_secure => None,
+            Trust::Nothing => {
+                return Err(invalid(
+                    "https needs the cluster's CA certificate (--ca or RAFT_CA)",
+                ));
+            }
+            Trust::Node(credentials, cluster) => Some(credentials.https_client(*cluster).into()),
+            Trust::Fixed(config) => Some(Arc::clone(config)),
+        };
+        let stream = match self.chosen {
+            Some(address) => TcpStream::connect(address).await?,
+            None => connect_to_any(lookup_host((host, port)).await?, TcpStream::connect).await?,
+        };
+        socket::prepare(&stream)?;
+        let Some(config) = config else {
+            return Ok(Box::new(stream));
+        };
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let stream = TlsConnector::from(config).connect(name, stream).await?;
+        let chain = stream.get_ref().1.peer_certificates();
+        let distrusted = match &self.trust {
+            Trust::Node(credentials, _) => {
+                let chain = chain.unwrap_or_default().to_vec();
+                Arc::clone(credentials).server_distrusted(chain).boxed()
+            }
+            Trust::Fixed(_) | Trust::Nothing => CredentialExpiry::never()
+                .until_expiry_of(chain)
+                .due()
+                .boxed(),
+        };
+        Ok(Box::new(WhileTrusted::new(stream, distrusted)))
+    }
+}
+
+fn invalid(text: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, text.to_owned())
+}
+
+/// The host of a URL, without the brackets of an IPv6 address, and the port.
+pub(crate) fn host_and_port(url: &Uri) -> io::Result<(&str, u16)> {
+    let host = url.host();
+    let host = host.ok_or_else(|| invalid("write http://HOST:PORT or https://HOST:PORT"))?;
+    let standard = match url.scheme() == Some(&Scheme::HTTPS) {
+        true => 443,
+        false => 80,
+    };
+    let port = url.port_u16().unwrap_or(standard);
+    Ok((host.trim_matches(['[', ']']), port))
+}
+
+pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+impl Connection for Box<dyn Stream> {
+    fn connected(&self) -> Connected {
+        Connected::new()
+    }
+}
