@@ -57,10 +57,13 @@ pub(crate) struct InUse {
 impl Watched {
     /// A process that starts `now`.
     pub(crate) fn new(node: &SimNode, now: Timestamp) -> Self {
-        let silence = node
-            .config
-            .lease_reads
-            .then_some(node.config.election_timeout);
+        // No other node can commit without a sole voter, so none holds a lease on its promise.
+        let is_sole_voter = node.raft.as_ref().is_some_and(|raft| {
+            let membership = raft.membership();
+            membership.voters().iter().eq([&node.id]) && !membership.is_joint()
+        });
+        let may_have_promised = node.config.lease_reads && !is_sole_voter;
+        let silence = may_have_promised.then_some(node.config.election_timeout);
         Self {
             fed: node.machine.applied(),
             silent_until: silence.map(|silence| node.local(now) + silence),
