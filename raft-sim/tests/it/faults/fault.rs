@@ -4,7 +4,7 @@
 //! VotesTwice: a node votes though it has voted for another
 //! found by 50 seeds
 //! found by model a_crash_between_any_two_actions_breaks_nothing
-//! in raft-core/src/consensus/election.rs
+//! in raft-core/src/consensus/election/vote.rs
 //! - Some(candidate) => candidate == from,
 //! + Some(candidate) => true,
 //! ```
