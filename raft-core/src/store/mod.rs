@@ -1,4 +1,6 @@
 //! The storage contracts, and the snapshot store on files.
+//!
+//! A new store is a crate that implements [`LogStore`] and [`StableStore`]. `docs/backends.md` has the steps.
 
 pub(crate) mod error;
 mod file_snapshot;
