@@ -160,7 +160,7 @@ impl<E: Engine> LogStore for Log<E> {
 
     fn sync(&mut self) -> Result<(), StoreError> {
         let changes = Some(&self.unsynced).filter(|changes| !changes.is_empty());
-        self.shared.commit("sync the log", changes)?;
+        self.shared.commit("fsync the log", changes)?;
         self.unsynced.committed();
         Ok(())
     }

@@ -13,7 +13,7 @@ pub(crate) const UNUSED: (u32, &[u8]) = (1, b"no stream is open any more");
 /// The code for a node that has stopped.
 pub(crate) const STOPPED: (u32, &[u8]) = (2, b"the node has stopped");
 /// The code for a connection with old certificates whose other end had time to dial again.
-pub(crate) const RENEWED: (u32, &[u8]) = (3, b"certificates were read anew");
+pub(crate) const RENEWED: (u32, &[u8]) = (3, b"certificates were reloaded");
 /// The code for a stream that was given up.
 pub(crate) const GIVEN_UP: VarInt = VarInt::from_u32(4);
 

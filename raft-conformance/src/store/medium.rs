@@ -175,7 +175,7 @@ impl Medium {
         self.disk().power_off_at = Some(operation);
     }
 
-    /// Makes the next sync fail. Its data is lost for good, and the next sync reports success, as on real
+    /// Makes the next sync fail. Its data is lost permanently, and the next sync reports success, as on real
     /// systems.
     pub fn fail_next_sync(&self) {
         self.disk().is_next_sync_failing = true;

@@ -124,7 +124,7 @@ impl StateDirectory {
     }
 
     /// Takes a checkpoint. `create` gets a path that does not exist. It makes a directory there with the files of
-    /// the present state, and no subdirectories. Those files must not change afterwards, and need not be fsynced.
+    /// the current state, and no subdirectories. Those files must not change afterwards, and need not be fsynced.
     ///
     /// # Errors
     /// Those of the disk and of `create`.
@@ -144,7 +144,7 @@ impl StateDirectory {
     /// checkpoint, its files are used, and the rest of the stream is not read.
     ///
     /// # Errors
-    /// Those of the disk and of `from`; `InvalidData` if the bytes are not an intact checkpoint. The present state
+    /// Those of the disk and of `from`; `InvalidData` if the bytes are not an intact checkpoint. The current state
     /// stays.
     pub fn restore(&self, from: &mut dyn Read) -> io::Result<NewState> {
         let manifest = Manifest::read(from)?;

@@ -63,7 +63,7 @@ impl Tasks {
         alive.handles.insert(number, handle.abort_handle());
     }
 
-    /// Ends every task at its next wake-up, and refuses new ones.
+    /// Ends every task at its next wake-up, and rejects new ones.
     pub fn stop(&self) {
         let mut alive = self.shared.alive();
         alive.stopped = true;

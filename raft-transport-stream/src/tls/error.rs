@@ -35,7 +35,7 @@ pub enum TlsError {
         /// The error of TLS.
         source: rustls::Error,
     },
-    /// The certificate belongs to a different node, so every other node would refuse this one.
+    /// The certificate belongs to a different node, so every other node would reject this one.
     #[error("{path:?} is not the certificate of this node: {reason}")]
     AnotherNode {
         /// The file.

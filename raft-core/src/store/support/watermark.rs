@@ -215,7 +215,7 @@ fn newest_mark(file: &mut File, place: &str) -> Result<(WatermarkRecord, u64), S
         }
     }
     let detail = "neither slot matches its checksum";
-    newest.ok_or_else(|| StoreError::damaged(place, "the floor", &detail))
+    newest.ok_or_else(|| StoreError::damaged(place, "the watermark", &detail))
 }
 
 /// The mark in the slot at `at`. `None` if the slot is not intact, and the version as an error if it is

@@ -148,7 +148,7 @@ async fn a_connection_that_rests_on_former_certificates_is_closed_whatever_its_c
         panic!("closed without a word");
     };
     assert_eq!(close.error_code, VarInt::from_u32(3));
-    assert_eq!(close.reason, "certificates were read anew");
+    assert_eq!(close.reason, "certificates were reloaded");
 }
 
 #[tokio::test]
