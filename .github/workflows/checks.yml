@@ -62,5 +62,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # A group of the commit in scripts/released is upgraded.
+      - uses: mamba-org/setup-micromamba@v2 # Installs Zig and SeaweedFS from conda-forge.
+        with:
+          init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: scripts/long.sh
