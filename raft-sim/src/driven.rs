@@ -95,7 +95,7 @@ impl Driven {
     pub fn status(&self, id: u64) -> Option<(Identity, RaftStatus)> {
         let node = self.cluster.nodes.get(&id.into());
         let node = node.filter(|_| self.answers(id))?;
-        let identity = node.identity(self.cluster.epoch);
+        let identity = node.identity();
         Some((identity, node.raft.as_ref()?.status()))
     }
 

@@ -59,6 +59,8 @@ pub(crate) struct Apart {
     pub(crate) copy: Option<Box<Image>>,
     /// The image that replaces the database at the next start.
     pub(crate) replaced_by: Option<Box<Image>>,
+    /// A snapshot that cannot be read for another node, until it is stored again.
+    pub(crate) spoilt: Option<LogId>,
 }
 
 impl Hash for Stamp {
@@ -122,9 +124,9 @@ impl Disk {
         self.syncing == 0
     }
 
-    /// Begins a sync of all queued writes. Returns false if there are none.
-    pub(crate) fn begin_sync(&mut self) -> bool {
-        self.syncing = self.queue.len();
+    /// Begins a sync of up to `count` queued writes, the oldest first. Returns false if there are none.
+    pub(crate) fn begin_sync(&mut self, count: usize) -> bool {
+        self.syncing = count.min(self.queue.len());
         self.syncing > 0
     }
 
@@ -286,6 +288,7 @@ impl Disk {
 
     /// Stores a snapshot durably.
     pub(crate) fn keep_snapshot(&mut self, meta: SnapshotMeta, machine: Machine) {
+        self.apart.spoilt.take_if(|spoilt| *spoilt == meta.id());
         let image = &mut self.durable;
         for id in image.snapshot_ids() {
             if id.index == meta.id().index {
@@ -320,7 +323,9 @@ impl Disk {
     pub(crate) fn snapshot_to_send(&self, reaches: LogIndex) -> Option<(SnapshotMeta, Machine)> {
         let newest = self.durable.listed().next_back()?;
         let last = newest.0.id();
-        (last.index >= reaches && !self.durable.damage.data.contains(&last)).then(|| newest.clone())
+        let is_unreadable =
+            self.durable.damage.data.contains(&last) || self.apart.spoilt == Some(last);
+        (last.index >= reaches && !is_unreadable).then(|| newest.clone())
     }
 
     /// Reads entries for the core.

@@ -46,6 +46,8 @@ pub(crate) struct SimNode {
     pub(crate) id: NodeId,
     /// Changes each time its stores are rebuilt.
     pub(crate) incarnation: Incarnation,
+    /// The last recovery of the group in which it has taken part. Transports reject the nodes of a different one.
+    pub(crate) epoch: RecoveryEpoch,
     pub(crate) raft: Option<Raft>,
     /// The initial membership at each start. It is used only if the stores are empty.
     pub(crate) initial_membership: Option<Membership>,
@@ -64,7 +66,7 @@ pub(crate) struct SimNode {
     /// Feeds the state machine while the node is running.
     pub(crate) applier: Option<Applier>,
     /// The state machine, if it is the simulator's own.
-    pub(crate) replica: Replica,
+    pub(crate) replica: Option<Replica>,
     /// The disk, as the applier uses it.
     pub(crate) lent: LentDisk,
     pub(crate) process: u64,
@@ -128,6 +130,7 @@ impl SimNode {
         Self {
             id,
             incarnation: Incarnation::new(id.get()),
+            epoch: RecoveryEpoch::default(),
             raft: None,
             initial_membership: None,
             initial_state: None,
@@ -138,7 +141,7 @@ impl SimNode {
             machine: Machine::default(),
             writer: None,
             applier: None,
-            replica: Replica::default(),
+            replica: None,
             lent: LentDisk::default(),
             process: 0,
             paused_until: Timestamp::ZERO,
@@ -171,11 +174,10 @@ impl SimNode {
     pub(crate) fn start(
         &mut self,
         machine: Box<dyn StateMachine>,
-        epoch: RecoveryEpoch,
         seed: u64,
         now: Timestamp,
     ) -> Result<(Option<LogId>, Vec<Situation>), StartError> {
-        let identity = self.identity(epoch);
+        let identity = self.identity();
         self.lent.parts = self.parts.clone();
         let (started, situations) = self.lent.start(
             self.initial_state.clone(),
@@ -235,12 +237,8 @@ impl SimNode {
     }
 
     /// Runs an offline tool on the stores.
-    pub(crate) fn on_stores<T>(
-        &mut self,
-        epoch: RecoveryEpoch,
-        tool: impl FnOnce(&mut Stores) -> T,
-    ) -> T {
-        let mut stores = self.lent.stores(self.identity(epoch));
+    pub(crate) fn on_stores<T>(&mut self, tool: impl FnOnce(&mut Stores) -> T) -> T {
+        let mut stores = self.lent.stores(self.identity());
         self.lent.during(&mut self.disk, || tool(&mut stores))
     }
 
@@ -293,20 +291,20 @@ impl SimNode {
     }
 
     /// Records the position of the machine in the log, and its state if it is the simulator's own machine.
-    pub(crate) fn look_at_machine(&mut self, is_a_users: bool) {
+    pub(crate) fn look_at_machine(&mut self) {
         let Some(Applier { position, .. }) = &self.applier else {
             return;
         };
-        match is_a_users {
-            true => self.machine.move_to(position),
-            false => self.machine = self.replica.at(position),
+        match &self.replica {
+            Some(replica) => self.machine = replica.at(position),
+            None => self.machine.move_to(position),
         }
     }
 
     /// The identity in its stores.
-    pub(crate) fn identity(&self, epoch: RecoveryEpoch) -> Identity {
+    pub(crate) fn identity(&self) -> Identity {
         Identity {
-            epoch,
+            epoch: self.epoch,
             ..start::identity(self.id, self.incarnation)
         }
     }
@@ -341,7 +339,7 @@ impl SimNode {
     /// their snapshots belong to no node.
     pub(crate) fn rebuild(&mut self, reason: &str, is_readable: bool, keeps: bool) {
         let image = self.disk.durable();
-        let identity = Some(self.identity(RecoveryEpoch::default())).filter(|_| is_readable);
+        let identity = Some(start::identity(self.id, self.incarnation)).filter(|_| is_readable);
         let before = image.former.clone().filter(|_| is_readable);
         let former = FormerIncarnations::new(identity, before, reason);
         self.renew(image.rebuilt(former, is_readable && keeps));

@@ -103,8 +103,8 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
             replace_disk(cluster, id);
         }
     }
-    cluster.epoch = plan.epoch;
     for node in cluster.nodes.values_mut() {
+        node.epoch = plan.epoch;
         node.disk.apart.copy = None; // A copy of the former epoch could not connect.
     }
     let disk = &cluster
@@ -189,7 +189,7 @@ fn on_stores<T>(
         .nodes
         .get_mut(&id)
         .expect("the id is that of a node");
-    let done = node.on_stores(cluster.epoch, tool);
+    let done = node.on_stores(tool);
     done.map_err(|error| Broken {
         property: "intact stores can be recovered",
         detail: format!("node {id}: {error}"),

@@ -151,7 +151,9 @@ impl Operator {
         }
         let successor = self.reserve.borrow_mut().pop()?;
         self.successors.borrow_mut().insert(lost, successor);
-        let node = SimNode::new(successor, &cluster.plan, None);
+        let mut node = SimNode::new(successor, &cluster.plan, None);
+        let epochs = cluster.nodes.values().map(|other| other.epoch);
+        node.epoch = epochs.max().unwrap_or_default();
         cluster.nodes.insert(successor, node);
         cluster.schedule(Duration::ZERO, Happening::Restart(successor));
         Some(successor)

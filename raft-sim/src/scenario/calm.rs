@@ -8,9 +8,9 @@ use raft_core::id::{LogId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::message::ReadId;
 
-use super::cluster::Cluster;
 use super::command::Command;
-use super::member::Member;
+use super::script::Script;
+use crate::node::SimNode;
 
 /// The time in which a group must recover, unless a scenario sets another. A snapshot that has failed
 /// repeatedly is tried again after 12.8 s.
@@ -26,106 +26,105 @@ const FIRST_READ: u64 = 1 << 32;
 
 /// Ends all faults. The network is restored, held messages arrive, disks and state machines work, and
 /// stopped nodes start.
-fn calm(world: &mut Cluster) {
-    world.heal();
-    world.blocked.clear();
-    world.stalled.clear();
-    world.suspended.clear();
-    world.release();
-    world.slow_machine = false;
-    world.slow_reader = false;
-    world.slowest_reader = false;
-    world.no_snapshots = false;
-    world.slow_snapshots = false;
-    world.in_parts = false;
-    let nodes: Vec<NodeId> = world.members.keys().copied().collect();
-    for node in nodes {
-        if world.raft(node).is_none() {
-            world.start(node);
-            world.show_status(node);
+fn calm(script: &mut Script) {
+    script.heal();
+    script.blocked.clear();
+    script.stalled.clear();
+    script.suspended.clear();
+    script.release();
+    script.slow_machine = false;
+    script.slow_reader = false;
+    script.slowest_reader = false;
+    script.no_snapshots = false;
+    script.slow_snapshots = false;
+    script.in_parts = false;
+    for node in script.cluster.ids() {
+        if script.cluster.raft(node).is_none() {
+            script.start(node);
+            script.show_status(node);
             continue;
         }
         // The waiting jobs come first, because the machine now does each new one at once.
-        world.let_apply(node);
-        while let Some(event) = world.member(node).fetched.pop_front() {
-            world.step(node, event);
+        script.let_apply(node);
+        while let Some(report) = script.member(node).fetched.pop_front() {
+            script.act(node, report);
         }
-        world.step(node, Event::DiskSpaceChanged { is_full: false });
+        script.step(node, Event::DiskSpaceChanged { is_full: false });
     }
 }
 
 /// `serves [within=30000]`: ends all faults. Then each member must apply a new command and answer a read
 /// within this many ms, or the scenario fails. A group that has lost a majority of its disks need not do this.
-pub(crate) fn serves(world: &mut Cluster, command: &Command<'_>) {
-    calm(world);
-    let seen = std::mem::take(&mut world.seen);
-    world.hide_routine = true;
-    let has_majority = !world.has_faulty_peers && has_majority(world);
+pub(crate) fn serves(script: &mut Script, command: &Command<'_>) {
+    calm(script);
+    let seen = std::mem::take(&mut script.seen);
+    script.hide_routine = true;
+    let has_majority = !script.has_faulty_peers() && has_majority(script);
     match has_majority {
-        true => wait_for_all(world, command.number("within").unwrap_or(PATIENCE_MS)),
+        true => wait_for_all(script, command.number("within").unwrap_or(PATIENCE_MS)),
         // The remaining nodes must not found another group.
-        false => world.advance(Duration::from_secs(3), true),
+        false => script.advance(Duration::from_secs(3), true),
     }
-    world.hide_routine = false;
-    world.seen = seen;
-    world.see(match has_majority {
+    script.hide_routine = false;
+    script.seen = seen;
+    script.see(match has_majority {
         true => SERVES,
         false => "the group has lost too many disks to serve",
     });
 }
 
-fn wait_for_all(world: &mut Cluster, within: u64) {
-    let end = world.now + Duration::from_millis(within);
+fn wait_for_all(script: &mut Script, within: u64) {
+    let end = script.cluster.now + Duration::from_millis(within);
     let mut written = None;
-    while !written.is_some_and(|at| is_everywhere(world, at)) {
-        assert!(world.now < end, "{}", why_not(world, within));
-        world.seen.clear();
-        world.advance(SLICE, true);
-        found_alone(world);
-        written = write(world, written);
+    while !written.is_some_and(|at| is_everywhere(script, at)) {
+        assert!(script.cluster.now < end, "{}", why_not(script, within));
+        script.seen.clear();
+        script.advance(SLICE, true);
+        found_alone(script);
+        written = write(script, written);
     }
-    read_everywhere(world);
-    let end = world.now + ANSWER_MAX;
-    while let Some((node, waiting)) = unanswered(world) {
-        assert!(world.now < end, "node {node} never answers {waiting}");
-        world.seen.clear();
-        world.advance(SLICE, true);
+    read_everywhere(script);
+    let end = script.cluster.now + ANSWER_MAX;
+    while let Some((node, waiting)) = unanswered(script) {
+        assert!(
+            script.cluster.now < end,
+            "node {node} never answers {waiting}"
+        );
+        script.seen.clear();
+        script.advance(SLICE, true);
     }
 }
 
 /// A group of one needs an explicit request to be founded.
-fn found_alone(world: &mut Cluster) {
-    let rafts = world
-        .members
-        .values()
-        .filter_map(|member| member.raft.as_ref());
+fn found_alone(script: &mut Script) {
+    let rafts = script.nodes().filter_map(|member| member.raft.as_ref());
     let statuses = rafts.map(Raft::status);
     let waits = statuses.filter(|status| status.obstacle == Some(Obstacle::FoundsAlone));
     for node in waits.map(|status| status.id).collect::<Vec<NodeId>>() {
-        world.step(node, Event::CampaignRequested);
+        script.step(node, Event::CampaignRequested);
     }
 }
 
 /// Whether all memberships that may come into force have a majority of disks that were never lost. While a
 /// group is being founded, it needs all of them.
-pub(crate) fn has_majority(world: &Cluster) -> bool {
-    let latest = world.histories.last_key_value();
+pub(crate) fn has_majority(script: &Script) -> bool {
+    let latest = script.histories.last_key_value();
     let memberships =
         latest.map(|(epoch, history)| history.memberships_in_question(epoch.first_term()));
     let mut memberships = memberships.into_iter().flatten();
-    memberships.all(|membership| has_majority_of(world, membership))
+    memberships.all(|membership| has_majority_of(script, membership))
 }
 
 /// The nodes of the latest recovery epoch. The others were given up.
-fn survivors(world: &Cluster) -> impl Iterator<Item = &Member> {
-    let latest = world.latest_epoch();
-    world.members.values().filter(move |it| it.epoch == latest)
+fn survivors(script: &Script) -> impl Iterator<Item = &SimNode> {
+    let latest = script.latest_epoch();
+    script.nodes().filter(move |it| it.epoch == latest)
 }
 
-fn has_majority_of(world: &Cluster, membership: &Membership) -> bool {
+fn has_majority_of(script: &Script, membership: &Membership) -> bool {
     let is_founding = membership.unrecorded().next().is_some();
     let is_whole = |voter: &&NodeId| {
-        let member = survivors(world).find(|member| member.id == **voter);
+        let member = survivors(script).find(|member| member.id == **voter);
         let member = member.filter(|member| !has_lost_its_snapshot(member));
         member.is_some_and(|member| match membership.incarnation(**voter) {
             Some(recorded) => recorded == member.incarnation && knows_its_vote(member),
@@ -145,13 +144,13 @@ fn has_majority_of(world: &Cluster, membership: &Membership) -> bool {
 }
 
 /// A corrupt snapshot cannot be replaced while a restore is open, and ending the restore needs a quorum.
-fn has_lost_its_snapshot(member: &Member) -> bool {
+fn has_lost_its_snapshot(member: &SimNode) -> bool {
     member.is_spoilt() && member.is_gathering()
 }
 
 /// Whether a node that has lost a disk knows that its new incarnation has a vote. Before that it does not
 /// vote.
-fn knows_its_vote(member: &Member) -> bool {
+fn knows_its_vote(member: &SimNode) -> bool {
     let status = member.raft.as_ref().map(Raft::status);
     let known =
         status.is_some_and(|status| status.membership.admits(member.id, member.incarnation));
@@ -159,22 +158,17 @@ fn knows_its_vote(member: &Member) -> bool {
 }
 
 /// Proposes a command at the leader of the latest term, unless that leader has one already.
-fn write(world: &mut Cluster, written: Option<LogId>) -> Option<LogId> {
-    let (term, leader) = leader(world)?;
+fn write(script: &mut Script, written: Option<LogId>) -> Option<LogId> {
+    let (term, leader) = leader(script)?;
     if written.is_some_and(|at| at.term == term) {
         return written;
     }
-    world.answer = None;
-    let command = format!("at{}", world.now.as_nanos()); // Each attempt uses another command.
-    world.step(
-        leader,
-        Event::Proposed(Conditions::default(), vec![Proposal::command(command)]),
-    );
-    world.answer.take().and_then(Result::ok)
+    let command = format!("at{}", script.cluster.now.as_nanos()); // Each attempt uses another command.
+    script.propose(leader, Conditions::default(), Proposal::command(command))
 }
 
-fn leader(world: &Cluster) -> Option<(raft_core::id::Term, NodeId)> {
-    let running = survivors(world);
+fn leader(script: &Script) -> Option<(raft_core::id::Term, NodeId)> {
+    let running = survivors(script);
     let leaderships =
         running.filter_map(|member| Some((member.raft.as_ref()?.leadership(), member.id)));
     let leaders = leaderships.filter(|(leadership, _)| leadership.role == RoleName::Leader);
@@ -182,41 +176,36 @@ fn leader(world: &Cluster) -> Option<(raft_core::id::Term, NodeId)> {
 }
 
 /// Whether every member has applied the entry.
-fn is_everywhere(world: &Cluster, at: LogId) -> bool {
-    let Some((term, leader)) = leader(world) else {
+fn is_everywhere(script: &Script, at: LogId) -> bool {
+    let Some((term, leader)) = leader(script) else {
         return false;
     };
-    let raft = world
-        .members
-        .get(&leader)
-        .and_then(|member| member.raft.as_ref());
+    let raft = script.cluster.raft(leader);
     let members = raft.map(|raft| raft.status().membership);
     let members = members
         .iter()
         .flat_map(|membership| membership.members().keys());
-    let mut present = members.filter_map(|node| survivors(world).find(|it| it.id == *node));
+    let mut present = members.filter_map(|node| survivors(script).find(|it| it.id == *node));
     at.term == term && present.all(|member| member.machine.applied() >= at.index)
 }
 
-fn read_everywhere(world: &mut Cluster) {
-    let nodes: Vec<NodeId> = world.members.keys().copied().collect();
-    for node in nodes {
+fn read_everywhere(script: &mut Script) {
+    for node in script.cluster.ids() {
         let read = ReadId(FIRST_READ + node.get());
-        world.step(node, Event::ReadsRequested(vec![read]));
+        script.step(node, Event::ReadsRequested(vec![read]));
     }
 }
 
-fn unanswered(world: &Cluster) -> Option<(NodeId, String)> {
-    let mut members = world.members.values();
-    members.find_map(|member| Some((member.id, member.questions.waiting()?)))
+fn unanswered(script: &Script) -> Option<(NodeId, String)> {
+    let mut members = script.members.iter();
+    members.find_map(|(id, member)| Some((*id, member.questions.waiting()?)))
 }
 
-fn why_not(world: &mut Cluster, within: u64) -> String {
-    world.seen.clear();
-    let nodes: Vec<NodeId> = world.members.keys().copied().collect();
-    for node in nodes {
-        world.show_status(node);
+fn why_not(script: &mut Script, within: u64) -> String {
+    script.seen.clear();
+    for node in script.cluster.ids() {
+        script.show_status(node);
     }
-    let found = world.seen.join("\n");
+    let found = script.seen.join("\n");
     format!("the group does not serve after {within} ms of calm:\n{found}")
 }

@@ -2,7 +2,6 @@
 //! scenario.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -10,18 +9,19 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::consensus::{Conditions, Event, Refusal};
+use raft_core::consensus::Conditions;
 use raft_core::entry::Proposal;
-use raft_core::id::{LogId, NodeId};
-use raft_core::node::{Applied, Outcome, ProposeError, StopReason};
+use raft_core::id::NodeId;
+use raft_core::internal::{ProposeResult, Responder};
+use raft_core::node::{Applied, ProposeError};
 use raft_core::sessions::{Proposer, SessionClient, SessionError, SessionLimits};
 use raft_core::time::Timestamp;
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::oneshot;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use super::cluster::Cluster;
 use super::command::Command;
 use super::machine::request_of;
+use super::script::Script;
 
 /// All clients of a scenario, and their clock.
 #[derive(Default)]
@@ -67,15 +67,14 @@ struct Asked {
     reply: Reply,
 }
 
-/// A command in a node's log.
+/// A command that a node has yet to answer.
 struct Waiting {
     client: String,
-    node: NodeId,
-    id: LogId,
+    answer: oneshot::Receiver<ProposeResult>,
     reply: Reply,
 }
 
-type Reply = oneshot::Sender<Result<Applied, ProposeError>>;
+type Reply = oneshot::Sender<ProposeResult>;
 
 /// The time for which clients wait for an answer, unless a scenario sets another.
 const PATIENCE_MS: u64 = 60_000;
@@ -203,13 +202,11 @@ impl Clients {
     }
 
     /// Passes on all answers and requests that are possible now.
-    pub(crate) fn go_on(&mut self, world: &mut Cluster) {
+    pub(crate) fn go_on(&mut self, script: &mut Script) {
         if !self.clients.is_empty() {
-            self.let_time_pass(world.now);
-            while self.answer(world) | self.think(world) | self.send(world) {}
+            self.let_time_pass(script.cluster.now);
+            while self.answer() | self.think(script) | self.send(script) {}
         }
-        world.responses.clear();
-        world.offices_lost.clear();
     }
 
     fn let_time_pass(&mut self, now: Timestamp) {
@@ -220,35 +217,21 @@ impl Clients {
     }
 
     /// Passes the answers of the nodes to the clients. Returns whether there were any.
-    fn answer(&mut self, world: &mut Cluster) -> bool {
+    fn answer(&mut self) -> bool {
         let before = self.waiting.len();
-        let waiting = std::mem::take(&mut self.waiting);
-        for one in waiting {
-            let answered =
-                |(node, id, _): &&(NodeId, LogId, Bytes)| (*node, *id) == (one.node, one.id);
-            let lost = world.offices_lost.contains(&(one.node, one.id.term));
-            let answer = if let Some((_, id, response)) = world.responses.iter().find(answered) {
-                let response = response.clone();
-                Ok(Applied { id: *id, response })
-            } else if lost {
-                Err(ProposeError::LeadershipLost { appended: one.id })
-            } else if world.raft(one.node).is_none() {
-                Err(ProposeError::Stopped {
-                    reason: StopReason::Shutdown,
-                    outcome: Outcome::Unknown,
-                })
-            } else {
-                self.waiting.push(one);
-                continue;
-            };
-            // A client that has waited for too long is gone.
-            let _ = one.reply.send(answer);
+        for mut one in std::mem::take(&mut self.waiting) {
+            match one.answer.try_recv() {
+                // A client that has waited for too long is gone.
+                Ok(answer) => drop(one.reply.send(answer)),
+                Err(TryRecvError::Empty) => self.waiting.push(one),
+                Err(TryRecvError::Closed) => {} // A node on another disk has taken its place.
+            }
         }
         self.waiting.len() < before
     }
 
     /// Lets every client continue as far as possible. Returns whether a request has ended.
-    fn think(&mut self, world: &mut Cluster) -> bool {
+    fn think(&mut self, script: &mut Script) -> bool {
         self.runtime();
         let runtime = self.runtime.as_ref().expect("it is there");
         let _inside = runtime.enter();
@@ -274,7 +257,7 @@ impl Clients {
                         told
                     }
                 };
-                world.see(format!("{name}: {told}"));
+                script.see(format!("{name}: {told}"));
                 is_any_over = true;
             }
         }
@@ -282,7 +265,7 @@ impl Clients {
     }
 
     /// Sends the requests of the clients to their nodes. Returns whether there were any.
-    fn send(&mut self, world: &mut Cluster) -> bool {
+    fn send(&mut self, script: &mut Script) -> bool {
         let asked = std::mem::take(&mut *self.asked.lock().unwrap());
         let is_any = !asked.is_empty();
         for one in asked {
@@ -292,22 +275,22 @@ impl Clients {
                 reply,
             } = one;
             let node = self.clients[&client].at;
-            world.see(format!("{client}: asks {node}: {}", request_of(&command)));
-            world.answer = None;
-            world.step(
-                node,
-                Event::Proposed(Conditions::default(), vec![Proposal::command(command)]),
-            );
-            match world.answer.take() {
-                Some(Ok(id)) => self.waiting.push(Waiting {
-                    client,
-                    node,
-                    id,
-                    reply,
-                }),
-                // The node is down or refuses the command, so the command is in no log.
-                refused => drop(reply.send(Err(unsent(refused)))),
+            script.see(format!("{client}: asks {node}: {}", request_of(&command)));
+            if script.cluster.raft(node).is_none() {
+                drop(reply.send(Err(ProposeError::NotLeader { leader: None })));
+                continue;
             }
+            let (sender, answer) = oneshot::channel();
+            script.node(node).calls.own.proposals.propose(Responder {
+                reply: sender.into(),
+                deadline: None,
+            });
+            script.propose(node, Conditions::default(), Proposal::command(command));
+            self.waiting.push(Waiting {
+                client,
+                answer,
+                reply,
+            });
         }
         is_any
     }
@@ -327,24 +310,6 @@ impl Clients {
     }
 }
 
-fn unsent(refused: Option<Result<LogId, Refusal>>) -> ProposeError {
-    match refused {
-        Some(Err(Refusal::Overloaded | Refusal::DiskFull(_))) => ProposeError::Overloaded,
-        Some(Err(Refusal::Transferring(to))) => ProposeError::Transferring { to },
-        Some(Err(Refusal::NotLeader(leader))) => ProposeError::NotLeader { leader },
-        None => ProposeError::NotLeader { leader: None },
-        other => panic!("no client of a scenario is answered {other:?}"),
-    }
-}
-
 fn patience(command: &Command<'_>) -> Duration {
     Duration::from_millis(command.number("within").unwrap_or(PATIENCE_MS))
-}
-
-impl fmt::Debug for Clients {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Clients")
-            .field("clients", &self.clients.keys())
-            .finish_non_exhaustive()
-    }
 }

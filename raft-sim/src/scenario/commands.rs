@@ -36,7 +36,7 @@
 //! | `partition 1\|2,3`, `heal` | cuts the network, joins it |
 //! | `cut 1,2 3` | loses all messages from nodes 1 and 2 to node 3 until `heal` |
 //! | `unreachable 1 2` | tells node 1 that its messages to node 2 may be lost |
-//! | `snapshot 1` | takes a snapshot of node 1 |
+//! | `snapshot 1` | takes a snapshot of node 1, at once or after the one in progress |
 //! | `spoil 1` | from now on the newest snapshot of node 1 cannot be read |
 //! | `outcome 1 to=3 term=2 [last=7.2]` | tells node 1 that a snapshot of that term arrived, or did not |
 //! | `client a 1 [lifetime=5000] [window=4] [sessions=10] [response=64]` | client `a` opens a session at node 1; the session expires after this many ms |
@@ -60,27 +60,29 @@ use raft_core::config::Config;
 use raft_core::consensus::{Conditions, Event, TransferTarget};
 use raft_core::entry::Proposal;
 use raft_core::id::{LogIndex, NodeId, RecoveryEpoch, Term};
-use raft_core::internal::Job;
 use raft_core::membership::Membership;
 use raft_core::message::ReadId;
 use raft_core::{FormerIncarnations, HardState};
 
 use super::calm;
 use super::clients::Clients;
-use super::cluster::Cluster;
 use super::command::{Command, list, priorities, to_usize};
 use super::incarnations;
 use super::inject;
-use super::member::{Member, written};
+use super::machine::SharedList;
+use super::member::written;
 use super::print::{self, Parcel};
 use super::restoring::Backups;
+use super::script::Script;
 use super::streams::Streams;
 use super::survivors::Survivors;
+use crate::node::SimNode;
+use crate::world::Rigor;
 
 /// Carries out the commands of one scenario.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Harness {
-    pub(crate) cluster: Cluster,
+    pub(crate) script: Script,
     reads: u64,
     pub(crate) clients: Clients,
     pub(crate) backups: Backups,
@@ -103,53 +105,53 @@ pub(crate) const COMMANDS: &[(&str, Run)] = &[
     ("configure", Harness::configure),
     ("told", Harness::told),
     // Time.
-    ("stabilize", |it, _| it.cluster.stabilize()),
-    ("advance", |it, command| it.cluster.advance(command.duration(), false)),
-    ("pause", |it, command| it.cluster.pause(command.duration())),
+    ("stabilize", |it, _| it.script.stabilize()),
+    ("advance", |it, command| it.script.advance(command.duration(), false)),
+    ("pause", |it, command| it.script.pause(command.duration())),
     ("run", Harness::run),
     // The network.
     ("deliver", Harness::deliver),
     ("drop", Harness::drop_parcels),
-    ("duplicate", |it, command| it.cluster.pool.extend(it.chosen(command))),
-    ("hold", |it, command| { let chosen = it.choose(command); it.cluster.held.extend(chosen); }),
-    ("delay", |it, command| it.cluster.delayed.extend(command.links())),
-    ("release", |it, _| it.cluster.release()),
-    ("block", |it, command| it.cluster.blocked.extend([command.word(0).to_owned()])),
-    ("unblock", |it, _| it.cluster.blocked.clear()),
-    ("partition", |it, command| it.cluster.groups = command.words.join("").split('|').map(list).collect()),
-    ("cut", |it, command| it.cluster.cuts.extend(command.links())),
-    ("heal", |it, _| it.cluster.heal()),
-    ("unreachable", |it, command| for (node, lost) in command.links() { it.cluster.step(node, Event::Unreachable(lost)); }),
-    ("inject", |it, command| inject::deliver(&mut it.cluster, command)),
+    ("duplicate", |it, command| it.script.pool.extend(it.chosen(command))),
+    ("hold", |it, command| { let chosen = it.choose(command); it.script.held.extend(chosen); }),
+    ("delay", |it, command| it.script.delayed.extend(command.links())),
+    ("release", |it, _| it.script.release()),
+    ("block", |it, command| it.script.blocked.extend([command.word(0).to_owned()])),
+    ("unblock", |it, _| it.script.blocked.clear()),
+    ("partition", |it, command| it.script.groups = command.words.join("").split('|').map(list).collect()),
+    ("cut", |it, command| it.script.cuts.extend(command.links())),
+    ("heal", |it, _| it.script.heal()),
+    ("unreachable", |it, command| for (node, lost) in command.links() { it.script.step(node, Event::Unreachable(lost)); }),
+    ("inject", |it, command| inject::deliver(&mut it.script, command)),
     // Processes.
     ("nodes", Harness::nodes),
     ("load", Harness::load),
     ("crash", Harness::crash),
-    ("restart", |it, command| it.each(command, |world, node| restart(world, node, command.number("program")))),
-    ("suspend", |it, command| it.cluster.suspended.extend(command.nodes(0))),
-    ("resume", |it, command| it.cluster.suspended.retain(|node| !command.nodes(0).contains(node))),
-    ("apply", |it, command| it.each(command, Cluster::let_apply)),
+    ("restart", |it, command| it.each(command, |script, node| restart(script, node, command.number("program")))),
+    ("suspend", |it, command| it.script.suspended.extend(command.nodes(0))),
+    ("resume", |it, command| it.script.suspended.retain(|node| !command.nodes(0).contains(node))),
+    ("apply", |it, command| it.each(command, Script::let_apply)),
     // Disks.
     ("persist", Harness::persist),
     ("fetch", |it, command| it.each(command, fetch)),
-    ("stall", |it, command| it.cluster.stalled.extend(command.nodes(0))),
-    ("unstall", |it, command| it.cluster.stalled.retain(|node| !command.nodes(0).contains(node))),
+    ("stall", |it, command| it.script.stalled.extend(command.nodes(0))),
+    ("unstall", |it, command| it.script.stalled.retain(|node| !command.nodes(0).contains(node))),
     ("full", |it, command| it.step(command, &Event::DiskSpaceChanged { is_full: true })),
     ("room", |it, command| it.step(command, &Event::DiskSpaceChanged { is_full: false })),
-    ("wipe", |it, command| incarnations::wipe(&mut it.cluster, command)),
-    ("damage", |it, command| incarnations::damage(&mut it.cluster, command)),
-    ("copy", |it, command| incarnations::copy(&mut it.cluster, command)),
-    ("put-back", |it, command| incarnations::put_back(&mut it.cluster, command)),
+    ("wipe", |it, command| incarnations::wipe(&mut it.script, command)),
+    ("damage", |it, command| incarnations::damage(&mut it.script, command)),
+    ("copy", |it, command| incarnations::copy(&mut it.script, command)),
+    ("put-back", |it, command| incarnations::put_back(&mut it.script, command)),
     // Snapshots, backups and recoveries.
-    ("snapshot", |it, command| it.each(command, |world, node| { world.work_at_once(node, vec![Job::TakeSnapshot]); world.drain(); })),
+    ("snapshot", |it, command| it.each(command, Script::take_snapshot)),
     ("spoil", |it, command| it.each(command, spoil)),
-    ("stream", |it, command| it.streams.go_on(&mut it.cluster, command)),
+    ("stream", |it, command| it.streams.go_on(&mut it.script, command)),
     ("outcome", Harness::outcome),
-    ("backup", |it, command| it.backups.keep(&mut it.cluster, command.node())),
-    ("restore", |it, command| it.backups.restore(&mut it.cluster, command)),
-    ("plan", |it, command| it.survivors.plan(&mut it.cluster, command)),
-    ("force", |it, command| it.survivors.force(&mut it.cluster, command)),
-    ("follow", |it, command| it.survivors.follow(&mut it.cluster, command)),
+    ("backup", |it, command| it.backups.keep(&mut it.script, command.node())),
+    ("restore", |it, command| it.backups.restore(&mut it.script, command)),
+    ("plan", |it, command| it.survivors.plan(&mut it.script, command)),
+    ("force", |it, command| it.survivors.force(&mut it.script, command)),
+    ("follow", |it, command| it.survivors.follow(&mut it.script, command)),
     // Clients with sessions.
     ("client", |it, command| it.clients.open(command)),
     ("ask", |it, command| it.clients.ask(command)),
@@ -158,15 +160,15 @@ pub(crate) const COMMANDS: &[(&str, Run)] = &[
     ("turn", |it, command| it.clients.turn(command)),
     ("miss", |it, command| it.clients.miss(command)),
     // Checks and output.
-    ("serves", |it, command| { it.streams.break_all(&mut it.cluster); calm::serves(&mut it.cluster, command); }),
-    ("forget", |it, command| it.cluster.forget(command.node())),
-    ("status", |it, command| it.each(command, Cluster::show_status)),
-    ("log", |it, command| it.show(command, |member| Some(print::contents(&written(&member.disk).entries)))),
-    ("state", |it, command| it.show(command, |member| Some(member.list.commands().join(" ")))),
-    ("members", |it, command| it.show(command, |member| Some(print::members(&member.raft.as_ref()?.status())))),
-    ("incarnations", |it, command| it.show(command, |member| Some(print::recorded(&member.raft.as_ref()?.status())))),
-    ("sessions", |it, command| it.show(command, |member| Some(format!("{} open", member.list.sessions())))),
-    ("messages", |it, _| it.cluster.seen.extend(it.cluster.pool.iter().map(Parcel::line))),
+    ("serves", |it, command| { it.streams.break_all(&mut it.script); calm::serves(&mut it.script, command); }),
+    ("forget", |it, command| it.script.forget(command.node())),
+    ("status", |it, command| it.each(command, Script::show_status)),
+    ("log", |it, command| it.show(command, |node, _| Some(print::contents(&written(&node.disk).entries)))),
+    ("state", |it, command| it.show(command, |_, list| Some(list.commands().join(" ")))),
+    ("members", |it, command| it.show(command, |node, _| Some(print::members(&node.raft.as_ref()?.status())))),
+    ("incarnations", |it, command| it.show(command, |node, _| Some(print::recorded(&node.raft.as_ref()?.status())))),
+    ("sessions", |it, command| it.show(command, |_, list| Some(format!("{} open", list.sessions())))),
+    ("messages", |it, _| it.script.seen.extend(it.script.pool.iter().map(Parcel::line))),
 ];
 
 impl Harness {
@@ -179,12 +181,12 @@ impl Harness {
                 None => (line.as_str(), false),
             };
             self.command(&Command::new(line));
-            let shown = std::mem::take(&mut self.cluster.seen);
+            let shown = std::mem::take(&mut self.script.seen);
             if !quiet {
                 seen.extend(shown);
             }
-            self.clients.go_on(&mut self.cluster);
-            seen.append(&mut self.cluster.seen);
+            self.clients.go_on(&mut self.script);
+            seen.append(&mut self.script.seen);
         }
         seen
     }
@@ -197,31 +199,31 @@ impl Harness {
 
     fn drop_parcels(&mut self, command: &Command<'_>) {
         for parcel in &self.choose(command) {
-            self.cluster.lose(parcel);
+            self.script.lose(parcel);
         }
-        self.cluster.drain();
+        self.script.drain();
     }
 
     fn run(&mut self, command: &Command<'_>) {
-        self.cluster.hide_routine = true;
-        self.cluster.advance(command.duration(), true);
-        self.cluster.hide_routine = false;
+        self.script.hide_routine = true;
+        self.script.advance(command.duration(), true);
+        self.script.hide_routine = false;
     }
 
     fn configure(&mut self, command: &Command<'_>) {
-        let world = &mut self.cluster;
+        let script = &mut self.script;
         for (field, value) in &command.pairs {
-            configure(&mut world.config, field, value);
+            configure(&mut script.config, field, value);
         }
-        world.config.validate().unwrap();
-        self.each(command, |world, node| {
-            let config = world.config.clone();
-            if let Some(raft) = &world.members[&node].raft {
-                let watched = world.watched.entry(node).or_default();
-                watched.settings_change(node, raft, world.now);
+        script.config.validate().unwrap();
+        self.each(command, |script, node| {
+            let config = script.config.clone();
+            if let Some(raft) = &script.cluster.nodes[&node].raft {
+                let watched = script.cluster.watched.entry(node).or_default();
+                watched.settings_change(node, raft, script.cluster.now);
             }
-            world.member(node).config = config.clone();
-            world.step(node, Event::ConfigChanged(Box::new(config)));
+            script.node(node).config = config.clone();
+            script.step(node, Event::ConfigChanged(Box::new(config)));
         });
     }
 
@@ -232,14 +234,15 @@ impl Harness {
     }
 
     fn step(&mut self, command: &Command<'_>, event: &Event) {
-        self.each(command, |world, node| world.step(node, event.clone()));
+        self.each(command, |script, node| script.step(node, event.clone()));
     }
 
     /// Shows one line about each node.
-    fn show(&mut self, command: &Command<'_>, line: fn(&Member) -> Option<String>) {
-        self.each(command, |world, node| {
-            let line = line(world.member(node)).unwrap_or("down".to_owned());
-            world.see(format!("{node}: {line}"));
+    fn show(&mut self, command: &Command<'_>, line: fn(&SimNode, &SharedList) -> Option<String>) {
+        self.each(command, |script, node| {
+            let line = line(&script.cluster.nodes[&node], &script.members[&node].list);
+            let line = line.unwrap_or("down".to_owned());
+            script.see(format!("{node}: {line}"));
         });
     }
 
@@ -251,38 +254,39 @@ impl Harness {
             Some(_) => Event::SnapshotSent { to, term, last },
             None => Event::SnapshotNotSent { to, term, last },
         };
-        self.cluster.step(command.node(), event);
+        self.script.step(command.node(), event);
     }
 
     fn nodes(&mut self, command: &Command<'_>) {
         let nodes = command.nodes(0);
-        self.cluster = Cluster::default();
+        self.script = Script::new();
+        self.streams = Streams::default();
         self.clients = Clients::default();
-        let world = &mut self.cluster;
-        world.config.snapshots_retained = 1;
+        let script = &mut self.script;
+        script.config.snapshots_retained = 1;
         let (mut wanted, mut learners) = (Vec::new(), BTreeSet::new());
         let mut is_founded = true;
         for (key, value) in &command.pairs {
             match (*key, *value) {
-                ("disk", "instant") => world.instant_disk = true,
-                ("machine", "slow") => world.slow_machine = true,
-                ("reader", "slow") => world.slow_reader = true,
-                ("reader", "slowest") => world.slowest_reader = true,
-                ("calls", "shown") => world.shows_calls = true,
-                ("snapshots", "fail") => world.no_snapshots = true,
-                ("snapshots", "slow") => world.slow_snapshots = true,
-                ("machine", "sessions") => world.in_sessions = true,
-                ("snapshots", "in-parts") => world.in_parts = true,
-                ("machine", "durable") => world.durable_machine = true,
+                ("disk", "instant") => script.instant_disk = true,
+                ("machine", "slow") => script.slow_machine = true,
+                ("reader", "slow") => script.slow_reader = true,
+                ("reader", "slowest") => script.slowest_reader = true,
+                ("calls", "shown") => script.shows_calls = true,
+                ("snapshots", "fail") => script.no_snapshots = true,
+                ("snapshots", "slow") => script.slow_snapshots = true,
+                ("machine", "sessions") => script.in_sessions = true,
+                ("snapshots", "in-parts") => script.in_parts = true,
+                ("machine", "durable") => script.durable_machine = true,
                 ("priority", list) => wanted = priorities(list),
                 ("learners", nodes) => learners = list(nodes),
-                ("seeds", "fresh") => world.starts = Some(0),
-                ("peers", "faulty") => world.has_faulty_peers = true,
+                ("seeds", "fresh") => script.starts = Some(0),
+                ("peers", "faulty") => script.cluster.rigor = Rigor::Node,
                 ("incarnations", "unknown") => is_founded = false,
-                (field, value) => configure(&mut world.config, field, value),
+                (field, value) => configure(&mut script.config, field, value),
             }
         }
-        world.config.validate().unwrap();
+        script.config.validate().unwrap();
         let members = nodes.iter().map(|node| (*node, format!("node-{node}")));
         let (learners, voters): (Vec<_>, Vec<_>) =
             members.partition(|(node, _)| learners.contains(node));
@@ -294,13 +298,13 @@ impl Harness {
             membership = membership.with_incarnations(nodes.iter().map(|id| (*id, id.get())));
         }
         for node in nodes {
-            let mut member = Member::new(node, &[1], &membership, world.in_sessions);
+            let mut member = SimNode::with_log(node, &[1], &membership);
             member.disk.durable_mut().former =
                 (!is_founded).then(FormerIncarnations::of_empty_stores);
-            world.put(member);
-            world.check_loaded(node);
+            script.put(member);
+            script.check_loaded(node);
         }
-        world.membership = Some(membership);
+        script.membership = Some(membership);
     }
 
     fn load(&mut self, command: &Command<'_>) {
@@ -310,18 +314,18 @@ impl Harness {
             "none" => Vec::new(),
             terms => terms.split(',').map(|term| term.parse().unwrap()).collect(),
         };
-        let world = &mut self.cluster;
-        let membership = world.membership.as_ref().expect("nodes come first");
-        let mut member = Member::new(node, &terms, membership, world.in_sessions);
+        let script = &mut self.script;
+        let membership = script.membership.as_ref().expect("nodes come first");
+        let mut member = SimNode::with_log(node, &terms, membership);
         let last = terms.last().copied().unwrap_or_default();
         member.disk.durable_mut().hard_state = HardState {
             term: Term::new(command.number("term").unwrap_or(last)),
             vote: command.number("vote").map(NodeId::new),
         };
         member.epoch = RecoveryEpoch::new(command.number("epoch").unwrap_or_default());
-        world.put(member);
-        world.check_loaded(node);
-        world.show_status(node);
+        script.put(member);
+        script.check_loaded(node);
+        script.show_status(node);
     }
 
     fn propose(&mut self, command: &Command<'_>) {
@@ -340,7 +344,7 @@ impl Harness {
             forward,
         };
         let event = Event::Proposed(conditions, proposal.collect());
-        self.cluster.step(command.node(), event);
+        self.script.step(command.node(), event);
     }
 
     fn change(&mut self, command: &Command<'_>) {
@@ -386,7 +390,7 @@ impl Harness {
         for node in command.nodes(0) {
             self.reads += 1;
             let read = ReadId(self.reads);
-            self.cluster.see(format!("{node}: read {}", read.0));
+            self.script.see(format!("{node}: read {}", read.0));
             let millis = |key| command.number(key).map(Duration::from_millis);
             let event = match (command.number("at"), millis("lag"), millis("timed")) {
                 (Some(index), ..) => Event::AppliedAwaited(vec![read], LogIndex::new(index)),
@@ -395,28 +399,26 @@ impl Harness {
                 _ if command.words.contains(&"lease") => Event::LeaseReadsRequested(vec![read]),
                 _ => Event::ReadsRequested(vec![read]),
             };
-            self.cluster.step(node, event);
+            self.script.step(node, event);
         }
     }
 
     fn deliver(&mut self, command: &Command<'_>) {
         let chosen = self.choose(command);
         if chosen.is_empty() {
-            self.cluster.see("nothing is on its way");
+            self.script.see("nothing is on its way");
         }
         for parcel in chosen {
-            self.cluster.deliver(parcel);
+            self.script.deliver(parcel);
         }
     }
 
     fn persist(&mut self, command: &Command<'_>) {
         let count = command.number("count").map_or(usize::MAX, to_usize);
         for node in command.nodes(0) {
-            match self.cluster.member(node).persist(count) {
-                Some(event) => self.cluster.step(node, event),
-                None => self
-                    .cluster
-                    .see(format!("{node}: nothing waits for the disk")),
+            if !self.script.persist(node, count) {
+                self.script
+                    .see(format!("{node}: nothing waits for the disk"));
             }
         }
     }
@@ -425,9 +427,8 @@ impl Harness {
         let node = command.node();
         let kept = command.number("keep").map_or(0, to_usize);
         let torn = command.words.contains(&"torn");
-        let keep_machine = self.cluster.durable_machine;
-        let member = self.cluster.member(node);
-        member.stop(keep_machine);
+        self.script.stop(node);
+        let member = self.script.node(node);
         member.disk.sync(kept);
         let mut lost = member.disk.lose_unsynced();
         if torn && let Some(hard_state) = lost.first_mut().and_then(|write| write.hard_state.take())
@@ -435,27 +436,27 @@ impl Harness {
             member.disk.durable_mut().hard_state = hard_state;
         }
         let lost: Vec<String> = lost.iter().map(print::write).collect();
-        self.cluster.see(match lost.is_empty() {
+        self.script.see(match lost.is_empty() {
             true => format!("{node}: crashes"),
             false => format!("{node}: crashes and loses {}", lost.join("; ")),
         });
     }
 
     /// Does something at each node of the list, or at every node if there is no list.
-    fn each(&mut self, command: &Command<'_>, act: impl Fn(&mut Cluster, NodeId)) {
+    fn each(&mut self, command: &Command<'_>, act: impl Fn(&mut Script, NodeId)) {
         let nodes = match command.words.is_empty() {
-            true => self.cluster.members.keys().copied().collect(),
+            true => self.script.members.keys().copied().collect(),
             false => command.nodes(0),
         };
         for node in nodes {
-            act(&mut self.cluster, node);
+            act(&mut self.script, node);
         }
     }
 
     /// Copies of the messages that `command` selects.
     fn chosen(&self, command: &Command<'_>) -> Vec<Parcel> {
         let limit = command.number("count").map_or(usize::MAX, to_usize);
-        let pool = self.cluster.pool.iter();
+        let pool = self.script.pool.iter();
         let chosen = pool.filter(|parcel| command.chooses(parcel)).take(limit);
         chosen.cloned().collect()
     }
@@ -463,38 +464,42 @@ impl Harness {
     /// Removes the messages that `command` selects from the pool.
     fn choose(&mut self, command: &Command<'_>) -> Vec<Parcel> {
         let limit = command.number("count").map_or(usize::MAX, to_usize);
-        let pool = &mut self.cluster.pool;
+        let pool = &mut self.script.pool;
         let chosen = pool.extract_if(.., |parcel| command.chooses(parcel));
         chosen.take(limit).collect()
     }
 }
 
-fn fetch(world: &mut Cluster, node: NodeId) {
-    let event = world.member(node).fetched.pop_front();
-    world.step(node, event.expect("something was read"));
+fn fetch(script: &mut Script, node: NodeId) {
+    let report = script.member(node).fetched.pop_front();
+    let report = report.expect("something was read");
+    script.act(node, report);
 }
 
-fn spoil(world: &mut Cluster, node: NodeId) {
-    let member = world.member(node);
-    member.spoilt = Some(member.disk.newest_stored().expect("there is a snapshot"));
+fn spoil(script: &mut Script, node: NodeId) {
+    let disk = &mut script.node(node).disk;
+    disk.apart.spoilt = Some(disk.newest_stored().expect("there is a snapshot"));
 }
 
-fn elect(world: &mut Cluster, node: NodeId) {
-    let seen = std::mem::take(&mut world.seen);
-    world.step(node, Event::CampaignRequested);
-    world.stabilize();
-    world.seen = seen;
-    world.show_status(node);
+fn elect(script: &mut Script, node: NodeId) {
+    let seen = std::mem::take(&mut script.seen);
+    script.step(node, Event::CampaignRequested);
+    script.stabilize();
+    script.seen = seen;
+    script.show_status(node);
 }
 
-fn restart(world: &mut Cluster, node: NodeId, program: Option<u64>) {
-    let member = world.member(node);
+fn restart(script: &mut Script, node: NodeId, program: Option<u64>) {
+    let member = script.member(node);
     let program = program.map(|version| u16::try_from(version).unwrap());
     member.list.program = program.unwrap_or(member.list.program);
-    assert!(member.raft.is_none(), "node {node} is running");
-    world.start(node);
-    world.step(node, Event::TimePassed);
-    world.show_status(node);
+    assert!(
+        script.cluster.raft(node).is_none(),
+        "node {node} is running"
+    );
+    script.start(node);
+    script.step(node, Event::TimePassed);
+    script.show_status(node);
 }
 
 fn configure(config: &mut Config, field: &str, value: &str) {

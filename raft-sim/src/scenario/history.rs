@@ -9,7 +9,7 @@ use raft_core::id::{Incarnation, LogId, LogIndex, NodeId, Term};
 use raft_core::membership::Membership;
 use raft_core::time::Timestamp;
 
-use crate::check::{Checks, Held};
+use crate::check::Checks;
 use crate::node::disk::Image;
 use crate::node::machine::Machine;
 
@@ -31,13 +31,12 @@ impl History {
         kept
     }
 
-    pub(crate) fn appended(&mut self, entries: &[Entry]) -> Held {
+    pub(crate) fn note_entries(&mut self, entries: &[Entry]) {
         for entry in entries {
             self.entries
                 .entry(entry.id())
                 .or_insert_with(|| entry.clone());
         }
-        self.checks.appended(entries)
     }
 
     pub(crate) fn note_commits(&mut self, now: Timestamp) {

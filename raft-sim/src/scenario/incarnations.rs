@@ -5,13 +5,14 @@ use raft_core::consensus::Event;
 use raft_core::id::{Incarnation, NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;
 
-use super::cluster::{Cluster, DiskCopy};
 use super::command::{Command, list};
-use super::member::{INCARNATIONS_APART, Member};
+use super::member::INCARNATIONS_APART;
+use super::script::{DiskCopy, Script};
+use crate::node::SimNode;
 
 /// A node that has lost its disk starts with the same id. It has the initial membership or, with `joins`,
 /// none. With `voters` it has a different one than the group had.
-pub(crate) fn wipe(world: &mut Cluster, command: &Command<'_>) {
+pub(crate) fn wipe(script: &mut Script, command: &Command<'_>) {
     let joins = command.words.contains(&"joins");
     let terms: &[u64] = if joins { &[] } else { &[1] };
     let voters = command.value("voters").map(|voters| {
@@ -20,58 +21,59 @@ pub(crate) fn wipe(world: &mut Cluster, command: &Command<'_>) {
             .expect("they differ")
     });
     let former = FormerIncarnations::of_empty_stores();
-    rebuild(world, command.node(), (terms, voters), former);
+    rebuild(script, command.node(), (terms, voters), former);
 }
 
 /// Copies the disk of a node.
-pub(crate) fn copy(world: &mut Cluster, command: &Command<'_>) {
-    let member = world.member(command.node());
+pub(crate) fn copy(script: &mut Script, command: &Command<'_>) {
+    let member = script.node(command.node());
     let copy = DiskCopy {
         image: member.disk.durable().clone(),
-        spoilt: member.spoilt,
+        spoilt: member.disk.apart.spoilt,
         incarnation: member.incarnation,
         epoch: member.epoch,
     };
-    world.copies.insert(command.node(), copy);
+    script.copies.insert(command.node(), copy);
 }
 
 /// Replaces the disk by an old copy, and starts the node on it.
-pub(crate) fn put_back(world: &mut Cluster, command: &Command<'_>) {
+pub(crate) fn put_back(script: &mut Script, command: &Command<'_>) {
     let node = command.node();
-    let copy = world.copies.get(&node).cloned();
+    let copy = script.copies.get(&node).cloned();
     let copy = copy.expect("the scenario has kept a copy of this disk");
-    let membership = world.membership.as_ref().expect("nodes come first");
-    let mut member = Member::new(node, &[], membership, world.in_sessions);
-    (member.disk, member.spoilt) = (copy.image.into(), copy.spoilt);
+    let membership = script.membership.as_ref().expect("nodes come first");
+    let mut member = SimNode::with_log(node, &[], membership);
+    member.disk = copy.image.into();
+    member.disk.apart.spoilt = copy.spoilt;
     (member.incarnation, member.epoch) = (copy.incarnation, copy.epoch);
-    world.put(member);
-    world.step(node, Event::TimePassed);
-    world.show_status(node);
+    script.put(member);
+    script.step(node, Event::TimePassed);
+    script.show_status(node);
 }
 
 /// Starts a node whose stores were damaged and rebuilt. They know their former owner, unless the old stores
 /// were unreadable.
-pub(crate) fn damage(world: &mut Cluster, command: &Command<'_>) {
+pub(crate) fn damage(script: &mut Script, command: &Command<'_>) {
     let node = command.node();
     let is_readable = !command.words.contains(&"unreadable");
-    let member = world.member(node);
-    let identity = Some(member.identity(member.epoch)).filter(|_| is_readable);
+    let member = script.node(node);
+    let identity = Some(member.identity()).filter(|_| is_readable);
     let before = member.disk.durable().former.clone();
     let former = FormerIncarnations::new(identity, before.filter(|_| is_readable), "rot");
-    rebuild(world, node, (&[], None), former);
+    rebuild(script, node, (&[], None), former);
 }
 
 fn rebuild(
-    world: &mut Cluster,
+    script: &mut Script,
     node: NodeId,
     (terms, voters): (&[u64], Option<Membership>),
     former: FormerIncarnations,
 ) {
     // A copy that was put back has an earlier incarnation. No incarnation is used twice.
-    let lost = world.members.get(&node);
-    let disks = lost.into_iter().flat_map(|member| member.disks());
+    let lost = script.cluster.nodes.get(&node);
+    let disks = lost.into_iter().flat_map(SimNode::disks);
     let latest = disks.map(|(of, _)| of.get()).fold(node.get(), u64::max);
-    let membership = voters.as_ref().or(world.membership.as_ref());
+    let membership = voters.as_ref().or(script.membership.as_ref());
     let membership = membership.expect("nodes come first");
     // The node is started with the epoch of its group. After a recovery it ignores initial members.
     let epoch = lost.map(|member| member.epoch).unwrap_or_default();
@@ -80,10 +82,10 @@ fn rebuild(
     } else {
         &[]
     };
-    let mut member = Member::new(node, terms, membership, world.in_sessions);
+    let mut member = SimNode::with_log(node, terms, membership);
     member.epoch = epoch;
     member.incarnation = Incarnation::new(latest + INCARNATIONS_APART);
     member.disk.durable_mut().former = Some(former);
-    world.put(member);
-    world.show_status(node);
+    script.put(member);
+    script.show_status(node);
 }

@@ -4,36 +4,37 @@ use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, FoundingId, GroupId, Incarnation, LogIndex, NodeId, Term};
 use raft_core::message::{Body, Message, ReadId, Round};
 
-use super::cluster::Cluster;
 use super::command::Command;
 use super::member::{entry_after, written};
 use super::print::Parcel;
+use super::script::Script;
+use crate::world::{Rigor, Way};
 
 /// Delivers the message that a command describes.
-pub(crate) fn deliver(world: &mut Cluster, command: &Command<'_>) {
-    let parcel = parcel(command, world);
+pub(crate) fn deliver(script: &mut Script, command: &Command<'_>) {
+    let parcel = parcel(command, script);
     let term = Term::new(command.number("term").unwrap_or_default());
-    let receiver = world.members.get(&parcel.to());
+    let receiver = script.cluster.nodes.get(&parcel.to());
     let is_stale = receiver.is_some_and(|it| term < it.disk.durable().hard_state.term);
-    world.has_heard_a_lie |= !is_stale;
-    world.deliver(parcel);
+    if !is_stale {
+        script.cluster.rigor = script.cluster.rigor.min(Rigor::Safety);
+    }
+    script.deliver(parcel);
 }
 
-fn parcel(command: &Command<'_>, world: &Cluster) -> Parcel {
+fn parcel(command: &Command<'_>, script: &Script) -> Parcel {
     if command.word(0) != "snapshot" {
-        return Parcel::Message(message(command, world));
+        return Parcel::Message(message(command, script));
     }
     let node = |key| NodeId::new(command.number(key).unwrap_or_default());
-    let newest = world.members[&node("from")].newest_snapshot();
-    Parcel::Snapshot {
-        from: node("from"),
-        to: node("to"),
-        term: Term::new(command.number("term").unwrap_or_default()),
-        snapshot: Box::new(newest.expect("the sender has a snapshot").clone()),
-    }
+    let sender = &script.cluster.nodes[&node("from")];
+    let (from, process, to) = (sender.id, sender.process, node("to"));
+    let term = Term::new(command.number("term").unwrap_or_default());
+    let newest = sender.newest_snapshot().expect("the sender has a snapshot");
+    Parcel::Snapshot(Way { from, process, to }, term, Box::new(newest.clone()))
 }
 
-fn message(command: &Command<'_>, world: &Cluster) -> Message {
+fn message(command: &Command<'_>, script: &Script) -> Message {
     let number = |key| command.number(key).unwrap_or_default();
     let index = |key| LogIndex::new(number(key));
     let granted = command.value("granted") == Some("yes");
@@ -53,7 +54,7 @@ fn message(command: &Command<'_>, world: &Cluster) -> Message {
         },
         "vote" => Body::Vote { last, transfer },
         "vote-reply" => Body::VoteReply { granted },
-        "append" => append(command, world),
+        "append" => append(command, script),
         "append-accepted" => Body::AppendAccepted {
             matched: index("matched"),
         },
@@ -63,7 +64,7 @@ fn message(command: &Command<'_>, world: &Cluster) -> Message {
         },
         "heartbeat" => Body::Heartbeat {
             round,
-            commit: committed(command, world),
+            commit: committed(command, script),
             acknowledged: None,
         },
         "heartbeat-reply" => Body::HeartbeatReply {
@@ -79,7 +80,7 @@ fn message(command: &Command<'_>, world: &Cluster) -> Message {
             lease: false,
             time_within: None,
         },
-        "read-index-reply" => read_index_reply(index("index"), world),
+        "read-index-reply" => read_index_reply(index("index"), script),
         "timeout-now" => Body::TimeoutNow,
         "prepare-to-lead" => Body::PrepareToLead,
         "ready-to-lead" => Body::ReadyToLead,
@@ -101,8 +102,8 @@ fn message(command: &Command<'_>, world: &Cluster) -> Message {
 }
 
 /// The reply to the last request for a read index that is on its way.
-fn read_index_reply(index: LogIndex, world: &Cluster) -> Body {
-    let asked = world.pool.iter().rev().find_map(|parcel| match parcel {
+fn read_index_reply(index: LogIndex, script: &Script) -> Body {
+    let asked = script.pool.iter().rev().find_map(|parcel| match parcel {
         Parcel::Message(Message {
             body: Body::ReadIndex { read, .. },
             ..
@@ -115,25 +116,25 @@ fn read_index_reply(index: LogIndex, world: &Cluster) -> Body {
 }
 
 /// `commit=4`: the receiver's own entry 4, as if the sender had the same. `names=4.2`: an invented entry.
-fn committed(command: &Command<'_>, world: &Cluster) -> ChainLink {
+fn committed(command: &Command<'_>, script: &Script) -> ChainLink {
     if command.value("names").is_some() {
         let id = command.log_id("names");
         return ChainLink { id, checksum: 0 };
     }
     let receiver = NodeId::new(command.number("to").unwrap_or_default());
-    let log = written(&world.members[&receiver].disk);
+    let log = written(&script.cluster.nodes[&receiver].disk);
     let index = LogIndex::new(command.number("commit").unwrap_or_default());
     log.entry(index).map_or(log.purged(), Entry::link)
 }
 
 /// `prev=2.1 terms=1,2`: entries of these terms, right after the receiver's own entry `prev`.
-fn append(command: &Command<'_>, world: &Cluster) -> Body {
+fn append(command: &Command<'_>, script: &Script) -> Body {
     let previous = command.log_id("prev");
     let receiver = NodeId::new(command.number("to").unwrap_or_default());
-    let log = written(&world.members[&receiver].disk);
+    let log = written(&script.cluster.nodes[&receiver].disk);
     let mut link = log.entry(previous.index).map_or(log.purged(), Entry::link);
     link.id = previous;
-    let membership = world.membership.as_ref().expect("nodes come first");
+    let membership = script.membership.as_ref().expect("nodes come first");
     let mut entries = Vec::new();
     for term in command
         .value("terms")

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use raft_core::entry::{Entry, Payload};
-use raft_core::id::LogId;
+use raft_core::id::{LogId, LogIndex};
 use raft_core::restoration::Restoration;
 use raft_core::sessions::Sessions;
 use raft_core::snapshot::SnapshotMeta;
@@ -14,9 +14,11 @@ use raft_core::state_machine::{
 };
 
 /// A handle to the state machine of a node. The node's applier has another handle.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct SharedList {
     state: Arc<Mutex<State>>,
+    /// The hash of the state after each command and restore that was not checked yet.
+    states: Arc<Mutex<Vec<(LogIndex, u32)>>>,
     /// The latest version of commands that its program knows.
     pub(crate) program: u16,
     /// The last entry that it had applied before this process, if it is durable.
@@ -27,61 +29,69 @@ pub(crate) struct SharedList {
 #[derive(Debug, Default)]
 struct List(Vec<String>);
 
-#[derive(Debug)]
-enum State {
-    Plain(List),
-    InSessions(Sessions<List>),
+/// The list. With sessions, `plain` stays empty.
+#[derive(Debug, Default)]
+struct State {
+    plain: List,
+    sessions: Option<Sessions<List>>,
 }
 
 impl SharedList {
-    /// An empty machine.
-    pub(crate) fn new(in_sessions: bool) -> Self {
-        let state = match in_sessions {
-            true => State::InSessions(Sessions::new(List::default())),
-            false => State::Plain(List::default()),
+    /// Makes the machine empty.
+    pub(crate) fn reset(&self, in_sessions: bool) {
+        *self.state.lock().unwrap() = State {
+            plain: List::default(),
+            sessions: in_sessions.then(|| Sessions::new(List::default())),
         };
-        Self {
-            state: Arc::new(Mutex::new(state)),
-            program: 0,
-            kept: None,
-        }
-    }
-
-    /// Loses the state.
-    pub(crate) fn clear(&self) {
-        match &mut *self.state.lock().unwrap() {
-            State::Plain(list) => list.0.clear(),
-            State::InSessions(sessions) => *sessions = Sessions::new(List::default()),
-        }
     }
 
     /// The commands, in order.
     pub(crate) fn commands(&self) -> Vec<String> {
-        match &*self.state.lock().unwrap() {
-            State::Plain(list) => list.0.clone(),
-            State::InSessions(sessions) => sessions.machine().0.clone(),
-        }
+        let State { plain, sessions } = &*self.state.lock().unwrap();
+        sessions.as_ref().map_or(plain, Sessions::machine).0.clone()
     }
 
     /// The number of open sessions.
     pub(crate) fn sessions(&self) -> usize {
-        match &*self.state.lock().unwrap() {
-            State::Plain(_) => 0,
-            State::InSessions(sessions) => sessions.count(),
-        }
+        let state = self.state.lock().unwrap();
+        state.sessions.as_ref().map_or(0, Sessions::count)
+    }
+
+    /// Records the hash of the present state as that after `index`.
+    pub(crate) fn note_state(&self, index: LogIndex) {
+        let view = self.with(StateMachine::snapshot);
+        let mut bytes = Vec::new();
+        let written = view.expect("it can always be frozen").write(&mut bytes);
+        written.expect("memory takes everything");
+        self.states
+            .lock()
+            .unwrap()
+            .push((index, crc32c::crc32c(&bytes)));
+    }
+
+    /// The states that were recorded since the last call.
+    pub(crate) fn take_states(&self) -> Vec<(LogIndex, u32)> {
+        std::mem::take(&mut self.states.lock().unwrap())
     }
 
     fn with<T>(&self, call: impl FnOnce(&mut dyn StateMachine) -> T) -> T {
-        match &mut *self.state.lock().unwrap() {
-            State::Plain(list) => call(list),
-            State::InSessions(sessions) => call(sessions),
+        let State { plain, sessions } = &mut *self.state.lock().unwrap();
+        match sessions {
+            Some(sessions) => call(sessions),
+            None => call(plain),
         }
     }
 }
 
 impl StateMachine for SharedList {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        self.with(|machine| machine.apply(batch))
+        // One at a time, so that every state is compared with those of the other nodes.
+        let mut responses = Vec::new();
+        for one in batch {
+            responses.extend(self.with(|machine| machine.apply(std::slice::from_ref(one)))?);
+            self.note_state(one.id.index);
+        }
+        Ok(responses)
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
@@ -93,7 +103,9 @@ impl StateMachine for SharedList {
         meta: &SnapshotMeta,
         from: &mut dyn Read,
     ) -> Result<(), StateMachineError> {
-        self.with(|machine| machine.restore(meta, from))
+        self.with(|machine| machine.restore(meta, from))?;
+        self.note_state(meta.id().index);
+        Ok(())
     }
 
     fn command_versions(&self) -> CommandVersions {
@@ -103,13 +115,6 @@ impl StateMachine for SharedList {
     fn last_applied(&self) -> Option<LogId> {
         self.kept
     }
-}
-
-/// The bytes of a snapshot.
-pub(crate) fn bytes_of(view: SnapshotView) -> Bytes {
-    let mut bytes = Vec::new();
-    view.write(&mut bytes).expect("memory takes everything");
-    bytes.into()
 }
 
 /// Answers a command with the number of commands so far.

@@ -1,20 +1,19 @@
-//! Scenario tests: the simulator's nodes, controlled by commands, in the situations that the thesis and the rules
+//! Scenario tests: the simulator's cluster, controlled by commands, in the situations that the thesis and the rules
 //! describe.
 //!
-//! The nodes, their disks and the checkers are those of a simulated run. A script takes the place of the timeline:
-//! it decides when a message arrives, a write becomes durable, or time passes.
+//! The cluster is that of a simulated run, and executes the effects of its nodes. A script takes the place of its
+//! timeline: it decides when a message arrives, a write becomes durable, or time passes.
 //!
 //! A scenario is a text file below `raft-core/tests/testdata`. Each scene has a comment, one command on each line,
 //! `----`, the output, and a blank line. `commands.rs` explains every command.
 //! `REGENERATE=1 cargo test -p raft-sim --lib scenario::recorded` replaces the output; read the
 //! difference before you commit it.
 
-mod applying;
 mod calm;
 mod clients;
-mod cluster;
 mod command;
 mod commands;
+mod consequences;
 mod failure;
 mod format;
 mod history;
@@ -26,6 +25,7 @@ mod print;
 mod random;
 mod recorded;
 mod restoring;
+mod script;
 mod streams;
 mod survivors;
 mod watch;

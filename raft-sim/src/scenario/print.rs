@@ -7,12 +7,15 @@ use raft_core::consensus::{
 };
 use raft_core::entry::Entry;
 use raft_core::id::{LogId, NodeId, Term};
+use raft_core::internal::Progress;
 use raft_core::membership::Priority;
 use raft_core::message::{Body, Message, ReadId};
 
 use super::machine::command_of;
 use super::member::{Snapshot, written};
+use crate::node::SimNode;
 use crate::node::disk::Disk;
+use crate::world::Way;
 
 /// Longer logs are shown as ranges with one term.
 const SHOWN_ENTRIES_MAX: usize = 12;
@@ -22,17 +25,8 @@ const SHOWN_ENTRIES_MAX: usize = 12;
 pub(crate) enum Parcel {
     /// A message.
     Message(Message),
-    /// A snapshot with its bytes.
-    Snapshot {
-        /// The sender.
-        from: NodeId,
-        /// The receiver.
-        to: NodeId,
-        /// The sender's term.
-        term: Term,
-        /// The snapshot.
-        snapshot: Box<Snapshot>,
-    },
+    /// A snapshot with its bytes, in its sender's term.
+    Snapshot(Way, Term, Box<Snapshot>),
 }
 
 impl Parcel {
@@ -40,7 +34,7 @@ impl Parcel {
     pub(crate) fn from(&self) -> NodeId {
         match self {
             Self::Message(message) => message.from,
-            Self::Snapshot { from, .. } => *from,
+            Self::Snapshot(way, ..) => way.from,
         }
     }
 
@@ -48,7 +42,7 @@ impl Parcel {
     pub(crate) fn to(&self) -> NodeId {
         match self {
             Self::Message(message) => message.to,
-            Self::Snapshot { to, .. } => *to,
+            Self::Snapshot(way, ..) => way.to,
         }
     }
 
@@ -56,7 +50,7 @@ impl Parcel {
     pub(crate) fn kind(&self) -> String {
         match self {
             Self::Message(message) => message.body.name().replace(' ', "-"),
-            Self::Snapshot { .. } => "snapshot".to_owned(),
+            Self::Snapshot(..) => "snapshot".to_owned(),
         }
     }
 
@@ -70,7 +64,7 @@ impl Parcel {
         let route = format!("{} -> {} {}", self.from(), self.to(), self.kind());
         match self {
             Self::Message(message) => format!("{route} term={}{}", message.term, body(message)),
-            Self::Snapshot { term, snapshot, .. } => {
+            Self::Snapshot(_, term, snapshot) => {
                 format!("{route} term={term} last={}", snapshot.0.id())
             }
         }
@@ -152,9 +146,14 @@ fn labelled(label: &str, value: Option<impl Display>) -> String {
     value.map_or(String::new(), |value| format!(" {label}={value}"))
 }
 
-/// Describes an effect that only reports something. `None` for those that are not shown.
-pub(crate) fn report(effect: &Effect) -> Option<String> {
+/// Describes an effect. `None` for those that are not shown. The jobs of a slow state machine are only announced.
+pub(crate) fn effect(effect: &Effect, is_slow: bool) -> Option<String> {
     Some(match effect {
+        Effect::Apply(entries) if is_slow => format!("is to apply {}", contents(entries)),
+        Effect::Apply(entries) => format!("applies {}", contents(entries)),
+        Effect::Restore(meta) if is_slow => format!("is to restore snapshot {}", meta.id()),
+        Effect::Restore(meta) => format!("restores snapshot {}", meta.id()),
+        Effect::TakeSnapshot if is_slow => "is to take a snapshot".to_owned(),
         Effect::Accepted { term, indexes } => format!("accepts {}", range(indexes, *term)),
         Effect::Refused { count, reason } => format!("refuses {count}: {}", refusal(reason)),
         // The numbers of forwarded proposals are random, so they are not shown.
@@ -203,16 +202,38 @@ pub(crate) fn report(effect: &Effect) -> Option<String> {
         Effect::Halt(fault) => format!("halts: {fault}"),
         // No caller waits for these responses.
         Effect::ForwardResponded { .. } | Effect::TakenFrom { .. } => return None,
-        // The cluster shows these as it executes them.
+        // `consequences.rs` shows these or their results, as the options of the scenario say.
         Effect::Persist(_)
         | Effect::Send(_)
         | Effect::Connect(_)
         | Effect::SendSnapshot { .. }
         | Effect::Fetch { .. }
-        | Effect::Apply(_)
-        | Effect::Restore(_)
         | Effect::TakeSnapshot => return None,
     })
+}
+
+/// The results of the jobs of a state machine that concern restores and snapshots.
+pub(crate) fn work(node: &SimNode, progress: &Progress) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (id, response) in &progress.responses {
+        let entry = node.disk.durable().entry(id.index);
+        if !response.is_empty() && entry.is_some_and(|it| it.payload().as_restoration().is_some()) {
+            lines.push(format!(
+                "{id} is void: {}",
+                String::from_utf8_lossy(response)
+            ));
+        }
+    }
+    for last in progress.replaced.iter().map(|it| it.meta.id()) {
+        lines.push(format!("from {last} on the backup is the state"));
+    }
+    if progress.is_delayed {
+        lines.push("takes a snapshot when the restoration is over".to_owned());
+    }
+    if progress.frozen.iter().any(Option::is_none) {
+        lines.push("takes no snapshot".to_owned());
+    }
+    lines
 }
 
 fn forward_answer(indexes: &IndexRange, term: Term, refused: Option<&Refusal>) -> String {

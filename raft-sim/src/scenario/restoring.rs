@@ -1,14 +1,14 @@
 //! Backups of one group that are restored through the log of another.
 
 use bytes::Bytes;
-use raft_core::consensus::{Conditions, Event};
+use raft_core::consensus::Conditions;
 use raft_core::entry::{Payload, Proposal};
 use raft_core::id::{LogId, NodeId};
 use raft_core::restoration::Restoration;
 use raft_core::snapshot::SnapshotMeta;
 
-use super::cluster::Cluster;
 use super::command::{Command, to_usize};
+use super::script::Script;
 
 /// A backup, and the progress of its restoration.
 #[derive(Debug, Default)]
@@ -28,20 +28,20 @@ impl Backups {
     }
 
     /// `backup 1`: keeps the newest snapshot of node 1.
-    pub(crate) fn keep(&mut self, world: &mut Cluster, node: NodeId) {
-        let newest = world.member(node).newest_snapshot().cloned();
+    pub(crate) fn keep(&mut self, script: &mut Script, node: NodeId) {
+        let newest = script.node(node).newest_snapshot().cloned();
         let (meta, machine) = newest.expect("a snapshot comes first");
         let (id, size) = (meta.id(), meta.size);
         self.kept = Some((meta, machine.saved.unwrap_or_default()));
         self.sent = 0;
-        world.see(format!(
+        script.see(format!(
             "the backup is snapshot {id} of node {node}, {size} bytes"
         ));
     }
 
     /// `restore 1 begin|piece|end|abort`: proposes the next part, as a restoring node does. With `late` it
     /// does so in any term.
-    pub(crate) fn restore(&mut self, world: &mut Cluster, command: &Command<'_>) {
+    pub(crate) fn restore(&mut self, script: &mut Script, command: &Command<'_>) {
         let (meta, bytes) = self.kept.clone().expect("a backup comes first");
         let begun = self.begun.unwrap_or_default();
         let begin = begun.index;
@@ -79,9 +79,8 @@ impl Backups {
             forward: false,
         };
         let proposal = Proposal::new(Payload::restoration(&part));
-        world.answer = None;
-        world.step(command.node(), Event::Proposed(conditions, vec![proposal]));
-        if is_first && let Some(Ok(id)) = world.answer.take() {
+        let accepted = script.propose(command.node(), conditions, proposal);
+        if is_first && let Some(id) = accepted {
             self.begun = Some(id);
             self.sent = 0;
         }

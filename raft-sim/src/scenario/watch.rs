@@ -1,46 +1,46 @@
-//! Passes each step to the simulator's checkers, and compares the answers of a node with its requests.
-
-use std::collections::VecDeque;
+//! The checks that only scenarios have: of their state machine, and of the answers of a node to its requests.
 
 use bytes::Bytes;
 use raft_core::consensus::{Effect, Event};
 use raft_core::entry::Proposal;
 use raft_core::id::{LogId, LogIndex, NodeId, Term};
 
-use super::cluster::Cluster;
+use super::failure::require;
 use super::print;
-use crate::check::{Held, Nodes, Stepped};
+use super::script::Script;
 
-impl Cluster {
-    pub(crate) fn judge(&mut self, node: NodeId, stepped: &Stepped) -> Held {
-        let member = &self.members[&node];
-        let step = stepped.of(member).expect("it has made the step");
-        let watched = self.watched.entry(node).or_default();
-        step.keeps_its_promises(watched, member)?;
-        if self.has_faulty_peers {
-            return Ok(());
+impl Script {
+    /// The state machine of `node` has done some jobs. Compares its states with those of the other nodes.
+    pub(crate) fn check_state(&mut self, id: NodeId, has_applied: bool) {
+        let (node, list) = (&self.cluster.nodes[&id], &self.members[&id].list);
+        assert!(
+            !node.holds_snapshots_up() || node.is_gathering(),
+            "the log of {id} lost a backup"
+        );
+        if self.has_faulty_peers() || !has_applied {
+            return;
         }
-        let nodes: Nodes<'_> = &|id| self.members.get(&id).map(|other| &other.node);
-        let history = self.histories.entry(member.epoch).or_default();
-        history.checks.is_safe(&step, nodes, self.now)?;
-        history.note_commits(self.now);
-        if self.has_heard_a_lie {
-            return Ok(());
+        let history = self.histories.entry(node.epoch).or_default();
+        history.check_position(&node.machine);
+        list.note_state(node.machine.applied());
+        for (index, hash) in list.take_states() {
+            // A durable machine passes over the entries that it had applied before its log was lost.
+            if list.kept.is_none_or(|kept| kept.index <= index) {
+                require(history.checks.state_is(id, index, hash));
+            }
         }
-        let peers: Nodes<'_> = &|id| {
-            let other = self.members.get(&id)?;
-            (other.epoch == member.epoch).then_some(&other.node)
-        };
-        history
-            .checks
-            .follows_the_protocol(&step, watched, peers, self.now)
     }
 
-    /// Records the requests in `event`. Returns the proposals in it, which the same step answers.
-    pub(crate) fn note_questions(&mut self, node: NodeId, event: &Event) -> VecDeque<Bytes> {
+    /// Records the requests in `event`.
+    pub(crate) fn note_questions(&mut self, node: NodeId, event: &Event) {
+        if self.cluster.raft(node).is_none() {
+            return;
+        }
         let (reads, reach) = match event {
             Event::Proposed(_, commands) => {
-                return commands.iter().map(Proposal::shared_bytes).collect();
+                return self
+                    .proposed
+                    .extend(commands.iter().map(Proposal::shared_bytes));
             }
             Event::ReadsRequested(reads)
             | Event::LeaseReadsRequested(reads)
@@ -48,43 +48,35 @@ impl Cluster {
                 (reads, self.history(node).checks.committed())
             }
             Event::BoundedReadsRequested(reads, lag) => {
-                let then = self.now.before(*lag);
+                let then = self.cluster.now.before(*lag);
                 (reads, self.history(node).committed_before(then))
             }
             Event::AppliedAwaited(reads, index) => (reads, *index),
-            _ => return VecDeque::new(),
+            _ => return,
         };
-        let member = self.member(node);
-        if member.raft.is_some() {
-            let asked = reads.iter().map(|read| (*read, reach));
-            member.questions.reads.extend(asked);
-        }
-        VecDeque::new()
+        let asked = reads.iter().map(|read| (*read, reach));
+        self.member(node).questions.reads.extend(asked);
     }
 
-    /// Compares an answer of `node` with the request.
-    pub(crate) fn check_answer(
-        &mut self,
-        node: NodeId,
-        effect: &Effect,
-        proposed: &mut VecDeque<Bytes>,
-    ) {
-        let mut take = |count: usize| -> Vec<Bytes> {
-            assert!(count <= proposed.len(), "{effect:?} answers too much");
-            proposed.drain(..count).collect()
-        };
+    /// Compares an answer of `node` with the request, and records the effects that commands ask about.
+    pub(crate) fn check_answer(&mut self, node: NodeId, effect: &Effect) {
         match effect {
+            Effect::Persist(write) if !self.has_faulty_peers() => {
+                self.history(node).note_entries(&write.append);
+            }
             Effect::Accepted { term, indexes } => {
                 let count = indexes.end.distance_from(indexes.start);
-                let commands = take(usize::try_from(count).expect("it fits into memory"));
+                let commands =
+                    self.answered(effect, usize::try_from(count).expect("it fits into memory"));
                 self.check_places(node, &commands, *term, indexes.start);
+                self.accepted = Some(LogId::new(*term, indexes.start));
             }
             Effect::Refused { count, .. } => {
-                let refused = take(*count);
+                let refused = self.answered(effect, *count);
                 self.refused.extend(refused);
             }
             Effect::Forwarded { forward, count } => {
-                let commands = take(*count);
+                let commands = self.answered(effect, *count);
                 let questions = &mut self.member(node).questions;
                 questions.forwards.insert(*forward, commands);
             }
@@ -105,6 +97,11 @@ impl Cluster {
                 self.member(node).questions.forwards.remove(forward);
             }
             Effect::ReadReady { reads, index } => {
+                let applied = self.node(node).machine.applied();
+                assert!(
+                    applied >= *index,
+                    "a read at {index} after {applied} was applied"
+                );
                 for read in reads {
                     let reach = self.member(node).questions.reads.remove(read);
                     let reach = reach.expect("it was asked for, and not answered yet");
@@ -119,7 +116,10 @@ impl Cluster {
                 let waiting = &mut self.member(node).questions.reads;
                 waiting.retain(|read, _| !reads.contains(read));
             }
-            Effect::Halt(_) => self.halted.push(node),
+            Effect::Halt(_) => {
+                self.halted.push(node);
+                self.stop(node);
+            }
             Effect::Dropped(invalid_message) => self
                 .invalid_message
                 .push(print::invalid_message(invalid_message)),
@@ -127,9 +127,15 @@ impl Cluster {
         }
     }
 
+    /// Takes the next `count` proposals of the present step.
+    fn answered(&mut self, effect: &Effect, count: usize) -> Vec<Bytes> {
+        assert!(count <= self.proposed.len(), "{effect:?} answers too much");
+        self.proposed.drain(..count).collect()
+    }
+
     /// The entries that proposals have become contain their commands.
     fn check_places(&mut self, node: NodeId, commands: &[Bytes], term: Term, first: LogIndex) {
-        if self.has_faulty_peers {
+        if self.has_faulty_peers() {
             return;
         }
         let entries = &self.history(node).entries;

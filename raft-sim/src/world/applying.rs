@@ -8,10 +8,11 @@ use raft_core::internal::{Frozen, Job, Progress, Replaced};
 use raft_core::node::{SnapshotError, StopReason};
 use raft_core::snapshot::SnapshotMeta;
 
-use super::{Cluster, Failure, Happening, Occasion, Own, Work};
+use super::{Cluster, Failure, Happening, Occasion, Own, Rigor, Work};
 use crate::check::{Broken, Held};
 use crate::node::damage::Damaged;
 use crate::node::machine::Machine;
+use crate::node::replica::Replica;
 use crate::report::coverage::Situation;
 
 impl Cluster {
@@ -43,11 +44,11 @@ impl Cluster {
     /// The state machine begins its next jobs. In some runs it takes all waiting jobs together, like a
     /// thread that was busy.
     pub(crate) fn work(&mut self, id: NodeId) -> Held {
-        // A user's machine is checked after each job.
-        let takes_all = self.subject.is_none() && matches!(self.plan.seed % 19, 0 | 3 | 13 | 15);
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
+        // Any other machine than the simulator's own is checked after each job.
+        let takes_all = node.replica.is_some() && matches!(self.plan.seed % 19, 0 | 3 | 13 | 15);
         let parts = if takes_all { node.jobs.len() } else { 1 };
         let parts = node.jobs.drain(..parts.min(node.jobs.len()));
         let jobs: Vec<Job> = parts.flatten().collect();
@@ -63,6 +64,11 @@ impl Cluster {
             return Ok(());
         };
         self.judge_work(id, &todo, &progress)?;
+        if let Some(scheduler) = &self.scheduler
+            && let Some(node) = self.nodes.get(&id)
+        {
+            scheduler.has_worked(node, &progress);
+        }
         self.progressed(id, progress)
     }
 
@@ -95,11 +101,11 @@ impl Cluster {
         let Some(done) = node.perform(jobs) else {
             return Ok(None);
         };
-        node.look_at_machine(self.subject.is_some());
-        let told = node.replica.membership();
+        node.look_at_machine();
+        let told = node.replica.as_ref().and_then(Replica::membership);
         let in_force = node.machine.membership.as_ref().map(|(at, _)| *at);
         match done {
-            Ok(_) if self.subject.is_none() && told != in_force => {
+            Ok(_) if node.replica.is_some() && told != in_force => {
                 let detail = format!("node {id} told it of {told:?}, and {in_force:?} is in force");
                 Err(Broken {
                     property: "the machine knows the membership in force",
@@ -127,8 +133,10 @@ impl Cluster {
         node.calls.own.progressed(&mut progress);
         let owed = node.calls.own.owed.take_ready();
         if let Some(through) = progress.through {
-            self.checks.applied_through(id, &node.machine)?;
-            if self.subject.is_none() {
+            if self.rigor > Rigor::Node {
+                self.checks.applied_through(id, &node.machine)?;
+            }
+            if node.replica.is_some() {
                 self.checks.state_is(id, through.index, node.machine.hash)?;
             }
             self.step(id, Event::Applied(through.index))?;
@@ -202,7 +210,9 @@ impl Cluster {
     /// Checks the commands that the simulator's own machine has executed.
     fn judge_commands(&mut self, id: NodeId) -> Held {
         let node = self.nodes.get(&id);
-        let executed = node.map(|node| node.replica.take_executed());
+        let executed = node
+            .and_then(|node| node.replica.as_ref())
+            .map(Replica::take_executed);
         for one in executed.into_iter().flatten() {
             self.checks.state_is(id, one.index, one.hash)?;
             self.checks.applied(one.value, one.index)?;

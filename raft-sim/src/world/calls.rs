@@ -192,8 +192,8 @@ impl Cluster {
     }
 
     fn wake_for_calls(&mut self, id: NodeId) {
-        let now = self.now;
-        let Some(node) = self.nodes.get_mut(&id) else {
+        let (now, has_timers) = (self.now, self.scheduler.is_none());
+        let Some(node) = self.nodes.get_mut(&id).filter(|_| has_timers) else {
             return;
         };
         let Some(deadline) = node.calls.own.deadline() else {

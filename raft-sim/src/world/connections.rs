@@ -29,6 +29,17 @@ pub(crate) enum Stage {
     AllSent,
 }
 
+/// How the receiver of a stream has got the snapshot, or why it has not.
+pub(crate) type StreamEnd = Result<Arrival, String>;
+
+/// The reason why the receiver needs no more of a stream.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Arrival {
+    Stored,
+    /// It has committed everything in the snapshot.
+    Unneeded,
+}
+
 /// One connection.
 #[derive(Debug)]
 pub(crate) struct Stream {
@@ -43,6 +54,8 @@ pub(crate) struct Stream {
     /// The state in the snapshot, without its bytes.
     pub(crate) machine: Machine,
     pub(crate) outbound: Option<OutboundSnapshot>,
+    /// The size of its parts. `None` if it is random.
+    pub(crate) part_bytes: Option<u32>,
     pub(crate) parts: Option<SnapshotParts>,
     pub(crate) incoming: Option<IncomingSnapshot>,
     /// Whether any bytes have arrived.

@@ -8,9 +8,10 @@ use raft_core::id::{LogIndex, NodeId};
 use raft_core::internal::Job;
 use raft_core::message::{Body, Message};
 use raft_core::node::StartError;
+use raft_core::state_machine::StateMachine;
 use raft_core::time::Timestamp;
 
-use super::{Cluster, Failure, Happening, Occasion, Own, Work};
+use super::{Cluster, Failure, Happening, Occasion, Own, Rigor, Work};
 use crate::check::{Broken, Held, Stepped, Watched};
 use crate::node::SimNode;
 use crate::node::calls::Calls;
@@ -21,7 +22,7 @@ use crate::report::trace::Mark;
 
 impl Cluster {
     pub(crate) fn start(&mut self, id: NodeId) -> Held {
-        let (now, seed) = (self.now, self.chance.number());
+        let seed = self.chance.number();
         if !self.look_at_disk(id)? {
             return Ok(());
         }
@@ -31,17 +32,33 @@ impl Cluster {
             return Ok(());
         };
         node.has_directory = has_directory;
-        node.replica = Replica::new(node.command_version);
         node.config = self.plan.config_of(id, node.process);
         let machine = match &mut self.subject {
             Some(subject) => subject.machine(id)?,
-            None => Box::new(node.replica.clone()),
+            None => {
+                let replica = Replica::new(node.command_version);
+                Box::new(node.replica.insert(replica).clone())
+            }
         };
-        let (restored, situations) = match node.start(machine, self.epoch, seed, now) {
+        self.start_with(id, machine, seed)
+    }
+
+    /// Starts a process of the node with this state machine. `seed` is that of its core.
+    pub(crate) fn start_with(
+        &mut self,
+        id: NodeId,
+        machine: Box<dyn StateMachine>,
+        seed: u64,
+    ) -> Held {
+        let now = self.now;
+        let Some(node) = self.nodes.get_mut(&id) else {
+            return Ok(());
+        };
+        let (restored, situations) = match node.start(machine, seed, now) {
             Ok(started) => started,
             Err(error) => return self.cannot_start(id, &error),
         };
-        node.look_at_machine(self.subject.is_some());
+        node.look_at_machine();
         self.watched.insert(id, Watched::new(node, now));
         self.checks.started(node)?;
         if let Some(subject) = &mut self.subject {
@@ -165,16 +182,12 @@ impl Cluster {
     pub(crate) fn step(&mut self, id: NodeId, event: Event) -> Held {
         let now = self.now;
         self.tell(Some(id), Mark::Event, || brief(&event));
-        let Some(node) = self.nodes.get_mut(&id) else {
-            return Ok(());
-        };
-        let Some(raft) = node.raft.as_mut() else {
+        let Some(before) = self.raft(id).map(Raft::status_brief) else {
             return Ok(());
         };
         if let Event::Received(message) = &event {
             self.sent_once.arrives(message);
         }
-        let before = raft.status_brief();
         let seen = self.observe_event(&before, &event);
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
@@ -204,6 +217,9 @@ impl Cluster {
     fn execute(&mut self, id: NodeId, effect: Effect) -> Held {
         let process = self.nodes.get(&id).map_or(0, |node| node.process);
         self.tell(Some(id), Mark::Effect, || format!("{effect:?}"));
+        if let Some(scheduler) = &self.scheduler {
+            scheduler.executes(id, &effect);
+        }
         match effect {
             Effect::Persist(write) => self.persist(id, process, write),
             Effect::Send(message) => self.send(&message),
@@ -255,6 +271,8 @@ impl Cluster {
             | Effect::Rebuilding { .. }
             | Effect::Obstructed(_)
             | Effect::TransferEnded(_)) => self.hear(id, &told),
+            // The remaining effects report repairs and failures, and are only checked.
+            _ if self.rigor < Rigor::Run => Ok(()),
             Effect::Rebuilt => self.on_repaired(id),
             Effect::LossFound { acknowledged, .. } => self.on_loss(id, acknowledged),
             Effect::PeerLostEntries {
@@ -363,7 +381,8 @@ impl Cluster {
     }
 
     pub(crate) fn wake_when_due(&mut self, id: NodeId) {
-        let Some(node) = self.nodes.get_mut(&id) else {
+        let has_timers = self.scheduler.is_none();
+        let Some(node) = self.nodes.get_mut(&id).filter(|_| has_timers) else {
             return;
         };
         let Some(deadline) = node.raft.as_ref().and_then(Raft::deadline) else {

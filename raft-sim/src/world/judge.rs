@@ -8,6 +8,19 @@ use crate::check::{Broken, Held, Nodes, Stepped, broken};
 use crate::node::SimNode;
 use crate::report::coverage::Situation;
 
+/// The checks that apply. Each level adds to those before it, and assumes more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rigor {
+    /// The promises of each node, which hold even if messages and disks lie.
+    Node,
+    /// The safety properties of the group.
+    Safety,
+    /// The rules that assume that every message comes from a correct node.
+    Protocol,
+    /// The checks that assume that every entry was created in this run, and that the faults explain every failure.
+    Run,
+}
+
 impl Cluster {
     pub(super) fn judge(&mut self, id: NodeId, stepped: &Stepped) -> Held {
         let nodes: Nodes<'_> = &|id| self.nodes.get(&id);
@@ -15,10 +28,20 @@ impl Cluster {
             return Ok(());
         };
         let watched = self.watched.entry(id).or_default();
-        self.checks.is_safe(&step, nodes, self.now)?;
+        if self.rigor > Rigor::Node {
+            self.checks.is_safe(&step, nodes, self.now)?;
+        }
         step.keeps_its_promises(watched, node)?;
+        if self.rigor <= Rigor::Safety {
+            return Ok(());
+        }
+        // Nodes that have missed a recovery may continue by themselves.
+        let peers: Nodes<'_> = &|id| nodes(id).filter(|other| other.epoch == node.epoch);
         self.checks
-            .follows_the_protocol(&step, watched, nodes, self.now)?;
+            .follows_the_protocol(&step, watched, peers, self.now)?;
+        if self.rigor == Rigor::Protocol {
+            return Ok(());
+        }
         step.replaces_what_it_cannot_read(node)?;
         let at = (self.now, self.report.steps);
         let clocks_jump = self.plan.mishaps.clock_jump > 0;

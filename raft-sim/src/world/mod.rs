@@ -1,7 +1,7 @@
 //! The simulated world: nodes, network and clients on one timeline, and the loop that runs it.
 //!
 //! The network loses, repeats and delays messages at the rates of the plan. Everything else that goes wrong is a
-//! [`Fault`].
+//! [`Fault`]. In a scenario, a [`Scheduler`] takes the place of the timeline.
 
 mod addresses;
 mod applying;
@@ -18,6 +18,7 @@ mod network;
 mod observe;
 mod operations;
 mod queries;
+mod scheduler;
 mod snapshotting;
 mod streams;
 mod syncing;
@@ -38,9 +39,12 @@ use raft_core::node::StopReason;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::time::Timestamp;
 
-use self::connections::{Stage, Streams};
+use self::connections::Streams;
+pub(crate) use self::connections::{Arrival, Stage, StreamEnd};
 use self::in_force::Appended;
+pub(crate) use self::judge::Rigor;
 use self::network::Network;
+pub(crate) use self::scheduler::Scheduler;
 use self::timeline::Timeline;
 use crate::check::{Broken, Checks, Futures, GroupTime, Held, SentOnce, Watched, broken};
 use crate::node::SimNode;
@@ -59,6 +63,8 @@ pub(crate) struct Cluster {
     pub(crate) plan: Plan,
     pub(crate) now: Timestamp,
     timeline: Timeline<Happening>,
+    /// If there is one, the timeline stays empty.
+    pub(crate) scheduler: Option<Rc<dyn Scheduler>>,
     pub(crate) nodes: BTreeMap<NodeId, SimNode>,
     pub(crate) network: Network,
     /// The addresses of the nodes that have moved.
@@ -67,13 +73,12 @@ pub(crate) struct Cluster {
     pub(crate) held: BTreeMap<NodeId, Vec<Happening>>,
     /// The faults, in the order in which they are consulted.
     faults: Rc<[Rc<dyn Fault>]>,
-    /// The recovery epoch of all nodes that run. Transports reject the nodes of a different one.
-    pub(crate) epoch: RecoveryEpoch,
     pub(crate) clients: Clients,
     pub(crate) chance: Chance,
     /// The random numbers of requests for snapshots.
     pub(crate) asks: Chance,
     pub(crate) checks: Checks,
+    pub(crate) rigor: Rigor,
     /// The checkers' information about the latest process of each node.
     pub(crate) watched: BTreeMap<NodeId, Watched>,
     /// The memberships that leaders have appended.
@@ -223,7 +228,7 @@ pub(crate) enum Happening {
     Action(Option<NodeId>, Action),
 }
 
-type Action = Box<dyn FnOnce(&mut Cluster) -> Held>;
+pub(crate) type Action = Box<dyn FnOnce(&mut Cluster) -> Held>;
 
 /// An event that a node causes for itself.
 #[derive(Clone, Debug)]
@@ -264,28 +269,23 @@ pub(crate) struct Way {
 const HAPPENINGS_MAX: u64 = 3_000_000;
 
 impl Cluster {
-    pub(crate) fn new(plan: Plan, faults: Vec<Rc<dyn Fault>>) -> Self {
-        let ids: Vec<NodeId> = (1..=plan.nodes + plan.spares).map(NodeId::new).collect();
-        let is_first = |id: &NodeId| id.get() <= plan.nodes;
-        let members = ids.iter().filter(|id| is_first(id));
-        let members = members.map(|id| (*id, format!("node-{id}")));
-        // A cluster has at least one voter. Each voter is listed once and has an address.
-        let membership = Membership::of_voters(members).expect("there are voters, and they differ");
-        let membership = prioritised(membership, plan.seed);
-        let (voters, seed) = (plan.nodes, plan.seed);
-        let mut cluster = Self {
+    /// A cluster without nodes, in which nothing is scheduled.
+    pub(crate) fn empty(plan: Plan, faults: Vec<Rc<dyn Fault>>) -> Self {
+        let seed = plan.seed;
+        Self {
             now: Timestamp::ZERO,
             timeline: Timeline::new(),
+            scheduler: None,
             nodes: BTreeMap::new(),
             network: Network::new(seed),
             moved: BTreeMap::new(),
             held: BTreeMap::new(),
             faults: faults.into(),
-            epoch: RecoveryEpoch::default(),
             clients: Clients::new(seed),
             chance: Chance::new(seed, 3),
             asks: Chance::new(seed, 14),
             checks: Checks::default(),
+            rigor: Rigor::Run,
             watched: BTreeMap::new(),
             appended: Appended::default(),
             group_time: GroupTime::default(),
@@ -303,7 +303,20 @@ impl Cluster {
             calm: BTreeSet::new(),
             happenings: 0,
             plan,
-        };
+        }
+    }
+
+    /// The nodes and clients of the plan, which are about to start.
+    pub(crate) fn new(plan: Plan, faults: Vec<Rc<dyn Fault>>) -> Self {
+        let ids: Vec<NodeId> = (1..=plan.nodes + plan.spares).map(NodeId::new).collect();
+        let is_first = |id: &NodeId| id.get() <= plan.nodes;
+        let members = ids.iter().filter(|id| is_first(id));
+        let members = members.map(|id| (*id, format!("node-{id}")));
+        // A cluster has at least one voter. Each voter is listed once and has an address.
+        let membership = Membership::of_voters(members).expect("there are voters, and they differ");
+        let membership = prioritised(membership, plan.seed);
+        let voters = plan.nodes;
+        let mut cluster = Self::empty(plan, faults);
         for id in ids {
             // A spare node has no initial membership, and waits until it is added.
             let founding = (id.get() <= voters).then(|| membership.clone());
@@ -344,7 +357,10 @@ impl Cluster {
     }
 
     pub(crate) fn schedule_at(&mut self, at: Timestamp, happening: Happening) {
-        self.timeline.schedule(at.max(self.now), happening);
+        match &self.scheduler {
+            Some(scheduler) => scheduler.schedule(happening),
+            None => self.timeline.schedule(at.max(self.now), happening),
+        }
     }
 
     /// Schedules an action of a fault.
@@ -367,7 +383,9 @@ impl Cluster {
         self.checks = Checks::default();
         self.appended = Appended::default();
         self.group_time = GroupTime::default();
-        self.epoch = RecoveryEpoch::default();
+        for node in self.nodes.values_mut() {
+            node.epoch = RecoveryEpoch::default();
+        }
     }
 
     /// Drops the messages and snapshots that are on their way, as the handshake does with those of a different

@@ -5,23 +5,27 @@
 //! lacks, and [`IncomingSnapshot`] verifies them and reports when a stream is no longer needed. Only the
 //! connection between them is simulated. Streams and messages never wait for each other.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use raft_core::consensus::Event;
-use raft_core::id::{LogId, LogIndex, NodeId, Term};
+use raft_core::id::{LogIndex, NodeId, Term};
 use raft_core::internal;
-use raft_core::snapshot::ContentDigest;
+use raft_core::snapshot::{ContentDigest, SnapshotMeta};
+use raft_core::store::SnapshotRead;
 use raft_core::transport::{IncomingSnapshot, OutboundSnapshot, SnapshotPart, SnapshotReceiver};
 
-use super::connections::{Stage, Stream};
+use super::connections::Stream;
 use super::large_state::Newest;
-use super::{Cluster, Happening, Occasion, Own};
+use super::{Arrival, Cluster, Happening, Occasion, Own, Stage, StreamEnd, Way};
 use crate::check::{Broken, Held, broken};
+use crate::node::machine::Machine;
 use crate::report::coverage::Situation;
 use crate::rng::Chance;
 
 /// The greatest number of parts of a snapshot.
 const PARTS_MAX: u64 = 12;
+const NO_ROOM: &str = "the disk is full";
 
 impl Cluster {
     /// Sends the newest snapshot, or the parts of it that the receiver lacks.
@@ -44,7 +48,19 @@ impl Cluster {
             return Ok(());
         };
         self.announce(Occasion::SendingSnapshot(from, to, term, &snapshot))?;
-        let (meta, machine) = *snapshot;
+        let number = self.open_stream(Way { from, process, to }, term, (*snapshot, data), None);
+        self.send_stage(number, Stage::Offered);
+        Ok(())
+    }
+
+    /// Returns the number of a new stream, whose first stage is the offer. `data` reads the bytes of the snapshot.
+    pub(crate) fn open_stream(
+        &mut self,
+        Way { from, process, to }: Way,
+        term: Term,
+        ((meta, machine), data): ((SnapshotMeta, Machine), Box<dyn SnapshotRead>),
+        part_bytes: Option<u32>,
+    ) -> u64 {
         let outbound = OutboundSnapshot {
             term,
             meta: meta.clone(),
@@ -59,15 +75,14 @@ impl Cluster {
             meta,
             machine,
             outbound: Some(outbound),
+            part_bytes,
             parts: None,
             incoming: None,
             has_moved: false,
         };
         self.streams.begun += 1;
-        let number = self.streams.begun;
-        self.streams.open.insert(number, stream);
-        self.send_stage(number, Stage::Offered);
-        Ok(())
+        self.streams.open.insert(self.streams.begun, stream);
+        self.streams.begun
     }
 
     fn send_stage(&mut self, number: u64, stage: Stage) {
@@ -108,7 +123,7 @@ impl Cluster {
                 self.streams.open.insert(number, stream);
                 self.send_stage(number, stage);
             }
-            Next::End(outcome) => self.end_stream(&stream, outcome),
+            Next::End(end) => self.end_stream(&stream, &end),
         }
         Ok(())
     }
@@ -120,10 +135,7 @@ impl Cluster {
         };
         let (from, to) = (stream.from, stream.to);
         let is_sent = self.is_running(from, stream.process);
-        let is_met = match stream.to_process {
-            Some(process) => self.is_running(to, process),
-            None => self.raft(to).is_some(),
-        };
+        let is_met = self.has_receiver(stream);
         if !is_met {
             self.meet(Situation::SnapshotToTheDead);
         }
@@ -135,8 +147,15 @@ impl Cluster {
         !is_met || !is_linked || fails || !is_sent
     }
 
+    fn has_receiver(&self, stream: &Stream) -> bool {
+        match stream.to_process {
+            Some(process) => self.is_running(stream.to, process),
+            None => self.raft(stream.to).is_some(),
+        }
+    }
+
     /// Both ends notice the lost connection. The receiver keeps the part that it has.
-    fn break_stream(&mut self, number: u64) {
+    pub(crate) fn break_stream(&mut self, number: u64) {
         let Some(stream) = self.streams.open.remove(&number) else {
             return;
         };
@@ -150,14 +169,22 @@ impl Cluster {
             stream.to,
             format_args!("the stream of {} from {} breaks", stream.meta, stream.from),
         );
-        self.end_stream(&stream, None);
+        let reason = match self.has_receiver(&stream) {
+            true => "the connection breaks".to_owned(),
+            false => format!("{} is down", stream.to),
+        };
+        self.end_stream(&stream, &Err(reason));
     }
 
     /// Tells the sender how the stream has ended.
-    fn end_stream(&mut self, stream: &Stream, outcome: Option<LogId>) {
+    fn end_stream(&mut self, stream: &Stream, end: &StreamEnd) {
+        if let Some(scheduler) = &self.scheduler {
+            scheduler.stream_ends(end);
+        }
         let (low, high) = self.plan.latency;
         let after = self.streams.chance.duration(low, high);
-        let outcome = outcome.ok_or(stream.meta.id());
+        let last = stream.meta.id();
+        let outcome = end.as_ref().map(|_| last).map_err(|_| last);
         let told = Own::SnapshotOutcome(stream.to, stream.term, outcome);
         self.schedule(after, Happening::Own(stream.from, stream.process, told));
     }
@@ -165,10 +192,10 @@ impl Cluster {
     fn on_offer(&mut self, stream: &mut Stream) -> Next {
         let to = stream.to;
         if self.has_no_room(to) {
-            return Next::End(None);
+            return Next::failed(NO_ROOM);
         }
         let Some(node) = self.nodes.get_mut(&to) else {
-            return Next::End(None);
+            return Next::failed("there is no such node");
         };
         node.update_inbox();
         let taken = node
@@ -178,11 +205,11 @@ impl Cluster {
             Ok(SnapshotReceiver::Wanted(incoming)) => incoming,
             Ok(SnapshotReceiver::Unneeded) => {
                 self.meet(Situation::SnapshotUnneeded);
-                return Next::End(Some(stream.meta.id()));
+                return Next::End(Ok(Arrival::Unneeded));
             }
-            Err(_) => {
+            Err(error) => {
                 self.meet(Situation::StreamEndedAsStale);
-                return Next::End(None);
+                return Next::failed(error);
             }
         };
         stream.to_process = Some(node.process);
@@ -205,21 +232,21 @@ impl Cluster {
 
     fn on_part(&mut self, stream: &mut Stream, part: &SnapshotPart) -> Result<Next, Broken> {
         if self.has_no_room(stream.to) {
-            return Ok(Next::End(None));
+            return Ok(Next::failed(NO_ROOM));
         }
-        if let Some(ends) = self.ends_as_stale(stream) {
-            return Ok(ends);
+        if let Some(end) = self.ends_as_stale(stream) {
+            return Ok(Next::End(end));
         }
         let taken = stream
             .incoming
             .as_mut()
             .map(|incoming| incoming.take(part.offset, &part.data));
-        if !matches!(taken, Some(Ok(()))) {
-            return Ok(Next::End(None)); // Another transfer has replaced this one.
+        if let Some(Err(error)) = taken {
+            return Ok(Next::failed(error)); // Another transfer has replaced this one.
         }
         stream.has_moved = true;
-        if self.skip_held(stream, part).is_err() {
-            return Ok(Next::End(None));
+        if let Err(error) = self.skip_held(stream, part) {
+            return Ok(Next::failed(error));
         }
         self.announce(Occasion::ReceivedPart(stream.to))?;
         if self.streams.chance.coin() {
@@ -238,20 +265,21 @@ impl Cluster {
     }
 
     /// Ends the stream if the snapshot is no longer needed, or if its sender no longer leads.
-    fn ends_as_stale(&mut self, stream: &mut Stream) -> Option<Next> {
+    fn ends_as_stale(&mut self, stream: &mut Stream) -> Option<StreamEnd> {
         if let Some(node) = self.nodes.get(&stream.to) {
             node.update_inbox();
         }
         let wanted = stream.incoming.as_ref().map(IncomingSnapshot::is_wanted);
-        let outcome = match wanted {
+        let end = match wanted {
             Some(Ok(true)) => return None,
             Some(Ok(false)) => {
                 if let Some(incoming) = stream.incoming.take() {
                     incoming.discard();
                 }
-                Some(stream.meta.id())
+                Ok(Arrival::Unneeded)
             }
-            Some(Err(_)) | None => None,
+            Some(Err(error)) => Err(error.to_string()),
+            None => Err("it was never offered".to_owned()),
         };
         self.meet(Situation::StreamEndedAsStale);
         self.mark(
@@ -261,18 +289,19 @@ impl Cluster {
                 stream.meta, stream.from
             ),
         );
-        Some(Next::End(outcome))
+        Some(end)
     }
 
     fn on_all_sent(&mut self, mut stream: Stream) -> Held {
-        if let Some(Next::End(outcome)) = self.ends_as_stale(&mut stream) {
-            self.end_stream(&stream, outcome);
+        if let Some(end) = self.ends_as_stale(&mut stream) {
+            self.end_stream(&stream, &end);
             return Ok(());
         }
         if self.directories().is_some() {
-            let outcome = self.store_received(&mut stream)?;
-            self.end_stream(&stream, outcome);
-            return outcome.map_or(Ok(()), |_| self.tell_received(stream));
+            let stored = self.store_received(&mut stream)?;
+            let end = stored.map(|_| Arrival::Stored);
+            self.end_stream(&stream, &end.ok_or_else(|| "it was not stored".to_owned()));
+            return stored.map_or(Ok(()), |_| self.tell_received(stream));
         }
         let (to, incoming) = (stream.to, stream.incoming.take());
         let parts = self.nodes.get(&to).map(|node| node.parts.clone());
@@ -284,25 +313,22 @@ impl Cluster {
             .and_then(|_| parts.take_finished());
         let Some(bytes) = received else {
             self.count("snapshots not as announced");
-            self.end_stream(&stream, None);
+            self.end_stream(&stream, &Err("it is not as announced".to_owned()));
             return Ok(());
         };
         if stream.machine.saved.as_ref() != Some(&bytes) {
             let detail = format!("node {to} has received other bytes as {}", stream.meta);
             return broken("a received snapshot is the one that was sent", detail);
         }
-        let machine = if self.subject.is_some() {
-            let mut machine = stream.machine.clone();
-            machine.saved = Some(bytes);
-            Some(machine)
-        } else {
-            stream.machine.decoded(&bytes)
+        let machine = match self.nodes.get(&to).and_then(|node| node.replica.as_ref()) {
+            Some(_) => stream.machine.decoded(&bytes),
+            None => Some(stream.machine.clone()),
         };
         let Some(machine) = machine else {
             let detail = format!("node {to} has received what is no state as {}", stream.meta);
             return broken("a received snapshot is the one that was sent", detail);
         };
-        self.end_stream(&stream, Some(stream.meta.id()));
+        self.end_stream(&stream, &Ok(Arrival::Stored));
         if let Some(node) = self.nodes.get_mut(&to) {
             node.disk.keep_snapshot(stream.meta.clone(), machine);
         }
@@ -331,27 +357,34 @@ impl Cluster {
 /// The event that follows an arrival.
 enum Next {
     Stage(Stage),
-    /// The stream ends. `Some` if the receiver has the snapshot.
-    End(Option<LogId>),
+    End(StreamEnd),
+}
+
+impl Next {
+    fn failed(reason: impl Display) -> Self {
+        Self::End(Err(reason.to_string()))
+    }
 }
 
 fn on_answer(stream: &mut Stream, kept: ContentDigest, chance: &mut Chance) -> Next {
     let part = stream.meta.size / chance.between(1, PARTS_MAX) + 1;
-    let bytes_max = u32::try_from(part).unwrap_or(u32::MAX);
+    let random = u32::try_from(part).unwrap_or(u32::MAX);
+    let bytes_max = stream.part_bytes.unwrap_or(random);
     let outbound = stream.outbound.take();
     match outbound.map(|outbound| outbound.parts(kept, bytes_max)) {
         Some(Ok(parts)) => {
             stream.parts = Some(parts);
             next_part(stream)
         }
-        Some(Err(_)) | None => Next::End(None),
+        Some(Err(error)) => Next::failed(error),
+        None => Next::failed("it was answered twice"),
     }
 }
 
 fn next_part(stream: &mut Stream) -> Next {
     match stream.parts.as_mut().and_then(Iterator::next) {
         Some(Ok(part)) => Next::Stage(Stage::Part(part)),
-        Some(Err(_)) => Next::End(None),
+        Some(Err(error)) => Next::failed(error),
         None => Next::Stage(Stage::AllSent),
     }
 }

@@ -3,7 +3,7 @@
 use raft_core::consensus::{Event, Sequence, Write};
 use raft_core::id::NodeId;
 
-use super::{Cluster, Happening, Occasion, Own, Work};
+use super::{Cluster, Happening, Occasion, Own, Rigor, Work};
 use crate::check::{Broken, Clocks, Held};
 use crate::node::SimNode;
 
@@ -33,7 +33,9 @@ impl Cluster {
             jump: self.plan.mishaps.clock_jump > 0,
         };
         self.announce(Occasion::Appending(id, &write.append))?;
-        self.group_time.stamped(&write.append, self.now, clocks)?;
+        if self.rigor == Rigor::Run {
+            self.group_time.stamped(&write.append, self.now, clocks)?;
+        }
         let replaces_tail = write.truncate_from.is_some();
         if replaces_tail {
             self.count("conflicting suffixes truncated");
@@ -44,7 +46,7 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
-        if node.disk.write(write) && node.disk.begin_sync() {
+        if node.disk.write(write) && node.disk.begin_sync(usize::MAX) {
             self.schedule_sync(id, process);
             self.announce(Occasion::Promised(id))?;
         }
@@ -65,7 +67,7 @@ impl Cluster {
             return Ok(());
         };
         node.syncing_since = None;
-        if node.disk.begin_sync() {
+        if node.disk.begin_sync(usize::MAX) {
             self.schedule_sync(id, process);
         }
         self.step(id, Event::Persisted(sequence))

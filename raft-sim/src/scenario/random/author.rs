@@ -8,11 +8,11 @@ use rand_pcg::Pcg64Mcg;
 use raft_core::consensus::RoleName;
 use raft_core::id::NodeId;
 
-use super::super::cluster::Cluster;
 use super::super::commands::Harness;
-use super::super::member::Member;
 use super::super::print::Parcel;
+use super::super::script::Script;
 use super::sense::makes_sense;
+use crate::node::SimNode;
 
 /// Writes one scenario. The same seed gives the same scenario.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(super) struct Author {
     plot: VecDeque<String>,
 }
 
-type Draw = fn(&mut Author, &Cluster) -> String;
+type Draw = fn(&mut Author, &Script) -> String;
 
 /// The possible commands with their relative frequencies. If a command makes no sense at the moment,
 /// another one is chosen.
@@ -36,71 +36,81 @@ const COMMANDS: &[(u64, Draw)] = &[
     (18, Author::proposal),
     (12, Author::network),
     (12, Author::parcels),
-    (6, |author, world| {
-        format!("delay {} {}", author.any(world), author.any(world))
+    (6, |author, script| {
+        format!("delay {} {}", author.any(script), author.any(script))
     }),
     (8, |_, _| "release".to_owned()),
-    (6, |author, world| {
-        format!("suspend {}", author.leader(world))
+    (6, |author, script| {
+        format!("suspend {}", author.leader(script))
     }),
-    (8, |author, world| {
-        format!("resume {}", author.among(&world.suspended))
+    (8, |author, script| {
+        format!("resume {}", author.among(&script.suspended))
     }),
-    (6, |author, world| {
-        format!("crash {}{}", author.running(world), author.loss())
+    (6, |author, script| {
+        format!("crash {}{}", author.running(script), author.loss())
     }),
-    (12, |author, world| {
-        format!("restart {}", author.down(world))
+    (12, |author, script| {
+        format!("restart {}", author.down(script))
     }),
     (5, Author::lost_disk),
-    (4, |author, world| {
-        format!("stall {}", author.running(world))
+    (4, |author, script| {
+        format!("stall {}", author.running(script))
     }),
-    (8, |author, world| {
-        format!("unstall {}", author.among(&world.stalled))
+    (8, |author, script| {
+        format!("unstall {}", author.among(&script.stalled))
     }),
     (9, Author::change),
-    (4, |author, world| {
-        format!("transfer {}{}", author.leader(world), author.target(world))
-    }),
-    (4, |author, world| {
-        format!("campaign {}", author.running(world))
-    }),
-    (7, Author::read),
-    (3, |author, world| {
-        format!("snapshot {}", author.running(world))
-    }),
-    (1, |author, world| format!("spoil {}", author.any(world))),
-    (2, |author, world| {
+    (4, |author, script| {
         format!(
-            "unreachable {} {}",
-            author.running(world),
-            author.any(world)
+            "transfer {}{}",
+            author.leader(script),
+            author.target(script)
         )
     }),
-    (6, |author, world| {
-        format!("persist {}{}", author.any(world), author.count())
+    (4, |author, script| {
+        format!("campaign {}", author.running(script))
     }),
-    (8, |author, world| format!("apply {}", author.any(world))),
-    (6, |author, world| format!("fetch {}", author.any(world))),
+    (7, Author::read),
+    (3, |author, script| {
+        format!("snapshot {}", author.running(script))
+    }),
+    (1, |author, script| format!("spoil {}", author.any(script))),
+    (2, |author, script| {
+        format!(
+            "unreachable {} {}",
+            author.running(script),
+            author.any(script)
+        )
+    }),
+    (6, |author, script| {
+        format!("persist {}{}", author.any(script), author.count())
+    }),
+    (8, |author, script| format!("apply {}", author.any(script))),
+    (6, |author, script| format!("fetch {}", author.any(script))),
     (10, Author::client),
-    (4, |author, world| format!("full {}", author.running(world))),
-    (3, |author, world| format!("room {}", author.running(world))),
+    (4, |author, script| {
+        format!("full {}", author.running(script))
+    }),
+    (3, |author, script| {
+        format!("room {}", author.running(script))
+    }),
     (4, Author::renewal),
     (3, Author::setting),
     (5, Author::restore),
-    (2, |author, world| {
-        format!("elect {}", author.running(world))
+    (2, |author, script| {
+        format!("elect {}", author.running(script))
     }),
     (2, |_, _| "stabilize".to_owned()),
     (3, Author::old_copy),
-    (3, |author, world| format!("put-back {}", author.any(world))),
+    (3, |author, script| {
+        format!("put-back {}", author.any(script))
+    }),
     (2, Author::recovery),
     (3, Author::laggard),
     (4, Author::forgery),
     (1, Author::outcome),
-    (1, |author, world| {
-        let (node, moved) = (author.running(world), author.any(world));
+    (1, |author, script| {
+        let (node, moved) = (author.running(script), author.any(script));
         format!("told {node} moved={moved} to=node-{moved}-elsewhere")
     }),
     (1, |author, _| {
@@ -166,15 +176,15 @@ impl Author {
 
     /// The next command of a sequence, or any other.
     fn draw(&mut self, harness: &Harness) -> String {
-        let world = &harness.cluster;
+        let script = &harness.script;
         if let Some(command) = self.stream(harness) {
             return command;
         }
-        if world.has_faulty_peers && self.below(3) == 0 {
-            return self.forgery(world);
+        if script.has_faulty_peers() && self.below(3) == 0 {
+            return self.forgery(script);
         }
         if self.plot.is_empty() && self.below(12) == 0 {
-            self.plot = self.deposition(world);
+            self.plot = self.deposition(script);
         }
         if self.below(4) > 0
             && let Some(command) = self.plot.pop_front()
@@ -189,17 +199,17 @@ impl Author {
             is_it
         });
         let (_, draw) = found.expect("the weights add up");
-        draw(self, world)
+        draw(self, script)
     }
 
     /// A leader is left behind with entries that no other node has, and another node loses its disk. Many
     /// faults are found there, and single random commands seldom lead to it. Some of these commands may be
     /// missing, and others come between them.
-    fn deposition(&mut self, world: &Cluster) -> VecDeque<String> {
-        let leader = self.leader(world);
-        let lost = self.node(world, |member| member.id.get() != leader);
+    fn deposition(&mut self, script: &Script) -> VecDeque<String> {
+        let leader = self.leader(script);
+        let lost = self.node(script, |member| member.id.get() != leader);
         let without = |gone: &[u64]| {
-            let nodes = world.members.keys().map(|node| node.get());
+            let nodes = script.members.keys().map(|node| node.get());
             let nodes = nodes.filter(|node| !gone.contains(node));
             let nodes: Vec<String> = nodes.map(|node| node.to_string()).collect();
             nodes.join(",")
@@ -219,7 +229,7 @@ impl Author {
         }
         plot.push(format!("run {}ms", self.one_of(&[110, 310, 700, 1_000])));
         if self.below(2) == 0 {
-            plot.push(self.fate_of(lost, world));
+            plot.push(self.fate_of(lost, script));
         }
         if self.below(2) == 0 && !far.is_empty() {
             plot.push(format!("partition {leader},{lost}|{far}"));
@@ -273,42 +283,42 @@ impl Author {
         group
     }
 
-    fn time(&mut self, _: &Cluster) -> String {
+    fn time(&mut self, _: &Script) -> String {
         let how = self.one_of(&[
             "run", "run", "run", "run", "run", "run", "advance", "advance", "pause",
         ]);
         format!("{how} {}ms", self.one_of(&TIMES_MS))
     }
 
-    fn proposal(&mut self, world: &Cluster) -> String {
-        if world.in_sessions && self.below(4) > 0 {
-            return self.client(world);
+    fn proposal(&mut self, script: &Script) -> String {
+        if script.in_sessions && self.below(4) > 0 {
+            return self.client(script);
         }
         let count = self.one_of(&[1, 1, 1, 2, 5]);
         let words: String = (0..count).map(|_| format!(" {}", self.word())).collect();
         match self.below(3) {
-            0 => format!("propose {}{words} by=leader", self.running(world)),
-            _ => format!("propose {}{words}", self.leader(world)),
+            0 => format!("propose {}{words} by=leader", self.running(script)),
+            _ => format!("propose {}{words}", self.leader(script)),
         }
     }
 
-    fn network(&mut self, world: &Cluster) -> String {
+    fn network(&mut self, script: &Script) -> String {
         match self.below(10) {
             0..=3 => "heal".to_owned(),
-            4..=6 => self.partition(world),
-            7..=8 => format!("cut {} {}", self.any(world), self.any(world)),
-            _ if world.blocked.is_empty() => {
+            4..=6 => self.partition(script),
+            7..=8 => format!("cut {} {}", self.any(script), self.any(script)),
+            _ if script.blocked.is_empty() => {
                 self.one_of(&["block heartbeat", "block append"]).to_owned()
             }
             _ => "unblock".to_owned(),
         }
     }
 
-    fn partition(&mut self, world: &Cluster) -> String {
-        let leader = self.leader(world);
+    fn partition(&mut self, script: &Script) -> String {
+        let leader = self.leader(script);
         let is_alone = self.below(3) == 0;
         let (mut here, mut there) = (Vec::new(), Vec::new());
-        for node in world.members.keys() {
+        for node in script.members.keys() {
             let is_here = match is_alone {
                 true => node.get() == leader,
                 false => self.below(2) == 0,
@@ -325,13 +335,13 @@ impl Author {
     }
 
     /// Does something to messages that are like one that is on its way.
-    fn parcels(&mut self, world: &Cluster) -> String {
-        if !world.held.is_empty() && self.below(3) == 0 {
+    fn parcels(&mut self, script: &Script) -> String {
+        if !script.held.is_empty() && self.below(3) == 0 {
             return "release".to_owned();
         }
         let act = self.one_of(&["hold", "hold", "drop", "duplicate", "deliver", "deliver"]);
-        let at = self.below(world.pool.len() as u64);
-        let Some(parcel) = world.pool.get(usize::try_from(at).unwrap_or_default()) else {
+        let at = self.below(script.pool.len() as u64);
+        let Some(parcel) = script.pool.get(usize::try_from(at).unwrap_or_default()) else {
             return "release".to_owned();
         };
         let kind = parcel.kind();
@@ -352,13 +362,13 @@ impl Author {
         self.one_of(&["", "", " keep=1", " keep=2", " torn", " keep=1 torn"])
     }
 
-    fn lost_disk(&mut self, world: &Cluster) -> String {
-        let node = self.any(world);
-        self.fate_of(node, world)
+    fn lost_disk(&mut self, script: &Script) -> String {
+        let node = self.any(script);
+        self.fate_of(node, script)
     }
 
-    fn fate_of(&mut self, node: u64, world: &Cluster) -> String {
-        let founders = world.membership.as_ref();
+    fn fate_of(&mut self, node: u64, script: &Script) -> String {
+        let founders = script.membership.as_ref();
         let id = NodeId::new(node);
         let is_founder = founders.is_some_and(|founders| founders.is_voter(id));
         match self.below(7) {
@@ -371,16 +381,16 @@ impl Author {
         }
     }
 
-    fn change(&mut self, world: &Cluster) -> String {
+    fn change(&mut self, script: &Script) -> String {
         let other = 1 + self.below(NODES_MAX);
-        if !world.members.contains_key(&NodeId::new(other)) {
-            let epoch = world.latest_epoch();
+        if !script.members.contains_key(&NodeId::new(other)) {
+            let epoch = script.latest_epoch();
             return match epoch.get() {
                 0 => format!("load {other} terms=none"),
                 epoch => format!("load {other} terms=none epoch={epoch}"),
             };
         }
-        let leader = self.leader(world);
+        let leader = self.leader(script);
         let what = self.one_of(&["voter", "voter", "learner", "promote", "demote", "remove"]);
         match self.below(9) {
             8 => format!("change {leader} readdress={other}"),
@@ -389,19 +399,19 @@ impl Author {
                 "change {leader} priority={other}:{}",
                 self.one_of(&[0, 50, 200])
             ),
-            2 => format!("change {leader} {what}={other} remove={}", self.any(world)),
+            2 => format!("change {leader} {what}={other} remove={}", self.any(script)),
             _ => format!("change {leader} {what}={other}"),
         }
     }
 
     /// Takes a vote away and gives it back, in one change.
-    fn renewal(&mut self, world: &Cluster) -> String {
+    fn renewal(&mut self, script: &Script) -> String {
         let (take, give) = self.one_of(&[("remove", "voter"), ("demote", "promote")]);
-        let (leader, node) = (self.leader(world), self.any(world));
+        let (leader, node) = (self.leader(script), self.any(script));
         format!("change {leader} {take}={node} {give}={node}")
     }
 
-    fn read(&mut self, world: &Cluster) -> String {
+    fn read(&mut self, script: &Script) -> String {
         let how = self.one_of(&[
             "",
             "",
@@ -411,10 +421,10 @@ impl Author {
             " timed=100",
             " at=5",
         ]);
-        format!("read {}{how}", self.leader(world))
+        format!("read {}{how}", self.leader(script))
     }
 
-    fn setting(&mut self, world: &Cluster) -> String {
+    fn setting(&mut self, script: &Script) -> String {
         let setting = self.one_of(&[
             "heartbeat_interval=20",
             "heartbeat_interval=50",
@@ -426,12 +436,12 @@ impl Author {
             "reads_max=1",
             "snapshots_retained=2",
         ]);
-        format!("configure {} {setting}", self.running(world))
+        format!("configure {} {setting}", self.running(script))
     }
 
     /// Takes a backup, and restores it. Parts may be missing, and other commands come between them.
-    fn restore(&mut self, world: &Cluster) -> String {
-        let leader = self.leader(world);
+    fn restore(&mut self, script: &Script) -> String {
+        let leader = self.leader(script);
         let last = self.one_of(&["end", "end", "end late", "abort"]);
         let parts = ["begin", "piece", "piece bytes=100000", last];
         self.plot.push_back(format!("backup {leader}"));
@@ -441,10 +451,10 @@ impl Author {
     }
 
     /// Copies a disk, and puts the copy back after the group has moved on.
-    fn old_copy(&mut self, world: &Cluster) -> String {
-        let (node, leader) = (self.any(world), self.leader(world));
+    fn old_copy(&mut self, script: &Script) -> String {
+        let (node, leader) = (self.any(script), self.leader(script));
         let between = match self.below(4) {
-            0 => self.fate_of(node, world),
+            0 => self.fate_of(node, script),
             1 => "heal".to_owned(),
             _ => format!("propose {leader} {}", self.word()),
         };
@@ -459,9 +469,9 @@ impl Author {
     }
 
     /// Stops some nodes, and recovers the group on one of them. The others continue in the old epoch.
-    fn recovery(&mut self, world: &Cluster) -> String {
-        let first = self.any(world);
-        let nodes = world.members.keys().map(|node| node.get());
+    fn recovery(&mut self, script: &Script) -> String {
+        let first = self.any(script);
+        let nodes = script.members.keys().map(|node| node.get());
         let others: Vec<u64> = nodes
             .filter(|node| *node != first && self.below(3) == 0)
             .collect();
@@ -482,9 +492,9 @@ impl Author {
     }
 
     /// A node is down while its leader purges the log, and then needs a snapshot.
-    fn laggard(&mut self, world: &Cluster) -> String {
-        let leader = self.leader(world);
-        let node = self.node(world, |member| member.id.get() != leader);
+    fn laggard(&mut self, script: &Script) -> String {
+        let leader = self.leader(script);
+        let node = self.node(script, |member| member.id.get() != leader);
         let proposal = format!("propose {leader} {} {}", self.word(), self.word());
         self.plot.extend([
             format!("configure {leader} trailing_entries=0 catch_up_bytes=0"),
@@ -499,8 +509,8 @@ impl Author {
 
     /// Often continues a snapshot that is on its way, because few are, and not for long.
     fn stream(&mut self, harness: &Harness) -> Option<String> {
-        let pool = harness.cluster.pool.iter();
-        let waiting = pool.filter(|parcel| matches!(parcel, Parcel::Snapshot { .. }));
+        let pool = harness.script.pool.iter();
+        let waiting = pool.filter(|parcel| matches!(parcel, Parcel::Snapshot(..)));
         let waiting = waiting.map(|parcel| (parcel.from(), parcel.to()));
         let ends: Vec<_> = waiting.chain(harness.streams.open()).collect();
         if ends.is_empty() || self.below(3) > 0 {
@@ -511,20 +521,20 @@ impl Author {
         Some(format!("stream {from} {to}{how}"))
     }
 
-    fn outcome(&mut self, world: &Cluster) -> String {
-        let (node, to) = (self.leader(world), self.any(world));
-        let (term, _) = self.near(world, node);
+    fn outcome(&mut self, script: &Script) -> String {
+        let (node, to) = (self.leader(script), self.any(script));
+        let (term, _) = self.near(script, node);
         let last = match self.below(2) {
-            0 => format!(" last={}", self.entry_near(world, node)),
+            0 => format!(" last={}", self.entry_near(script, node)),
             _ => String::new(),
         };
         format!("outcome {node} to={to} term={term}{last}")
     }
 
     /// An invented message. Its numbers are close to the receiver's, or it would be dropped at once.
-    fn forgery(&mut self, world: &Cluster) -> String {
-        let (from, to) = (self.any(world), self.running(world));
-        let ((term, index), entry) = (self.near(world, to), self.entry_near(world, to));
+    fn forgery(&mut self, script: &Script) -> String {
+        let (from, to) = (self.any(script), self.running(script));
+        let ((term, index), entry) = (self.near(script, to), self.entry_near(script, to));
         let (round, yes) = (self.below(20), self.one_of(&["yes", "no"]));
         let body = match self.below(17) {
             0 => format!("pre-vote last={entry} transfer={yes}"),
@@ -551,8 +561,8 @@ impl Author {
     }
 
     /// A term and an index close to those on the disk of `node`.
-    fn near(&mut self, world: &Cluster, node: u64) -> (u64, u64) {
-        let image = world.members[&NodeId::new(node)].disk.durable();
+    fn near(&mut self, script: &Script, node: u64) -> (u64, u64) {
+        let image = script.cluster.nodes[&NodeId::new(node)].disk.durable();
         let (term, last) = (
             image.hard_state.term.get(),
             image.bounds().last.id.index.get(),
@@ -561,14 +571,14 @@ impl Author {
         (term, (last + 2).saturating_sub(self.below(6)))
     }
 
-    fn entry_near(&mut self, world: &Cluster, node: u64) -> String {
-        let (term, index) = self.near(world, node);
+    fn entry_near(&mut self, script: &Script, node: u64) -> String {
+        let (term, index) = self.near(script, node);
         format!("{index}.{term}")
     }
 
-    fn client(&mut self, world: &Cluster) -> String {
+    fn client(&mut self, script: &Script) -> String {
         let name = self.one_of(&["a", "b"]);
-        let node = self.leader(world);
+        let node = self.leader(script);
         match self.below(12) {
             10 => format!("keep {name} within=2000"),
             11 => format!("close {name} within=2000"),
@@ -583,10 +593,10 @@ impl Author {
         }
     }
 
-    fn target(&mut self, world: &Cluster) -> String {
+    fn target(&mut self, script: &Script) -> String {
         match self.below(2) {
             0 => String::new(),
-            _ => format!(" to={}", self.any(world)),
+            _ => format!(" to={}", self.any(script)),
         }
     }
 
@@ -599,32 +609,32 @@ impl Author {
         format!("c{}", self.words)
     }
 
-    fn any(&mut self, world: &Cluster) -> u64 {
-        self.node(world, |_| true)
+    fn any(&mut self, script: &Script) -> u64 {
+        self.node(script, |_| true)
     }
 
-    fn running(&mut self, world: &Cluster) -> u64 {
-        self.node(world, |member| member.raft.is_some())
+    fn running(&mut self, script: &Script) -> u64 {
+        self.node(script, |member| member.raft.is_some())
     }
 
-    fn down(&mut self, world: &Cluster) -> u64 {
-        self.node(world, |member| member.raft.is_none())
+    fn down(&mut self, script: &Script) -> u64 {
+        self.node(script, |member| member.raft.is_none())
     }
 
     /// Most often a node that leads, or believes that it leads.
-    fn leader(&mut self, world: &Cluster) -> u64 {
+    fn leader(&mut self, script: &Script) -> u64 {
         if self.below(5) == 0 {
-            return self.running(world);
+            return self.running(script);
         }
-        self.node(world, |member| {
+        self.node(script, |member| {
             let raft = member.raft.as_ref();
             raft.is_some_and(|raft| raft.leadership().role == RoleName::Leader)
         })
     }
 
     /// One of the nodes for which `is_wanted` holds, or any node if there is none.
-    fn node(&mut self, world: &Cluster, is_wanted: impl Fn(&Member) -> bool) -> u64 {
-        let members = world.members.values();
+    fn node(&mut self, script: &Script, is_wanted: impl Fn(&SimNode) -> bool) -> u64 {
+        let members = script.nodes();
         let wanted = members.clone().filter(|member| is_wanted(member));
         let mut nodes: Vec<u64> = wanted.map(|member| member.id.get()).collect();
         if nodes.is_empty() {

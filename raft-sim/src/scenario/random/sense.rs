@@ -5,103 +5,105 @@
 
 use raft_core::id::{ChainLink, LogIndex, NodeId, Term};
 
-use super::super::cluster::Cluster;
 use super::super::command::Command;
 use super::super::commands::Harness;
-use super::super::member::{Member, entry_after, written};
+use super::super::member::{entry_after, written};
 use super::super::print::Parcel;
+use super::super::script::Script;
+use crate::node::SimNode;
 
 /// Whether `line` is possible now, and has an effect.
 pub(super) fn makes_sense(harness: &Harness, line: &str) -> bool {
     let command = Command::new(line);
-    let world = &harness.cluster;
+    let script = &harness.script;
     let clients = &harness.clients;
     match command.name {
-        "nodes" => world.members.is_empty(),
-        "load" => !world.members.contains_key(&command.node()),
+        "nodes" => script.members.is_empty(),
+        "load" => !script.members.contains_key(&command.node()),
         "wipe" | "damage" => {
-            !world.suspended.contains(&command.node()) && may_lose_its_disk(world, command.node())
+            !script.suspended.contains(&command.node()) && may_lose_its_disk(script, command.node())
         }
         "copy" | "status" | "log" | "state" | "members" | "incarnations" | "sessions" => {
-            all(world, &command, |_| true)
+            all(script, &command, |_| true)
         }
         "put-back" => {
-            !world.suspended.contains(&command.node()) && may_put_back(world, command.node())
+            !script.suspended.contains(&command.node()) && may_put_back(script, command.node())
         }
         // With a history, this would excuse the very losses that the checks must find.
-        "forget" => world.has_faulty_peers && all(world, &command, |_| true),
-        "inject" => may_inject(world, &command),
+        "forget" => script.has_faulty_peers() && all(script, &command, |_| true),
+        "inject" => may_inject(script, &command),
         // A transport may give up at any time, but reports no success without one.
-        "outcome" if command.value("last").is_some() && !world.has_faulty_peers => false,
+        "outcome" if command.value("last").is_some() && !script.has_faulty_peers() => false,
         "stream" => may_stream(harness, command.links()[0]),
         // A recovery may lose commands that were answered, which the checks of clients do not expect.
         "plan" => {
-            !world.in_sessions
-                && all(world, &command, |member| {
-                    member.raft.is_none() && is_of_the_group(world, member)
+            !script.in_sessions
+                && all(script, &command, |member| {
+                    member.raft.is_none() && is_of_the_group(script, member)
                 })
         }
         "force" | "follow" => may_recover(harness, &command),
         "close" => clients.has_session(command.word(0)) && clients.is_idle(command.word(0)),
-        "restart" => all(world, &command, |member| member.raft.is_none()),
+        "restart" => all(script, &command, |member| member.raft.is_none()),
+        // The checks of clients do not expect that their answered commands are replaced.
+        "restore" if script.in_sessions || !harness.backups.has_one() => false,
         "crash" | "campaign" | "propose" | "read" | "change" | "transfer" | "snapshot"
         | "unreachable" | "suspend" | "full" | "room" | "configure" | "elect" | "told"
-        | "outcome" => all(world, &command, |member| {
-            member.raft.is_some() && !world.suspended.contains(&member.id)
+        | "outcome" | "restore" => all(script, &command, |member| {
+            member.raft.is_some() && !script.suspended.contains(&member.id)
         }),
-        // The checks of clients do not expect that their answered commands are replaced.
-        "restore" if world.in_sessions || !harness.backups.has_one() => false,
-        "restore" => all(world, &command, |member| {
-            member.raft.is_some() && !world.suspended.contains(&member.id)
+        "backup" => all(script, &command, |member| {
+            member.newest_snapshot().is_some()
         }),
-        "backup" => all(world, &command, |member| member.newest_snapshot().is_some()),
-        "resume" => all(world, &command, |member| {
-            world.suspended.contains(&member.id)
+        "resume" => all(script, &command, |member| {
+            script.suspended.contains(&member.id)
         }),
-        "spoil" => all(world, &command, |member| {
+        "spoil" => all(script, &command, |member| {
             member.newest_snapshot().is_some() && !member.is_spoilt()
         }),
-        "stall" => all(world, &command, |member| {
-            !world.stalled.contains(&member.id)
+        "stall" => all(script, &command, |member| {
+            !script.stalled.contains(&member.id)
         }),
-        "unstall" => all(world, &command, |member| world.stalled.contains(&member.id)),
-        "persist" => all(world, &command, |member| {
-            let is_awake = !world.suspended.contains(&member.id);
+        "unstall" => all(script, &command, |member| {
+            script.stalled.contains(&member.id)
+        }),
+        "persist" => all(script, &command, |member| {
+            let is_awake = !script.suspended.contains(&member.id);
             member.raft.is_some() && is_awake && !member.disk.is_idle()
         }),
-        "apply" => all(world, &command, |member| {
-            !world.suspended.contains(&member.id) && !member.jobs.is_empty()
+        "apply" => all(script, &command, |member| {
+            !script.suspended.contains(&member.id) && !member.jobs.is_empty()
         }),
-        "fetch" => all(world, &command, |member| {
-            !world.suspended.contains(&member.id) && !member.fetched.is_empty()
+        "fetch" => all(script, &command, |member| {
+            !script.suspended.contains(&member.id) && !script.members[&member.id].fetched.is_empty()
         }),
         "deliver" | "drop" | "duplicate" | "hold" => {
-            world.pool.iter().any(|parcel| command.chooses(parcel))
+            script.pool.iter().any(|parcel| command.chooses(parcel))
         }
-        "release" => !(world.held.is_empty() && world.delayed.is_empty()),
-        "heal" => !(world.groups.is_empty() && world.cuts.is_empty()),
-        "unblock" => !world.blocked.is_empty(),
-        "client" => world.in_sessions && !clients.contains(command.word(0)),
+        "release" => !(script.held.is_empty() && script.delayed.is_empty()),
+        "heal" => !(script.groups.is_empty() && script.cuts.is_empty()),
+        "unblock" => !script.blocked.is_empty(),
+        "client" => script.in_sessions && !clients.contains(command.word(0)),
         "turn" | "miss" => clients.contains(command.word(0)),
         "ask" | "keep" => clients.has_session(command.word(0)),
-        _ => !world.members.is_empty(),
+        _ => !script.members.is_empty(),
     }
 }
 
-fn all(world: &Cluster, command: &Command<'_>, is_so: impl Fn(&Member) -> bool) -> bool {
+fn all(script: &Script, command: &Command<'_>, is_so: impl Fn(&SimNode) -> bool) -> bool {
     let nodes = command.nodes(0);
-    let members = nodes.iter().map(|node| world.members.get(node));
+    let members = nodes.iter().map(|node| script.cluster.nodes.get(node));
     members.into_iter().all(|member| member.is_some_and(&is_so))
 }
 
 /// A disk may be lost at any moment, with one exception. If no incarnations are recorded and all founders
 /// restart empty with the initial membership, they found the group again, which is correct. So one founder
 /// must remain that knows the group.
-fn may_lose_its_disk(world: &Cluster, node: NodeId) -> bool {
-    let Some(founders) = world.membership.as_ref() else {
+fn may_lose_its_disk(script: &Script, node: NodeId) -> bool {
+    let Some(founders) = script.membership.as_ref() else {
         return false;
     };
-    let remembers = |member: &Member| {
+    let remembers = |member: &SimNode| {
         let has_begun = member.disk.durable().bounds().last.id.index > LogIndex::new(1);
         member.id != node
             && founders.is_voter(member.id)
@@ -109,20 +111,21 @@ fn may_lose_its_disk(world: &Cluster, node: NodeId) -> bool {
             && has_begun
     };
     let is_met = founders.unrecorded().next().is_none();
-    world.members.contains_key(&node) && (is_met || world.members.values().any(remembers))
+    script.members.contains_key(&node) && (is_met || script.nodes().any(remembers))
 }
 
 /// Raft tolerates an old copy of a disk only if the node forgets no vote, and every other node with a log has
 /// the entries that it forgets. The copy may belong to a former incarnation, which then forgets the entries of
 /// the present one, too.
-fn may_put_back(world: &Cluster, node: NodeId) -> bool {
-    let (Some(copy), Some(member)) = (world.copies.get(&node), world.members.get(&node)) else {
+fn may_put_back(script: &Script, node: NodeId) -> bool {
+    let (Some(copy), Some(member)) = (script.copies.get(&node), script.cluster.nodes.get(&node))
+    else {
         return false;
     };
-    if world.has_faulty_peers {
+    if script.has_faulty_peers() {
         return true;
     }
-    let Some(history) = world.histories.get(&member.epoch) else {
+    let Some(history) = script.histories.get(&member.epoch) else {
         return false;
     };
     let is_same_disk = member.incarnation == copy.incarnation;
@@ -134,59 +137,61 @@ fn may_put_back(world: &Cluster, node: NodeId) -> bool {
     // A leader sends entries before its own disk has them.
     let mut forgotten = lost.chain([written(&member.disk).bounds().last]);
     let is_everywhere = |last: ChainLink| {
-        let others = world.members.values().filter(|other| other.id != node);
+        let others = script.nodes().filter(|other| other.id != node);
         let mut images = others.map(|other| other.disk.durable());
         images.all(|image| image.bounds().last == ChainLink::ORIGIN || image.holds(last))
     };
     member.epoch == copy.epoch
-        && (is_same_disk || may_lose_its_disk(world, node))
+        && (is_same_disk || may_lose_its_disk(script, node))
         && !history.was_alone(node)
         && !history.has_voted_since((node, copy.incarnation), copy.image.hard_state)
         && forgotten.all(is_everywhere)
 }
 
 /// A message of an earlier term must be harmless whatever it says. Any other invented message is a lie.
-fn may_inject(world: &Cluster, command: &Command<'_>) -> bool {
-    let member = |key| world.members.get(&NodeId::new(command.number(key)?));
+fn may_inject(script: &Script, command: &Command<'_>) -> bool {
+    let member = |key| script.cluster.nodes.get(&NodeId::new(command.number(key)?));
     let (Some(from), Some(to), Some(term)) = (member("from"), member("to"), command.number("term"))
     else {
         return false;
     };
     let is_possible = match command.word(0) {
         "snapshot" => from.newest_snapshot().is_some(),
-        "read-index-reply" => world.pool.iter().any(|it| it.kind() == "read-index"),
+        "read-index-reply" => script.pool.iter().any(|it| it.kind() == "read-index"),
         kind => !kind.is_empty(),
     };
     let is_stale = Term::new(term) < to.disk.durable().hard_state.term && from.id != to.id;
-    let arrives = to.raft.is_some() && !world.suspended.contains(&to.id);
-    is_possible && arrives && (is_stale || world.has_faulty_peers)
+    let arrives = to.raft.is_some() && !script.suspended.contains(&to.id);
+    is_possible && arrives && (is_stale || script.has_faulty_peers())
 }
 
 fn may_stream(harness: &Harness, ends: (NodeId, NodeId)) -> bool {
-    let world = &harness.cluster;
+    let script = &harness.script;
     let is_waiting = |parcel: &Parcel| {
-        parcel.kind() == "snapshot" && (parcel.from(), parcel.to()) == ends && !world.is_cut(parcel)
+        parcel.kind() == "snapshot"
+            && (parcel.from(), parcel.to()) == ends
+            && !script.is_cut(parcel)
     };
-    let is_awake = |node| world.members.contains_key(&node) && !world.suspended.contains(&node);
+    let is_awake = |node| script.members.contains_key(&node) && !script.suspended.contains(&node);
     let is_open = harness.streams.open().any(|open| open == ends);
-    is_awake(ends.0) && is_awake(ends.1) && (is_open || world.pool.iter().any(is_waiting))
+    is_awake(ends.0) && is_awake(ends.1) && (is_open || script.pool.iter().any(is_waiting))
 }
 
 /// A node must be down. An operator follows only a plan that was forced, and uses no outdated one. A node that
 /// has missed an earlier recovery follows only if the recovered group has its log.
 fn may_recover(harness: &Harness, command: &Command<'_>) -> bool {
-    let (world, Some(plan)) = (&harness.cluster, &harness.survivors.plan) else {
+    let (script, Some(plan)) = (&harness.script, &harness.survivors.plan) else {
         return false;
     };
-    let latest = world.latest_epoch();
+    let latest = script.latest_epoch();
     let is_due = match command.name {
         "force" => latest < plan.epoch,
         _ => latest == plan.epoch,
     };
     let survivor = plan.found.identity;
-    let shares_history = |it: &Member| {
+    let shares_history = |it: &SimNode| {
         let last = it.disk.durable().bounds().last;
-        let recovered = world.members.get(&survivor.node);
+        let recovered = script.cluster.nodes.get(&survivor.node);
         let theirs = recovered.and_then(|recovered| recovered.disk.durable().entry(last.id.index));
         it.epoch >= survivor.epoch
             || last == ChainLink::ORIGIN
@@ -194,12 +199,14 @@ fn may_recover(harness: &Harness, command: &Command<'_>) -> bool {
     };
     is_due
         && harness.streams.open().next().is_none()
-        && all(world, command, |it| it.raft.is_none() && shares_history(it))
+        && all(script, command, |it| {
+            it.raft.is_none() && shares_history(it)
+        })
 }
 
 /// Whether a node was not started with the initial members of a different group.
-fn is_of_the_group(world: &Cluster, member: &Member) -> bool {
+fn is_of_the_group(script: &Script, member: &SimNode) -> bool {
     let first = member.disk.durable().entry(LogIndex::new(1));
     let ours = |it| entry_after(ChainLink::ORIGIN, Term::new(1), it);
-    first.is_none() || first == world.membership.as_ref().map(ours).as_ref()
+    first.is_none() || first == script.membership.as_ref().map(ours).as_ref()
 }

@@ -32,13 +32,13 @@ pub(super) fn perform(mut next: impl FnMut(&Harness) -> Option<String>) -> Perfo
             let is_invented = command.starts_with("inject");
             seen.extend(harness.play(&[command]));
             if is_invented {
-                harness.cluster.invalid_message.clear();
+                harness.script.invalid_message.clear();
             }
             seen.drain(..seen.len().saturating_sub(SEEN_MAX));
             judge(&harness);
         }
     });
-    seen.append(&mut harness.cluster.seen);
+    seen.append(&mut harness.script.seen);
     seen.drain(..seen.len().saturating_sub(SEEN_MAX));
     Performance {
         commands,
@@ -50,18 +50,18 @@ pub(super) fn perform(mut next: impl FnMut(&Harness) -> Option<String>) -> Perfo
 /// Conditions for random scenarios only. Their commands are all different, and no message or disk lies
 /// unless the peers are faulty.
 fn judge(harness: &Harness) {
-    let world = &harness.cluster;
-    if world.has_faulty_peers {
+    let script = &harness.script;
+    if script.has_faulty_peers() {
         return;
     }
-    let halted = world.halted.first();
+    let halted = script.halted.first();
     assert_eq!(halted, None, "a node stops to protect its data");
     assert_eq!(
-        world.invalid_message.first(),
+        script.invalid_message.first(),
         None,
         "a node dropped a message of a correct node as invalid"
     );
-    for (node, member) in &world.members {
+    for (node, member) in &script.members {
         let commands = member.list.commands();
         let mut applied: Vec<&String> = commands.iter().collect();
         let count = applied.len();
@@ -73,7 +73,7 @@ fn judge(harness: &Harness) {
             "node {node} has applied a command twice"
         );
         let refused = applied.iter().find(|command| {
-            let refused = &world.refused;
+            let refused = &script.refused;
             refused
                 .iter()
                 .any(|bytes| bytes.as_ref() == command.as_bytes())

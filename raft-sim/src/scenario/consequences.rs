@@ -1,0 +1,115 @@
+//! Shows what the cluster does, and decides which consequences follow at once and which wait for a command.
+
+use std::time::Duration;
+
+use raft_core::consensus::{Effect, Event, Reader};
+use raft_core::id::NodeId;
+use raft_core::node::SnapshotError;
+
+use super::print::{self, Parcel};
+use super::script::{Note, Script, due, sync};
+use crate::world::{Cluster, Happening, Own, Way};
+
+/// The delay of entries that are read. Any delay makes them come back as an event of their own.
+const LATER: Duration = Duration::from_millis(1);
+
+impl Script {
+    /// Checks and shows a note, and queues the event that it announces.
+    pub(crate) fn read(&mut self, note: Note) {
+        match note {
+            Note::Effect(node, effect) => self.on_effect(node, &effect),
+            Note::Worked(node, through, lines) => {
+                self.check_state(node, through.is_some());
+                self.seen
+                    .extend(lines.iter().map(|line| format!("{node}: {line}")));
+            }
+            Note::Due(Happening::Deliver(message)) => self.post(Parcel::Message(message)),
+            Note::Due(Happening::Stream(number, _)) => self.post_snapshot(number),
+            Note::Due(Happening::Own(node, process, own)) => self.sort(node, process, own),
+            Note::Due(_) | Note::StreamEnded(_) => panic!("only runs and `stream` get such notes"),
+        }
+    }
+
+    fn on_effect(&mut self, node: NodeId, effect: &Effect) {
+        self.check_answer(node, effect);
+        let line = match effect {
+            Effect::Persist(write) if self.instant_disk && !self.stalled.contains(&node) => {
+                let through = write.sequence;
+                return self.follow_ups.push_back((
+                    node,
+                    Box::new(move |cluster| {
+                        let waiting = cluster.nodes[&node].disk.unsynced();
+                        let count = waiting.partition_point(|write| write.sequence <= through);
+                        sync(cluster, node, count)
+                    }),
+                ));
+            }
+            Effect::Persist(write) => Some(format!("writes {}", print::write(write))),
+            Effect::Connect(to) if self.shows_calls => Some(format!("calls {to}")),
+            Effect::Fetch { reader, range, .. } if self.is_slow(*reader) => {
+                let (start, end) = (range.start, range.end);
+                Some(format!("is to report {start}..{end} from its disk"))
+            }
+            _ => print::effect(effect, self.slow_machine),
+        };
+        self.seen.extend(line.map(|line| format!("{node}: {line}")));
+    }
+
+    /// Decides when an event within a node happens.
+    fn sort(&mut self, node: NodeId, process: u64, mut own: Own) {
+        // The result of some work comes next or, if that is slow, by the command `fetch`.
+        let mut is_slow = None;
+        match &mut own {
+            // `on_effect` has decided when a sync ends, and a stream takes no time.
+            Own::Synced | Own::SnapshotProgressed(..) => return,
+            Own::Work if self.slow_machine => return,
+            Own::Fetch(.., later) => *later = LATER,
+            Own::Read(event) => {
+                if let Event::Fetched { from, entries, .. } = &**event {
+                    assert!(!entries.is_empty(), "{from} is not durable on {node}");
+                }
+                if let Event::Fetched { reader, .. } | Event::FetchPurged { reader } = **event {
+                    is_slow = Some(self.is_slow(reader));
+                }
+            }
+            Own::SnapshotWritten(_) if self.no_snapshots => {
+                self.see(format!("{node}: takes no snapshot"));
+                let failed = Err(SnapshotError::Failed("the scenario says so".to_owned()));
+                let fails = move |cluster: &mut Cluster| cluster.snapshot_ended(node, failed);
+                return self.follow_ups.push_front((node, Box::new(fails)));
+            }
+            Own::SnapshotWritten(snapshot) => {
+                // Only the report may be slow, so a crash or a send before it finds the snapshot.
+                let (meta, machine) = (**snapshot).clone();
+                self.see(format!("{node}: takes snapshot {}", meta.id()));
+                self.node(node).disk.keep_snapshot(meta, machine);
+                is_slow = Some(self.slow_snapshots);
+            }
+            Own::SnapshotUnreadable(to, _) => {
+                self.see(format!("{node}: cannot read its snapshot for {to}"));
+            }
+            _ => {}
+        }
+        let is_outcome = matches!(own, Own::SnapshotOutcome(..));
+        let due = due(node, process, own);
+        match is_slow {
+            Some(true) => self.member(node).fetched.push_back(due.1),
+            Some(false) => self.follow_ups.push_front(due),
+            None if is_outcome => self.outcomes.push_back(due),
+            None => self.follow_ups.push_back(due),
+        }
+    }
+
+    /// Takes the snapshot out of its new stream, so that commands can treat it like a message.
+    fn post_snapshot(&mut self, number: u64) {
+        let stream = self.cluster.streams.open.remove(&number);
+        let stream = stream.expect("it has just begun");
+        let (from, process, to, term) = (stream.from, stream.process, stream.to, stream.term);
+        let snapshot = Box::new((stream.meta, stream.machine));
+        self.post(Parcel::Snapshot(Way { from, process, to }, term, snapshot));
+    }
+
+    fn is_slow(&self, reader: Reader) -> bool {
+        self.slowest_reader || self.slow_reader && matches!(reader, Reader::Peer(_))
+    }
+}

@@ -1,0 +1,25 @@
+//! The interface by which a scenario replaces the timeline.
+
+use raft_core::consensus::Effect;
+use raft_core::id::NodeId;
+use raft_core::internal::Progress;
+
+use super::Happening;
+use super::connections::StreamEnd;
+use crate::node::SimNode;
+
+/// Gets the events that would go on the timeline, and decides when each is given to
+/// [`Cluster::happen`](super::Cluster::happen). It is told their causes first. It gets no timers: it asks the
+/// cores for their deadlines when it lets time pass.
+pub(crate) trait Scheduler {
+    fn schedule(&self, happening: Happening);
+
+    /// The node is about to execute this effect.
+    fn executes(&self, node: NodeId, effect: &Effect);
+
+    /// The state machine of the node has done its jobs, and its core does not know that yet.
+    fn has_worked(&self, node: &SimNode, progress: &Progress);
+
+    /// A stream of a snapshot ends, and the cores at its ends do not know that yet.
+    fn stream_ends(&self, end: &StreamEnd);
+}
