@@ -196,8 +196,20 @@ impl Cluster {
         Ok(())
     }
 
-    /// A caller has got the snapshot of the entry `last`. If the node has a directory, the caller reads it.
-    pub(super) fn back_up(&mut self, id: NodeId, last: LogId) -> Held {
+    /// A caller has got the snapshot of the entry `last`. If the node has a directory, the caller reads it. A newer
+    /// one may have replaced it already. Then the caller reads that, like `Node::create_backup`.
+    pub(super) fn back_up(&mut self, id: NodeId, mut last: LogId) -> Held {
+        let is_gone = |node: &&mut SimNode| {
+            let mut stored = node.disk.durable().snapshots().iter();
+            stored.all(|(meta, _)| meta.id() != last)
+        };
+        if let Some(node) = self.nodes.get_mut(&id).filter(is_gone) {
+            match node.on_snapshots(|all| keeper(all).newest(last.index)) {
+                Some(Ok(Some((newer, _)))) => last = newer.id(),
+                Some(Ok(None)) => return Ok(()), // It is a placeholder, so this backup fails.
+                Some(Err(_)) | None => {}
+            }
+        }
         let (Some((meta, bytes)), Some(subject)) =
             (self.read_snapshot(id, last)?, &mut self.subject)
         else {
