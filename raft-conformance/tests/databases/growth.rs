@@ -12,7 +12,7 @@ use raft_core::store::{StableKey, Stores};
 
 use crate::sampled::sampled;
 use crate::shared::used::assert_in_use;
-use crate::store::{SAMPLED_ROUNDS, STORED_ROUNDS_MAX, compact, open_small};
+use crate::store::{SAMPLED_ROUNDS, STORED_ROUNDS_MAX, compact, open, open_small};
 
 #[test]
 fn a_log_that_is_purged_takes_bounded_disk_space_and_memory_for_ever() {
@@ -59,17 +59,17 @@ fn child() {
 #[test]
 fn compaction_shrinks_the_database_and_changes_nothing() {
     let directory = directory();
-    let mut stores = open_small(directory.path()).expect("open");
+    let mut stores = open(directory.path()).expect("open");
     let vote = b"term 1";
     stores.stable.set(StableKey::HardState, vote).expect("set");
     let purged = append(&mut stores, ChainLink::ORIGIN);
     let kept = entries_of(purged, 20);
     stores.log.append(&kept).expect("append");
     stores.log.sync().expect("sync");
-    // Now one file has all entries and no background work is due, so the purge itself frees nothing.
+    // With the default buffers, RocksDB's next start writes all entries into one table. So neither the purge nor
+    // a merge in the background frees anything.
     drop(stores);
-    compact(directory.path()).expect("compact");
-    let mut stores = open_small(directory.path()).expect("open");
+    let mut stores = open(directory.path()).expect("open");
     stores.log.purge_prefix(purged).expect("purge");
     stores.log.sync().expect("sync");
     assert_in_use(compact(directory.path()));
