@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, Cursor, Read, Write};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::directory::{Checkpoint, StateDirectory};
 use super::incoming::Incoming;
@@ -23,17 +24,29 @@ const NO_DIRECTORY: &str = "it is a checkpoint in a StateDirectory, and the stat
 pub struct NodeSnapshots {
     store: Arc<dyn SnapshotStore>,
     directory: Option<StateDirectory>,
+    has_stored_placeholder: AtomicBool,
 }
 
 impl NodeSnapshots {
     pub(crate) fn new(store: Arc<dyn SnapshotStore>, directory: Option<StateDirectory>) -> Self {
-        Self { store, directory }
+        Self {
+            store,
+            directory,
+            has_stored_placeholder: AtomicBool::new(false),
+        }
     }
 
     /// Whether the snapshot has no state, because the state machine has that.
     pub(crate) fn is_placeholder(&self, meta: &SnapshotMeta) -> Result<bool, StoreError> {
         let stub = Stub::of(self.store.as_ref(), meta)?;
         Ok(matches!(stub, Some(Stub::Placeholder(_))))
+    }
+
+    /// Whether the state machine is known to purge the log behind placeholders.
+    pub(crate) fn uses_placeholders(&self) -> bool {
+        let mut stored = self.store.list().unwrap_or_default().into_iter();
+        self.has_stored_placeholder.load(Ordering::Relaxed)
+            || stored.any(|meta| self.is_placeholder(&meta).unwrap_or(false))
     }
 
     /// Whether the state machine has a directory for checkpoints.
@@ -121,6 +134,7 @@ impl NodeSnapshots {
         head: &[u8],
         spooled: Option<Spooled>,
     ) -> Result<SnapshotMeta, StoreError> {
+        self.has_stored_placeholder.store(true, Ordering::Relaxed);
         Stub::Placeholder(spooled).store(self.store.as_ref(), header, head)
     }
 

@@ -79,6 +79,16 @@ pub enum BackupRejection {
         /// The free space that it needs, in bytes.
         needed: u64,
     },
+    /// The log is purged behind [placeholders](crate::state_machine::SnapshotView::placeholder), and a voter does
+    /// not catch up. It could get no snapshot before the restore ends, although the quorum may come to need it.
+    #[error(
+        "voter {member} is down or behind, and could not catch up during the restore: start it and wait until it \
+         has caught up, or remove it"
+    )]
+    VoterBehind {
+        /// The voter.
+        member: NodeId,
+    },
 }
 
 /// The part of a [`BackupDescription`] without kind, name and date. Keep it together with the backup's bytes,

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::consensus::{Conditions, Raft, RoleName};
+use raft_core::consensus::{Conditions, Raft, RaftStatus, RoleName};
 use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::id::{LogId, LogIndex, NodeId, Term};
 use raft_core::restoration::Restoration;
@@ -121,6 +121,13 @@ impl Restorer {
         let Some(backup) = backup else {
             return Ok(());
         };
+        // A user's machine may have placeholders, and then a real leader waits for its voters. It waits only for the
+        // applied entries, because a real log keeps more than those in flight when it is purged.
+        let leader = cluster.any_leader().and_then(|id| cluster.raft(id));
+        let status = leader.filter(|_| self.is_for_user).map(Raft::status);
+        if status.is_some_and(|status| !voters_have(&status, status.last.index)) {
+            return Ok(());
+        }
         let mut all = ContentDigest::NOTHING;
         all.add(&backup);
         let begin = Restoration::Begin {
@@ -206,11 +213,7 @@ impl Restorer {
         let Some((status, wanted)) = leader.map(Raft::status).zip(attempt.unpurged) else {
             return Ok(false);
         };
-        let mut voters = status
-            .peers
-            .iter()
-            .filter(|peer| status.membership.is_voter(peer.id));
-        if status.applied < wanted || voters.any(|peer| peer.matched < wanted) {
+        if status.applied < wanted || !voters_have(&status, wanted) {
             return Ok(self.chance.coin());
         }
         attempt.unpurged = None;
@@ -304,6 +307,12 @@ impl Fault for Restorer {
 }
 
 /// The leader of this term, if it is running.
+/// Whether a leader knows that all other voters have its log through `index`.
+fn voters_have(leader: &RaftStatus, index: LogIndex) -> bool {
+    let mut peers = leader.peers.iter();
+    peers.all(|peer| peer.matched >= index || !leader.membership.is_voter(peer.id))
+}
+
 fn leader_of(cluster: &Cluster, term: Term) -> Option<NodeId> {
     let leads = |id: &NodeId| {
         let raft = cluster.nodes.get(id).and_then(|node| node.raft.as_ref());

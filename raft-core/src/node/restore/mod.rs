@@ -58,6 +58,7 @@ impl Node {
     /// - that every member knows its command version;
     /// - the [free space](Node::check_restore_space) on this node's disk. The other members measure theirs when
     ///   the restore has begun, and report a lack with their next heartbeats;
+    /// - with placeholders, that [every voter](super::BackupRejection::VoterBehind) has the log;
     /// - its size and checksum, and its bytes by the machine's
     ///   [check](crate::state_machine::StateMachine::restore_check), if there is one.
     ///

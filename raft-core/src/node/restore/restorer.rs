@@ -19,8 +19,8 @@ use super::identifiers::{PROGRESS_INTERVAL, check_index, pad, without_sessions};
 use crate::config::Config;
 use crate::consensus::{RaftStatus, RoleName};
 use crate::entry::{Payload, Proposal};
-use crate::id::{LogId, LogIndex, Term};
-use crate::node::backup::{BackupDescription, check_space};
+use crate::id::{LogId, LogIndex, NodeId, Term};
+use crate::node::backup::{BackupDescription, BackupRejection, check_space};
 use crate::node::error::{Outcome, ProposeError, RestoreError, StopReason};
 use crate::node::handle::Node;
 use crate::node::requests::pending_proposals::Responder;
@@ -47,6 +47,17 @@ pub(super) struct Restorer {
     deadline: Option<Timestamp>,
     /// The begin of a restore that has failed, and may be open in the log.
     failed: Option<LogId>,
+    /// The last index of the voter that has the least, and since when that is so.
+    slowest: Option<(LogIndex, ClusterTime)>,
+}
+
+/// Whether the voters have the entries that the leader has applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Voters {
+    HaveAll,
+    Behind(NodeId),
+    /// The node no longer leads, or the deadline has passed.
+    Unknown,
 }
 
 /// The number of heartbeats in which a member learns of the begin, measures its disk, and reports the result.
@@ -67,6 +78,7 @@ impl Restorer {
             data,
             deadline,
             failed: None,
+            slowest: None,
         }
     }
 
@@ -93,6 +105,12 @@ impl Restorer {
             rewritten.map_err(|error| RestoreError::Unreadable(error.to_string()))?;
         }
         self.pad_log(status, &is_given_up)?;
+        // No whole snapshot ends within a restore, and a placeholder cannot be sent.
+        if self.node.shared.snapshots.uses_placeholders()
+            && let Voters::Behind(member) = self.await_voters(&is_given_up)
+        {
+            return Err(BackupRejection::VoterBehind { member }.into());
+        }
         let begin = Restoration::Begin {
             size: self.backup.snapshot.size,
             checksum: self.backup.snapshot.checksum,
@@ -202,6 +220,34 @@ impl Restorer {
         }
     }
 
+    /// Waits until every voter has the log so far. Does not wait for one that has stored nothing for an election
+    /// timeout.
+    fn await_voters(&mut self, is_given_up: &dyn Fn() -> bool) -> Voters {
+        let timeout = self.node.config().election_timeout;
+        let (mut wanted, mut slowest, mut found) = (None, self.slowest, Voters::Unknown);
+        self.wait_until(|status| {
+            let wanted = *wanted.get_or_insert(status.applied);
+            let voters = status
+                .peers
+                .iter()
+                .filter(|peer| status.membership.is_voter(peer.id));
+            let behind = voters.filter(|peer| peer.matched < wanted);
+            let Some(last) = behind.min_by_key(|peer| peer.matched) else {
+                found = Voters::HaveAll;
+                return true;
+            };
+            slowest.take_if(|(least, _)| *least < last.matched);
+            let (_, since) = *slowest.get_or_insert((last.matched, status.time));
+            let is_over = status.time.since(since) >= timeout || is_given_up();
+            if is_over {
+                found = Voters::Behind(last.id);
+            }
+            is_over
+        });
+        self.slowest = slowest;
+        found
+    }
+
     /// Proposes the end, which is the point of no return.
     fn end(&self, begun: LogId, begun_at: ClusterTime) -> RestoreResult {
         // The disk may have filled meanwhile, and a node that cannot write the snapshot stops.
@@ -292,15 +338,12 @@ struct Pieces<'a> {
     sent: VecDeque<Answer>,
     /// The number of bytes before the last attempt to let the log be purged.
     purge_step_at: u64,
-    /// The last index of the voter that has the least, and since when that is so.
-    slowest: (LogIndex, ClusterTime),
 }
 
 impl<'a> Pieces<'a> {
     fn new(restorer: &'a mut Restorer, begun: LogId, is_given_up: &'a dyn Fn() -> bool) -> Self {
         Self {
             purge_step_at: 0,
-            slowest: (LogIndex::ZERO, ClusterTime::ZERO),
             restorer,
             begun,
             is_given_up,
@@ -323,27 +366,10 @@ impl<'a> Pieces<'a> {
         Ok(())
     }
 
-    /// Proposes an empty piece when every voter has the log so far. Does not wait for one that has stored nothing
-    /// for an election timeout.
+    /// Proposes an empty piece when every voter has the log so far.
     fn permit_purge(&mut self) -> Result<(), RestoreError> {
         self.wait_for_all()?;
-        let (restorer, timeout) = (
-            &*self.restorer,
-            self.restorer.node.config().election_timeout,
-        );
-        let (mut wanted, mut all_have) = (None, false);
-        restorer.wait_until(|status| {
-            let wanted = *wanted.get_or_insert(status.applied);
-            let voters = status.peers.iter();
-            let voters = voters.filter(|peer| status.membership.is_voter(peer.id));
-            let least = voters.map(|peer| peer.matched).min().unwrap_or(wanted);
-            if least > self.slowest.0 {
-                self.slowest = (least, status.time);
-            }
-            all_have = least >= wanted;
-            all_have || status.time.since(self.slowest.1) >= timeout || (self.is_given_up)()
-        });
-        if all_have {
+        if self.restorer.await_voters(self.is_given_up) == Voters::HaveAll {
             self.propose(self.read.size, Bytes::new())?;
         }
         Ok(())

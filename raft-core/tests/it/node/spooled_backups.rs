@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
+use raft_core::change::MembershipChange;
 use raft_core::checkpoint::StateDirectory;
 use raft_core::id::LogIndex;
 use raft_core::node::{
-    BackupDescription, NodeEvent, RestoreError, Restored, Status, SubscriptionError,
+    BackupDescription, BackupRejection, NodeEvent, RestoreError, Restored, Status,
+    SubscriptionError,
 };
 use raft_core::recover::{self, RecoverError};
 use raft_core::snapshot::SnapshotMeta;
@@ -216,6 +218,32 @@ async fn no_chunk_is_purged_that_a_voter_lacks() {
     succeeds(group.node(1).shutdown()).await;
     let restored = restore.finish().await.unwrap();
     group.has_backup(2, restored).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn behind_placeholders_no_restore_begins_while_a_voter_lags() {
+    let mut group = Group::start().await;
+    let first = group.begin_restore().await;
+    group.purges_within(0, &first).await;
+    first.finish().await.unwrap();
+    succeeds(group.node(2).shutdown()).await;
+    let missed = MembershipChange::new().add_learner(9, "memory:9");
+    let missed = succeeds(group.node(0).change_membership(missed)).await;
+
+    let error = group.begin_restore().await.finish().await.unwrap_err();
+    let member = group.node(2).id();
+    assert_matches!(error, RestoreError::Rejected(it) if it == BackupRejection::VoterBehind { member });
+    assert_eq!(succeeds(group.node(0).status()).await.raft.last, missed);
+
+    group.start_again(2).await;
+    succeeds(group.node(2).wait_for(|it| it.raft.applied >= missed.index)).await;
+    let restored = group.begin_restore().await.finish().await.unwrap();
+    succeeds(
+        group
+            .node(2)
+            .wait_for(|it| it.raft.applied >= restored.id.index),
+    )
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
