@@ -12,7 +12,7 @@ use super::{Held, broken};
 
 /// The messages that may exceed the window: a request for an answer that may be lost, and a probe.
 const PROBES_MAX: usize = 2;
-/// More bytes than any command of the simulation has. One command always passes alone.
+/// More bytes than any command of the simulator's own machine has.
 const COMMAND_BYTES_MAX: usize = 256;
 
 impl Step<'_> {
@@ -62,7 +62,9 @@ impl Step<'_> {
             }
         }
         let (waits, waits_max) = (self.raft.unapplied_bytes(), config.unapplied_bytes_max);
-        if waits > waits_max.max(COMMAND_BYTES_MAX).max(in_use.proposal_bytes) {
+        // One proposal always passes alone, and those of a user's machine may have any size.
+        let alone = watched.proposal_bytes_max.max(COMMAND_BYTES_MAX);
+        if waits > waits_max.max(alone).max(in_use.proposal_bytes) {
             let detail = format!("{waits} bytes of proposals wait, of at most {waits_max}");
             return broken("bounded proposals", detail);
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::consensus::{Effect, Raft, RoleName, Sequence};
+use raft_core::entry::{Entry, Payload};
 use raft_core::id::{LogIndex, NodeId};
 use raft_core::membership::Membership;
 use raft_core::time::Timestamp;
@@ -42,6 +43,8 @@ pub(crate) struct Watched {
     pub(crate) last_sign: Timestamp,
     /// The amounts in use since before its limits changed.
     pub(crate) in_use: InUse,
+    /// The size of the largest command, or part of a backup, that it has written.
+    pub(super) proposal_bytes_max: usize,
 }
 
 /// The amounts that a leader had in use when its limits changed. While they exceed a new limit, they may not
@@ -199,6 +202,10 @@ impl Watched {
         for effect in step.effects {
             if let Effect::Persist(write) = effect {
                 self.writes.push_back((write.sequence, step.moment.local));
+                let payloads = write.append.iter().map(Entry::payload);
+                let proposed = payloads.filter(|it| !matches!(it, Payload::Membership { .. }));
+                let sizes = proposed.map(|it| it.bytes().len());
+                self.proposal_bytes_max = sizes.fold(self.proposal_bytes_max, usize::max);
             }
         }
     }
