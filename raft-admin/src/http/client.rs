@@ -70,7 +70,7 @@ impl RequestError {
         }
     }
 
-    fn of(url: &Uri, error: legacy::Error) -> Self {
+    fn of(url: &Uri, error: &legacy::Error) -> Self {
         let cause = error.source();
         let text = cause.map_or_else(|| error.to_string(), ToString::to_string);
         if error.is_connect() {
@@ -157,7 +157,7 @@ impl HttpClient {
             }
             (answer, _) => answer,
         };
-        answer.map_err(|error| RequestError::of(&url, error))
+        answer.map_err(|error| RequestError::of(&url, &error))
     }
 
     /// Sends the request through this pool, or a new one. Keeps the pool for later requests if there is an answer.

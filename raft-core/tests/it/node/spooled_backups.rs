@@ -231,8 +231,8 @@ async fn behind_placeholders_no_restore_begins_while_a_voter_lags() {
     let missed = succeeds(group.node(0).change_membership(missed)).await;
 
     let error = group.begin_restore().await.finish().await.unwrap_err();
-    let member = group.node(2).id();
-    assert_matches!(error, RestoreError::Rejected(it) if it == BackupRejection::VoterBehind { member });
+    let lagging = group.node(2).id();
+    assert_matches!(error, RestoreError::Rejected(BackupRejection::VoterBehind { member }) if member == lagging);
     assert_eq!(succeeds(group.node(0).status()).await.raft.last, missed);
 
     group.start_again(2).await;
