@@ -10,7 +10,7 @@
 //!               of the node itself                       played by the simulator
 //!  start        node::stores                             node/stores: stores on a simulated disk
 //!  writing      node::log_writer                         node/disk: what a crash leaves
-//!  applying     node::applier                            node/replica, or user_machine
+//!  applying     node::applier                            node/own_machine, or user_machine
 //!  snapshots    node::snapshotting, transport::Inbox     world/streams: their way to another node
 //!  answers      node::pending_requests                   world/calls: clients that wait for answers
 //!  event loop   none: one thing happens after another    world/driver, world/event: on virtual time

@@ -23,7 +23,7 @@ use super::network::Parcel;
 use crate::check::{Broken, Checks, Held, broken};
 use crate::node::disk::{Disk, Image};
 use crate::node::machine::Machine;
-use crate::node::replica::Replica;
+use crate::node::own_machine::OwnMachine;
 use crate::node::start::identity;
 use crate::node::stores::LentDisk;
 
@@ -128,7 +128,7 @@ impl Node {
         initial_members: Option<Membership>,
     ) -> Result<Self, Broken> {
         let identity = identity(id, incarnation(id, disks_lost));
-        let replica = Replica::default();
+        let replica = OwnMachine::default();
         let machine = Box::new(replica.clone());
         let who = (identity, initial_members);
         let started = LentDisk::default().start(None, &mut disk, who, config, machine);

@@ -5,8 +5,8 @@ pub(crate) mod clock;
 pub(crate) mod damage;
 pub(crate) mod disk;
 pub(crate) mod machine;
+pub(crate) mod own_machine;
 pub(crate) mod partial_snapshot;
-pub(crate) mod replica;
 pub(crate) mod start;
 pub(crate) mod stores;
 
@@ -32,8 +32,8 @@ use self::calls::{Calls, SnapshotRequests};
 use self::clock::Clock;
 use self::disk::{Disk, Image};
 use self::machine::Machine;
+use self::own_machine::OwnMachine;
 use self::partial_snapshot::{INBOX_BYTES, Parts};
-use self::replica::Replica;
 use self::start::Backup;
 use self::stores::LentDisk;
 use crate::plan::Plan;
@@ -66,7 +66,7 @@ pub(crate) struct SimNode {
     /// Feeds the state machine while the node is running.
     pub(crate) applier: Option<Applier>,
     /// The state machine, if it is the simulator's own.
-    pub(crate) replica: Option<Replica>,
+    pub(crate) own_machine: Option<OwnMachine>,
     /// The disk, as the applier uses it.
     pub(crate) lent: LentDisk,
     pub(crate) process: u64,
@@ -141,7 +141,7 @@ impl SimNode {
             machine: Machine::default(),
             writer: None,
             applier: None,
-            replica: None,
+            own_machine: None,
             lent: LentDisk::default(),
             process: 0,
             paused_until: Timestamp::ZERO,
@@ -295,8 +295,8 @@ impl SimNode {
         let Some(Applier { position, .. }) = &self.applier else {
             return;
         };
-        match &self.replica {
-            Some(replica) => self.machine = replica.at(position),
+        match &self.own_machine {
+            Some(own) => self.machine = own.at(position),
             None => self.machine.move_to(position),
         }
     }

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
     use crate::node::damage::Rot;
     use crate::node::disk::Image;
-    use crate::node::replica::Replica;
+    use crate::node::own_machine::OwnMachine;
     use raft_core::HardState;
     use raft_core::consensus::Write;
     use raft_core::entry::{Entry, Payload, Proposal};
@@ -95,7 +95,7 @@ mod tests {
 
     fn start(disk: &mut Disk) -> Result<(), StartError> {
         let identity = identity(NodeId::new(1), Incarnation::new(1));
-        let (config, machine) = (Config::default(), Box::new(Replica::default()));
+        let (config, machine) = (Config::default(), Box::new(OwnMachine::default()));
         let started = LentDisk::default().start(None, disk, (identity, None), &config, machine);
         started.map(drop)
     }

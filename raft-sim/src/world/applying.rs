@@ -12,7 +12,7 @@ use super::{Cluster, Failure, Happening, Occasion, Own, Rigor, Work};
 use crate::check::{Broken, Held};
 use crate::node::damage::Damaged;
 use crate::node::machine::Machine;
-use crate::node::replica::Replica;
+use crate::node::own_machine::OwnMachine;
 use crate::report::coverage::Situation;
 
 impl Cluster {
@@ -48,7 +48,8 @@ impl Cluster {
             return Ok(());
         };
         // Any other machine than the simulator's own is checked after each job.
-        let takes_all = node.replica.is_some() && matches!(self.plan.seed % 19, 0 | 3 | 13 | 15);
+        let takes_all =
+            node.own_machine.is_some() && matches!(self.plan.seed % 19, 0 | 3 | 13 | 15);
         let parts = if takes_all { node.jobs.len() } else { 1 };
         let parts = node.jobs.drain(..parts.min(node.jobs.len()));
         let jobs: Vec<Job> = parts.flatten().collect();
@@ -102,10 +103,10 @@ impl Cluster {
             return Ok(None);
         };
         node.look_at_machine();
-        let told = node.replica.as_ref().and_then(Replica::membership);
+        let told = node.own_machine.as_ref().and_then(OwnMachine::membership);
         let in_force = node.machine.membership.as_ref().map(|(at, _)| *at);
         match done {
-            Ok(_) if node.replica.is_some() && told != in_force => {
+            Ok(_) if node.own_machine.is_some() && told != in_force => {
                 let detail = format!("node {id} told it of {told:?}, and {in_force:?} is in force");
                 Err(Broken {
                     property: "the machine knows the membership in force",
@@ -136,7 +137,7 @@ impl Cluster {
             if self.rigor > Rigor::Node {
                 self.checks.applied_through(id, &node.machine)?;
             }
-            if node.replica.is_some() {
+            if node.own_machine.is_some() {
                 self.checks.state_is(id, through.index, node.machine.hash)?;
             }
             self.step(id, Event::Applied(through.index))?;
@@ -211,8 +212,8 @@ impl Cluster {
     fn judge_commands(&mut self, id: NodeId) -> Held {
         let node = self.nodes.get(&id);
         let executed = node
-            .and_then(|node| node.replica.as_ref())
-            .map(Replica::take_executed);
+            .and_then(|node| node.own_machine.as_ref())
+            .map(OwnMachine::take_executed);
         for one in executed.into_iter().flatten() {
             self.checks.state_is(id, one.index, one.hash)?;
             self.checks.applied(one.value, one.index)?;

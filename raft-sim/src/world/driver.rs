@@ -16,7 +16,7 @@ use crate::check::{Broken, Held, Stepped, Watched};
 use crate::node::SimNode;
 use crate::node::calls::Calls;
 use crate::node::damage::Damaged;
-use crate::node::replica::Replica;
+use crate::node::own_machine::OwnMachine;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
 
@@ -36,8 +36,8 @@ impl Cluster {
         let machine = match &mut self.subject {
             Some(subject) => subject.machine(id)?,
             None => {
-                let replica = Replica::new(node.command_version);
-                Box::new(node.replica.insert(replica).clone())
+                let own = OwnMachine::new(node.command_version);
+                Box::new(node.own_machine.insert(own).clone())
             }
         };
         self.start_with(id, machine, seed)

@@ -320,7 +320,11 @@ impl Cluster {
             let detail = format!("node {to} has received other bytes as {}", stream.meta);
             return broken("a received snapshot is the one that was sent", detail);
         }
-        let machine = match self.nodes.get(&to).and_then(|node| node.replica.as_ref()) {
+        let machine = match self
+            .nodes
+            .get(&to)
+            .and_then(|node| node.own_machine.as_ref())
+        {
             Some(_) => stream.machine.decoded(&bytes),
             None => Some(stream.machine.clone()),
         };

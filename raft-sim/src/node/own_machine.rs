@@ -16,7 +16,7 @@ use super::machine::Machine;
 
 /// A handle to the state machine of one process of a node. The applier has another handle.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Replica {
+pub(crate) struct OwnMachine {
     told: Arc<Mutex<Told>>,
     /// The latest version of commands that it knows.
     knows: u16,
@@ -41,7 +41,7 @@ pub(crate) struct Executed {
     pub(crate) hash: u32,
 }
 
-impl Replica {
+impl OwnMachine {
     pub(crate) fn new(knows: u16) -> Self {
         let told = Arc::default();
         Self { told, knows }
@@ -69,7 +69,7 @@ impl Replica {
     }
 }
 
-impl StateMachine for Replica {
+impl StateMachine for OwnMachine {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
         let told = &mut *self.told();
         let execute = |one: &Committed| {
