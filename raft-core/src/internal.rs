@@ -5,8 +5,6 @@
 use std::io;
 
 use crate::config::Config;
-use crate::id::{LogIndex, Term};
-use crate::membership::Peer;
 use crate::node::restore::InitialState;
 use crate::node::startup::stores;
 use crate::node::{BackupMeta, StartError};
@@ -17,17 +15,17 @@ use crate::transport::IncomingSnapshot;
 
 pub use crate::checkpoint::store::NodeSnapshots;
 pub use crate::consensus::checker_view::{Belief, Brief};
-pub use crate::node::event_loop::peers::Peers;
-pub use crate::node::event_loop::stated_addresses::{StatedAddresses, change_of};
-pub use crate::node::published::ReadView;
-pub use crate::node::requests::PendingRequests;
+pub use crate::node::replica::Replica;
+pub use crate::node::replica::output::Output;
+pub use crate::node::replica::published::ReadView;
 pub use crate::node::requests::pending_changes::{ChangeResult, TransferResult};
 pub use crate::node::requests::pending_proposals::Responder;
-pub use crate::node::requests::pending_snapshots::{SnapshotResult, Snapshotting};
+pub use crate::node::requests::pending_snapshots::SnapshotResult;
 pub use crate::node::results::{ProposeResult, ReadResult};
 pub use crate::node::startup::stores::{Recovered, Who};
 pub use crate::node::workers::applier::{Applier, Position};
-pub use crate::node::workers::jobs::{Delivery, Frozen, Job, Progress, Replaced};
+pub use crate::node::workers::completion::Completion;
+pub use crate::node::workers::jobs::{Delivery, Frozen, Job, Progress};
 pub use crate::node::workers::log_writer::{LogWriter, Persisted};
 pub use crate::node::workers::snapshot_worker::SnapshotKeeper;
 pub use crate::sessions::reply::Reply;
@@ -71,11 +69,6 @@ pub fn recover_with_state(
 /// Whether the view is a [placeholder](SnapshotView::placeholder).
 pub fn is_placeholder(view: &SnapshotView) -> bool {
     view.is_placeholder()
-}
-
-/// The request to send `to` a snapshot that reaches this index.
-pub fn delivery(to: Peer, term: Term, reaches: LogIndex) -> Delivery {
-    Delivery { to, term, reaches }
 }
 
 /// Ends a snapshot that has arrived, without telling the node.

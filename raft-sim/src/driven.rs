@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use raft_core::Identity;
 use raft_core::change::MembershipChange;
-use raft_core::consensus::{Conditions, Effect, Event, RaftStatus};
+use raft_core::consensus::{Conditions, Effect, RaftStatus};
 use raft_core::id::NodeId;
-use raft_core::internal::Responder;
+use raft_core::internal::{Replica, Responder};
+use raft_core::node::ReadMode;
 use raft_core::time::Timestamp;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::check::Held;
 use crate::node::SimNode;
-use crate::node::calls::Calls;
 use crate::operator::disaster::lose_quorum;
 use crate::plan::Plan;
 use crate::rng::Chance;
@@ -96,7 +96,7 @@ impl Driven {
         let node = self.cluster.nodes.get(&id.into());
         let node = node.filter(|_| self.answers(id))?;
         let identity = node.identity();
-        Some((identity, node.raft.as_ref()?.status()))
+        Some((identity, node.raft()?.status()))
     }
 
     /// Whether the current process of a node has announced that it repairs its data.
@@ -142,8 +142,7 @@ impl Driven {
     /// Tells the current process of a node whether its disk is nearly full.
     pub fn set_disk_full(&mut self, id: u64, is_full: bool) {
         let id = NodeId::new(id);
-        let tell =
-            move |cluster: &mut Cluster| cluster.step(id, Event::DiskSpaceChanged { is_full });
+        let tell = move |cluster: &mut Cluster| cluster.set_disk_full(id, is_full);
         self.act(|cluster| cluster.happen(Happening::Action(Some(id), Box::new(tell))));
     }
 
@@ -170,44 +169,45 @@ impl Driven {
 
     /// Begins a linearizable read at a node.
     pub fn read(&mut self, id: u64) -> Reply {
-        self.request(id, |calls, reply| {
-            Event::ReadsRequested(vec![calls.own.proposals.read(reply.into())])
+        self.request(id, |replica, reply| {
+            replica.read(ReadMode::Linearizable, reply.into());
         })
     }
 
     /// Proposes a write at a node, which forwards it to its leader.
     pub fn write(&mut self, id: u64) -> Reply {
         let write = Write::of(self.cluster.clients.command(), 0).proposed_by(None);
-        self.request(id, |calls, reply| {
+        self.request(id, |replica, reply| {
             let (reply, deadline) = (reply.into(), None);
-            calls.own.proposals.propose(Responder { reply, deadline });
             let conditions = Conditions {
                 forward: true,
                 ..Conditions::default()
             };
-            Event::Proposed(conditions, vec![write.sealed])
+            replica.propose(write.sealed, Responder { reply, deadline }, conditions);
         })
     }
 
     /// Requests a membership change at a node. The reply comes when the change is complete or has failed.
     pub fn change(&mut self, id: u64, change: MembershipChange) -> Reply {
-        self.request(id, |calls, reply| {
-            calls.own.administration.change_asked(reply);
-            Event::ChangeRequested(change)
+        self.request(id, |replica, reply| {
+            replica.change_membership(change, reply);
         })
     }
 
     fn request<T: 'static, E: fmt::Display + 'static>(
         &mut self,
         id: u64,
-        register: impl FnOnce(&mut Calls, oneshot::Sender<Result<T, E>>) -> Event,
+        ask: impl FnOnce(&mut Replica, oneshot::Sender<Result<T, E>>),
     ) -> Reply {
         let (reply, mut answer) = oneshot::channel();
-        if self.answers(id)
-            && let Some(node) = self.cluster.nodes.get_mut(&id.into())
-        {
-            let event = register(&mut node.calls, reply);
-            self.act(|cluster| cluster.step(id.into(), event));
+        let input = |replica: &mut Replica| {
+            ask(replica, reply);
+            replica.flush();
+        };
+        if self.answers(id) {
+            self.act(|cluster| cluster.turn(id.into(), input));
+        } else {
+            drop(input);
         }
         Reply(Box::new(move || match answer.try_recv() {
             Ok(answer) => Some(answer.map(drop).map_err(|error| error.to_string())),

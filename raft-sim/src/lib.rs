@@ -8,12 +8,11 @@
 //!
 //! ```text
 //!               of the node itself                       played by the simulator
-//!  start        node::stores                             node/stores: stores on a simulated disk
-//!  writing      node::log_writer                         node/disk: what a crash leaves
-//!  applying     node::applier                            node/own_machine, or user_machine
-//!  snapshots    node::snapshotting, transport::Inbox     world/streams: their way to another node
-//!  answers      node::pending_requests                   world/calls: clients that wait for answers
-//!  event loop   none: one thing happens after another    world/driver, world/event: on virtual time
+//!  start        node/startup                             node/stores: stores on a simulated disk
+//!  protocol     node/replica: the core and its callers   world/driver, world/event: the event loop, on virtual time
+//!  writing      node/workers/log_writer                  node/disk: what a crash leaves
+//!  applying     node/workers/applier                     node/own_machine, or user_machine
+//!  snapshots    transport::Inbox                         world/streams: their way to another node
 //! ```
 //!
 //! Each folder of the sources uses only those below it:

@@ -15,7 +15,7 @@ use super::error::{
     TransferLeadershipError,
 };
 use super::events::{EventStream, NodeEvent};
-use super::published::Published;
+use super::replica::published::Published;
 use super::requests::reply_queue::ReplyQueues;
 use super::requests::request::{ProposalLimit, Request};
 use super::results::{ReadMode, ReadPoint};
@@ -54,9 +54,7 @@ pub(super) struct Shared {
     /// The present settings. Only the event loop changes them.
     pub(super) config: watch::Sender<Config>,
     pub(super) clock: Clock,
-    pub(super) published: Published,
-    /// The time at which a leader was last heard, in nanoseconds plus one. Zero if none was, or if this node has led since.
-    pub(super) leader_heard: AtomicU64,
+    pub(super) published: Arc<Published>,
     /// The state machine's check of a backup.
     pub(super) restore_check: Option<RestoreCheck>,
     /// The commands that the state machine knows.
@@ -65,8 +63,6 @@ pub(super) struct Shared {
     pub(super) session_meter: Option<SessionMeter>,
     /// Whether a backup is being restored through one of the handles.
     pub(super) restores: AtomicBool,
-    /// The disk space that an unfinished restore still needs on this node, in bytes. Only the event loop sets it.
-    pub(super) restore_needs: AtomicU64,
     /// Whether a backup of a checkpoint leaves the log while it is restored.
     pub(super) spools_backups: bool,
     pub(super) snapshots: Arc<NodeSnapshots>,
@@ -78,8 +74,6 @@ pub(super) struct Shared {
     pub(super) gate: ProposalLimit,
     pub(super) replies: ReplyQueues,
     pub(super) events: broadcast::Sender<NodeEvent>,
-    /// The recovery epoch that this node could join. Only the event loop sets it.
-    pub(super) later_epoch: watch::Sender<Option<RecoveryEpoch>>,
     /// `None` until the node has stopped.
     pub(super) stopped: watch::Receiver<Option<StopReason>>,
 }
@@ -120,7 +114,8 @@ impl Node {
         if matches!(mode, ReadMode::Bounded { lag } if lag.is_zero()) {
             return Err(ReadError::ZeroLag);
         }
-        if let Some(point) = self.shared.published.answer(mode) {
+        let now = || self.shared.clock.now_for_reads();
+        if let Some(point) = self.shared.published.answer(mode, now) {
             // Otherwise a loop of such reads would never yield to the other tasks of its thread.
             tokio::task::coop::consume_budget().await;
             return Ok(point);
@@ -137,9 +132,7 @@ impl Node {
     /// The reason why the node stopped, if the node has stopped.
     #[doc(alias("metrics", "Stats"))]
     pub async fn status(&self) -> Result<Status, StopReason> {
-        let (reply, answer) = oneshot::channel();
-        let status = self.ask(Request::Status(reply), answer).await?;
-        Ok(*status)
+        Ok(*self.status_after(0).await?)
     }
 
     /// Waits until the status meets `condition`, and returns that status. The condition is checked now, and again
@@ -175,7 +168,7 @@ impl Node {
     /// A node that hears its leader may still lack entries. To limit staleness, read with [`ReadMode::Bounded`].
     #[doc(alias = "LastContact")]
     pub fn last_contact(&self) -> Option<Duration> {
-        let heard = self.shared.leader_heard.load(Ordering::Relaxed);
+        let heard = self.shared.published.leader_heard.load(Ordering::Relaxed);
         let heard = Timestamp::from_nanos(heard.checked_sub(1)?);
         Some(self.shared.clock.now().since(heard))
     }
@@ -378,7 +371,7 @@ impl Node {
     /// # Errors
     /// The reason why the node stopped, if the node stops before.
     pub async fn later_epoch(&self) -> Result<RecoveryEpoch, StopReason> {
-        let mut later = self.shared.later_epoch.subscribe();
+        let mut later = self.shared.published.later_epoch.subscribe();
         loop {
             if let Some(epoch) = *later.borrow_and_update() {
                 return Ok(epoch);

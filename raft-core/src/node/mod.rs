@@ -1,9 +1,9 @@
 //! The node around the core. It has the channels, tasks, threads and the clock, and makes no decision of
 //! the protocol.
 //!
-//! In the source, a node [starts](NodeBuilder::start) in `startup/`. Then `event_loop/` passes every input to the
-//! core and executes its effects. `requests/` has the callers that wait for an answer, `workers/` the work that
-//! may block, `published/` the reads that need no event loop, and `restore/` the restore of a backup.
+//! In the source, a node [starts](NodeBuilder::start) in `startup/`. `replica/` passes every input to the core and
+//! executes its effects, and `event_loop/` connects it to the transport and the threads. `requests/` has the callers
+//! that wait for an answer, `workers/` the work that may block, and `restore/` the restore of a backup.
 //! `docs/architecture.md` follows a write through them.
 //!
 //! # Threads
@@ -25,10 +25,9 @@
 //!
 //! # The simulated part
 //!
-//! The work of a node is separate from the threads that do it. The simulator (`raft-sim`) runs the same code beside the
-//! core: the preparation of the stores (`stores`), the writer of the log (`log_writer`), the applier
-//! (`applier`), and the callers that wait for an answer (`requests`). The event loop, the threads and their
-//! channels run only in the tests of the node.
+//! The work of a node is separate from the threads that do it. The simulator (`raft-sim`) runs the same code: the
+//! preparation of the stores, the replica with its core and its callers, the writer of the log, and the applier. The
+//! event loop, the threads and their channels run only in the tests of the node.
 //!
 //! # Shutdown
 //!
@@ -42,14 +41,14 @@ mod backup;
 mod check_config;
 mod clock;
 mod error;
-pub(crate) mod event_loop;
+mod event_loop;
 mod events;
 mod handle;
 mod latency;
 mod leader;
 mod members;
 mod propose;
-pub(crate) mod published;
+pub(crate) mod replica;
 pub(crate) mod requests;
 pub(crate) mod restore;
 pub(crate) mod results;

@@ -85,7 +85,7 @@ impl Step<'_> {
 
 impl Checks {
     pub(crate) fn started(&mut self, node: &SimNode) -> Held {
-        let Some(raft) = &node.raft else {
+        let Some(raft) = node.raft() else {
             return Ok(());
         };
         self.has_membership(raft.membership_at());
@@ -106,7 +106,7 @@ impl Checks {
     /// A node has reported that its repair is complete. From then on, no truncation and no crash can
     /// restore a membership that does not count it.
     pub(crate) fn repaired(&self, id: NodeId, node: &SimNode) -> Held {
-        let Some(raft) = node.raft.as_ref() else {
+        let Some(raft) = node.raft() else {
             return Ok(());
         };
         let at = raft.membership_at();

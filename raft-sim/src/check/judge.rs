@@ -27,10 +27,11 @@ impl Stepped {
         event: Event,
     ) -> Option<Self> {
         let (local, mut effects) = (node.local(now), Effects::new());
-        let raft = node.raft.as_mut()?;
+        let replica = node.replica.as_mut()?;
         // When a clock jumps back, time stands still for the core and for its checkers.
-        let moment = Moment::new(raft, local.max(watched.last_step), &event);
-        raft.step(local, event, &mut effects);
+        let moment = Moment::new(replica.raft(), local.max(watched.last_step), &event);
+        replica.step(event, &mut effects);
+        let raft = replica.raft();
         raft.check_state();
         Some(Self {
             moment,
@@ -43,7 +44,7 @@ impl Stepped {
     pub(crate) fn of<'a>(&'a self, node: &'a SimNode) -> Option<Step<'a>> {
         Some(Step {
             node: node.id,
-            raft: node.raft.as_ref()?,
+            raft: node.raft()?,
             config: &node.config,
             moment: &self.moment,
             after: &self.after,
@@ -102,7 +103,7 @@ impl Checks {
         step.sends_its_own_log()?;
         step.confirms_rightly(watched)?;
         step.has_no_long_lease(watched)?;
-        step.campaigns_rightly(watched, node.restores > 0)?;
+        step.campaigns_rightly(watched, node.is_installing_snapshot())?;
         step.campaigns_when_due()?;
         step.votes_as_who_it_is(node)?;
         step.claims_what_it_knows(node)?;

@@ -20,7 +20,7 @@ impl Checks {
         // A leader that was elected in an earlier term, and hears of it only now, knows nothing newer.
         for (led, other) in self.leaders.range(..term) {
             let holds = nodes(*other).is_some_and(|node| {
-                let raft = node.raft.as_ref();
+                let raft = node.raft();
                 raft.is_some_and(|raft| {
                     raft.leadership().term == *led && raft.has_lease_at(node.local(now))
                 })

@@ -42,7 +42,7 @@ impl Checks {
     }
 
     fn is_fresh(&self, id: NodeId, node: &SimNode, now: Timestamp, clocks_jump: bool) -> Held {
-        let Some(raft) = &node.raft else {
+        let Some(raft) = node.raft() else {
             return Ok(());
         };
         let applied = node.machine.applied();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use raft_core::consensus::Effect;
+use raft_core::internal::Replica;
 
 use raft_core::time::Timestamp;
 
@@ -17,8 +18,11 @@ impl Step<'_> {
     /// An unreadable snapshot is replaced by another one (rule 67).
     pub(crate) fn replaces_what_it_cannot_read(&self, node: &SimNode) -> Held {
         let takes = |effect: &Effect| matches!(effect, Effect::TakeSnapshot);
-        let is_replaced = node.restores > 0
-            || node.snapshotting.own.is_in_progress()
+        let is_replaced = node.is_installing_snapshot()
+            || node
+                .replica
+                .as_ref()
+                .is_some_and(Replica::is_taking_snapshot)
             || self.effects.iter().any(takes);
         if self.moment.took != Took::Unreadable || is_replaced {
             return Ok(());

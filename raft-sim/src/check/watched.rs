@@ -61,7 +61,7 @@ impl Watched {
     /// A process that starts `now`.
     pub(crate) fn new(node: &SimNode, now: Timestamp) -> Self {
         // No other node can commit without a sole voter, so none holds a lease on its promise.
-        let is_sole_voter = node.raft.as_ref().is_some_and(|raft| {
+        let is_sole_voter = node.raft().is_some_and(|raft| {
             let membership = raft.membership();
             membership.voters().iter().eq([&node.id]) && !membership.is_joint()
         });

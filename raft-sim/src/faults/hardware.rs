@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use raft_core::consensus::{Event, Write};
+use raft_core::consensus::Write;
 use raft_core::id::NodeId;
 
 use super::actions::on_hardware;
@@ -214,14 +214,14 @@ impl Fault for HardwareFaults {
 
 /// The disk of a node is nearly full for this time.
 fn fill_disk(cluster: &mut Cluster, id: NodeId, length: Duration) -> Held {
-    let Some(node) = cluster.nodes.get(&id).filter(|node| node.raft.is_some()) else {
+    let Some(node) = cluster.nodes.get(&id).filter(|node| node.raft().is_some()) else {
         return Ok(());
     };
     let process = node.process;
     cluster.count("nearly full disks");
     cluster.meet_if_leads(id, Situation::LeaderWithFullDisk);
     cluster.schedule(length, Happening::Own(id, process, Own::DiskHasRoom));
-    cluster.step(id, Event::DiskSpaceChanged { is_full: true })
+    cluster.set_disk_full(id, true)
 }
 
 /// Unstable links break or heal after this time, and `turns` times in all. Each state lasts for about as long as

@@ -1,25 +1,20 @@
 //! The callers that wait for the answers of one process of a node.
 
-use raft_core::config::Config;
 use raft_core::entry::Proposal;
 use raft_core::id::LogIndex;
 use raft_core::internal::{
-    ChangeResult, PendingRequests, ProposeResult, ReadResult, SnapshotResult, Snapshotting,
-    TransferResult,
+    ChangeResult, ProposeResult, ReadResult, SnapshotResult, TransferResult,
 };
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::time::Timestamp;
 use tokio::sync::oneshot;
 
-/// The callers of one process of a node: in the node's bookkeeping, and as the simulator knows them.
-#[derive(Debug)]
+/// The callers of one process of a node.
+#[derive(Debug, Default)]
 pub(crate) struct Calls {
-    pub(crate) own: PendingRequests,
     pub(crate) proposals: Lines<Proposer, ProposeResult>,
     pub(crate) reads: Lines<Reader, ReadResult>,
     pub(crate) changes: Lines<u64, ChangeResult>,
     pub(crate) transfers: Lines<u64, TransferResult>,
-    pub(crate) woken_at: Option<Timestamp>,
+    pub(crate) snapshots: Lines<Caller, SnapshotResult>,
 }
 
 /// The callers that wait for one kind of answer, in the order of their calls.
@@ -58,13 +53,7 @@ pub(crate) struct Answers {
     pub(crate) reads: Vec<(Reader, Option<ReadResult>)>,
     pub(crate) changes: Vec<(u64, Option<ChangeResult>)>,
     pub(crate) transfers: Vec<(u64, Option<TransferResult>)>,
-}
-
-/// The requests of one process of a node.
-#[derive(Debug, Default)]
-pub(crate) struct SnapshotRequests {
-    pub(crate) own: Snapshotting,
-    pub(crate) callers: Lines<Caller, SnapshotResult>,
+    pub(crate) snapshots: Vec<(Caller, Option<SnapshotResult>)>,
 }
 
 /// A caller that waits for a snapshot.
@@ -107,18 +96,6 @@ impl<Caller, Answer> Default for Lines<Caller, Answer> {
 }
 
 impl Calls {
-    /// The callers of a new process whose state machine has applied everything through `applied`.
-    pub(crate) fn new(config: &Config, applied: LogIndex) -> Self {
-        Self {
-            own: PendingRequests::new(config, applied),
-            proposals: Lines::default(),
-            reads: Lines::default(),
-            changes: Lines::default(),
-            transfers: Lines::default(),
-            woken_at: None,
-        }
-    }
-
     /// A client stops waiting. The node must still answer its proposal.
     pub(crate) fn forget(&mut self, client: u64) {
         for (proposer, _) in &mut self.proposals.0 {
@@ -134,16 +111,7 @@ impl Calls {
             reads: self.reads.heard(),
             changes: self.changes.heard(),
             transfers: self.transfers.heard(),
-        }
-    }
-}
-
-impl SnapshotRequests {
-    /// `newest` is the newest snapshot in the store.
-    pub(crate) fn new(newest: Option<SnapshotMeta>) -> Self {
-        Self {
-            own: Snapshotting::new(newest),
-            callers: Lines::default(),
+            snapshots: self.snapshots.heard(),
         }
     }
 }

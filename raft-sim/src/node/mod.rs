@@ -14,13 +14,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use raft_core::config::Config;
-use raft_core::consensus::{Raft, Setup};
+use raft_core::consensus::Raft;
 use raft_core::id::{ChainLink, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
-use raft_core::internal::{
-    Applier, Frozen, Job, LogWriter, NodeSnapshots, Peers, Progress, StatedAddresses,
-};
+use raft_core::internal::{Applier, Frozen, Job, LogWriter, NodeSnapshots, Progress, Replica};
 use raft_core::membership::Membership;
-use raft_core::node::{StartError, StopReason};
+use raft_core::node::{ReadPoint, StartError, StopReason};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::StateMachine;
 use raft_core::store::{SnapshotStore, Stores};
@@ -28,7 +26,7 @@ use raft_core::time::Timestamp;
 use raft_core::transport::Inbox;
 use raft_core::{FormerIncarnations, Identity};
 
-use self::calls::{Calls, SnapshotRequests};
+use self::calls::Calls;
 use self::clock::Clock;
 use self::disk::{Disk, Image};
 use self::machine::Machine;
@@ -48,7 +46,8 @@ pub(crate) struct SimNode {
     pub(crate) incarnation: Incarnation,
     /// The last recovery of the group in which it has taken part. Transports reject the nodes of a different one.
     pub(crate) epoch: RecoveryEpoch,
-    pub(crate) raft: Option<Raft>,
+    /// The core and its bookkeeping, while the node is running.
+    pub(crate) replica: Option<Replica>,
     /// The initial membership at each start. It is used only if the stores are empty.
     pub(crate) initial_membership: Option<Membership>,
     /// The backup with which an initial membership begins.
@@ -73,8 +72,6 @@ pub(crate) struct SimNode {
     pub(crate) paused_until: Timestamp,
     /// The callers that wait for an answer.
     pub(crate) calls: Calls,
-    /// The number of snapshots that the machine still has to restore.
-    pub(crate) restores: usize,
     pub(crate) clock: Clock,
     /// The time of its last election, in any of its processes.
     pub(crate) elected_at: Option<Timestamp>,
@@ -94,8 +91,6 @@ pub(crate) struct SimNode {
     pub(crate) busy_until: Timestamp,
     /// The greatest index that local reads have returned in this process.
     pub(crate) shown: LogIndex,
-    /// The snapshot in progress, and the callers that wait for it.
-    pub(crate) snapshotting: SnapshotRequests,
     /// Whether its state machine keeps its state in a directory.
     pub(crate) has_directory: bool,
     /// The snapshots of a running node that has a directory. They may be placeholders and checkpoints.
@@ -105,8 +100,8 @@ pub(crate) struct SimNode {
     /// Receives snapshots. Parts of them survive a restart, like the disk.
     pub(crate) inbox: Inbox,
     pub(crate) parts: Parts,
-    /// The addresses at which this process expects the others. `None` in runs in which no node moves.
-    pub(crate) places: Option<KnownPlaces>,
+    /// The addresses that other nodes have given this process when they connected. `None` in runs in which no node moves.
+    pub(crate) callers: Option<BTreeMap<NodeId, String>>,
     /// The sender of the last snapshot.
     pub(crate) sender: Option<NodeId>,
 }
@@ -131,7 +126,7 @@ impl SimNode {
             id,
             incarnation: Incarnation::new(id.get()),
             epoch: RecoveryEpoch::default(),
-            raft: None,
+            replica: None,
             initial_membership: None,
             initial_state: None,
             disk: Disk::new(),
@@ -145,8 +140,7 @@ impl SimNode {
             lent: LentDisk::default(),
             process: 0,
             paused_until: Timestamp::ZERO,
-            calls: Calls::new(&config, LogIndex::ZERO),
-            restores: 0,
+            calls: Calls::default(),
             elected_at: None,
             syncing_since: None,
             overwritten: Vec::new(),
@@ -158,14 +152,13 @@ impl SimNode {
             jobs: VecDeque::new(),
             busy_until: Timestamp::ZERO,
             shown: LogIndex::ZERO,
-            snapshotting: SnapshotRequests::default(),
             has_directory: false,
             snapshots: None,
             frozen: None,
             inbox: parts.inbox(),
             parts,
             sender: None,
-            places: None,
+            callers: None,
         }
     }
 
@@ -189,23 +182,20 @@ impl SimNode {
         self.process += 1;
         self.jobs.clear();
         self.busy_until = now;
-        self.restores = 0;
         self.shown = LogIndex::ZERO;
         let restored = started.newest_snapshot.as_ref().map(SnapshotMeta::id);
-        self.snapshotting = SnapshotRequests::new(started.newest_snapshot);
-        self.calls = Calls::new(&self.config, started.applied);
-        self.calls.own.time = started.applier.position.time;
+        self.calls = Calls::default();
         self.woken_at = None;
-        let setup = Setup {
-            id: self.id,
-            incarnation: identity.incarnation,
-            group: identity.group,
-            config: self.config.clone(),
-            command_version: started.command_versions.latest(),
-            seed,
-        };
-        let local = self.local(now);
-        self.raft = Some(Raft::new(setup, started.recovery, started.applied, local));
+        let setup = started.setup(&self.config, seed);
+        let (index, time) = (started.applied, started.applier.position.time);
+        self.replica = Some(Replica::new(
+            started.identity,
+            setup,
+            started.recovery,
+            ReadPoint { index, time },
+            started.newest_snapshot,
+            self.local(now),
+        ));
         self.applier = Some(started.applier);
         self.writer = Some(LogWriter::new(started.log, started.stable));
         if self.has_directory {
@@ -215,13 +205,24 @@ impl SimNode {
         Ok((restored, situations))
     }
 
-    /// Ends the process, and returns its core. The caller decides what becomes of the unsynced writes.
-    pub(crate) fn stop(&mut self) -> Option<Raft> {
+    /// Ends the process, and returns its replica. The caller decides what becomes of the unsynced writes.
+    pub(crate) fn stop(&mut self) -> Option<Replica> {
         self.applier = None;
         self.writer = None;
         self.snapshots = None;
         self.frozen = None;
-        self.raft.take()
+        self.replica.take()
+    }
+
+    /// The core. `None` while the node is down.
+    pub(crate) fn raft(&self) -> Option<&Raft> {
+        self.replica.as_ref().map(Replica::raft)
+    }
+
+    /// Whether the state machine still has to restore a snapshot.
+    pub(crate) fn is_installing_snapshot(&self) -> bool {
+        let replica = self.replica.as_ref();
+        replica.is_some_and(Replica::is_installing_snapshot)
     }
 
     /// Runs the node's own applier. `None` if the node is down.
@@ -256,12 +257,13 @@ impl SimNode {
 
     /// Whether a snapshot is in progress, and does not wait for the end of a restore.
     pub(crate) fn is_taking_snapshot(&self) -> bool {
-        self.snapshotting.own.is_in_progress() && !self.holds_snapshots_up()
+        let replica = self.replica.as_ref();
+        replica.is_some_and(Replica::is_taking_snapshot) && !self.holds_snapshots_up()
     }
 
     /// Tells the receiving end of snapshots the term and the commit index of the core.
     pub(crate) fn update_inbox(&self) {
-        if let Some((term, committed)) = self.raft.as_ref().map(Raft::term_and_commit) {
+        if let Some((term, committed)) = self.raft().map(Raft::term_and_commit) {
             self.inbox.set_term_and_commit(term, committed);
         }
     }
@@ -271,16 +273,12 @@ impl SimNode {
         self.clock.local(now)
     }
 
-    /// Removes old snapshots, unless one of them may still have to be restored.
-    pub(crate) fn retain_snapshots(&mut self) {
-        if self.restores > 0 {
-            return;
-        }
-        let (count, applied) = (self.config.snapshots_retained, self.machine.applied());
+    /// Of the snapshots that end at `through` or earlier, keeps the newest `count` and removes the others.
+    pub(crate) fn retain_snapshots(&mut self, count: usize, through: LogIndex) {
         // As in a real node, a failure costs only disk space.
-        let retained = self.on_snapshots(|snapshots| snapshots.retain(count, applied));
+        let retained = self.on_snapshots(|snapshots| snapshots.retain(count, through));
         if retained.is_none() {
-            self.disk.durable_mut().retain(2, LogIndex::new(u64::MAX));
+            self.disk.durable_mut().retain(count, through);
         }
     }
 
@@ -311,7 +309,7 @@ impl SimNode {
 
     /// Whether the stores were rebuilt and, as far as the node knows, its data is not complete yet.
     pub(crate) fn is_repairing(&self) -> bool {
-        let knows = self.raft.as_ref().is_none_or(Raft::is_repairing);
+        let knows = self.raft().is_none_or(Raft::is_repairing);
         self.disk.is_repairing() && knows
     }
 
@@ -398,15 +396,6 @@ pub(crate) struct Hardware {
     pub(crate) gathers_until: Timestamp,
     /// A later sync that begins before this time ends at this time.
     pub(crate) stands_until: Timestamp,
-}
-
-/// The addresses that one process of a node knows.
-#[derive(Debug)]
-pub(crate) struct KnownPlaces {
-    pub(crate) peers: Peers,
-    /// The addresses that other nodes have given when they connected.
-    pub(crate) said: BTreeMap<NodeId, String>,
-    pub(crate) stated: StatedAddresses,
 }
 
 /// The difference between the numbers of two incarnations of a node.

@@ -33,22 +33,21 @@ impl Fault for Moves {
         if may_move && self.chance.happens(MOVES) {
             cluster.meet(Situation::MemberMoved);
             let mut others = cluster.nodes.iter().filter(|(other, _)| **other != id);
-            let is_away = others.any(|(_, node)| node.raft.is_none());
+            let is_away = others.any(|(_, node)| node.raft().is_none());
             cluster.meet_if(is_away, Situation::MovedWhileAnotherIsAway);
             let address = format!("node-{id}.{}", cluster.now);
             cluster.mark(id, format_args!("is reached at {address}"));
             cluster.moved.insert(id, address);
         }
         return_to_known_place(cluster, id);
-        cluster.track_addresses(id);
-        Ok(())
+        cluster.track_addresses(id)
     }
 }
 
 /// A node without data knows no member that it could tell its address. So its operator starts it at an
 /// address that the others know.
 fn return_to_known_place(cluster: &mut Cluster, id: NodeId) {
-    let rafts = || cluster.nodes.values().filter_map(|node| node.raft.as_ref());
+    let rafts = || cluster.nodes.values().filter_map(|node| node.raft());
     let own = cluster.raft(id);
     if own.is_none_or(|raft| !raft.membership().members().is_empty()) {
         return;

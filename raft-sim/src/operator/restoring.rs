@@ -315,7 +315,7 @@ fn voters_have(leader: &RaftStatus, index: LogIndex) -> bool {
 
 fn leader_of(cluster: &Cluster, term: Term) -> Option<NodeId> {
     let leads = |id: &NodeId| {
-        let raft = cluster.nodes.get(id).and_then(|node| node.raft.as_ref());
+        let raft = cluster.nodes.get(id).and_then(|node| node.raft());
         raft.map(Raft::leadership)
             .is_some_and(|now| now.role == RoleName::Leader && now.term == term)
     };
@@ -359,7 +359,7 @@ fn propose_part(
 }
 
 fn end_of_log(cluster: &Cluster, id: NodeId) -> Option<LogId> {
-    let raft = cluster.nodes.get(&id)?.raft.as_ref()?;
+    let raft = cluster.nodes.get(&id)?.raft()?;
     let (term, _) = raft.term_and_commit();
     Some(LogId::new(term, raft.last_index()))
 }

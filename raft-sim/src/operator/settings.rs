@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use raft_core::config::Config;
-use raft_core::consensus::Event;
 use raft_core::id::NodeId;
 
 use crate::check::Held;
@@ -108,7 +107,7 @@ pub(crate) fn set_config(cluster: &mut Cluster, id: NodeId, config: Config) -> H
         return Ok(());
     };
     let local = node.local(now);
-    let Some(raft) = node.raft.as_ref().filter(|_| node.paused_until <= now) else {
+    let Some(raft) = node.raft().filter(|_| node.paused_until <= now) else {
         return Ok(());
     };
     let changes = node.config.changes_to(&config);
@@ -120,12 +119,11 @@ pub(crate) fn set_config(cluster: &mut Cluster, id: NodeId, config: Config) -> H
         .entry(id)
         .or_default()
         .settings_change(id, raft, local);
-    node.calls.own.set_patience(&config);
     node.config = config.clone();
     cluster.count("settings changed");
     cluster.tell(Some(id), Mark::Fault, || {
         let changes: Vec<String> = changes.iter().map(ToString::to_string).collect();
         format!("gets other settings: {}", changes.join(", "))
     });
-    cluster.step(id, Event::ConfigChanged(Box::new(config)))
+    cluster.turn(id, |replica| replica.configure(config))
 }

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use raft_core::consensus::{Event, Raft};
+use raft_core::consensus::Raft;
+use raft_core::node::ReadMode;
 
 use super::liveness::time_to_catch_up;
 use crate::check::{Broken, Held, broken};
@@ -52,7 +53,7 @@ pub(super) fn know_all(cluster: &mut Cluster, after: &str) -> Held {
             return Ok(());
         }
     }
-    let nodes = cluster.nodes.iter().map(|(id, node)| match &node.raft {
+    let nodes = cluster.nodes.iter().map(|(id, node)| match node.raft() {
         Some(raft) => format!(
             "{id}, applied {}: {:?}",
             node.machine.applied(),
@@ -100,7 +101,7 @@ pub(super) fn are_all_answered(cluster: &mut Cluster, first: u64) -> Result<bool
     let (members, before) = (cluster.members(), cluster.report.reads);
     for (id, client) in members.iter().zip(first..) {
         cluster.begin(client, *id, Kind::Read, cluster.checks.floor());
-        cluster.read_at(*id, client, Event::ReadsRequested)?;
+        cluster.read_at(*id, client, ReadMode::Linearizable)?;
     }
     cluster.run_until(cluster.now + TIMEOUTS * cluster.plan.config.election_timeout)?;
     Ok(cluster.report.reads - before == members.len() as u64)

@@ -64,7 +64,7 @@ pub(super) fn recover(cluster: &mut Cluster) -> Held {
     if is_idle && have_all_applied(cluster, before) {
         return Ok(());
     }
-    let states = cluster.nodes.iter().map(|(id, node)| match &node.raft {
+    let states = cluster.nodes.iter().map(|(id, node)| match node.raft() {
         Some(raft) => format!("{id}: {:?}", raft.status()),
         None => format!("{id}: down"),
     });

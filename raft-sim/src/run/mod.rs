@@ -153,7 +153,7 @@ fn run_phases(cluster: &mut Cluster) -> Held {
         }
     }
     for (id, node) in &cluster.nodes {
-        if let Some(raft) = node.raft.as_ref().filter(|_| node.disk.is_idle()) {
+        if let Some(raft) = node.raft().filter(|_| node.disk.is_idle()) {
             Checks::knows_its_past(*id, raft, &node.disk)?;
         }
     }

@@ -51,7 +51,7 @@ pub(super) fn have_taken_snapshots(
 ) -> Held {
     let (healed, committed) = (commits.start, commits.end);
     for (id, node) in cluster.nodes.iter().filter(|(id, _)| members.contains(id)) {
-        let Some(status) = node.raft.as_ref().map(Raft::status) else {
+        let Some(status) = node.raft().map(Raft::status) else {
             continue;
         };
         let newest = status

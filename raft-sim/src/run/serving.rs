@@ -35,7 +35,7 @@ pub(super) fn is_served(cluster: &mut Cluster, lasts: u32, pause_max: u32) -> He
         let stands = cluster.now.since(served_at);
         if stands > pause_max {
             let nodes = cluster.nodes.iter();
-            let known = nodes.filter_map(|(id, node)| Some((id, node.raft.as_ref()?.leadership())));
+            let known = nodes.filter_map(|(id, node)| Some((id, node.raft()?.leadership())));
             let known: Vec<_> = known.collect();
             let detail = format!("no command was applied by a leader for {stands:?}: {known:?}");
             return broken(PROPERTY, detail);

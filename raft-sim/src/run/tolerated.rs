@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use raft_core::consensus::{Event, Raft};
+use raft_core::consensus::Raft;
 use raft_core::id::NodeId;
 
 use super::idle::{READERS, are_all_answered, know_all, read_everywhere};
@@ -43,7 +43,7 @@ pub(super) fn serve_during_a_fault(cluster: &mut Cluster, chance: &mut Chance) -
 fn fill_disks(cluster: &mut Cluster, nodes: &BTreeSet<NodeId>) -> Held {
     cluster.count("lasting full disks");
     for id in nodes {
-        cluster.step(*id, Event::DiskSpaceChanged { is_full: true })?;
+        cluster.set_disk_full(*id, true)?;
     }
     keeps_working(cluster, PAUSE_TIMEOUTS)?;
     read_everywhere(cluster)
@@ -125,6 +125,8 @@ fn keeps_working(cluster: &mut Cluster, pause_max: u32) -> Held {
 #[cfg(test)]
 mod tests {
     use raft_core::time::Timestamp;
+
+    use raft_core::consensus::Event;
 
     use super::*;
     use crate::faults::of_plan;

@@ -97,7 +97,7 @@ fn wait_for_all(script: &mut Script, within: u64) {
 
 /// A group of one needs an explicit request to be founded.
 fn found_alone(script: &mut Script) {
-    let rafts = script.nodes().filter_map(|member| member.raft.as_ref());
+    let rafts = script.nodes().filter_map(|member| member.raft());
     let statuses = rafts.map(Raft::status);
     let waits = statuses.filter(|status| status.obstacle == Some(Obstacle::FoundsAlone));
     for node in waits.map(|status| status.id).collect::<Vec<NodeId>>() {
@@ -151,7 +151,7 @@ fn has_lost_its_snapshot(member: &SimNode) -> bool {
 /// Whether a node that has lost a disk knows that its new incarnation has a vote. Before that it does not
 /// vote.
 fn knows_its_vote(member: &SimNode) -> bool {
-    let status = member.raft.as_ref().map(Raft::status);
+    let status = member.raft().map(Raft::status);
     let known =
         status.is_some_and(|status| status.membership.admits(member.id, member.incarnation));
     member.is_first_incarnation() || known
@@ -169,8 +169,7 @@ fn write(script: &mut Script, written: Option<LogId>) -> Option<LogId> {
 
 fn leader(script: &Script) -> Option<(raft_core::id::Term, NodeId)> {
     let running = survivors(script);
-    let leaderships =
-        running.filter_map(|member| Some((member.raft.as_ref()?.leadership(), member.id)));
+    let leaderships = running.filter_map(|member| Some((member.raft()?.leadership(), member.id)));
     let leaders = leaderships.filter(|(leadership, _)| leadership.role == RoleName::Leader);
     leaders.map(|(leadership, id)| (leadership.term, id)).max()
 }

@@ -9,7 +9,6 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::consensus::Conditions;
 use raft_core::entry::Proposal;
 use raft_core::id::NodeId;
 use raft_core::internal::{ProposeResult, Responder};
@@ -281,11 +280,11 @@ impl Clients {
                 continue;
             }
             let (sender, answer) = oneshot::channel();
-            script.node(node).calls.own.proposals.propose(Responder {
+            let responder = Responder {
                 reply: sender.into(),
                 deadline: None,
-            });
-            script.propose(node, Conditions::default(), Proposal::command(command));
+            };
+            script.propose_for(node, responder, Proposal::command(command));
             self.waiting.push(Waiting {
                 client,
                 answer,

@@ -165,8 +165,8 @@ pub(crate) const COMMANDS: &[(&str, Run)] = &[
     ("status", |it, command| it.each(command, Script::show_status)),
     ("log", |it, command| it.show(command, |node, _| Some(print::contents(&written(&node.disk).entries)))),
     ("state", |it, command| it.show(command, |_, list| Some(list.commands().join(" ")))),
-    ("members", |it, command| it.show(command, |node, _| Some(print::members(&node.raft.as_ref()?.status())))),
-    ("incarnations", |it, command| it.show(command, |node, _| Some(print::recorded(&node.raft.as_ref()?.status())))),
+    ("members", |it, command| it.show(command, |node, _| Some(print::members(&node.raft()?.status())))),
+    ("incarnations", |it, command| it.show(command, |node, _| Some(print::recorded(&node.raft()?.status())))),
     ("sessions", |it, command| it.show(command, |_, list| Some(format!("{} open", list.sessions())))),
     ("messages", |it, _| it.script.seen.extend(it.script.pool.iter().map(Parcel::line))),
 ];
@@ -218,12 +218,14 @@ impl Harness {
         script.config.validate().unwrap();
         self.each(command, |script, node| {
             let config = script.config.clone();
-            if let Some(raft) = &script.cluster.nodes[&node].raft {
+            if let Some(raft) = script.cluster.nodes[&node].raft() {
                 let watched = script.cluster.watched.entry(node).or_default();
                 watched.settings_change(node, raft, script.cluster.now);
             }
             script.node(node).config = config.clone();
-            script.step(node, Event::ConfigChanged(Box::new(config)));
+            script.act(node, |cluster| {
+                cluster.turn(node, |replica| replica.configure(config))
+            });
         });
     }
 

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use raft_core::consensus::{Effect, Event, Reader};
 use raft_core::id::NodeId;
-use raft_core::node::SnapshotError;
 
 use super::print::{self, Parcel};
 use super::script::{Note, Script, due, sync};
@@ -74,7 +73,7 @@ impl Script {
             }
             Own::SnapshotWritten(_) if self.no_snapshots => {
                 self.see(format!("{node}: takes no snapshot"));
-                let failed = Err(SnapshotError::Failed("the scenario says so".to_owned()));
+                let failed = Err("the scenario says so".to_owned());
                 let fails = move |cluster: &mut Cluster| cluster.snapshot_ended(node, failed);
                 return self.follow_ups.push_front((node, Box::new(fails)));
             }

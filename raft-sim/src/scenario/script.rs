@@ -11,7 +11,7 @@ use raft_core::config::Config;
 use raft_core::consensus::{Conditions, Effect, Event};
 use raft_core::entry::Proposal;
 use raft_core::id::{Incarnation, LogId, NodeId, RecoveryEpoch};
-use raft_core::internal::{Job, Progress};
+use raft_core::internal::{Job, Progress, Responder};
 use raft_core::membership::Membership;
 use raft_core::node::StopReason;
 use raft_core::wire::{Hello, Lane};
@@ -200,9 +200,10 @@ impl Script {
     pub(crate) fn stop(&mut self, id: NodeId) {
         let node = self.cluster.nodes.get_mut(&id).expect("it has started");
         let member = self.members.get_mut(&id).expect("it has started");
-        node.stop();
+        if let Some(mut replica) = node.stop() {
+            replica.finish(&StopReason::Shutdown);
+        }
         node.jobs.clear();
-        node.calls.own.fail_all(&StopReason::Shutdown);
         if self.durable_machine {
             let applied = Some(node.machine.last.id).filter(|last| *last != LogId::ORIGIN);
             member.list.kept = member.list.kept.max(applied);
@@ -263,6 +264,17 @@ impl Script {
         self.accepted = None;
         self.step(node, Event::Proposed(when, vec![it]));
         self.accepted
+    }
+
+    /// Proposes at a running node for a caller that waits for the answer.
+    pub(crate) fn propose_for(&mut self, node: NodeId, responder: Responder, it: Proposal) {
+        self.proposed.push_back(it.shared_bytes());
+        self.act(node, |cluster| {
+            cluster.turn(node, |replica| {
+                replica.propose(it, responder, Conditions::default());
+                replica.flush();
+            })
+        });
     }
 
     /// Makes the oldest `count` writes of `node` durable. Returns false if there are none.
@@ -390,8 +402,8 @@ impl Script {
     fn next_to_persist(&self) -> Option<NodeId> {
         let is_stuck = |node| self.stalled.contains(node) || self.suspended.contains(node);
         let mut nodes = self.cluster.nodes.iter();
-        let found =
-            nodes.find(|(id, node)| node.raft.is_some() && !node.disk.is_idle() && !is_stuck(*id));
+        let found = nodes
+            .find(|(id, node)| node.raft().is_some() && !node.disk.is_idle() && !is_stuck(*id));
         found.map(|(id, _)| *id)
     }
 
@@ -405,7 +417,7 @@ impl Script {
             let next = self
                 .nodes()
                 .filter(|member| !self.suspended.contains(&member.id))
-                .filter_map(|member| Some((member.raft.as_ref()?.deadline()?, member.id)))
+                .filter_map(|member| Some((member.raft()?.deadline()?, member.id)))
                 .filter(|(deadline, _)| *deadline <= end)
                 .min();
             let Some((deadline, node)) = next else {
@@ -510,7 +522,8 @@ impl Script {
     }
 
     pub(crate) fn show_status(&mut self, node: NodeId) {
-        let SimNode { raft, disk, .. } = self.node(node);
+        let member = self.node(node);
+        let (raft, disk) = (member.raft(), &member.disk);
         let line = match raft {
             Some(raft) => print::status(&raft.status(), disk),
             None => format!("{node}: down log={}", print::log(disk)),
@@ -543,7 +556,7 @@ pub(super) fn due(node: NodeId, process: u64, own: Own) -> (NodeId, Action) {
 /// Ends a sync of the oldest `count` writes of a node. The disk of a node that has halted completes them by itself.
 pub(super) fn sync(cluster: &mut Cluster, id: NodeId, count: usize) -> Held {
     let node = cluster.nodes.get_mut(&id).expect("it has a disk");
-    if node.raft.is_none() {
+    if node.raft().is_none() {
         node.disk.sync(count);
         return Ok(());
     }

@@ -95,6 +95,6 @@ impl Survivors {
 /// Runs an offline tool on the stores of a node that is down.
 fn on_stores<T>(script: &mut Script, node: NodeId, tool: impl FnOnce(&mut Stores) -> T) -> T {
     let member = script.node(node);
-    assert!(member.raft.is_none(), "node {node} is running");
+    assert!(member.raft().is_none(), "node {node} is running");
     member.on_stores(tool)
 }

@@ -1,41 +1,29 @@
 //! Runs the node's own applier (`node::applier`) on each state machine, one job after the other, and checks the
 //! results.
 
-use raft_core::consensus::Event;
 use raft_core::entry::Entry;
 use raft_core::id::{LogId, NodeId};
-use raft_core::internal::{Frozen, Job, Progress, Replaced};
-use raft_core::node::{SnapshotError, StopReason};
-use raft_core::snapshot::SnapshotMeta;
+use raft_core::internal::{Completion, Job, Progress};
+use raft_core::node::StopReason;
 
 use super::{Cluster, Failure, Happening, Occasion, Own, Rigor, Work};
-use crate::check::{Broken, Held};
+use crate::check::{Asked, Broken, Held};
 use crate::node::damage::Damaged;
-use crate::node::machine::Machine;
 use crate::node::own_machine::OwnMachine;
 use crate::report::coverage::Situation;
 
 impl Cluster {
-    /// Makes the state machine restore this snapshot.
-    pub(crate) fn restore(&mut self, id: NodeId, meta: SnapshotMeta) {
-        self.count("snapshots restored");
-        if let Some(node) = self.nodes.get_mut(&id) {
-            node.restores += 1;
-        }
-        self.give_to_machine(id, vec![Job::Restore(meta)]);
-    }
-
-    /// Adds jobs for the state machine, which does one after the other.
-    pub(crate) fn give_to_machine(&mut self, id: NodeId, jobs: Vec<Job>) {
-        let restores = jobs.iter().any(|job| matches!(job, Job::Restore(_)));
+    /// Adds a job for the state machine, which does one after the other.
+    pub(super) fn give_to_machine(&mut self, id: NodeId, job: Job) {
         let mut after = self.latency();
-        if restores {
+        if matches!(job, Job::Restore(_)) {
+            self.count("snapshots restored");
             after = self.time_of(Work::Restore, after);
         }
-        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.raft.is_some()) else {
+        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.raft().is_some()) else {
             return;
         };
-        node.jobs.push_back(jobs);
+        node.jobs.push_back(vec![job]);
         node.busy_until = node.busy_until.max(self.now) + after;
         let (at, process) = (node.busy_until, node.process);
         self.schedule_at(at, Happening::Own(id, process, Own::Work));
@@ -125,14 +113,11 @@ impl Cluster {
         }
     }
 
-    /// Passes the progress of the state machine to the core, as the event loop does.
-    fn progressed(&mut self, id: NodeId, mut progress: Progress) -> Held {
-        let Some(node) = self.nodes.get_mut(&id) else {
+    /// Checks the position of the state machine, and passes its progress to the replica.
+    fn progressed(&mut self, id: NodeId, progress: Progress) -> Held {
+        let Some(node) = self.nodes.get(&id) else {
             return Ok(());
         };
-        let process = node.process;
-        node.calls.own.progressed(&mut progress);
-        let owed = node.calls.own.owed.take_ready();
         if let Some(through) = progress.through {
             if self.rigor > Rigor::Node {
                 self.checks.applied_through(id, &node.machine)?;
@@ -140,71 +125,14 @@ impl Cluster {
             if node.own_machine.is_some() {
                 self.checks.state_is(id, through.index, node.machine.hash)?;
             }
-            self.step(id, Event::Applied(through.index))?;
         }
-        for (to, responses) in owed {
-            self.step(id, Event::Responded { to, responses })?;
+        self.meet_if(progress.is_delayed, Situation::SnapshotDelayed);
+        let has_no_state = progress.frozen.iter().any(Option::is_none);
+        if has_no_state || progress.replaced.iter().any(|it| it.ends_delay) {
+            self.futures.answer(id, Asked::SnapshotEnd);
         }
-        if let Some(node) = self.nodes.get_mut(&id).filter(|_| progress.restored > 0) {
-            node.restores = node.restores.saturating_sub(progress.restored);
-            node.retain_snapshots();
-        }
-        if progress.is_delayed {
-            self.meet(Situation::SnapshotDelayed);
-            self.snapshot_delayed(id)?;
-        }
-        for replaced in progress.replaced {
-            self.state_replaced(id, process, replaced)?;
-        }
-        for frozen in progress.frozen {
-            self.frozen(id, process, frozen)?;
-        }
+        self.complete(id, Completion::Applied(progress))?;
         self.follow_snapshot(id);
-        Ok(())
-    }
-
-    /// A backup has become the state, and so a snapshot.
-    fn state_replaced(&mut self, id: NodeId, process: u64, replaced: Replaced) -> Held {
-        if !self.is_running(id, process) {
-            return Ok(());
-        }
-        let Replaced { meta, ends_delay } = replaced;
-        if ends_delay {
-            return self.snapshot_ended(id, Ok(meta));
-        }
-        if let Some(node) = self.nodes.get_mut(&id) {
-            node.snapshotting.own.stored(&meta);
-            node.retain_snapshots();
-        }
-        self.step(id, Event::SnapshotTaken(meta))
-    }
-
-    /// The state machine has prepared a snapshot, which is now to be written, or has no state for one.
-    fn frozen(&mut self, id: NodeId, process: u64, frozen: Option<Frozen>) -> Held {
-        if !self.is_running(id, process) {
-            return Ok(());
-        }
-        let Some((header, view)) = frozen else {
-            return self.snapshot_ended(id, Err(SnapshotError::NothingApplied));
-        };
-        self.count("snapshots taken");
-        if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.has_directory) {
-            node.frozen = Some((header, view));
-            let after = 4 * self.latency();
-            self.schedule(after, Happening::Own(id, process, Own::StoreView));
-            return Ok(());
-        }
-        let mut bytes = Vec::new();
-        view.write(&mut bytes).map_err(|error| Broken {
-            property: "the machine goes on",
-            detail: format!("node {id}: its snapshot cannot be written: {error}"),
-        })?;
-        let snapshot = Box::new(Machine::saved(header, bytes.into()));
-        let after = 4 * self.latency();
-        self.schedule(
-            after,
-            Happening::Own(id, process, Own::SnapshotWritten(snapshot)),
-        );
         Ok(())
     }
 

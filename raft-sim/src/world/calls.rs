@@ -1,15 +1,13 @@
-//! The callers of the nodes, and the answers that they get. The node's own bookkeeping chooses each answer and its
-//! time (`node::pending_requests`).
+//! The callers of the nodes, and the answers that they get. The replica chooses each answer and its time.
 
 use raft_core::change::MembershipChange;
-use raft_core::consensus::{Conditions, Effect, Event, TransferTarget};
+use raft_core::consensus::{Conditions, TransferTarget};
 use raft_core::id::NodeId;
-use raft_core::internal::{ProposeResult, Responder};
-use raft_core::message::ReadId;
-use raft_core::node::{Applied, Outcome, ProposeError, ReadError, StopReason};
+use raft_core::internal::{ProposeResult, Replica, Responder};
+use raft_core::node::{Applied, Outcome, ProposeError, ReadError, ReadMode, StopReason};
 use raft_core::time::Timestamp;
 
-use super::{Cluster, Happening, Own};
+use super::Cluster;
 use crate::check::{Asked, Held, broken};
 use crate::node::SimNode;
 use crate::node::calls::{Proposer, Reader, SentProposal};
@@ -34,28 +32,27 @@ impl Cluster {
                 client: proposal.client,
                 value: proposal.value,
             });
-            node.calls.own.proposals.propose(Responder {
-                reply: reply.into(),
-                deadline,
-            });
-            commands.push(proposal.sealed);
+            let reply = reply.into();
+            commands.push((proposal.sealed, Responder { reply, deadline }));
         }
-        self.step(id, Event::Proposed(conditions, commands))
+        self.turn(id, |replica| {
+            for (command, responder) in commands {
+                replica.propose(command, responder, conditions);
+            }
+            replica.flush();
+        })
     }
 
-    /// A client sends a read, which `event` reports to the core.
-    pub(crate) fn read_at(
-        &mut self,
-        id: NodeId,
-        client: u64,
-        event: impl FnOnce(Vec<ReadId>) -> Event,
-    ) -> Held {
+    /// A client sends a read.
+    pub(crate) fn read_at(&mut self, id: NodeId, client: u64, mode: ReadMode) -> Held {
         let Some((call, node)) = self.begin_call(id, Asked::Read) else {
             return Ok(());
         };
         let reply = node.calls.reads.open(Reader { call, client });
-        let read = node.calls.own.proposals.read(reply.into());
-        self.step(id, event(vec![read]))
+        self.turn(id, |replica| {
+            replica.read(mode, reply.into());
+            replica.flush();
+        })
     }
 
     /// Requests a change of the membership. The node answers at once whether the change has begun.
@@ -63,14 +60,10 @@ impl Cluster {
         let Some((call, node)) = self.begin_call(leader, Asked::Change) else {
             return Ok(());
         };
-        let process = node.process;
         let reply = node.calls.changes.open(call);
-        let administration = &mut node.calls.own.administration;
-        administration.change_asked(reply);
-        self.step(leader, Event::ChangeRequested(change))?;
-        let is_unanswered = |node: &SimNode| node.calls.own.administration.awaits_answer();
-        let is_silent = self.nodes.get(&leader).is_some_and(is_unanswered);
-        if self.is_running(leader, process) && is_silent {
+        self.turn(leader, |replica| replica.change_membership(change, reply))?;
+        let replica = self.nodes.get(&leader).and_then(|it| it.replica.as_ref());
+        if replica.is_some_and(Replica::has_unanswered_change) {
             let detail = format!("node {leader} says nothing to a request for a change");
             return broken("a request for a change is answered at once", detail);
         }
@@ -83,64 +76,21 @@ impl Cluster {
             return Ok(());
         };
         let reply = node.calls.transfers.open(call);
-        node.calls.own.administration.transfer_asked(reply);
-        self.step(leader, Event::TransferRequested(to))?;
-        if let Some(node) = self.nodes.get_mut(&leader) {
-            node.calls.own.administration.transfer_begun();
-        }
-        Ok(())
+        self.turn(leader, |replica| replica.transfer_leadership(to, reply))
     }
 
     /// The number of a new call. `None` if the node is down, which its callers know.
     fn begin_call(&mut self, id: NodeId, asked: fn(u64) -> Asked) -> Option<(u64, &mut SimNode)> {
-        let is_up = |node: &&mut SimNode| node.raft.is_some();
+        let is_up = |node: &&mut SimNode| node.raft().is_some();
         let node = self.nodes.get_mut(&id).filter(is_up)?;
         self.calls += 1;
         self.futures.ask(id, asked(self.calls), self.now);
         Some((self.calls, node))
     }
 
-    /// Passes an effect of the core to the callers that it concerns.
-    pub(crate) fn tell_callers(&mut self, id: NodeId, said: &Effect) {
-        let now = self.now;
-        let Some(node) = self.nodes.get_mut(&id) else {
-            return;
-        };
-        let local = node.local(now);
-        node.calls.own.hear(said, local);
-        if let Effect::TransferEnded(outcome) = said {
-            node.calls
-                .own
-                .administration
-                .transfer_ended(outcome.clone());
-        }
-    }
-
-    /// Ends the calls that have waited for too long.
-    pub(crate) fn expire_calls(&mut self, id: NodeId) -> Held {
-        let now = self.now;
-        let Some(node) = self.nodes.get_mut(&id) else {
-            return Ok(());
-        };
-        let local = node.local(now);
-        node.calls.woken_at = None;
-        node.calls.own.expire(local);
-        let late = node.calls.own.deadline().filter(|due| *due <= local);
-        if let Some(late) = late {
-            let detail = format!("a caller waits at node {id} until {late}, and it is {local}");
-            return broken("a deadline is kept", detail);
-        }
-        self.hear_answers(id)
-    }
-
     /// A node that stops answers all callers first.
     pub(crate) fn stop_calls(&mut self, id: NodeId) -> Held {
-        let reason = StopReason::Shutdown;
-        if let Some(node) = self.nodes.get_mut(&id) {
-            node.calls.own.fail_all(&reason);
-        }
-        self.hear_answers(id)?;
-        self.fail_snapshots(id, &reason)?;
+        self.turn(id, |replica| replica.finish(&StopReason::Shutdown))?;
         self.futures.are_all_answered(id)
     }
 
@@ -174,7 +124,9 @@ impl Cluster {
         for (call, answer) in answers.transfers {
             self.end_call(id, Asked::Transfer(call), answer.is_some())?;
         }
-        self.wake_for_calls(id);
+        for (caller, answer) in answers.snapshots {
+            self.snapshot_answered(id, caller, answer)?;
+        }
         Ok(())
     }
 
@@ -189,24 +141,6 @@ impl Cluster {
                 format!("node {id} was asked for {asked:?}, and has forgotten who asked"),
             ),
         }
-    }
-
-    fn wake_for_calls(&mut self, id: NodeId) {
-        let (now, has_timers) = (self.now, self.scheduler.is_none());
-        let Some(node) = self.nodes.get_mut(&id).filter(|_| has_timers) else {
-            return;
-        };
-        let Some(deadline) = node.calls.own.deadline() else {
-            return;
-        };
-        let at = node.clock.world(deadline);
-        let planned = node.calls.woken_at;
-        if planned.is_some_and(|planned| planned <= at && planned > now) {
-            return; // An earlier wake-up checks this again.
-        }
-        node.calls.woken_at = Some(at);
-        let process = node.process;
-        self.schedule_at(at, Happening::Own(id, process, Own::Expire));
     }
 
     fn proposal_answered(&mut self, proposer: Proposer, answer: ProposeResult) -> Held {

@@ -1,185 +1,98 @@
-//! Runs the core of one node as the real node does: executes its effects, and reports their results.
+//! Drives the replica of a node as the event loop does, checks each step of its core, and performs its outputs.
 
+use std::iter;
 use std::time::Duration;
 
 use raft_core::consensus::{Effect, Event, Raft, RoleName};
-use raft_core::entry::Entries;
-use raft_core::id::{LogIndex, NodeId};
-use raft_core::internal::Job;
+use raft_core::id::NodeId;
+use raft_core::internal::{Completion, Output, Replica};
 use raft_core::message::{Body, Message};
-use raft_core::node::StartError;
-use raft_core::state_machine::StateMachine;
-use raft_core::time::Timestamp;
+use raft_core::transport::Inbound;
 
-use super::{Cluster, Failure, Happening, Occasion, Own, Rigor, Work};
-use crate::check::{Broken, Held, Stepped, Watched};
-use crate::node::SimNode;
-use crate::node::calls::Calls;
-use crate::node::damage::Damaged;
-use crate::node::own_machine::OwnMachine;
-use crate::report::coverage::Situation;
+use super::{Cluster, Happening, Occasion, Own, Rigor, Work};
+use crate::check::{Broken, Held, Stepped, broken};
 use crate::report::trace::Mark;
 
+/// The result of a step, in the order of its effects.
+enum Consequence {
+    Effect(Effect),
+    Output(Output),
+}
+
 impl Cluster {
-    pub(crate) fn start(&mut self, id: NodeId) -> Held {
-        let seed = self.chance.number();
-        if !self.look_at_disk(id)? {
-            return Ok(());
-        }
-        self.announce(Occasion::Starting(id))?;
-        let has_directory = self.directories().is_some();
+    /// Gives the replica of a node one input, and carries out all that follows from it. Does nothing if the node is down.
+    pub(crate) fn turn(&mut self, id: NodeId, input: impl FnOnce(&mut Replica)) -> Held {
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
-        node.has_directory = has_directory;
-        node.config = self.plan.config_of(id, node.process);
-        let machine = match &mut self.subject {
-            Some(subject) => subject.machine(id)?,
-            None => {
-                let own = OwnMachine::new(node.command_version);
-                Box::new(node.own_machine.insert(own).clone())
-            }
-        };
-        self.start_with(id, machine, seed)
-    }
-
-    /// Starts a process of the node with this state machine. `seed` is that of its core.
-    pub(crate) fn start_with(
-        &mut self,
-        id: NodeId,
-        machine: Box<dyn StateMachine>,
-        seed: u64,
-    ) -> Held {
-        let now = self.now;
-        let Some(node) = self.nodes.get_mut(&id) else {
+        let (local, process) = (node.local(self.now), node.process);
+        let Some(replica) = &mut node.replica else {
             return Ok(());
         };
-        let (restored, situations) = match node.start(machine, seed, now) {
-            Ok(started) => started,
-            Err(error) => return self.cannot_start(id, &error),
-        };
-        node.look_at_machine();
-        self.watched.insert(id, Watched::new(node, now));
-        self.checks.started(node)?;
-        if let Some(subject) = &mut self.subject {
-            subject.restored(id, restored);
-        }
-        self.begin_process(id, situations)
+        replica.set_time(local);
+        input(replica);
+        self.advance(id, process)
     }
 
-    /// Checks the disk of a node that is about to start. Returns false if the node must not start.
-    fn look_at_disk(&mut self, id: NodeId) -> Result<bool, Broken> {
-        let Some(Err(wrong)) = self.nodes.get_mut(&id).map(|node| node.disk.look(id)) else {
-            return Ok(true);
-        };
-        self.fail(id, Failure::WrongDisk(&wrong), no_start(id, &wrong.0))?;
-        Ok(false)
+    pub(crate) fn receive(&mut self, id: NodeId, inbound: Inbound) -> Held {
+        self.turn(id, |replica| replica.receive(inbound))
     }
 
-    fn cannot_start(&mut self, id: NodeId, error: &StartError) -> Held {
-        let (text, node) = (error.to_string(), self.nodes.get(&id));
-        let violation = no_start(id, &text);
-        match error {
-            _ if error.is_damage() && node.is_some_and(SimNode::may_be_corrupt) => {
-                self.fail(id, Failure::CorruptAtStart(&Damaged(text)), violation)
-            }
-            StartError::Restore { reason, .. } => {
-                self.fail(id, Failure::Stopped(reason), violation)
-            }
-            _ => Err(violation),
-        }
+    pub(crate) fn complete(&mut self, id: NodeId, completion: Completion) -> Held {
+        self.turn(id, |replica| replica.complete(completion))
     }
 
-    /// A running node has read corrupt data.
-    pub(super) fn stop_for_damage(&mut self, id: NodeId, damaged: &Damaged) -> Held {
-        let violation = Broken {
-            property: "what was stored can be read",
-            detail: format!("node {id}: {}", damaged.0),
-        };
-        self.fail(id, Failure::CorruptWhileRunning(damaged), violation)
-    }
-
-    /// The node has started.
-    fn begin_process(&mut self, id: NodeId, situations: Vec<Situation>) -> Held {
-        self.mark(id, "starts");
-        for situation in situations {
-            self.meet(situation);
-        }
-        self.observe_base(id);
-        self.announce(Occasion::Started(id))?;
-        self.observe_return(id);
-        self.wake_when_due(id);
-        if self.plan.nodes == 1 {
-            // A group of a single node needs an explicit request to be founded.
-            self.step(id, Event::CampaignRequested)?;
-        }
-        Ok(())
-    }
-
-    pub(crate) fn crash(&mut self, id: NodeId) {
-        if self.raft(id).is_some() {
-            self.count("crashes");
-            self.go_down(id, "crashes");
-        }
-    }
-
-    /// A node stops by itself, and answers all callers first.
-    pub(crate) fn stop(&mut self, id: NodeId, how: &'static str) -> Held {
-        self.stop_calls(id)?;
-        self.go_down(id, how);
-        Ok(())
-    }
-
-    /// A process ends. Its unsynced data may be lost.
-    pub(crate) fn go_down(&mut self, id: NodeId, how: &'static str) {
-        if let Some(directories) = self.directories() {
-            directories.crash(id);
-        }
-        let Some(node) = self.nodes.get_mut(&id) else {
-            return;
-        };
-        let Some(raft) = node.stop() else {
-            return;
-        };
-        let lost = node.disk.crash(&mut self.chance);
-        node.syncing_since = None;
-        self.network.lanes.close(id);
-        self.sent_once.is_down(id);
-        node.tail_lost_at = lost.had_replaced_tail.then_some(self.now);
-        let is_torn = node.parts.may_tear();
-        node.parts.crash(&mut self.streams.chance);
-        let was_paused = node.paused_until > self.now;
-        let was_restoring = node.restores > 0;
-        node.calls = Calls::new(&node.config, LogIndex::ZERO);
-        node.paused_until = Timestamp::ZERO;
-        self.release_held(id);
-        // A closed connection is a hint, which not every crash gives.
-        if self.chance.coin() {
-            let others = self
-                .nodes
-                .iter()
-                .map(|(other, node)| (*other, node.process));
-            for (other, process) in others.collect::<Vec<_>>() {
-                let after = self.latency();
-                self.schedule(after, Happening::Own(other, process, Own::PeerLost(id)));
-            }
-        }
-        self.observe_crash(&raft.status_brief(), lost);
-        if is_torn {
-            self.meet(Situation::StreamTorn);
-        }
-        if was_paused {
-            self.meet(Situation::CrashedWhilePaused);
-        }
-        if was_restoring {
-            self.meet(Situation::CrashedWhileRestoring);
-        }
-        self.tell(Some(id), Mark::Down, || how.to_owned());
-        self.abandon(id);
-    }
-
-    /// Makes one step of one node, and executes its immediate effects.
+    /// Gives the core of a node an event that its replica has not chosen.
     pub(crate) fn step(&mut self, id: NodeId, event: Event) -> Held {
+        self.turn(id, |replica| replica.push_event(event))
+    }
+
+    pub(crate) fn set_disk_full(&mut self, id: NodeId, is_full: bool) -> Held {
+        self.complete(id, Completion::DiskSpaceChanged { is_full, free: 0 })
+    }
+
+    /// The timer of a node has fired.
+    pub(super) fn wake(&mut self, id: NodeId) -> Held {
+        self.turn(id, Replica::wake)?;
+        let Some(node) = self.nodes.get(&id) else {
+            return Ok(());
+        };
+        let local = node.local(self.now);
+        let due = node.replica.as_ref().and_then(Replica::callers_deadline);
+        if let Some(late) = due.filter(|due| *due <= local) {
+            let detail = format!("a caller waits at node {id} until {late}, and it is {local}");
+            return broken("a deadline is kept", detail);
+        }
+        Ok(())
+    }
+
+    fn replica_mut(&mut self, id: NodeId) -> Option<&mut Replica> {
+        self.nodes.get_mut(&id)?.replica.as_mut()
+    }
+
+    fn advance(&mut self, id: NodeId, process: u64) -> Held {
+        let mut has_stepped = false;
+        while let Some(replica) = self.replica_mut(id) {
+            let event = replica.next_event();
+            let outputs: Vec<Output> = iter::from_fn(|| replica.next_output()).collect();
+            if event.is_none() {
+                replica.end_turn();
+            } else if has_stepped {
+                self.hear_answers(id)?;
+            }
+            for output in outputs {
+                self.perform_output(id, process, output)?;
+            }
+            let Some(event) = event else { break };
+            self.check_step(id, process, event)?;
+            has_stepped = true;
+        }
+        self.wake_when_due(id);
+        self.hear_answers(id)
+    }
+
+    /// Makes one step, checks it, and executes its effects.
+    fn check_step(&mut self, id: NodeId, process: u64, event: Event) -> Held {
         let now = self.now;
         self.tell(Some(id), Mark::Event, || brief(&event));
         let Some(before) = self.raft(id).map(Raft::status_brief) else {
@@ -188,6 +101,7 @@ impl Cluster {
         if let Event::Received(message) = &event {
             self.sent_once.arrives(message);
         }
+        self.count_moves(id, &event);
         let seen = self.observe_event(&before, &event);
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
@@ -206,90 +120,71 @@ impl Cluster {
         self.sent_once
             .meets_members(id, &moment.membership, &effects);
         self.observe_step(id, seen, (&before, &after), &effects);
+        let is_shown = self.story.is_some() || self.scheduler.is_some();
+        let Some(replica) = self.replica_mut(id) else {
+            return Ok(());
+        };
+        // Collected first, so that the messages of a step leave even if the node crashes over its write.
+        let mut consequences = Vec::with_capacity(effects.len());
         for effect in effects {
-            self.tell_callers(id, &effect);
-            self.execute(id, effect)?;
+            if is_shown || is_report(&effect) {
+                consequences.push(Consequence::Effect(effect.clone()));
+            }
+            replica.execute(effect);
+            consequences.extend(iter::from_fn(|| replica.next_output()).map(Consequence::Output));
         }
-        self.wake_when_due(id);
-        self.hear_answers(id)
+        consequences.into_iter().try_for_each(|one| match one {
+            Consequence::Effect(effect) => self.note_effect(id, &effect),
+            Consequence::Output(output) => self.perform_output(id, process, output),
+        })
     }
 
-    fn execute(&mut self, id: NodeId, effect: Effect) -> Held {
-        let process = self.nodes.get(&id).map_or(0, |node| node.process);
+    fn note_effect(&mut self, id: NodeId, effect: &Effect) -> Held {
         self.tell(Some(id), Mark::Effect, || format!("{effect:?}"));
         if let Some(scheduler) = &self.scheduler {
-            scheduler.executes(id, &effect);
+            scheduler.executes(id, effect);
         }
         match effect {
-            Effect::Persist(write) => self.persist(id, process, write),
-            Effect::Send(message) => self.send(&message),
-            Effect::SendSnapshot { to, term, reaches } => {
-                self.send_snapshot((id, process), to, term, reaches)
-            }
-            Effect::Fetch {
-                reader,
-                range,
-                bytes_max,
-            } => {
-                let (before, after) = self.slow_fetch();
-                let fetch = Own::Fetch(reader, range, bytes_max, after);
-                self.schedule(before, Happening::Own(id, process, fetch));
-                Ok(())
-            }
-            Effect::Apply(entries) => {
-                self.apply(id, entries);
-                Ok(())
-            }
-            Effect::Restore(meta) => {
-                self.restore(id, meta);
-                Ok(())
-            }
-            Effect::TakeSnapshot => {
-                self.core_asks_for_snapshot(id);
-                Ok(())
-            }
-            // These effects need only an answer.
-            Effect::Accepted { .. }
-            | Effect::Refused { .. }
-            | Effect::ReadReady { .. }
-            | Effect::ReadFailed { .. }
-            | Effect::ForwardAnswered { .. }
-            | Effect::ForwardResponded { .. }
-            | Effect::TakenFrom { .. } => Ok(()),
-            told @ (Effect::Connect(_)
-            | Effect::MemberMoved { .. }
-            | Effect::Forwarded { .. }
-            | Effect::ForwardLost { .. }
-            | Effect::LeadershipLost { .. }
-            | Effect::StatusChanged(_)
-            | Effect::MembershipChanged { .. }
-            | Effect::ChangeAnswered(_)
-            | Effect::MembershipSettled { .. }
-            | Effect::Removed { .. }
-            | Effect::Leaderless { .. }
-            | Effect::IncarnationSuperseded { .. }
-            | Effect::Rebuilding { .. }
-            | Effect::Obstructed(_)
-            | Effect::TransferEnded(_)) => self.hear(id, &told),
-            // The remaining effects report repairs and failures, and are only checked.
+            _ if !is_report(effect) => Ok(()),
+            // A scenario has no faults to tell, and shows repairs and failures itself.
             _ if self.rigor < Rigor::Run => Ok(()),
             Effect::Rebuilt => self.on_repaired(id),
-            Effect::LossFound { acknowledged, .. } => self.on_loss(id, acknowledged),
+            Effect::LossFound { acknowledged, .. } => self.on_loss(id, *acknowledged),
             Effect::PeerLostEntries {
                 node, acknowledged, ..
-            } => self.on_loss(node, acknowledged),
-            Effect::Dropped(invalid_message) => self.on_invalid_message(id, &invalid_message),
+            } => self.on_loss(*node, *acknowledged),
+            Effect::Dropped(invalid_message) => self.on_invalid_message(id, invalid_message),
             Effect::Halt(fault) => Err(Broken {
                 property: "no fault among correct disks",
                 detail: format!("node {id}: {fault}"),
             }),
+            told => self.hear(id, told),
         }
     }
 
-    fn apply(&mut self, id: NodeId, entries: Entries) {
-        let mut jobs = Vec::new();
-        Job::apply(entries, |job| jobs.push(job));
-        self.give_to_machine(id, jobs);
+    fn perform_output(&mut self, id: NodeId, process: u64, output: Output) -> Held {
+        match output {
+            Output::Write(write) => self.persist(id, process, write)?,
+            Output::Send(message) => self.send(&message)?,
+            Output::Connect(to) => self.connect(id, to)?,
+            Output::Fetch(fetch) => {
+                let (before, after) = self.slow_fetch();
+                let fetch = Own::Fetch(fetch.reader, fetch.range, fetch.bytes_max, after);
+                self.schedule(before, Happening::Own(id, process, fetch));
+            }
+            Output::Apply(job) => self.give_to_machine(id, job),
+            Output::WriteSnapshot(frozen) => self.write_snapshot(id, process, *frozen)?,
+            Output::SendSnapshot(delivery) => self.send_snapshot((id, process), delivery)?,
+            Output::RetainSnapshots { count, through } => {
+                if let Some(node) = self.nodes.get_mut(&id).filter(|it| it.raft().is_some()) {
+                    node.retain_snapshots(count, through);
+                }
+            }
+            // The simulated transport reads the addresses from the replica, a disk is full only by a fault, and no caller
+            // listens to events, subscribes or asks for the status.
+            _ => {}
+        }
+        Ok(())
     }
 
     /// The delays before and after reading from the disk. One of them may be long.
@@ -304,7 +199,6 @@ impl Cluster {
 
     /// Counts the reports of a node, and announces them to the faults.
     fn hear(&mut self, id: NodeId, told: &Effect) -> Held {
-        self.hear_of_places(id, told);
         match told {
             Effect::Forwarded { .. } => self.count("writes forwarded"),
             Effect::ForwardLost { .. } => self.count("forwards lost"),
@@ -333,7 +227,7 @@ impl Cluster {
                     "transfers failed"
                 });
             }
-            _ => {} // All other effects are executed, not reported.
+            _ => {} // The others are only announced.
         }
         self.announce(Occasion::Reported(id, told))
     }
@@ -385,7 +279,7 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(&id).filter(|_| has_timers) else {
             return;
         };
-        let Some(deadline) = node.raft.as_ref().and_then(Raft::deadline) else {
+        let Some(deadline) = node.replica.as_ref().and_then(Replica::deadline) else {
             return;
         };
         let at = node.clock.world(deadline);
@@ -405,11 +299,26 @@ impl Cluster {
     }
 }
 
-fn no_start(id: NodeId, reason: &str) -> Broken {
-    Broken {
-        property: "recovery",
-        detail: format!("node {id} cannot start: {reason}"),
-    }
+/// Whether the effect tells of an occurrence. The others are work, or the answers to proposals and reads.
+fn is_report(effect: &Effect) -> bool {
+    !matches!(
+        effect,
+        Effect::Persist(_)
+            | Effect::Send(_)
+            | Effect::Connect(_)
+            | Effect::SendSnapshot { .. }
+            | Effect::Fetch { .. }
+            | Effect::Apply(_)
+            | Effect::Restore(_)
+            | Effect::TakeSnapshot
+            | Effect::Accepted { .. }
+            | Effect::Refused { .. }
+            | Effect::ReadReady { .. }
+            | Effect::ReadFailed { .. }
+            | Effect::ForwardAnswered { .. }
+            | Effect::ForwardResponded { .. }
+            | Effect::TakenFrom { .. }
+    )
 }
 
 fn brief(event: &Event) -> String {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use raft_core::consensus::Event;
 use raft_core::id::{NodeId, Term};
-use raft_core::node::SnapshotError;
+use raft_core::internal::Completion;
 use raft_core::snapshot::SnapshotMeta;
+use raft_core::transport::Inbound;
 
 use super::{Cluster, Happening, Occasion, Own, Way};
 use crate::check::Held;
@@ -25,9 +25,8 @@ impl Cluster {
             }
             Happening::Deliver(message) => {
                 let to = message.to;
-                self.is_called(message.from, to);
-                self.step(to, Event::Received(message))?;
-                self.write_places_down(to)
+                self.is_called(message.from, to)?;
+                self.receive(to, Inbound::Message(message, None))
             }
             Happening::Own(id, process, own) if self.is_running(id, process) => {
                 self.own(id, process, own)
@@ -56,21 +55,18 @@ impl Cluster {
     /// Executes an event that a node has caused in this process.
     fn own(&mut self, id: NodeId, process: u64, own: Own) -> Held {
         match own {
-            Own::Wake => self.step(id, Event::TimePassed),
-            Own::Expire => self.expire_calls(id),
-            Own::PeerLost(peer) => self.step(id, Event::Unreachable(peer)),
-            Own::DiskHasRoom => self.step(id, Event::DiskSpaceChanged { is_full: false }),
+            Own::Wake => self.wake(id),
+            Own::PeerLost(peer) => self.receive(id, Inbound::Unreachable(peer)),
+            Own::DiskHasRoom => self.set_disk_full(id, false),
             Own::Synced => self.synced(id, process),
             Own::Work => self.work(id),
             Own::SnapshotWritten(snapshot) => {
                 if self.has_no_room(id) {
-                    let no_room = SnapshotError::Failed("no room".to_owned());
-                    return self.snapshot_ended(id, Err(no_room));
+                    return self.snapshot_ended(id, Err("no room".to_owned()));
                 }
                 let (meta, machine) = *snapshot;
                 if let Some(node) = self.nodes.get_mut(&id) {
                     node.disk.keep_snapshot(meta.clone(), machine);
-                    node.retain_snapshots();
                 }
                 self.snapshot_ended(id, Ok(meta))
             }
@@ -91,22 +87,29 @@ impl Cluster {
             }
             Own::Read(event) => self.step(id, *event),
             Own::SnapshotProgressed(to, term, confirmed) => {
-                let progressed = Event::SnapshotProgressed {
+                let progressed = Inbound::SnapshotProgressed {
                     to,
                     term,
                     confirmed,
                 };
-                self.step(id, progressed)
+                self.receive(id, progressed)
             }
-            Own::SnapshotOutcome(to, term, Ok(last)) => {
-                self.step(id, Event::SnapshotSent { to, term, last })
+            Own::SnapshotOutcome(to, term, outcome) => {
+                let (Ok(last) | Err(last)) = outcome;
+                let outcome = outcome.map(drop).map_err(|_| "it was lost".to_owned());
+                let sent = Inbound::SnapshotSent {
+                    to,
+                    term,
+                    last,
+                    outcome,
+                };
+                self.receive(id, sent)
             }
-            Own::SnapshotOutcome(to, term, Err(last)) => {
-                self.step(id, Event::SnapshotNotSent { to, term, last })
-            }
+            Own::StateWanted(delivery) => self.complete(id, Completion::StateWanted(delivery)),
             Own::SnapshotUnreadable(to, term) => {
                 self.meet_if_leads(id, Situation::SnapshotUnreadable);
-                self.step(id, Event::SnapshotUnreadable { to, term })
+                let detail = "it is corrupt".to_owned();
+                self.complete(id, Completion::SnapshotUnreadable { to, term, detail })
             }
         }
     }
@@ -126,10 +129,9 @@ impl Cluster {
         }
         if let Some(node) = self.nodes.get_mut(&to) {
             node.disk.keep_snapshot(meta.clone(), machine);
-            node.snapshotting.own.stored(&meta);
         }
         let last = Ok(meta.id());
-        self.step(to, Event::SnapshotReceived { from, term, meta })?;
+        self.receive(to, Inbound::SnapshotReceived { from, term, meta })?;
         let after = self.latency();
         self.schedule(
             after,

@@ -106,7 +106,7 @@ impl Cluster {
 
 /// Whether the group has recorded another incarnation for this voter.
 fn raft_has_forgotten(node: Option<&SimNode>, id: NodeId) -> bool {
-    let Some(raft) = node.and_then(|node| node.raft.as_ref()) else {
+    let Some(raft) = node.and_then(|node| node.raft()) else {
         return false;
     };
     let membership = raft.membership();

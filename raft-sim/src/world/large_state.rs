@@ -3,20 +3,17 @@
 
 use std::io::{self, Cursor, Read};
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::id::{LogId, LogIndex, NodeId, Term};
-use raft_core::internal::{self, Delivery, Job, NodeSnapshots, SnapshotKeeper};
-use raft_core::membership::Peer;
-use raft_core::node::SnapshotError;
+use raft_core::id::{LogId, LogIndex, NodeId};
+use raft_core::internal::{self, NodeSnapshots, SnapshotKeeper};
 use raft_core::restoration::Restoration;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{SnapshotRead, SnapshotStore};
 use raft_core::transport::SnapshotPart;
 
 use super::connections::Stream;
-use super::{Cluster, Happening, Occasion, Own};
+use super::{Cluster, Occasion};
 use crate::check::{Broken, Held, broken};
 use crate::node::SimNode;
 use crate::node::machine::Machine;
@@ -37,7 +34,7 @@ impl Cluster {
             return Ok(()); // The node has crashed.
         };
         if self.has_no_room(id) {
-            return self.snapshot_ended(id, Err(SnapshotError::Failed("no room".to_owned())));
+            return self.snapshot_ended(id, Err("no room".to_owned()));
         }
         let is_placeholder = internal::is_placeholder(&frozen.1);
         if let Some(directories) = self.directories().filter(|_| !is_placeholder) {
@@ -65,9 +62,6 @@ impl Cluster {
             }
         } else if self.is_checkpoint(id, &meta) {
             self.count("checkpoints taken");
-        }
-        if let Some(node) = self.nodes.get_mut(&id) {
-            node.retain_snapshots();
         }
         self.snapshot_ended(id, Ok(meta))
     }
@@ -142,42 +136,6 @@ impl Cluster {
             }
         };
         Ok(snapshot.map_or(Newest::Unreadable, |it| Newest::Whole(Box::new(it), data)))
-    }
-
-    /// A member needs the state, and the newest snapshot of its leader `id` is a placeholder.
-    pub(super) fn member_needs_state(
-        &mut self,
-        id: NodeId,
-        to: NodeId,
-        term: Term,
-        reaches: LogIndex,
-    ) {
-        self.count("members that wait for a whole snapshot");
-        let address = String::new();
-        let delivery = internal::delivery(Peer { id: to, address }, term, reaches);
-        let node = self.nodes.get_mut(&id);
-        if node.is_some_and(|node| node.snapshotting.own.member_needs(delivery)) {
-            self.give_to_machine(id, vec![Job::TakeSnapshot]);
-        }
-    }
-
-    /// The snapshot for which a member has waited is stored, or could not be taken.
-    pub(super) fn deliver(&mut self, id: NodeId, delivery: &Delivery, is_stored: bool) -> Held {
-        let Some(node) = self.nodes.get(&id) else {
-            return Ok(());
-        };
-        let (to, term, process) = (delivery.to.id, delivery.term, node.process);
-        if is_stored {
-            return self.send_snapshot((id, process), to, term, delivery.reaches);
-        }
-        let newest = node.snapshotting.own.newest();
-        let failed = Own::SnapshotOutcome(
-            to,
-            term,
-            Err(newest.map_or(LogId::ORIGIN, SnapshotMeta::id)),
-        );
-        self.schedule(Duration::ZERO, Happening::Own(id, process, failed));
-        Ok(())
     }
 
     /// The receiver passes the files that it has. The sender may have sent more of them when it learns that.

@@ -17,6 +17,7 @@ mod large_state;
 mod network;
 mod observe;
 mod operations;
+mod processes;
 mod queries;
 mod scheduler;
 mod snapshotting;
@@ -33,6 +34,7 @@ use bytes::Bytes;
 use raft_core::consensus::{Effect, Event, IndexRange, InvalidMessage, Reader};
 use raft_core::entry::Entry;
 use raft_core::id::{LogId, NodeId, RecoveryEpoch, Term};
+use raft_core::internal::Delivery;
 use raft_core::membership::{Membership, Priority};
 use raft_core::message::Message;
 use raft_core::node::StopReason;
@@ -234,8 +236,6 @@ pub(crate) type Action = Box<dyn FnOnce(&mut Cluster) -> Held>;
 #[derive(Clone, Debug)]
 pub(crate) enum Own {
     Wake,
-    /// Callers may have waited for too long.
-    Expire,
     Synced,
     /// The state machine does its next jobs.
     Work,
@@ -253,6 +253,8 @@ pub(crate) enum Own {
     SnapshotProgressed(NodeId, Term, u64),
     /// The result of sending a snapshot to another node.
     SnapshotOutcome(NodeId, Term, Result<LogId, LogId>),
+    /// The snapshot that was to be sent is a placeholder.
+    StateWanted(Delivery),
     /// There is no readable snapshot for this node.
     SnapshotUnreadable(NodeId, Term),
 }

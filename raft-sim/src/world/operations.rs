@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::consensus::{Conditions, Event, Raft};
+use raft_core::consensus::{Conditions, Raft};
 use raft_core::id::{LogId, LogIndex, NodeId, Term};
-use raft_core::node::ReadPoint;
+use raft_core::node::{ReadMode, ReadPoint};
 
 use super::{Cluster, Happening};
 use crate::check::{Held, broken};
@@ -92,7 +92,7 @@ impl Cluster {
         let Some(at) = self.nodes.get(&node) else {
             return Ok(());
         };
-        let raft = at.raft.as_ref();
+        let raft = at.raft();
         let leadership = raft.map(Raft::leadership).zip(term);
         let conditions = Conditions {
             expected_term: leadership.map(|(at, later)| Term::new(at.term.get() + later)),
@@ -140,15 +140,17 @@ impl Cluster {
         if let Some(operation) = self.clients.waiting.get_mut(&client) {
             operation.is_timed = is_timed;
         }
-        self.read_at(node, client, |reads| match mode {
-            Mode::Linearizable if is_timed => Event::TimedReadsRequested(reads, TIME_WITHIN),
-            Mode::Linearizable => Event::ReadsRequested(reads),
-            Mode::Lease => Event::LeaseReadsRequested(reads),
-            Mode::Bounded(lag) => Event::BoundedReadsRequested(reads, lag),
-            // A local read was answered above.
-            Mode::AtLeast(index) => Event::AppliedAwaited(reads, index),
-            Mode::Local => Event::AppliedAwaited(reads, LogIndex::ZERO),
-        })
+        let mode = match mode {
+            Mode::Linearizable if is_timed => ReadMode::Timed {
+                within: TIME_WITHIN,
+            },
+            Mode::Linearizable => ReadMode::Linearizable,
+            Mode::Lease => ReadMode::Lease,
+            Mode::Bounded(lag) => ReadMode::Bounded { lag },
+            Mode::AtLeast(index) => ReadMode::AtLeast(index),
+            Mode::Local => ReadMode::Local,
+        };
+        self.read_at(node, client, mode)
     }
 
     /// Checks the time that a read has returned. It is the time of an entry that was recent when the read
@@ -191,8 +193,7 @@ impl Cluster {
         let earlier = std::mem::replace(&mut node.shown, last.id.index);
         self.checks.read_locally(at, &node.machine, earlier)?;
         let has_leader = node
-            .raft
-            .as_ref()
+            .raft()
             .is_some_and(|raft| raft.leadership().leader.is_some());
         if last.id.index < known {
             self.meet(Situation::LocalReadLags);

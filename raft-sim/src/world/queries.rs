@@ -22,18 +22,20 @@ impl Cluster {
 
     /// The core of a node. `None` while the node is down.
     pub(crate) fn raft(&self, id: NodeId) -> Option<&Raft> {
-        self.nodes.get(&id)?.raft.as_ref()
+        self.nodes.get(&id)?.raft()
     }
 
     /// Whether this process of the node is still running.
     pub(crate) fn is_running(&self, id: NodeId, process: u64) -> bool {
         self.nodes
             .get(&id)
-            .is_some_and(|node| node.raft.is_some() && node.process == process)
+            .is_some_and(|node| node.raft().is_some() && node.process == process)
     }
 
     pub(crate) fn is_down(&self, id: NodeId) -> bool {
-        self.nodes.get(&id).is_some_and(|node| node.raft.is_none())
+        self.nodes
+            .get(&id)
+            .is_some_and(|node| node.raft().is_none())
     }
 
     pub(crate) fn is_up(&self, id: NodeId) -> bool {
@@ -51,7 +53,7 @@ impl Cluster {
 
     /// The leader of the latest term, if it is running.
     pub(crate) fn newest_leader(&self) -> Option<&Raft> {
-        let rafts = self.nodes.values().filter_map(|node| node.raft.as_ref());
+        let rafts = self.nodes.values().filter_map(|node| node.raft());
         let leaders = rafts.filter(|raft| raft.leadership().role == RoleName::Leader);
         leaders.max_by_key(|raft| raft.leadership().term)
     }

@@ -1,47 +1,34 @@
-//! Snapshots that the core or callers request. The node's own bookkeeping decides which one is taken, and who
-//! waits for it (`node::snapshotting`).
+//! The snapshots that a node takes, and the callers that request them.
 
-use raft_core::consensus::Event;
 use raft_core::id::{LogIndex, NodeId};
-use raft_core::internal::{Job, SnapshotResult};
-use raft_core::node::StopReason;
+use raft_core::internal::{Completion, Frozen, SnapshotResult};
 use raft_core::snapshot::SnapshotMeta;
 
-use super::{Cluster, Occasion};
-use crate::check::{Asked, Held, broken};
+use super::{Cluster, Happening, Occasion, Own};
+use crate::check::{Asked, Broken, Held, broken};
 use crate::node::SimNode;
 use crate::node::calls::Caller;
+use crate::node::machine::Machine;
 
 impl Cluster {
-    pub(crate) fn core_asks_for_snapshot(&mut self, id: NodeId) {
-        let node = self.nodes.get_mut(&id).filter(|node| node.raft.is_some());
-        if node.is_some_and(|node| node.snapshotting.own.core_asks()) {
-            self.give_to_machine(id, vec![Job::SnapshotForPurge]);
-        }
-    }
-
     /// A caller requests a snapshot of everything that this node has applied.
     pub(crate) fn ask_for_snapshot(&mut self, id: NodeId) -> Held {
         let call = self.asks.number();
-        let is_up = |node: &&mut SimNode| node.raft.is_some();
+        let is_up = |node: &&mut SimNode| node.raft().is_some();
         let Some(node) = self.nodes.get_mut(&id).filter(is_up) else {
             return Ok(());
         };
         let applied = node.machine.applied();
-        let reply = node.snapshotting.callers.open(Caller { call, applied });
-        let begins = node.snapshotting.own.caller_asks(applied, reply);
+        let reply = node.calls.snapshots.open(Caller { call, applied });
         self.count("snapshots asked for");
         self.futures.ask(id, Asked::Snapshot(call), self.now);
-        if begins {
-            self.give_to_machine(id, vec![Job::TakeSnapshot]);
-        }
-        self.hear_of_snapshots(id)
+        self.turn(id, |replica| replica.snapshot(reply))
     }
 
     /// Checks that a snapshot in progress ends, except while a restoration delays it. Without snapshots the
     /// log would grow without limit.
     pub(crate) fn follow_snapshot(&mut self, id: NodeId) {
-        let Some(node) = self.nodes.get(&id).filter(|node| node.raft.is_some()) else {
+        let Some(node) = self.nodes.get(&id).filter(|node| node.raft().is_some()) else {
             return;
         };
         if !node.is_taking_snapshot() {
@@ -51,60 +38,58 @@ impl Cluster {
         }
     }
 
-    /// The snapshot in progress waits for the end of a restoration. Its callers are told, and stop waiting.
-    pub(crate) fn snapshot_delayed(&mut self, id: NodeId) -> Held {
-        if let Some(node) = self.nodes.get_mut(&id) {
-            node.snapshotting.own.delayed();
-        }
-        self.hear_of_snapshots(id)
-    }
-
-    /// A snapshot is stored, or could not be taken.
-    pub(crate) fn snapshot_ended(&mut self, id: NodeId, result: SnapshotResult) -> Held {
-        let Some(node) = self.nodes.get_mut(&id) else {
+    /// The state machine has prepared a snapshot, which is now to be written.
+    pub(super) fn write_snapshot(&mut self, id: NodeId, process: u64, frozen: Frozen) -> Held {
+        if !self.is_running(id, process) {
             return Ok(());
-        };
-        let ended = node.snapshotting.own.ended(&result);
-        self.futures.answer(id, Asked::SnapshotEnd);
-        self.follow_snapshot(id);
-        self.hear_of_snapshots(id)?;
-        for delivery in ended.deliveries {
-            self.deliver(id, &delivery, result.is_ok())?;
         }
-        if ended.again {
-            self.give_to_machine(id, vec![Job::TakeSnapshot]);
-        }
-        match result {
-            Ok(meta) => {
-                self.announce(Occasion::SnapshotTaken(id))?;
-                self.step(id, Event::SnapshotTaken(meta))
-            }
-            Err(_) if ended.for_core => self.step(id, Event::SnapshotNotTaken),
-            Err(_) => Ok(()),
-        }
-    }
-
-    /// The node stops, and tells all callers that wait for a snapshot.
-    pub(crate) fn fail_snapshots(&mut self, id: NodeId, reason: &StopReason) -> Held {
-        if let Some(node) = self.nodes.get_mut(&id) {
-            node.snapshotting.own.fail_all(reason);
-        }
-        self.hear_of_snapshots(id)
-    }
-
-    fn hear_of_snapshots(&mut self, id: NodeId) -> Held {
-        let Some(node) = self.nodes.get_mut(&id) else {
+        let (header, view) = frozen;
+        self.count("snapshots taken");
+        if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.has_directory) {
+            node.frozen = Some((header, view));
+            let after = 4 * self.latency();
+            self.schedule(after, Happening::Own(id, process, Own::StoreView));
             return Ok(());
-        };
-        for (Caller { call, applied }, answer) in node.snapshotting.callers.heard() {
-            self.end_call(id, Asked::Snapshot(call), answer.is_some())?;
-            let taken = answer.and_then(Result::ok);
-            holds_what_was_asked_for(id, taken.as_ref(), applied)?;
-            if let Some(meta) = taken {
-                self.back_up(id, meta.id())?;
-            }
         }
+        let mut bytes = Vec::new();
+        view.write(&mut bytes).map_err(|error| Broken {
+            property: "the machine goes on",
+            detail: format!("node {id}: its snapshot cannot be written: {error}"),
+        })?;
+        let snapshot = Box::new(Machine::saved(header, bytes.into()));
+        let after = 4 * self.latency();
+        self.schedule(
+            after,
+            Happening::Own(id, process, Own::SnapshotWritten(snapshot)),
+        );
         Ok(())
+    }
+
+    /// A snapshot is stored, or could not be written.
+    pub(crate) fn snapshot_ended(
+        &mut self,
+        id: NodeId,
+        result: Result<SnapshotMeta, String>,
+    ) -> Held {
+        self.futures.answer(id, Asked::SnapshotEnd);
+        if result.is_ok() {
+            self.announce(Occasion::SnapshotTaken(id))?;
+        }
+        self.complete(id, Completion::SnapshotWritten(result))?;
+        self.follow_snapshot(id);
+        Ok(())
+    }
+
+    pub(super) fn snapshot_answered(
+        &mut self,
+        id: NodeId,
+        Caller { call, applied }: Caller,
+        answer: Option<SnapshotResult>,
+    ) -> Held {
+        self.end_call(id, Asked::Snapshot(call), answer.is_some())?;
+        let taken = answer.and_then(Result::ok);
+        holds_what_was_asked_for(id, taken.as_ref(), applied)?;
+        taken.map_or(Ok(()), |meta| self.back_up(id, meta.id()))
     }
 }
 

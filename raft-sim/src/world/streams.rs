@@ -8,12 +8,13 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use raft_core::consensus::Event;
-use raft_core::id::{LogIndex, NodeId, Term};
-use raft_core::internal;
+use raft_core::id::{NodeId, Term};
+use raft_core::internal::{self, Delivery};
 use raft_core::snapshot::{ContentDigest, SnapshotMeta};
 use raft_core::store::SnapshotRead;
-use raft_core::transport::{IncomingSnapshot, OutboundSnapshot, SnapshotPart, SnapshotReceiver};
+use raft_core::transport::{
+    Inbound, IncomingSnapshot, OutboundSnapshot, SnapshotPart, SnapshotReceiver,
+};
 
 use super::connections::Stream;
 use super::large_state::Newest;
@@ -32,13 +33,14 @@ impl Cluster {
     pub(crate) fn send_snapshot(
         &mut self,
         (from, process): (NodeId, u64),
-        to: NodeId,
-        term: Term,
-        reaches: LogIndex,
+        delivery: Delivery,
     ) -> Held {
-        let found = self.open_newest(from, reaches)?;
+        let (to, term) = (delivery.to.id, delivery.term);
+        let found = self.open_newest(from, delivery.reaches)?;
         if matches!(found, Newest::Placeholder) {
-            self.member_needs_state(from, to, term, reaches);
+            self.count("members that wait for a whole snapshot");
+            let wanted = Own::StateWanted(delivery);
+            self.schedule(Duration::ZERO, Happening::Own(from, process, wanted));
             return Ok(());
         }
         self.count("snapshots sent");
@@ -342,10 +344,7 @@ impl Cluster {
     /// The receiver has stored the snapshot of this stream.
     fn tell_received(&mut self, stream: Stream) -> Held {
         let (from, term, meta) = (stream.from, stream.term, stream.meta);
-        if let Some(node) = self.nodes.get_mut(&stream.to) {
-            node.snapshotting.own.stored(&meta);
-        }
-        self.step(stream.to, Event::SnapshotReceived { from, term, meta })
+        self.receive(stream.to, Inbound::SnapshotReceived { from, term, meta })
     }
 
     /// Whether there is no room for a snapshot on the disk of this node.

@@ -1,15 +1,18 @@
 //! Stores the writes of a node on its disk. Several writes may wait and become durable together.
 
-use raft_core::consensus::{Event, Sequence, Write};
+use std::time::Duration;
+
+use raft_core::consensus::Write;
 use raft_core::id::NodeId;
+use raft_core::internal::{Completion, Persisted};
 
 use super::{Cluster, Happening, Occasion, Own, Rigor, Work};
 use crate::check::{Broken, Clocks, Held};
 use crate::node::SimNode;
 
 impl SimNode {
-    /// Stores the writes of a sync that has ended. Returns the number of the last one.
-    fn write_synced(&mut self, id: NodeId) -> Result<Option<Sequence>, Broken> {
+    /// Stores the writes of a sync that has ended. Returns their report.
+    fn write_synced(&mut self, id: NodeId) -> Result<Option<Persisted>, Broken> {
         let batch = self.disk.take_synced();
         let Some(writer) = self.writer.as_mut().filter(|_| !batch.is_empty()) else {
             return Ok(None);
@@ -20,7 +23,7 @@ impl SimNode {
             detail: format!("node {id}: {error}"),
         })?;
         self.disk.stamp();
-        Ok(Some(written.through))
+        Ok(Some(written))
     }
 }
 
@@ -63,14 +66,14 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
-        let Some(sequence) = node.write_synced(id)? else {
+        let Some(persisted) = node.write_synced(id)? else {
             return Ok(());
         };
         node.syncing_since = None;
         if node.disk.begin_sync(usize::MAX) {
             self.schedule_sync(id, process);
         }
-        self.step(id, Event::Persisted(sequence))
+        self.complete(id, Completion::Persisted(persisted, Duration::ZERO))
     }
 
     fn schedule_sync(&mut self, id: NodeId, process: u64) {

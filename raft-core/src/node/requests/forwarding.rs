@@ -21,7 +21,7 @@ use crate::time::Timestamp;
 
 /// The responders, each with a number.
 #[derive(Debug)]
-pub struct Forwarding {
+pub(crate) struct Forwarding {
     next: u64,
     slots: BTreeMap<u64, (Responder, Option<LogId>)>,
     /// Responders whose message or answer is on its way.

@@ -1,7 +1,6 @@
 //! All callers that wait for a decision of the core or a response of the state machine.
 //!
-//! The event loop passes every effect of the core and all progress of the state machine to this one place.
-//! The simulator does the same, and reads the answers like a caller.
+//! The replica passes every effect of the core and all progress of the state machine to this one place.
 
 mod forwarding;
 mod owed_responses;
@@ -11,6 +10,7 @@ pub(crate) mod pending_snapshots;
 pub(super) mod reply_queue;
 pub(super) mod request;
 pub(super) mod retention;
+pub(super) mod waiting_parts;
 
 use std::time::Duration;
 
@@ -31,24 +31,24 @@ const FORWARD_PATIENCE: u32 = 10;
 
 /// The callers since the node started. Each is answered, whatever happens to the node (rule 6).
 #[derive(Debug)]
-pub struct PendingRequests {
+pub(crate) struct PendingRequests {
     /// Proposals and reads of this node.
-    pub proposals: PendingProposals,
+    pub(crate) proposals: PendingProposals,
     /// Proposals that were forwarded to the leader.
-    pub forwarding: Forwarding,
+    pub(crate) forwarding: Forwarding,
     /// Other nodes that wait for this leader.
-    pub owed: OwedResponses,
+    pub(crate) owed: OwedResponses,
     /// Changes of membership and transfers.
-    pub administration: Administration,
+    pub(crate) administration: Administration,
     /// The time of the last applied entry.
-    pub time: ClusterTime,
+    pub(crate) time: ClusterTime,
     /// The time for which a caller waits for the next leader.
     patience: Duration,
 }
 
 impl PendingRequests {
     /// The state machine has applied everything through `applied`.
-    pub fn new(config: &Config, applied: LogIndex) -> Self {
+    pub(crate) fn new(config: &Config, applied: LogIndex) -> Self {
         Self {
             proposals: PendingProposals::default(),
             forwarding: Forwarding::new(patience(config), applied),
@@ -60,14 +60,14 @@ impl PendingRequests {
     }
 
     /// The settings have changed.
-    pub fn set_patience(&mut self, config: &Config) {
+    pub(crate) fn set_patience(&mut self, config: &Config) {
         self.patience = patience(config);
         self.forwarding.set_patience(self.patience);
     }
 
-    /// Answers the callers that an effect of the core concerns. The ends of transfers are left to the event
-    /// loop, which knows their callers ([`Administration::transfer_ended`]).
-    pub fn hear(&mut self, said: &Effect, now: Timestamp) {
+    /// Answers the callers that an effect of the core concerns. The ends of transfers are left to the
+    /// replica, which knows their callers ([`Administration::transfer_ended`]).
+    pub(crate) fn hear(&mut self, said: &Effect, now: Timestamp) {
         match said {
             Effect::Apply(entries) => {
                 if let Some(last) = entries.last() {
@@ -126,7 +126,7 @@ impl PendingRequests {
 
     /// Answers the callers that the progress of the state machine concerns. The core is told afterwards; it
     /// may release reads. Responses for other nodes are sent later ([`OwedResponses::take_ready`]).
-    pub fn progressed(&mut self, progress: &mut Progress) {
+    pub(crate) fn progressed(&mut self, progress: &mut Progress) {
         for (id, response) in progress.responses.drain(..) {
             self.forwarding.applied(id, &response);
             self.owed.applied(id, &response);
@@ -140,7 +140,7 @@ impl PendingRequests {
     }
 
     /// The number of proposals that wait to be applied.
-    pub fn proposals(&self) -> usize {
+    pub(crate) fn proposals(&self) -> usize {
         self.proposals.proposals() + self.forwarding.count()
     }
 
@@ -150,7 +150,7 @@ impl PendingRequests {
     }
 
     /// The time at which [`PendingRequests::expire`] is to be called.
-    pub fn deadline(&self) -> Option<Timestamp> {
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
         let deadlines = [
             self.proposals.deadline(),
             self.forwarding.deadline(),
@@ -160,14 +160,14 @@ impl PendingRequests {
     }
 
     /// Answers the callers that have waited for too long.
-    pub fn expire(&mut self, now: Timestamp) {
+    pub(crate) fn expire(&mut self, now: Timestamp) {
         self.proposals.expire(now);
         self.forwarding.expire(now);
         self.administration.give_up(|until| until <= now);
     }
 
     /// Answers every caller, because the node stops.
-    pub fn fail_all(&mut self, reason: &StopReason) {
+    pub(crate) fn fail_all(&mut self, reason: &StopReason) {
         self.proposals.fail_all(reason);
         self.forwarding.fail_all(reason);
         self.administration.fail_all(reason);

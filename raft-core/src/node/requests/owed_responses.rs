@@ -10,7 +10,7 @@ use crate::message::response_bytes;
 
 /// The nodes that wait for responses, by entry.
 #[derive(Debug, Default)]
-pub struct OwedResponses {
+pub(crate) struct OwedResponses {
     owed: BTreeMap<LogId, NodeId>,
     ready: Vec<Responses>,
 }
@@ -45,7 +45,7 @@ impl OwedResponses {
     }
 
     /// Takes the responses that are ready to be sent.
-    pub fn take_ready(&mut self) -> Vec<Responses> {
+    pub(crate) fn take_ready(&mut self) -> Vec<Responses> {
         std::mem::take(&mut self.ready)
     }
 

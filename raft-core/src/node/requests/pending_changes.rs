@@ -19,7 +19,7 @@ pub type TransferResult = Result<NodeId, TransferLeadershipError>;
 
 /// The waiting callers. Each is answered, whatever happens to the node (rule 6).
 #[derive(Debug, Default)]
-pub struct Administration {
+pub(crate) struct Administration {
     /// The change that is being stepped.
     changing: Option<oneshot::Sender<ChangeResult>>,
     /// The changes that have begun.
@@ -65,17 +65,17 @@ impl Changing {
 
 impl Administration {
     /// Called before a change is stepped. The step answers it.
-    pub fn change_asked(&mut self, reply: oneshot::Sender<ChangeResult>) {
+    pub(crate) fn change_asked(&mut self, reply: oneshot::Sender<ChangeResult>) {
         self.changing = Some(reply);
     }
 
     /// Whether the change that is being stepped was not answered yet.
-    pub fn awaits_answer(&self) -> bool {
+    pub(crate) fn awaits_answer(&self) -> bool {
         self.changing.is_some()
     }
 
     /// Called before a transfer is stepped. The step may end it.
-    pub fn transfer_asked(&mut self, reply: oneshot::Sender<TransferResult>) {
+    pub(crate) fn transfer_asked(&mut self, reply: oneshot::Sender<TransferResult>) {
         self.transferring = Some(reply);
     }
 
@@ -85,7 +85,7 @@ impl Administration {
     }
 
     /// Called after the step of a transfer. If the step has not ended it, it is in progress.
-    pub fn transfer_begun(&mut self) {
+    pub(crate) fn transfer_begun(&mut self) {
         if let Some(reply) = self.transferring.take() {
             self.transfer = Some(reply);
         }
@@ -168,7 +168,7 @@ impl Administration {
     }
 
     /// A transfer has ended: the one that was just requested, or otherwise the one in progress.
-    pub fn transfer_ended(&mut self, outcome: Result<NodeId, TransferError>) {
+    pub(crate) fn transfer_ended(&mut self, outcome: Result<NodeId, TransferError>) {
         if let Some(reply) = self.transferring.take().or_else(|| self.transfer.take()) {
             drop(reply.send(outcome.map_err(TransferLeadershipError::Failed)));
         }

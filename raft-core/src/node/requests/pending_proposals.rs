@@ -26,7 +26,7 @@ pub struct Responder {
 
 /// All callers that wait for the event loop.
 #[derive(Debug, Default)]
-pub struct PendingProposals {
+pub(crate) struct PendingProposals {
     /// The proposals that are being stepped, in order.
     proposed: VecDeque<Responder>,
     /// Proposals in the log, by rising index. The responder is `None` if it was answered early.
@@ -53,7 +53,7 @@ impl PendingProposals {
     }
 
     /// Called before a proposal is stepped. The step answers proposals in the same order.
-    pub fn propose(&mut self, responder: Responder) {
+    pub(crate) fn propose(&mut self, responder: Responder) {
         self.proposed.push_back(responder);
     }
 
@@ -126,7 +126,7 @@ impl PendingProposals {
     }
 
     /// Adds a read.
-    pub fn read(&mut self, reply: ReplySender<ReadResult>) -> ReadId {
+    pub(crate) fn read(&mut self, reply: ReplySender<ReadResult>) -> ReadId {
         let id = ReadId(self.next_read);
         self.next_read = self.next_read.wrapping_add(1);
         self.reads.insert(id, reply);

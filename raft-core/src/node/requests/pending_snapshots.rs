@@ -14,7 +14,7 @@ type Reply = oneshot::Sender<SnapshotResult>;
 /// Only one snapshot is taken at a time. Later callers wait for the next one, which contains everything
 /// that was applied when they called.
 #[derive(Debug, Default)]
-pub struct Snapshotting {
+pub(crate) struct Snapshotting {
     newest: Option<SnapshotMeta>,
     in_progress: bool,
     /// Whether the snapshot waits for the end of a restoration. This node may never learn that end.
@@ -31,18 +31,18 @@ pub struct Snapshotting {
 
 /// The consequences of a snapshot's end.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Ended {
+pub(crate) struct Ended {
     /// Whether the core had requested the snapshot.
-    pub for_core: bool,
+    pub(crate) for_core: bool,
     /// Whether another one must be taken.
-    pub again: bool,
+    pub(crate) again: bool,
     /// The members that have waited for it.
-    pub deliveries: Vec<Delivery>,
+    pub(crate) deliveries: Vec<Delivery>,
 }
 
 impl Snapshotting {
     /// Nobody waits yet.
-    pub fn new(newest: Option<SnapshotMeta>) -> Self {
+    pub(crate) fn new(newest: Option<SnapshotMeta>) -> Self {
         Self {
             newest,
             ..Self::default()
@@ -50,17 +50,17 @@ impl Snapshotting {
     }
 
     /// The newest snapshot of this node.
-    pub fn newest(&self) -> Option<&SnapshotMeta> {
+    pub(crate) fn newest(&self) -> Option<&SnapshotMeta> {
         self.newest.as_ref()
     }
 
     /// Whether a snapshot is being taken.
-    pub fn is_in_progress(&self) -> bool {
+    pub(crate) fn is_in_progress(&self) -> bool {
         self.in_progress
     }
 
     /// A snapshot is in this node's store, taken here or received.
-    pub fn stored(&mut self, meta: &SnapshotMeta) {
+    pub(crate) fn stored(&mut self, meta: &SnapshotMeta) {
         let replaces = |newest: &SnapshotMeta| newest.id().index <= meta.id().index;
         if self.newest.as_ref().is_none_or(replaces) {
             self.newest = Some(meta.clone());
@@ -69,7 +69,7 @@ impl Snapshotting {
 
     /// The core requests a snapshot. Returns whether to begin one, for which a placeholder is enough.
     #[must_use]
-    pub fn core_asks(&mut self) -> bool {
+    pub(crate) fn core_asks(&mut self) -> bool {
         self.for_core = true;
         self.is_for_purge |= !self.in_progress;
         !std::mem::replace(&mut self.in_progress, true)
@@ -81,7 +81,7 @@ impl Snapshotting {
     /// One is begun even if the newest snapshot ends at `applied`, because its file may have become corrupt.
     /// The snapshot thread keeps an intact file. A later snapshot was verified when it was received.
     #[must_use]
-    pub fn caller_asks(&mut self, applied: LogIndex, reply: Reply) -> bool {
+    pub(crate) fn caller_asks(&mut self, applied: LogIndex, reply: Reply) -> bool {
         if let Some(newest) = self
             .newest
             .as_ref()
@@ -107,7 +107,7 @@ impl Snapshotting {
 
     /// A member needs the state, and the newest snapshot is a placeholder. Returns whether to begin a whole one.
     #[must_use]
-    pub fn member_needs(&mut self, delivery: Delivery) -> bool {
+    pub(crate) fn member_needs(&mut self, delivery: Delivery) -> bool {
         self.deliveries
             .retain(|former| former.term >= delivery.term);
         self.deliveries.push(delivery);
@@ -116,13 +116,13 @@ impl Snapshotting {
 
     /// The present snapshot has to wait. Callers are answered now, because the duration is unknown (RULE
     /// 6).
-    pub fn delayed(&mut self) {
+    pub(crate) fn delayed(&mut self) {
         self.is_delayed = true;
         self.refuse_all(&SnapshotError::Restoring);
     }
 
     /// The present snapshot has ended.
-    pub fn ended(&mut self, result: &SnapshotResult) -> Ended {
+    pub(crate) fn ended(&mut self, result: &SnapshotResult) -> Ended {
         if let Ok(meta) = result {
             self.stored(meta);
         }
@@ -145,7 +145,7 @@ impl Snapshotting {
     }
 
     /// Answers every caller, because the node stops.
-    pub fn fail_all(&mut self, reason: &StopReason) {
+    pub(crate) fn fail_all(&mut self, reason: &StopReason) {
         self.refuse_all(&SnapshotError::Stopped(reason.clone()));
     }
 

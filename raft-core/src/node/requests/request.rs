@@ -33,7 +33,6 @@ pub(crate) enum Request {
     ProposeMany(Vec<(Proposal, Responder)>, Conditions),
     Restoration(RestorationPart),
     Read(ReadMode, ReplySender<ReadResult>),
-    Status(oneshot::Sender<Box<Status>>),
     /// Asks for the status after more than this number of steps.
     StatusAfter(u64, oneshot::Sender<Box<Status>>),
     Snapshot(oneshot::Sender<Result<SnapshotMeta, SnapshotError>>),
@@ -95,8 +94,7 @@ impl Request {
                 let _ = reply.send(Err(SetConfigError::Stopped(reason.clone())));
             }
             // These callers wait for the stop itself.
-            Self::Status(_)
-            | Self::StatusAfter(..)
+            Self::StatusAfter(..)
             | Self::Hold(_)
             | Self::ReadLog(_)
             | Self::StartReplay(_)
@@ -112,7 +110,10 @@ impl Request {
 /// bytes.
 ///
 /// One proposal always passes an empty queue, however large it is (rule 5).
+///
+/// It has cache lines of its own, because every proposer writes it.
 #[derive(Debug)]
+#[repr(align(128))]
 pub(crate) struct ProposalLimit {
     count: AtomicUsize,
     bytes: AtomicUsize,
@@ -160,8 +161,21 @@ impl ProposalLimit {
         false
     }
 
-    /// Gives back the room of proposals that the event loop has taken.
-    pub(crate) fn leave(&self, count: usize, bytes: usize) {
+    /// Gives back the room of the proposals among these requests, which the event loop has taken.
+    pub(crate) fn leave_with(&self, requests: &[Request]) {
+        let (mut count, mut bytes) = (0, 0);
+        let mut add = |proposal: &Proposal| (count, bytes) = (count + 1, bytes + proposal.len());
+        for request in requests {
+            if let Request::Propose(proposal, ..) = request {
+                add(proposal);
+            } else if let Request::ProposeMany(many, _) = request {
+                many.iter().for_each(|(proposal, _)| add(proposal));
+            }
+        }
+        self.leave(count, bytes);
+    }
+
+    fn leave(&self, count: usize, bytes: usize) {
         self.count.fetch_sub(count, Ordering::Relaxed);
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }

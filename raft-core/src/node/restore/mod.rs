@@ -4,7 +4,7 @@
 //!
 //! 1. A thread pads the log beyond the backup's index (`identifiers.rs`). It reads the backup in pieces, and asks
 //!    the event loop to propose each (`restorer.rs`).
-//! 2. There the pieces wait until ordinary proposals leave enough room (`waiting.rs`).
+//! 2. There the pieces wait until ordinary proposals leave enough room (`requests/waiting_parts.rs`).
 //! 3. When a member applies the end of the restoration, it turns the pieces in its own log into a snapshot,
 //!    and restores the state machine from it (`workers/replacing.rs`).
 //! 4. If the restore fails instead, an entry aborts it (`abort.rs`).
@@ -23,12 +23,10 @@ mod identifiers;
 mod import;
 mod initial_state;
 mod restorer;
-mod waiting;
 
 pub(crate) use initial_state::InitialState;
 
 pub use restorer::Restored;
-pub(super) use waiting::WaitingParts;
 
 use std::io::Read;
 use std::sync::Arc;

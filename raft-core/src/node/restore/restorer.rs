@@ -252,7 +252,12 @@ impl Restorer {
     fn end(&self, begun: LogId, begun_at: ClusterTime) -> RestoreResult {
         // The disk may have filled meanwhile, and a node that cannot write the snapshot stops.
         if let Some(free) = self.free_bytes() {
-            let needed = self.node.shared.restore_needs.load(Ordering::Relaxed);
+            let needed = self
+                .node
+                .shared
+                .published
+                .restore_needs
+                .load(Ordering::Relaxed);
             check_space(self.node.id(), free, needed)?;
             let enough = REPORT_HEARTBEATS * self.node.config().heartbeat_interval;
             self.wait_until(|it| it.peers.is_empty() || it.time.since(begun_at) >= enough);

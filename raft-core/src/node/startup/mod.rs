@@ -3,7 +3,7 @@
 //! 1. [`start`] gives the node a thread, and waits for the first handle.
 //! 2. [`run`] prepares the stores and the state machine (`node/startup/stores.rs`), and picks the runtime.
 //! 3. [`serve`] runs the event loop there, and tells the caller.
-//! 4. Before that, [`assemble`] makes the transport, core, threads, handle and event loop.
+//! 4. Before that, [`assemble`] makes the transport, replica, threads, handle and event loop.
 //! 5. [`Ended::join`] waits for the threads, and reports that the node has stopped or did not start.
 
 pub(super) mod builder;
@@ -23,16 +23,15 @@ use self::stores::{Recovered, Who, check_initial_addresses, join_later_epoch, re
 use super::check_config::inbox_bytes_max;
 use super::clock::Clock;
 use super::error::{StartError, StopReason, panic_message};
-use super::event_loop::peers::peers_of;
 use super::event_loop::{EventLoop, Sources, Timer};
 use super::events::{EVENTS_MAX, NodeEvent};
 use super::handle::{Node, Shared};
-use super::published::Published;
-use super::requests::PendingRequests;
-use super::requests::pending_snapshots::Snapshotting;
+use super::replica::Replica;
+use super::replica::peers::peers_of;
 use super::requests::reply_queue::ReplyQueues;
 use super::requests::request::ProposalLimit;
 use super::restore::InitialState;
+use super::results::ReadPoint;
 use super::status::SessionMeter;
 use super::workers::Workers;
 use super::workers::blocking_sync::{RuntimeLoan, SharedRuntime};
@@ -41,7 +40,6 @@ use super::workers::log_writer::LogWriter;
 use super::workers::snapshot_worker::SnapshotWorker;
 use super::workers::threads::Threads;
 use crate::config::Config;
-use crate::consensus::{Raft, Setup};
 use crate::hard_state::Identity;
 use crate::membership::Peer;
 use crate::state_machine::StateMachine;
@@ -209,12 +207,19 @@ fn assemble(
     );
     start_transport(transport.as_ref(), identity, &inbox)?;
     let clock = Clock::start_for_reads(timer.is_of_system());
-    let setup = setup(&recovered, &config);
-    let raft = Raft::new(setup, recovered.recovery, recovered.applied, clock.now());
-    transport.set_members(&peers_of(&raft.membership()));
+    let setup = recovered.setup(&config, entropy());
+    let (index, time) = (recovered.applied, recovered.applier.position.time);
+    let mut replica = Replica::new(
+        identity,
+        setup,
+        recovered.recovery,
+        ReadPoint { index, time },
+        recovered.newest_snapshot,
+        clock.now(),
+    );
+    replica.set_addressing(transport.address_form(), transport.stated_address());
+    transport.set_members(&peers_of(&replica.raft().membership()));
     transport.set_fallback_addresses(&surroundings.configured);
-    let mut pending = PendingRequests::new(&config, recovered.applied);
-    pending.time = recovered.applier.position.time;
     let snapshots = SnapshotWorker {
         snapshots: Arc::clone(&recovered.snapshots),
         transport: Arc::clone(transport),
@@ -235,14 +240,12 @@ fn assemble(
     let shared = Arc::new(Shared {
         identity,
         address: transport.local_address(),
-        published: Published::new(clock.clone()),
-        leader_heard: AtomicU64::new(0),
+        published: Arc::clone(&replica.published),
         clock,
         restore_check: recovered.restore_check,
         command_versions: recovered.command_versions,
         session_meter: surroundings.session_meter.clone(),
         restores: AtomicBool::new(false),
-        restore_needs: AtomicU64::new(0),
         spools_backups,
         snapshots: recovered.snapshots,
         transport: Arc::downgrade(transport),
@@ -251,36 +254,23 @@ fn assemble(
         config: watch::Sender::new(config),
         replies: ReplyQueues::new(),
         events: stop_notifier.events.clone(),
-        later_epoch: watch::Sender::new(None),
         stopped: stop_notifier.stopped.subscribe(),
     });
     let (requests, requested) = mpsc::unbounded_channel();
+    let leadership = replica.leadership.subscribe();
     let event_loop = EventLoop::new(
         Arc::clone(&shared),
-        raft,
+        replica,
         Sources::new(inbox, inbound, completions, requested, timer),
         workers.map_err(StartError::Thread)?,
-        pending,
-        Snapshotting::new(recovered.newest_snapshot),
         Arc::clone(transport),
     );
     let node = Node {
         shared,
         requests,
-        leadership: event_loop.leadership.subscribe(),
+        leadership,
     };
     Ok((node, event_loop))
-}
-
-fn setup(recovered: &Recovered, config: &Config) -> Setup {
-    Setup {
-        id: recovered.identity.node,
-        incarnation: recovered.identity.incarnation,
-        group: recovered.identity.group,
-        config: config.clone(),
-        command_version: recovered.command_versions.latest(),
-        seed: entropy(),
-    }
 }
 
 fn start_transport(

@@ -23,7 +23,7 @@ use super::scan::{Scan, lacks_nothing};
 use crate::address::AddressForm;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::config::{Config, ConfigError};
-use crate::consensus::Recovery;
+use crate::consensus::{Recovery, Setup};
 use crate::entry::{Entry, Payload, Proposal};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
@@ -87,6 +87,20 @@ pub struct Recovered {
     pub restore_check: Option<RestoreCheck>,
     /// The versions of commands that the machine knows.
     pub command_versions: CommandVersions,
+}
+
+impl Recovered {
+    /// The setup of a core on these stores.
+    pub fn setup(&self, config: &Config, seed: u64) -> Setup {
+        Setup {
+            id: self.identity.node,
+            incarnation: self.identity.incarnation,
+            group: self.identity.group,
+            config: config.clone(),
+            command_version: self.command_versions.latest(),
+            seed,
+        }
+    }
 }
 
 /// Prepares the stores and the state machine. Blocks.

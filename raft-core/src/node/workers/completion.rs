@@ -1,4 +1,4 @@
-//! The reports of the node's threads to its event loop.
+//! The reports of the workers to the replica.
 
 use std::time::Duration;
 
@@ -12,28 +12,21 @@ use crate::node::error::StopReason;
 use crate::snapshot::SnapshotMeta;
 use crate::store::StoreError;
 
-/// A thread has completed something for the event loop.
+/// A worker has completed something for the replica.
 #[derive(Debug)]
-pub(crate) enum Completion {
+#[non_exhaustive]
+pub enum Completion {
     /// Writes are durable, after this time of work.
     Persisted(Persisted, Duration),
-    /// Entries were read.
-    Fetched {
-        reader: Reader,
-        from: LogIndex,
-        entries: Vec<Entry>,
-    },
+    /// The entries from this index on were read.
+    Fetched(Reader, LogIndex, Vec<Entry>),
     /// The requested entries were purged.
-    FetchPurged { reader: Reader },
-    /// The requested entries do not exist.
-    FetchMissing {
-        reader: Reader,
-        removals: u64,
-        error: StoreError,
-    },
-    /// The apply thread has done all its jobs so far.
+    FetchPurged(Reader),
+    /// The requested entries do not exist. The number is that of the log's removals before the request.
+    FetchMissing(Reader, u64, StoreError),
+    /// The state machine has done all its jobs so far.
     Applied(Progress),
-    /// The snapshot thread returns a machine that belongs to the event loop.
+    /// As `Applied`, from the snapshot thread. It returns a machine that belongs to the event loop.
     Performed(Box<Applier>, Progress),
     /// This node's own snapshot is durable, or could not be written.
     SnapshotWritten(Result<SnapshotMeta, String>),
@@ -41,12 +34,20 @@ pub(crate) enum Completion {
     StateWanted(Delivery),
     /// A snapshot that was to be sent cannot be read, or does not exist.
     SnapshotUnreadable {
+        /// The member that needs it.
         to: NodeId,
+        /// The term in which it was to be sent.
         term: Term,
+        /// The reason, for people.
         detail: String,
     },
-    /// The disk is nearly full, or has room again, with this number of free bytes.
-    DiskSpaceChanged { is_full: bool, free: u64 },
+    /// The disk is nearly full, or has room again.
+    DiskSpaceChanged {
+        /// Whether it has less than the reserve.
+        is_full: bool,
+        /// The free space in bytes.
+        free: u64,
+    },
     /// The node cannot continue.
     Failed(StopReason),
 }

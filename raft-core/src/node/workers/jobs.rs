@@ -80,7 +80,7 @@ fn may_end_restoration(entry: &Entry) -> bool {
 pub type Frozen = (SnapshotHeader, SnapshotView);
 
 /// The core's request to send a snapshot.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Delivery {
     /// The receiver.

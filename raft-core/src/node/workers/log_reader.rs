@@ -21,7 +21,7 @@ pub(crate) enum ReadJob {
 
 /// A read for a subscription.
 #[derive(Debug)]
-pub(crate) struct LogRead {
+pub struct LogRead {
     pub(crate) from: LogIndex,
     /// Gets at least one entry, or the index through which the log is purged.
     pub(crate) reply: oneshot::Sender<Result<Vec<Entry>, LogIndex>>,
@@ -32,10 +32,13 @@ const SUBSCRIBER_BYTES_MAX: usize = 256 << 10;
 
 /// A read for the core.
 #[derive(Debug)]
-pub(crate) struct Fetch {
-    pub(crate) reader: Reader,
-    pub(crate) range: IndexRange,
-    pub(crate) bytes_max: usize,
+pub struct Fetch {
+    /// The one who needs the entries.
+    pub reader: Reader,
+    /// The indexes of the entries.
+    pub range: IndexRange,
+    /// The read may end early at this size.
+    pub bytes_max: usize,
     /// The number of times that the log had lost entries when this was requested.
     pub(crate) removals: u64,
 }
@@ -65,17 +68,9 @@ fn fetch(log: &mut dyn LogReader, fetch: Fetch) -> Completion {
     } = fetch;
     let from = range.start;
     match log.read(range, bytes_max) {
-        Ok(entries) => Completion::Fetched {
-            reader,
-            from,
-            entries,
-        },
-        Err(StoreError::Purged { .. }) => Completion::FetchPurged { reader },
-        Err(error @ StoreError::Misuse { .. }) => Completion::FetchMissing {
-            reader,
-            removals,
-            error,
-        },
+        Ok(entries) => Completion::Fetched(reader, from, entries),
+        Err(StoreError::Purged { .. }) => Completion::FetchPurged(reader),
+        Err(error @ StoreError::Misuse { .. }) => Completion::FetchMissing(reader, removals, error),
         Err(error) => Completion::Failed(StopReason::Store(Arc::new(error))),
     }
 }

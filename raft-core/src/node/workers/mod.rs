@@ -3,10 +3,10 @@
 
 pub(crate) mod applier;
 pub(super) mod blocking_sync;
-pub(super) mod completion;
+pub(crate) mod completion;
 pub(super) mod disk_space;
 pub(crate) mod jobs;
-pub(super) mod log_reader;
+pub(crate) mod log_reader;
 pub(crate) mod log_writer;
 mod replacing;
 pub(super) mod replay_start;

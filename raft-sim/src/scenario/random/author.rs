@@ -614,11 +614,11 @@ impl Author {
     }
 
     fn running(&mut self, script: &Script) -> u64 {
-        self.node(script, |member| member.raft.is_some())
+        self.node(script, |member| member.raft().is_some())
     }
 
     fn down(&mut self, script: &Script) -> u64 {
-        self.node(script, |member| member.raft.is_none())
+        self.node(script, |member| member.raft().is_none())
     }
 
     /// Most often a node that leads, or believes that it leads.
@@ -627,7 +627,7 @@ impl Author {
             return self.running(script);
         }
         self.node(script, |member| {
-            let raft = member.raft.as_ref();
+            let raft = member.raft();
             raft.is_some_and(|raft| raft.leadership().role == RoleName::Leader)
         })
     }

@@ -39,18 +39,18 @@ pub(super) fn makes_sense(harness: &Harness, line: &str) -> bool {
         "plan" => {
             !script.in_sessions
                 && all(script, &command, |member| {
-                    member.raft.is_none() && is_of_the_group(script, member)
+                    member.raft().is_none() && is_of_the_group(script, member)
                 })
         }
         "force" | "follow" => may_recover(harness, &command),
         "close" => clients.has_session(command.word(0)) && clients.is_idle(command.word(0)),
-        "restart" => all(script, &command, |member| member.raft.is_none()),
+        "restart" => all(script, &command, |member| member.raft().is_none()),
         // The checks of clients do not expect that their answered commands are replaced.
         "restore" if script.in_sessions || !harness.backups.has_one() => false,
         "crash" | "campaign" | "propose" | "read" | "change" | "transfer" | "snapshot"
         | "unreachable" | "suspend" | "full" | "room" | "configure" | "elect" | "told"
         | "outcome" | "restore" => all(script, &command, |member| {
-            member.raft.is_some() && !script.suspended.contains(&member.id)
+            member.raft().is_some() && !script.suspended.contains(&member.id)
         }),
         "backup" => all(script, &command, |member| {
             member.newest_snapshot().is_some()
@@ -69,7 +69,7 @@ pub(super) fn makes_sense(harness: &Harness, line: &str) -> bool {
         }),
         "persist" => all(script, &command, |member| {
             let is_awake = !script.suspended.contains(&member.id);
-            member.raft.is_some() && is_awake && !member.disk.is_idle()
+            member.raft().is_some() && is_awake && !member.disk.is_idle()
         }),
         "apply" => all(script, &command, |member| {
             !script.suspended.contains(&member.id) && !member.jobs.is_empty()
@@ -161,7 +161,7 @@ fn may_inject(script: &Script, command: &Command<'_>) -> bool {
         kind => !kind.is_empty(),
     };
     let is_stale = Term::new(term) < to.disk.durable().hard_state.term && from.id != to.id;
-    let arrives = to.raft.is_some() && !script.suspended.contains(&to.id);
+    let arrives = to.raft().is_some() && !script.suspended.contains(&to.id);
     is_possible && arrives && (is_stale || script.has_faulty_peers())
 }
 
@@ -200,7 +200,7 @@ fn may_recover(harness: &Harness, command: &Command<'_>) -> bool {
     is_due
         && harness.streams.open().next().is_none()
         && all(script, command, |it| {
-            it.raft.is_none() && shares_history(it)
+            it.raft().is_none() && shares_history(it)
         })
 }
 

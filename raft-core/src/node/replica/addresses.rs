@@ -1,14 +1,28 @@
 //! Checks new addresses, and acts on what the transport learns about the nodes that dial it.
 
-use super::EventLoop;
+use super::Replica;
 use super::stated_addresses::change_of;
+use crate::address::AddressForm;
 use crate::change::{ChangeError, MembershipChange};
 use crate::consensus::{Event, RoleName};
 use crate::id::{LogIndex, NodeId, RecoveryEpoch};
 use crate::node::events::NodeEvent;
 use crate::time::Timestamp;
 
-impl EventLoop {
+impl Replica {
+    /// Tells the form of the transport's addresses, and the address at which others reach this node if its settings say so.
+    pub fn set_addressing(&mut self, form: AddressForm, own: Option<String>) {
+        self.stated_addresses.form = form;
+        self.own_address = own;
+        self.state_own_address();
+    }
+
+    pub(super) fn state_own_address(&mut self) {
+        if let Some(address) = self.own_address.clone() {
+            self.stated_addresses.state(self.identity.node, address);
+        }
+    }
+
     /// On a leader: checks the addresses that a change brings. The core finds every other fault of the change.
     pub(super) fn check_addresses(&self, change: &MembershipChange) -> Result<(), ChangeError> {
         let status = self.raft.status();
@@ -19,10 +33,8 @@ impl EventLoop {
         else {
             return Ok(());
         };
-        let checked = self
-            .transport
-            .address_form()
-            .check_members(&next, Some(&status.membership));
+        let form = self.stated_addresses.form;
+        let checked = form.check_members(&next, Some(&status.membership));
         checked.map_err(ChangeError::InvalidAddress)
     }
 
@@ -34,14 +46,11 @@ impl EventLoop {
         }
         if self.raft.leadership().role != RoleName::Leader {
             for (node, address) in self.stated_addresses.due(self.now) {
-                self.step(Event::MemberMoved { node, address });
+                self.push_event(Event::MemberMoved { node, address });
             }
             return;
         }
-        let (status, silence) = (
-            self.raft.status(),
-            self.shared.config.borrow().election_timeout,
-        );
+        let (status, silence) = (self.raft.status(), self.setup.config.election_timeout);
         self.stated_addresses.doubt_hearsay(|node| {
             let mut peers = status.peers.iter();
             node == status.id || peers.any(|peer| peer.id == node && peer.last_contact < silence)
@@ -49,7 +58,7 @@ impl EventLoop {
         if let Some(change) = change_of(&self.stated_addresses.due(self.now)) {
             tracing::info!(?change, "members have moved");
             // No caller waits for the answer. A refused change is requested again later.
-            self.step(Event::ChangeRequested(change));
+            self.push_event(Event::ChangeRequested(change));
         }
     }
 
@@ -81,13 +90,13 @@ impl EventLoop {
     pub(super) fn on_later_epoch(&mut self, epoch: RecoveryEpoch) {
         let status = self.raft.status();
         let is_empty = status.last.index <= LogIndex::FIRST && status.snapshot.is_none();
-        if is_empty && *self.shared.later_epoch.borrow() < Some(epoch) {
+        if is_empty && *self.published.later_epoch.borrow() < Some(epoch) {
             tracing::warn!(
                 %epoch,
                 "this node has no data, and its group was recovered: it joins when it starts again with this \
                  recovery epoch (NodeBuilder::recovery_epoch)"
             );
-            self.shared.later_epoch.send_replace(Some(epoch));
+            self.published.later_epoch.send_replace(Some(epoch));
         }
     }
 }

@@ -1,11 +1,12 @@
 //! Executes the core's effects; one match arm for each.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::EventLoop;
+use super::Replica;
+use super::output::Output;
+use super::peers::peers_of;
 use crate::consensus::{
     Effect, InvalidMessage, Leadership, LeadershipReason, Obstacle, RoleName, Write,
 };
@@ -16,27 +17,24 @@ use crate::message::{Body, Message};
 use crate::node::error::StopReason;
 use crate::node::events::NodeEvent;
 use crate::node::requests::retention::Removal;
-use crate::node::workers::completion::Completion;
 use crate::node::workers::jobs::{Delivery, Job};
-use crate::node::workers::log_reader::{self, Fetch, ReadJob};
-use crate::node::workers::snapshot_worker::SnapshotJob;
-use crate::queue::pop_front_if;
+use crate::node::workers::log_reader::Fetch;
 
-impl EventLoop {
-    /// Executes one effect, or queues it for the end of the turn. Never steps the core.
-    pub(super) fn execute(&mut self, effect: Effect) {
+impl Replica {
+    /// Executes one effect, or turns it into outputs. Never steps the core.
+    pub fn execute(&mut self, effect: Effect) {
         self.pending.hear(&effect, self.now);
         match effect {
             Effect::Persist(write) => self.persist(write),
             Effect::Send(message) => self.send(message),
             Effect::MemberMoved { node, address } => self.stated_addresses.hear(node, address),
-            Effect::Connect(to) => self.peers.with(to, |peer| self.transport.connect(peer)),
+            Effect::Connect(to) => self.output(Output::Connect(to)),
             Effect::SendSnapshot { to, term, reaches } => self.send_snapshot(to, term, reaches),
             Effect::Fetch {
                 reader,
                 range,
                 bytes_max,
-            } => self.workers.reader.push(ReadJob::Core(Fetch {
+            } => self.output(Output::Fetch(Fetch {
                 reader,
                 range,
                 bytes_max,
@@ -46,9 +44,9 @@ impl EventLoop {
             Effect::Restore(meta) => {
                 self.restores += 1;
                 self.installed = meta.id().index;
-                self.workers.applier.push(Job::Restore(meta));
+                self.output(Output::Apply(Job::Restore(meta)));
             }
-            Effect::TakeSnapshot => self.take_snapshot(),
+            Effect::TakeSnapshot => self.core_asks_for_snapshot(),
             Effect::Accepted { indexes, .. } => {
                 let count = indexes.end.distance_from(indexes.start);
                 self.counters.proposals_accepted += count;
@@ -93,86 +91,6 @@ impl EventLoop {
         }
     }
 
-    /// Writes the log in place. Returns whether there was anything to do.
-    pub(super) fn write_log(&mut self) -> bool {
-        let Some((writer, queue)) = self.workers.log.work() else {
-            return false;
-        };
-        let began = self.now;
-        let done = writer.perform(queue.make_contiguous());
-        queue.clear();
-        self.now = self.shared.clock.now();
-        match done {
-            Ok(persisted) => {
-                let took = self.now.since(began);
-                self.on_completion(Completion::Persisted(persisted, took));
-            }
-            Err(error) => self.stop_for(StopReason::Store(Arc::new(error))),
-        }
-        true
-    }
-
-    /// Reads the log in place. Returns whether there was anything to do.
-    pub(super) fn read_log(&mut self) -> bool {
-        let Some((reader, queue)) = self.workers.reader.work() else {
-            return false;
-        };
-        let wanted = queue.pop_front();
-        let done = wanted.and_then(|job| log_reader::perform(reader.as_mut(), job));
-        self.now = self.shared.clock.now();
-        if let Some(completion) = done {
-            self.on_completion(completion);
-        }
-        true
-    }
-
-    /// Applies entries in place. Returns whether there was anything to do.
-    pub(super) fn apply(&mut self) -> bool {
-        let Some((applier, queue)) = self.workers.applier.work() else {
-            return false;
-        };
-        let jobs = until_blocking(queue);
-        let done = applier.perform(jobs);
-        self.now = self.shared.clock.now();
-        match done {
-            Ok(progress) => self.on_progress(progress),
-            Err(reason) => self.stop_for(reason),
-        }
-        self.lend_if_blocking();
-        true
-    }
-
-    /// If the next job needs the stores, which may block, sends the machine from the event loop to the
-    /// snapshot thread. Later jobs wait.
-    fn lend_if_blocking(&mut self) {
-        let Some((_, queue)) = self.workers.applier.work() else {
-            return;
-        };
-        if let Some(job) = pop_front_if(queue, Job::may_block)
-            && let Some(applier) = self.workers.applier.lend()
-        {
-            self.give_snapshot_job(SnapshotJob::Perform(applier, job));
-        }
-    }
-
-    /// Removes old snapshots, except those that the machine may still have to restore. Another snapshot may
-    /// arrive before this is done, so snapshots after the machine's position stay.
-    pub(super) fn retain_snapshots(&mut self) {
-        if self.restores == 0 {
-            let through = self.applied;
-            let count = self.shared.config.borrow().snapshots_retained;
-            let removal = Removal::Snapshots { count, through };
-            if self.retention.permits(removal) {
-                self.remove(removal);
-            }
-        }
-    }
-
-    pub(super) fn give_snapshot_job(&mut self, job: SnapshotJob) {
-        // A thread that has failed reports it as a completion.
-        let _ = self.workers.snapshots.send(job);
-    }
-
     fn persist(&mut self, mut write: Write) {
         self.counters.writes += 1;
         self.last_write = write.sequence;
@@ -184,7 +102,7 @@ impl EventLoop {
         if write.truncate_from.is_some() || write.purge_through.is_some() {
             self.removals += 1;
         }
-        self.workers.log.push(write);
+        self.output(Output::Write(write));
     }
 
     fn send(&mut self, message: Message) {
@@ -195,14 +113,12 @@ impl EventLoop {
                 self.publish(NodeEvent::PeerSilent(message.to));
             }
         }
-        let transport = &self.transport;
-        self.peers
-            .with(message.to, |peer| transport.send(peer, message));
+        self.output(Output::Send(message));
     }
 
     fn send_snapshot(&mut self, to: NodeId, term: Term, reaches: LogIndex) {
         let to = self.peers.with(to, Clone::clone);
-        self.give_snapshot_job(SnapshotJob::Send(Delivery { to, term, reaches }));
+        self.output(Output::SendSnapshot(Delivery { to, term, reaches }));
     }
 
     fn give_to_machine(&mut self, entries: Entries) {
@@ -216,25 +132,14 @@ impl EventLoop {
                 self.restore_end = end.index();
                 self.claim_space(0);
             }
-            self.workers.applier.push(job);
+            self.output(Output::Apply(job));
         });
-    }
-
-    fn take_snapshot(&mut self) {
-        if self.snapshotting.core_asks() {
-            self.begin_snapshot(Job::SnapshotForPurge);
-        }
-    }
-
-    pub(super) fn begin_snapshot(&mut self, job: Job) {
-        self.latency.snapshot_begun(self.now);
-        self.workers.applier.push(job);
     }
 
     /// Logs each change of leadership in one line. The intermediate steps of an election are details.
     fn leadership_changed(&mut self, leadership: Leadership) {
         if leadership.role == RoleName::Leader {
-            self.shared.leader_heard.store(0, Ordering::Relaxed);
+            self.published.leader_heard.store(0, Ordering::Relaxed);
         }
         let before = self.leadership.send_replace(leadership);
         let Leadership {
@@ -243,7 +148,7 @@ impl EventLoop {
             leader,
             reason,
         } = leadership;
-        let (node, role, term) = (&self.shared.identity.node, role.as_str(), term.get());
+        let (node, role, term) = (&self.identity.node, role.as_str(), term.get());
         let gives_up = matches!(
             reason,
             LeadershipReason::DiskStalled(_) | LeadershipReason::QuorumLost
@@ -268,7 +173,7 @@ impl EventLoop {
     }
 
     fn leaderless(&mut self, lasts: Duration, reason: LeadershipReason) {
-        let node = self.shared.identity.node;
+        let node = self.identity.node;
         tracing::warn!(%node, ?lasts, %reason, "no leader is known");
         self.publish(NodeEvent::Leaderless { lasts, reason });
     }
@@ -276,6 +181,7 @@ impl EventLoop {
     fn membership_changed(&mut self, at: LogId, membership: Arc<Membership>) {
         tracing::info!(%at, %membership, "membership changed");
         self.peers.learn(&membership);
+        self.output(Output::Members(peers_of(&membership)));
         self.latency.learn(&membership);
         self.silence.learn(&membership);
         self.stated_addresses.learn(self.now, at.index, &membership);
@@ -283,10 +189,10 @@ impl EventLoop {
     }
 
     fn superseded(&mut self, by: Incarnation) {
-        let node = self.shared.identity.node;
+        let node = self.identity.node;
         tracing::warn!(
             %node,
-            own = %self.shared.identity.incarnation,
+            own = %self.identity.incarnation,
             voting = %by,
             "another incarnation of this node has its vote, so this one abstains and does not count towards a \
              quorum. If an old disk was put back, move its directory aside and start the node on an empty one; \
@@ -297,7 +203,7 @@ impl EventLoop {
 
     fn removed(&mut self, at: LogId) {
         tracing::warn!(
-            node = %self.shared.identity.node,
+            node = %self.identity.node,
             %at,
             "this node is no longer a member of the group, and campaigns only rarely from now on. If it was \
              removed, stop it and keep its data until the group is healthy; to take it back, add it to the group \
@@ -308,8 +214,8 @@ impl EventLoop {
 
     fn rebuilding(&mut self, reason: String) {
         tracing::warn!(
-            node = %self.shared.identity.node,
-            own = %self.shared.identity.incarnation,
+            node = %self.identity.node,
+            own = %self.identity.incarnation,
             reason,
             "this node's stores were corrupt and have been rebuilt: it gets the lost data from the leader, \
              abstains meanwhile, and becomes a voter again automatically"
@@ -318,7 +224,7 @@ impl EventLoop {
     }
 
     fn repaired(&mut self) {
-        tracing::info!(node = %self.shared.identity.node, "repaired: the group counts this node again");
+        tracing::info!(node = %self.identity.node, "repaired: the group counts this node again");
         self.publish(NodeEvent::Rebuilt);
     }
 
@@ -356,11 +262,4 @@ impl EventLoop {
         tracing::warn!(?invalid_message, "dropped an invalid message from a peer");
         self.publish(NodeEvent::InvalidMessageDropped(invalid_message));
     }
-}
-
-/// The jobs before the next one that may block.
-fn until_blocking(queue: &mut VecDeque<Job>) -> VecDeque<Job> {
-    let blocking = queue.iter().position(Job::may_block);
-    let rest = queue.split_off(blocking.unwrap_or(queue.len()));
-    std::mem::replace(queue, rest)
 }

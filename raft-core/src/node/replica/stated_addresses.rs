@@ -14,7 +14,7 @@ use crate::time::Timestamp;
 /// Each member states its own address to every node that it connects to, and the transport has verified its
 /// identity. So if a machine moves, only its own settings have to be changed.
 #[derive(Clone, Debug)]
-pub struct StatedAddresses {
+pub(super) struct StatedAddresses {
     stated: BTreeMap<NodeId, Stated>,
     /// The addresses in the membership in force, and the index of its entry.
     members: BTreeMap<NodeId, String>,
@@ -25,7 +25,8 @@ pub struct StatedAddresses {
     next: Timestamp,
     /// The pause between two changes.
     pause: Duration,
-    form: AddressForm,
+    /// Addresses of a different form are ignored.
+    pub(super) form: AddressForm,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -47,7 +48,7 @@ const NODES_MAX: usize = 1_024;
 
 impl StatedAddresses {
     /// For a node that knows this membership.
-    pub fn new(membership: &Membership, pause: Duration) -> Self {
+    pub(super) fn new(membership: &Membership, pause: Duration) -> Self {
         let mut new = Self {
             stated: BTreeMap::new(),
             members: BTreeMap::new(),
@@ -61,19 +62,14 @@ impl StatedAddresses {
         new
     }
 
-    /// Ignores addresses that do not have this form.
-    pub(crate) fn of_form(self, form: AddressForm) -> Self {
-        Self { form, ..self }
-    }
-
     /// Sets the pause between two changes.
-    pub(crate) fn set_pause(&mut self, pause: Duration) {
+    pub(super) fn set_pause(&mut self, pause: Duration) {
         self.pause = pause;
     }
 
     /// Another member reports the address that `node` has stated to it. An address that `node` states here
     /// itself has precedence.
-    pub fn hear(&mut self, node: NodeId, address: String) {
+    pub(super) fn hear(&mut self, node: NodeId, address: String) {
         let in_force = self.members.get(&node);
         let stated = self.stated.get(&node);
         if stated.is_none_or(|stated| Some(&stated.address) == in_force) {
@@ -82,7 +78,7 @@ impl StatedAddresses {
     }
 
     /// `node` has stated its address.
-    pub fn state(&mut self, node: NodeId, address: String) {
+    pub(super) fn state(&mut self, node: NodeId, address: String) {
         self.note(node, address, false);
     }
 
@@ -98,7 +94,7 @@ impl StatedAddresses {
 
     /// Forgets the reported address of each member that `answers` this node. Such a member has not stated that
     /// address here, so the report is about a copy of it. A follower repeats a true report.
-    pub(crate) fn doubt_hearsay(&mut self, answers: impl Fn(NodeId) -> bool) {
+    pub(super) fn doubt_hearsay(&mut self, answers: impl Fn(NodeId) -> bool) {
         for (node, stated) in &mut self.stated {
             if let Some(address) = self
                 .members
@@ -114,7 +110,7 @@ impl StatedAddresses {
 
     /// The membership of the entry at this index is in force. Its address of a member is newer than the one
     /// that the member has stated before, unless this node has requested it, or an entry was taken back.
-    pub fn learn(&mut self, now: Timestamp, at: LogIndex, membership: &Membership) {
+    pub(super) fn learn(&mut self, now: Timestamp, at: LogIndex, membership: &Membership) {
         let is_newer = at > self.at;
         self.at = at;
         let members = membership.members().iter();
@@ -137,7 +133,7 @@ impl StatedAddresses {
     /// The members whose address differs from the membership, if it is time to act on that. A leader
     /// [changes their addresses](change_of), and a follower tells its leader. If this has no effect, they
     /// are due again after a pause.
-    pub fn due(&mut self, now: Timestamp) -> Vec<(NodeId, String)> {
+    pub(super) fn due(&mut self, now: Timestamp) -> Vec<(NodeId, String)> {
         let mut moved = Vec::new();
         if !self.is_owed || now < self.next {
             return moved;
@@ -158,7 +154,7 @@ impl StatedAddresses {
     }
 
     /// The time at which members may be [due](Self::due), if nothing else happens.
-    pub fn deadline(&self) -> Option<Timestamp> {
+    pub(super) fn deadline(&self) -> Option<Timestamp> {
         self.is_owed.then_some(self.next)
     }
 
@@ -172,7 +168,7 @@ impl StatedAddresses {
 }
 
 /// The change of membership that gives members their new addresses.
-pub fn change_of(moved: &[(NodeId, String)]) -> Option<MembershipChange> {
+pub(super) fn change_of(moved: &[(NodeId, String)]) -> Option<MembershipChange> {
     let none = MembershipChange::new();
     let each = |change: MembershipChange, (node, address): &(NodeId, String)| {
         change.set_address(*node, address)
@@ -287,7 +283,7 @@ mod tests {
     #[test]
     fn a_malformed_address_is_ignored() {
         let mut group = Group::new();
-        group.stated = group.stated.of_form(AddressForm::HostPort);
+        group.stated.form = AddressForm::HostPort;
         group.says(2, "no port");
         group.stated.hear(NodeId::new(3), "c".repeat(300) + ":1");
         assert_eq!(group.stated.deadline(), None);

@@ -1,4 +1,4 @@
-//! The parts of a backup that wait until the event loop has room to propose them.
+//! The parts of a backup that wait until the replica has room to propose them.
 //!
 //! They take at most half of the room for unapplied entries, so that writes have the other half.
 

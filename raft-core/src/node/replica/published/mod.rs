@@ -1,17 +1,21 @@
-//! Answers the reads that need no message on the caller's thread, from state that the event loop publishes.
+//! The state that a replica publishes to its handles. From it they answer the reads that need no message, on the caller's
+//! thread.
 //!
-//! The event loop publishes after each step of the core, before it executes any effect of that step. So a lease is
+//! The replica publishes after each step of the core, before it executes any effect of that step. So a lease is
 //! withdrawn before the vote that gives it up leaves, and before a message tells a commit that this node has not applied.
 //! A lease also ends by the reader's own look at the clock, so an event loop that stands still does not extend it. Every
 //! read that the published state does not allow goes to the event loop.
 
 mod seqlock;
 
+use std::sync::atomic::AtomicU64;
+
+use tokio::sync::watch;
+
 use self::seqlock::SeqLock;
-use super::clock::Clock;
-use super::results::{ReadMode, ReadPoint};
 use crate::consensus::Raft;
-use crate::id::LogIndex;
+use crate::id::{LogIndex, RecoveryEpoch};
+use crate::node::results::{ReadMode, ReadPoint};
 use crate::time::{ClusterTime, Timestamp};
 
 /// The facts that decide whether a read can be answered at once.
@@ -26,12 +30,20 @@ pub struct ReadView {
     pub complete_as_of: Option<Timestamp>,
 }
 
-/// The published [`ReadView`]. It has cache lines of its own, which readers never write.
-#[repr(align(128))]
-pub(super) struct Published {
-    view: SeqLock<4>,
-    clock: Clock,
+/// Only the replica writes this.
+pub(in crate::node) struct Published {
+    view: CacheLines,
+    /// The time at which a leader was last heard, in nanoseconds plus one. Zero if none was, or if this node has led since.
+    pub(in crate::node) leader_heard: AtomicU64,
+    /// The disk space that an unfinished restore still needs on this node, in bytes.
+    pub(in crate::node) restore_needs: AtomicU64,
+    /// The recovery epoch that this node could join.
+    pub(in crate::node) later_epoch: watch::Sender<Option<RecoveryEpoch>>,
 }
+
+/// The [`ReadView`] has cache lines of its own, which readers never write.
+#[repr(align(128))]
+struct CacheLines(SeqLock<4>);
 
 /// A write takes nanoseconds, so a reader that meets one tries again before it asks the event loop.
 const ATTEMPTS: usize = 64;
@@ -65,15 +77,18 @@ impl ReadView {
 }
 
 impl Published {
-    pub(super) fn new(clock: Clock) -> Self {
-        let view = SeqLock::new();
-        Self { view, clock }
+    pub(super) fn new() -> Self {
+        Self {
+            view: CacheLines(SeqLock::new()),
+            leader_heard: AtomicU64::new(0),
+            restore_needs: AtomicU64::new(0),
+            later_epoch: watch::Sender::new(None),
+        }
     }
 
-    /// Only the event loop calls this.
     pub(super) fn set(&self, view: &ReadView) {
         let word = |time: Option<Timestamp>| time.map_or(0, |it| it.as_nanos().saturating_add(1));
-        self.view.write([
+        self.view.0.write([
             view.applied.index.get(),
             view.applied.time.as_micros(),
             word(view.lease_end),
@@ -83,14 +98,18 @@ impl Published {
 
     /// Permanently sends all reads to the event loop, which tells them why it has stopped.
     pub(super) fn close(&self) {
-        self.view.close();
+        self.view.0.close();
     }
 
-    /// The answer to a read, if it need not wait.
+    /// As [`ReadView::answer`].
     #[inline]
-    pub(super) fn answer(&self, mode: ReadMode) -> Option<ReadPoint> {
+    pub(in crate::node) fn answer(
+        &self,
+        mode: ReadMode,
+        now: impl FnOnce() -> Timestamp,
+    ) -> Option<ReadPoint> {
         let [index, time, lease_end, complete_as_of] =
-            (0..ATTEMPTS).find_map(|_| self.view.read())?;
+            (0..ATTEMPTS).find_map(|_| self.view.0.read())?;
         let timestamp = |word: u64| word.checked_sub(1).map(Timestamp::from_nanos);
         let view = ReadView {
             applied: ReadPoint {
@@ -100,6 +119,6 @@ impl Published {
             lease_end: timestamp(lease_end),
             complete_as_of: timestamp(complete_as_of),
         };
-        view.answer(mode, || self.clock.now_for_reads())
+        view.answer(mode, now)
     }
 }

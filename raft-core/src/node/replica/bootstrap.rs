@@ -6,38 +6,37 @@
 
 use tokio::sync::oneshot;
 
-use super::EventLoop;
-use crate::consensus::{Effect, Event, Raft, Recovery, Refusal, Setup, Write};
+use super::Replica;
+use crate::consensus::{Effect, Event, Raft, Recovery, Refusal, Write};
 use crate::entry::{Entry, Payload, Proposal};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
 use crate::id::{ChainLink, LogId, LogIndex, RecoveryEpoch, Term};
 use crate::membership::Membership;
 use crate::node::error::FoundError;
-use crate::store::rng::entropy;
 use crate::time::ClusterTime;
 
-impl EventLoop {
-    pub(super) fn bootstrap_asked(
+impl Replica {
+    pub(in crate::node) fn bootstrap(
         &mut self,
         membership: Membership,
         reply: oneshot::Sender<Result<(), FoundError>>,
     ) {
-        match self.bootstrap(membership) {
+        match self.replace_core(membership) {
             Ok(()) => self.bootstrapping = Some(reply),
             // Fails if the caller has gone.
             Err(error) => drop(reply.send(Err(error))),
         }
     }
 
-    fn bootstrap(&mut self, membership: Membership) -> Result<(), FoundError> {
+    fn replace_core(&mut self, membership: Membership) -> Result<(), FoundError> {
         let before = self.raft.status();
         let is_empty = before.last == LogId::ORIGIN
             && before.hard_state.term == Term::ZERO
             && before.rebuilding.is_none();
         // Nodes join a group that was recovered, and never bootstrap it again.
-        let is_recovered = self.shared.identity.epoch != RecoveryEpoch::default()
-            || self.shared.later_epoch.borrow().is_some();
+        let is_recovered = self.identity.epoch != RecoveryEpoch::default()
+            || self.published.later_epoch.borrow().is_some();
         if !is_empty || is_recovered {
             return Err(FoundError::Exists);
         }
@@ -52,18 +51,15 @@ impl EventLoop {
         }));
         self.execute(Effect::MembershipChanged { at, membership });
         // The entry has replaced the address that the node stated at its start.
-        if let Some(address) = self.transport.stated_address() {
-            let node = self.shared.identity.node;
-            self.stated_addresses.state(node, address);
-        }
+        self.state_own_address();
         self.execute(Effect::StatusChanged(self.raft.leadership()));
         let is_full = before.disk_is_full;
-        self.step(Event::DiskSpaceChanged { is_full });
+        self.push_event(Event::DiskSpaceChanged { is_full });
         Ok(())
     }
 
     fn first_entry(&self, membership: Membership) -> Result<Entry, String> {
-        let node = self.shared.identity.node;
+        let node = self.identity.node;
         if !membership.contains(node) {
             return Err(format!("node {node} is not in it ({membership}): add it"));
         }
@@ -72,7 +68,7 @@ impl EventLoop {
         }
         // No node dials a sole member, so it may have a placeholder such as port 0.
         if membership.members().len() > 1 {
-            let form = self.transport.address_form();
+            let form = self.stated_addresses.form;
             let checked = form.check_members(&membership, None);
             checked.map_err(|error| error.to_string())?;
         }
@@ -87,20 +83,12 @@ impl EventLoop {
     }
 
     fn core_with(&self, first: Entry) -> Raft {
-        let (identity, config) = (self.shared.identity, self.shared.config.borrow().clone());
-        let empty = Recovery::new(&config, HardState::default(), None, ChainLink::ORIGIN);
+        let config = &self.setup.config;
+        let empty = Recovery::new(config, HardState::default(), None, ChainLink::ORIGIN);
         let empty = empty.expect("nothing is purged");
         let mut recovery = empty.after(Some(FormerIncarnations::of_empty_stores()));
         let replayed = recovery.replay(first);
         replayed.expect("the first entry follows the origin");
-        let setup = Setup {
-            id: identity.node,
-            incarnation: identity.incarnation,
-            group: identity.group,
-            config,
-            command_version: self.shared.command_versions.latest(),
-            seed: entropy(),
-        };
-        Raft::new(setup, recovery, LogIndex::ZERO, self.now)
+        Raft::new(self.setup.clone(), recovery, LogIndex::ZERO, self.now)
     }
 }

@@ -1,14 +1,21 @@
 //! Serves subscriptions: reads the log for them, and does the removals that have waited for them.
 
-use super::EventLoop;
-use crate::consensus::Write;
-use crate::node::requests::retention::Removal;
-use crate::node::workers::log_reader::{LogRead, ReadJob};
-use crate::node::workers::snapshot_worker::SnapshotJob;
+use std::sync::Weak;
 
-impl EventLoop {
+use super::Replica;
+use super::output::Output;
+use crate::consensus::Write;
+use crate::node::requests::retention::{Hold, Removal};
+use crate::node::workers::log_reader::LogRead;
+
+impl Replica {
+    /// Keeps the entries that a subscription needs, until it drops the hold.
+    pub(in crate::node) fn hold(&mut self, hold: Weak<Hold>) {
+        self.retention.add(hold);
+    }
+
     /// Keeps a read until its first entry is applied.
-    pub(super) fn log_read_asked(&mut self, read: LogRead) {
+    pub(in crate::node) fn read_log(&mut self, read: LogRead) {
         self.log_reads.retain(|read| !read.reply.is_closed());
         self.log_reads.push(read);
     }
@@ -26,23 +33,21 @@ impl EventLoop {
                 // The log may still have uncommitted entries there. Fails if the subscriber has gone.
                 let _ = read.reply.send(Err(self.installed));
             } else {
-                self.workers.reader.push(ReadJob::Subscriber(read, applied));
+                self.outputs.push_back(Output::ReadLog(read, applied));
             }
         }
         has_served
     }
 
     pub(super) fn remove(&mut self, removal: Removal) {
-        match removal {
+        self.output(match removal {
             // Reports of the log are cumulative, so this one repeats that of the core's last write.
-            Removal::Entries(through) => self.workers.log.push(Write {
+            Removal::Entries(through) => Output::Write(Write {
                 sequence: self.last_write,
                 purge_through: Some(through),
                 ..Write::default()
             }),
-            Removal::Snapshots { count, through } => {
-                self.give_snapshot_job(SnapshotJob::Retain { count, through });
-            }
-        }
+            Removal::Snapshots { count, through } => Output::RetainSnapshots { count, through },
+        });
     }
 }

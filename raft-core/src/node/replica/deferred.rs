@@ -1,0 +1,39 @@
+//! Input that the replica has taken, and that the core gets later in the same turn.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::consensus::Conditions;
+use crate::entry::Proposal;
+use crate::id::LogIndex;
+use crate::message::ReadId;
+use crate::node::workers::jobs::{Frozen, Replaced};
+
+/// Proposals for one step.
+#[derive(Default)]
+pub(super) struct Proposals {
+    pub(super) conditions: Conditions,
+    pub(super) batch: Vec<Proposal>,
+}
+
+/// The reads of one turn.
+#[derive(Default)]
+pub(super) struct Reads {
+    pub(super) linearizable: Vec<ReadId>,
+    pub(super) lease: Vec<ReadId>,
+    pub(super) timed: BTreeMap<Duration, Vec<ReadId>>,
+    pub(super) bounded: BTreeMap<Duration, Vec<ReadId>>,
+    pub(super) known: BTreeMap<LogIndex, Vec<ReadId>>,
+}
+
+/// A part of an input that waits until the core has made the steps of the parts before it.
+pub(super) enum FollowUp {
+    /// The core has seen the request for a transfer.
+    TransferBegun,
+    /// The machine has restored this many snapshots.
+    Restored(usize),
+    /// The requested snapshot waits for the end of a restore.
+    Delayed,
+    Replaced(Box<Replaced>),
+    Frozen(Option<Box<Frozen>>),
+}

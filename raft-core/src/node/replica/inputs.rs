@@ -1,0 +1,210 @@
+//! Turns the input from the transport and the workers into events of the core.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::Replica;
+use super::deferred::FollowUp;
+use super::output::Output;
+use crate::consensus::{Event, RoleName};
+use crate::id::{LogId, NodeId, Term};
+use crate::message::{Body, Message};
+use crate::node::error::{SnapshotError, StopReason};
+use crate::node::events::NodeEvent;
+use crate::node::workers::completion::Completion;
+use crate::node::workers::jobs::Progress;
+use crate::transport::Inbound;
+
+impl Replica {
+    /// Handles input from the transport.
+    pub fn receive(&mut self, inbound: Inbound) {
+        match inbound {
+            Inbound::Message(message, _share) => self.on_message(message),
+            Inbound::Unreachable(peer) => {
+                tracing::debug!(%peer, "peer unreachable");
+                self.publish(NodeEvent::PeerUnreachable(peer));
+                self.push_event(Event::Unreachable(peer));
+            }
+            Inbound::AddressStated { node, address } => self.stated_addresses.state(node, address),
+            Inbound::DuplicateNode {
+                node,
+                address,
+                duplicate,
+            } => self.on_duplicate(node, address, duplicate),
+            Inbound::LaterEpoch(epoch) => self.on_later_epoch(epoch),
+            Inbound::SnapshotReceived { from, term, meta } => {
+                tracing::info!(%from, %meta, "snapshot received");
+                self.snapshotting.stored(&meta);
+                self.retention.snapshot_stored(meta.id().index, meta.size);
+                let received = meta.clone();
+                self.publish(NodeEvent::SnapshotReceived { from, meta });
+                let meta = received;
+                self.push_event(Event::SnapshotReceived { from, term, meta });
+            }
+            Inbound::SnapshotProgressed {
+                to,
+                term,
+                confirmed,
+            } => {
+                self.push_event(Event::SnapshotProgressed {
+                    to,
+                    term,
+                    confirmed,
+                });
+            }
+            Inbound::SnapshotSent {
+                to,
+                term,
+                last,
+                outcome,
+            } => self.on_snapshot_sent(to, term, last, outcome),
+        }
+    }
+
+    pub(super) fn on_snapshot_sent(
+        &mut self,
+        to: NodeId,
+        term: Term,
+        last: LogId,
+        outcome: Result<(), String>,
+    ) {
+        if let Err(detail) = outcome {
+            tracing::warn!(%to, detail, "snapshot not sent");
+            self.publish(NodeEvent::SnapshotNotSent { to, detail });
+            self.push_event(Event::SnapshotNotSent { to, term, last });
+        } else {
+            tracing::info!(%to, %last, "snapshot sent");
+            self.publish(NodeEvent::SnapshotSent { to, last });
+            self.push_event(Event::SnapshotSent { to, term, last });
+        }
+    }
+
+    fn on_message(&mut self, message: Message) {
+        let from = message.from;
+        if let Body::HeartbeatReply { round, .. } = message.body {
+            self.latency.heartbeat_answered(from, round, self.now);
+            if self.silence.heartbeat_answered(from) {
+                self.publish(NodeEvent::PeerResumed(from));
+            }
+        }
+        self.push_event(Event::Received(message));
+    }
+
+    /// Handles the completion of an output.
+    pub fn complete(&mut self, completion: Completion) {
+        match completion {
+            Completion::Persisted(persisted, took) => {
+                self.counters.log_syncs += persisted.log_syncs;
+                let log_sync = &mut self.latency.measured.log_sync;
+                log_sync.record(took, persisted.log_syncs);
+                self.push_event(Event::Persisted(persisted.through));
+                if let Some(reply) = self.bootstrapping.take() {
+                    // Fails if the caller has gone.
+                    let _ = reply.send(Ok(()));
+                }
+            }
+            Completion::Fetched(reader, from, entries) => self.push_event(Event::Fetched {
+                reader,
+                from,
+                entries,
+            }),
+            Completion::FetchPurged(reader) => self.push_event(Event::FetchPurged { reader }),
+            // Another leader has removed the entries since they were requested.
+            Completion::FetchMissing(reader, removals, _) if removals < self.removals => {
+                self.push_event(Event::FetchPurged { reader });
+            }
+            Completion::FetchMissing(.., error) => {
+                self.stop_for(StopReason::Store(Arc::new(error)));
+            }
+            Completion::Applied(progress) | Completion::Performed(_, progress) => {
+                self.on_progress(progress);
+            }
+            Completion::SnapshotWritten(result) => {
+                self.on_snapshot_ended(&result.map_err(SnapshotError::Failed));
+            }
+            Completion::StateWanted(delivery) => self.member_needs_state(delivery),
+            Completion::SnapshotUnreadable { to, term, detail } => {
+                tracing::error!(%to, detail, "failed to read the snapshot to send");
+                self.publish(NodeEvent::SnapshotUnreadable { to, detail });
+                self.push_event(Event::SnapshotUnreadable { to, term });
+            }
+            Completion::DiskSpaceChanged { is_full, free } => self.on_disk_space(is_full, free),
+            Completion::Failed(reason) => self.stop_for(reason),
+        }
+    }
+
+    fn on_disk_space(&mut self, is_full: bool, free: u64) {
+        if is_full {
+            tracing::warn!(
+                free_mib = free >> 20,
+                "the disk is nearly full: free some space. Writes fail when no quorum has more than disk_reserve"
+            );
+            self.publish(NodeEvent::DiskFull { free });
+        } else {
+            tracing::info!(free_mib = free >> 20, "the disk has room again");
+            self.publish(NodeEvent::DiskHasRoom { free });
+        }
+        self.retention.disk_is_full = is_full;
+        self.push_event(Event::DiskSpaceChanged { is_full });
+    }
+
+    /// Notes the disk space that an unfinished restore still needs. A leader checks its own before the end. If it
+    /// counted as full, it would give up the leadership, and the caller would not learn the reason. While the end is
+    /// applied, the space is really taken.
+    pub(super) fn claim_space(&mut self, bytes: u64) {
+        if bytes == 0 && self.published.restore_needs.load(Ordering::Relaxed) == 0 {
+            return;
+        }
+        self.published.restore_needs.store(bytes, Ordering::Relaxed);
+        let leads = self.raft.leadership().role == RoleName::Leader;
+        let is_counted = !leads && self.applied >= self.restore_end;
+        self.output(Output::ClaimSpace(if is_counted { bytes } else { 0 }));
+    }
+
+    /// Handles the progress of the state machine: first answers callers, then tells the core, which may
+    /// release reads.
+    fn on_progress(&mut self, mut progress: Progress) {
+        if let Some(through) = progress.through {
+            // A caller that has its response may read at once.
+            (self.applied, self.pending.time) = (through.index, progress.time);
+            self.publish_reads();
+        }
+        self.claim_space(progress.restore_needs);
+        self.pending.progressed(&mut progress);
+        if let Some(through) = progress.through {
+            self.latency.applied(through.index, self.now);
+            self.push_event(Event::Applied(through.index));
+        }
+        for (to, responses) in self.pending.owed.take_ready() {
+            self.push_event(Event::Responded { to, responses });
+        }
+        if progress.restored > 0 {
+            self.follow_ups
+                .push_back(FollowUp::Restored(progress.restored));
+        }
+        if progress.is_delayed {
+            self.follow_ups.push_back(FollowUp::Delayed);
+        }
+        for replaced in progress.replaced {
+            self.follow_ups
+                .push_back(FollowUp::Replaced(Box::new(replaced)));
+        }
+        for frozen in progress.frozen {
+            self.follow_ups
+                .push_back(FollowUp::Frozen(frozen.map(Box::new)));
+        }
+    }
+
+    pub(super) fn follow_up(&mut self, follow_up: FollowUp) {
+        match follow_up {
+            FollowUp::TransferBegun => self.pending.administration.transfer_begun(),
+            FollowUp::Restored(count) => {
+                self.restores = self.restores.saturating_sub(count);
+                self.retain_snapshots();
+            }
+            FollowUp::Delayed => self.snapshotting.delayed(),
+            FollowUp::Replaced(replaced) => self.on_replaced(*replaced),
+            FollowUp::Frozen(frozen) => self.on_frozen(frozen),
+        }
+    }
+}

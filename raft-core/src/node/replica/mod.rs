@@ -1,0 +1,352 @@
+//! One member of one group, without threads, channels, timers or I/O.
+//!
+//! A replica is the core and all bookkeeping around it. Inputs go in; messages, writes, jobs and a deadline come out. The
+//! event loop and the simulator drive it in the same way:
+//!
+//! ```text
+//! set_time
+//! for each input:  receive, complete, a request, flush or wake
+//!                  then, until next_event returns nothing:  step, and execute each effect
+//!                  and perform each next_output before the next step
+//! end_turn
+//! ```
+//!
+//! The driver makes each step itself, so that the simulator can check the core between any two.
+
+mod addresses;
+mod bootstrap;
+mod deferred;
+mod execute;
+mod inputs;
+pub(crate) mod output;
+pub(super) mod peers;
+pub(crate) mod published;
+mod requests;
+mod silence;
+mod snapshots;
+mod stated_addresses;
+mod subscribers;
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use tokio::sync::{oneshot, watch};
+
+use self::deferred::{FollowUp, Proposals, Reads};
+use self::output::Output;
+use self::peers::Peers;
+use self::published::{Published, ReadView};
+use self::silence::Silence;
+use self::stated_addresses::StatedAddresses;
+use super::error::{FoundError, StopReason};
+use super::events::NodeEvent;
+use super::latency::LatencyMeter;
+use super::requests::PendingRequests;
+use super::requests::pending_snapshots::Snapshotting;
+use super::requests::retention::Retention;
+use super::requests::waiting_parts::WaitingParts;
+use super::results::ReadPoint;
+use super::status::{Counters, Status};
+use super::workers::log_reader::LogRead;
+use crate::consensus::{
+    Effects, Event, Leadership, LeadershipReason, Raft, Recovery, RoleName, Sequence, Setup, Write,
+};
+use crate::hard_state::Identity;
+use crate::id::{LogIndex, NodeId};
+use crate::membership::Peer;
+use crate::message::Body;
+use crate::snapshot::SnapshotMeta;
+use crate::time::Timestamp;
+
+/// The core of one member, with the callers and the work that wait for it.
+pub struct Replica {
+    identity: Identity,
+    /// The setup of the core, with the present settings.
+    setup: Setup,
+    raft: Raft,
+    now: Timestamp,
+    /// The events that the core is still to get.
+    events: VecDeque<Event>,
+    /// The rest of the present input. Each part is handled when `events` is empty.
+    follow_ups: VecDeque<FollowUp>,
+    outputs: VecDeque<Output>,
+    proposals: Proposals,
+    reads: Reads,
+    pending: PendingRequests,
+    restoring: WaitingParts,
+    /// The last end of a restore that the machine was given, or zero.
+    restore_end: LogIndex,
+    /// The number of times that entries were to be removed from the log.
+    removals: u64,
+    snapshotting: Snapshotting,
+    /// The number of snapshots that the machine still has to restore.
+    restores: usize,
+    applied: LogIndex,
+    pub(super) published: Arc<Published>,
+    /// The view that readers have. `None` before the first.
+    view: Option<ReadView>,
+    /// The last write of the core.
+    last_write: Sequence,
+    /// The last index of the last snapshot that has replaced the log since the start, or zero.
+    installed: LogIndex,
+    retention: Retention,
+    /// The reads of subscriptions that wait for an entry to be applied.
+    log_reads: Vec<LogRead>,
+    /// The callers that want the status after more than a number of steps.
+    status_waiters: Vec<(u64, oneshot::Sender<Box<Status>>)>,
+    /// The caller that waits until the initial membership is durable.
+    bootstrapping: Option<oneshot::Sender<Result<(), FoundError>>>,
+    peers: Peers,
+    silence: Silence,
+    stated_addresses: StatedAddresses,
+    /// The address at which others reach this node, if its settings say so.
+    own_address: Option<String>,
+    pub(super) leadership: watch::Sender<Leadership>,
+    pub(super) counters: Counters,
+    latency: LatencyMeter,
+    /// Whether the node is transferring its leadership before it shuts down.
+    leaving: bool,
+    /// The reason why the node must stop, if it must. The first reason counts.
+    stop: Option<StopReason>,
+}
+
+impl Replica {
+    /// Continues from recovered stores. The state machine is at `applied`.
+    pub fn new(
+        identity: Identity,
+        setup: Setup,
+        recovery: Recovery,
+        applied: ReadPoint,
+        newest_snapshot: Option<SnapshotMeta>,
+        now: Timestamp,
+    ) -> Self {
+        let raft = Raft::new(setup.clone(), recovery, applied.index, now);
+        let (status, config) = (raft.status(), &setup.config);
+        let mut peers = Peers::default();
+        peers.learn(&status.membership);
+        let mut pending = PendingRequests::new(config, applied.index);
+        pending.time = applied.time;
+        let mut replica = Self {
+            identity,
+            raft,
+            now,
+            events: VecDeque::new(),
+            follow_ups: VecDeque::new(),
+            outputs: VecDeque::new(),
+            proposals: Proposals::default(),
+            reads: Reads::default(),
+            pending,
+            restoring: WaitingParts::new(config),
+            restore_end: LogIndex::ZERO,
+            removals: 0,
+            snapshotting: Snapshotting::new(newest_snapshot),
+            restores: 0,
+            applied: status.applied,
+            published: Arc::new(Published::new()),
+            view: None,
+            last_write: Sequence::default(),
+            installed: LogIndex::ZERO,
+            retention: Retention::new(status.snapshot.map_or(LogIndex::ZERO, |last| last.index)),
+            log_reads: Vec::new(),
+            status_waiters: Vec::new(),
+            bootstrapping: None,
+            peers,
+            silence: Silence::new(&status.membership, config.election_timeout),
+            stated_addresses: StatedAddresses::new(&status.membership, config.election_timeout),
+            own_address: None,
+            leadership: watch::Sender::new(status.leadership),
+            counters: Counters::default(),
+            latency: LatencyMeter::default(),
+            leaving: false,
+            stop: None,
+            setup,
+        };
+        replica.publish_reads();
+        replica
+    }
+
+    /// The core.
+    pub fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    /// Calls `with` with the address of a node, which is empty if the node was never a member.
+    pub fn with_peer<T>(&self, node: NodeId, with: impl FnOnce(&Peer) -> T) -> T {
+        self.peers.with(node, with)
+    }
+
+    /// Sets the time of the following inputs and steps.
+    pub fn set_time(&mut self, now: Timestamp) {
+        self.now = now;
+    }
+
+    /// The time at which the replica wants to be [woken](Self::wake).
+    pub fn deadline(&self) -> Option<Timestamp> {
+        let deadlines = [
+            self.raft.deadline(),
+            self.callers_deadline(),
+            self.addresses_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// The time at which the next caller stops waiting.
+    pub fn callers_deadline(&self) -> Option<Timestamp> {
+        let deadlines = [self.pending.deadline(), self.restoring.deadline()];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Does the work that is due. May be called at any time.
+    pub fn wake(&mut self) {
+        if self.raft.deadline().is_some_and(|due| due <= self.now) {
+            self.push_event(Event::TimePassed);
+        }
+        self.record_address_changes();
+    }
+
+    /// Queues an event for the core.
+    pub fn push_event(&mut self, event: Event) {
+        self.events.push_back(event);
+    }
+
+    /// The event for the next [step](Self::step). `None` when the last input is handled, or the replica must stop.
+    pub fn next_event(&mut self) -> Option<Event> {
+        while self.stop.is_none() {
+            if let Some(event) = self.events.pop_front() {
+                return Some(event);
+            }
+            let follow_up = self.follow_ups.pop_front()?;
+            self.follow_up(follow_up);
+        }
+        None
+    }
+
+    /// Gives the core an event. [Execute](Self::execute) its effects before anything else.
+    pub fn step(&mut self, event: Event, effects: &mut Effects) {
+        let claims_to_lead = match &event {
+            Event::Received(message) => {
+                matches!(message.body, Body::Append { .. } | Body::Heartbeat { .. })
+                    .then_some((Some(message.from), message.term))
+            }
+            _ => None,
+        };
+        self.counters.steps += 1;
+        self.raft.step(self.now, event, effects);
+        // Before the effects, because one of them may give up the lease, or tell a commit.
+        self.publish_reads();
+        if let Some(claim) = claims_to_lead {
+            let now = self.raft.leadership();
+            if (now.leader, now.term) == claim {
+                let heard = self.now.as_nanos().saturating_add(1);
+                self.published.leader_heard.store(heard, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// The oldest work that the driver has not taken yet.
+    pub fn next_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// Begins work that has waited for the other inputs of the turn. Returns whether there was any.
+    pub(super) fn settle(&mut self) -> bool {
+        self.propose_part() || self.serve_subscribers()
+    }
+
+    /// Answers the callers whose deadline has passed, and those that wait for the status.
+    pub fn end_turn(&mut self) {
+        self.latency
+            .committed(self.raft.term_and_commit().1, self.now);
+        self.pending.expire(self.now);
+        self.restoring.expire(self.now);
+        self.answer_status_waiters();
+    }
+
+    /// Whether no caller waits for a proposal or a read.
+    pub(super) fn has_no_callers(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    /// The reason why the driver must [finish](Self::finish) the replica, if it must.
+    pub(super) fn stop_reason(&self) -> Option<&StopReason> {
+        self.stop.as_ref()
+    }
+
+    /// Answers every waiting caller. The outputs are still to be performed.
+    pub fn finish(&mut self, reason: &StopReason) {
+        match reason {
+            StopReason::Shutdown => tracing::info!("node is shutting down"),
+            reason => tracing::error!(%reason, "node stops"),
+        }
+        self.stop_for(reason.clone());
+        self.resign();
+        // The record keeps a supervisor from starting the node again. If the store has failed and it cannot be
+        // written, the next start finds the fault again.
+        if let StopReason::Fault(fault) = reason {
+            self.output(Output::Write(Write {
+                protective_stop: Some(fault.to_string()),
+                ..Write::default()
+            }));
+        }
+        self.pending.fail_all(reason);
+        self.restoring.fail_all(reason);
+        self.snapshotting.fail_all(reason);
+    }
+
+    fn output(&mut self, output: Output) {
+        self.outputs.push_back(output);
+    }
+
+    /// Sends an event to all listeners.
+    fn publish(&mut self, event: NodeEvent) {
+        self.output(Output::Event(Box::new(event)));
+    }
+
+    /// Tells the handles which reads they may answer themselves.
+    fn publish_reads(&mut self) {
+        let (index, time) = (self.applied, self.pending.time);
+        let view = ReadView::of(&self.raft, ReadPoint { index, time });
+        // A write would take the cache line from the readers.
+        if self.view.replace(view) != Some(view) {
+            self.published.set(&view);
+        }
+    }
+
+    /// Makes no further step.
+    fn stop_for(&mut self, reason: StopReason) {
+        self.published.close();
+        self.stop.get_or_insert(reason);
+    }
+
+    /// Publishes that this node neither leads nor knows a leader, because it no longer hears the group.
+    fn resign(&self) {
+        self.published.close();
+        let before = *self.leadership.borrow();
+        let last = Leadership {
+            role: RoleName::Follower,
+            leader: None,
+            reason: LeadershipReason::Stopped,
+            ..before
+        };
+        if last != before {
+            self.leadership.send_replace(last);
+        }
+    }
+}
+
+impl Drop for Replica {
+    /// A panic and the end of the runtime skip [`Replica::finish`].
+    fn drop(&mut self) {
+        self.resign();
+    }
+}
+
+impl fmt::Debug for Replica {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Replica")
+            .field("raft", &self.raft)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,49 @@
+//! The work that a replica gives to its driver.
+
+use tokio::sync::oneshot;
+
+use crate::consensus::Write;
+use crate::id::{LogIndex, NodeId};
+use crate::membership::Peer;
+use crate::message::Message;
+use crate::node::events::NodeEvent;
+use crate::node::status::Status;
+use crate::node::workers::jobs::{Delivery, Frozen, Job};
+use crate::node::workers::log_reader::{Fetch, LogRead};
+
+/// Each output may be performed at once. Those for the same worker must stay in order.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Output {
+    /// Send the message to its [receiver](super::Replica::with_peer).
+    Send(Message),
+    /// Connect to the node, so that it learns this node's address.
+    Connect(NodeId),
+    /// The members are at these addresses.
+    Members(Vec<Peer>),
+    /// Make the write durable.
+    Write(Write),
+    /// Read entries for the core.
+    Fetch(Fetch),
+    /// Read entries for a subscription, at most through the index.
+    ReadLog(LogRead, LogIndex),
+    /// Give the job to the state machine.
+    Apply(Job),
+    /// Store a view of the state as a snapshot.
+    WriteSnapshot(Box<Frozen>),
+    /// Send the newest snapshot to a member.
+    SendSnapshot(Delivery),
+    /// Remove old snapshots.
+    RetainSnapshots {
+        /// The number of snapshots that stay, of those that end at `through` or before.
+        count: usize,
+        /// All snapshots after this index stay.
+        through: LogIndex,
+    },
+    /// Count this many bytes of the disk as taken.
+    ClaimSpace(u64),
+    /// Tell the listeners.
+    Event(Box<NodeEvent>),
+    /// Add the facts that only the driver knows, and answer the caller.
+    Status(Box<Status>, oneshot::Sender<Box<Status>>),
+}

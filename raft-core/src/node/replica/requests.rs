@@ -1,0 +1,221 @@
+//! Turns the requests of callers into events of the core.
+
+use tokio::sync::oneshot;
+
+use super::Replica;
+use super::deferred::{FollowUp, Proposals};
+use super::output::Output;
+use crate::change::MembershipChange;
+use crate::config::Config;
+use crate::consensus::{ChangeRefusal, Conditions, Event, RoleName, TransferError, TransferTarget};
+use crate::entry::Proposal;
+use crate::id::NodeId;
+use crate::node::error::{ChangeMembershipError, ProposeError, StopReason};
+use crate::node::requests::pending_changes::{ChangeResult, TransferResult};
+use crate::node::requests::pending_proposals::Responder;
+use crate::node::requests::reply_queue::ReplySender;
+use crate::node::requests::request::RestorationPart;
+use crate::node::results::{ReadMode, ReadPoint, ReadResult};
+use crate::node::status::Status;
+use crate::restoration::Restoration;
+
+impl Replica {
+    /// Adds a proposal to those that wait for [`Self::flush`].
+    pub fn propose(&mut self, proposal: Proposal, responder: Responder, conditions: Conditions) {
+        if self.proposals.conditions != conditions {
+            self.flush_proposals();
+            self.proposals.conditions = conditions;
+        }
+        if responder
+            .deadline
+            .is_some_and(|deadline| deadline <= self.now)
+        {
+            responder.answer(Err(ProposeError::TimedOut { appended: None }));
+        } else if responder.reply.is_closed() {
+            // The caller has given up while the proposal was queued, so it can be dropped.
+        } else {
+            self.pending.proposals.propose(responder);
+            self.proposals.batch.push(proposal);
+        }
+    }
+
+    /// Adds a read to those that wait for [`Self::flush`].
+    pub fn read(&mut self, mode: ReadMode, reply: ReplySender<ReadResult>) {
+        let reads = &mut self.reads;
+        let group = match mode {
+            ReadMode::Linearizable => &mut reads.linearizable,
+            ReadMode::Lease => &mut reads.lease,
+            ReadMode::Timed { within } => reads.timed.entry(within).or_default(),
+            ReadMode::Bounded { lag } => reads.bounded.entry(lag).or_default(),
+            ReadMode::AtLeast(index) => reads.known.entry(index).or_default(),
+            ReadMode::Local => {
+                let (index, time) = (self.applied, self.pending.time);
+                reply.send(Ok(ReadPoint { index, time }));
+                return;
+            }
+        };
+        group.push(self.pending.proposals.read(reply));
+    }
+
+    /// Ends the requests of a turn: its proposals become one event, and its reads one for each kind.
+    pub fn flush(&mut self) {
+        self.flush_proposals();
+        let reads = std::mem::take(&mut self.reads);
+        if !reads.linearizable.is_empty() {
+            self.push_event(Event::ReadsRequested(reads.linearizable));
+        }
+        if !reads.lease.is_empty() {
+            self.push_event(Event::LeaseReadsRequested(reads.lease));
+        }
+        for (within, reads) in reads.timed {
+            self.push_event(Event::TimedReadsRequested(reads, within));
+        }
+        for (lag, reads) in reads.bounded {
+            self.push_event(Event::BoundedReadsRequested(reads, lag));
+        }
+        for (index, reads) in reads.known {
+            self.push_event(Event::AppliedAwaited(reads, index));
+        }
+    }
+
+    fn flush_proposals(&mut self) {
+        let Proposals { conditions, batch } = std::mem::take(&mut self.proposals);
+        if !batch.is_empty() {
+            self.push_event(Event::Proposed(conditions, batch));
+        }
+    }
+
+    /// Keeps a part of a backup until there is room for it.
+    pub(in crate::node) fn restore_part(&mut self, part: RestorationPart) {
+        self.restoring.push(part);
+    }
+
+    /// Proposes the next part of a backup that is being restored, if there is one and there is room for it.
+    /// Returns whether it did.
+    pub(super) fn propose_part(&mut self) -> bool {
+        let Some(part) = self.restoring.take_next(&self.raft) else {
+            return false;
+        };
+        let adds_state = matches!(
+            part.proposal.payload().as_restoration(),
+            Some(Restoration::Chunk { .. } | Restoration::End { .. })
+        );
+        if let Some(node) = self.raft.full_member().filter(|_| adds_state) {
+            part.responder.answer(Err(ProposeError::DiskFull { node }));
+            return true;
+        }
+        let conditions = Conditions {
+            expected_term: part.expected_term,
+            forward: false,
+        };
+        self.pending.proposals.propose(part.responder);
+        self.push_event(Event::Proposed(conditions, vec![part.proposal]));
+        true
+    }
+
+    /// Answers at the end of the first turn by which the core has made more than this number of steps. So the status
+    /// shows all earlier proposals, on which a barrier relies.
+    pub(in crate::node) fn status_after(
+        &mut self,
+        steps: u64,
+        reply: oneshot::Sender<Box<Status>>,
+    ) {
+        self.status_waiters.push((steps, reply));
+    }
+
+    /// Answers the callers that wait for a newer status, if there is one.
+    pub(super) fn answer_status_waiters(&mut self) {
+        for (steps, reply) in std::mem::take(&mut self.status_waiters) {
+            if steps < self.counters.steps {
+                self.output(Output::Status(Box::new(self.status()), reply));
+            } else if !reply.is_closed() {
+                self.status_waiters.push((steps, reply));
+            }
+        }
+    }
+
+    fn status(&self) -> Status {
+        let raft = self.raft.status();
+        let snapshot = self.snapshotting.newest();
+        Status {
+            identity: self.identity,
+            snapshot_age: snapshot.map(|newest| raft.time.since(newest.header.time)),
+            raft,
+            counters: self.counters,
+            latencies: self.latency.measured.clone(),
+            proposals_waiting: self.pending.proposals(),
+            peer_connections: None,
+            sessions: None,
+            disk_free: None,
+        }
+    }
+
+    /// Begins a change of the membership, and answers when it has ended.
+    pub fn change_membership(
+        &mut self,
+        change: MembershipChange,
+        reply: oneshot::Sender<ChangeResult>,
+    ) {
+        if let Err(error) = self.check_addresses(&change) {
+            // Fails if the caller has gone.
+            let _ = reply.send(Err(ChangeMembershipError::Refused(ChangeRefusal::Invalid(
+                error,
+            ))));
+            return;
+        }
+        self.pending.administration.change_asked(reply);
+        self.push_event(Event::ChangeRequested(change));
+    }
+
+    /// Whether the core has neither begun nor rejected the last requested change.
+    pub fn has_unanswered_change(&self) -> bool {
+        self.pending.administration.awaits_answer()
+    }
+
+    /// Begins a transfer of the leadership, and answers when it has ended.
+    pub fn transfer_leadership(
+        &mut self,
+        to: TransferTarget,
+        reply: oneshot::Sender<TransferResult>,
+    ) {
+        self.pending.administration.transfer_asked(reply);
+        self.push_event(Event::TransferRequested(to));
+        self.follow_ups.push_back(FollowUp::TransferBegun);
+    }
+
+    pub(super) fn transfer_ended(&mut self, outcome: Result<NodeId, TransferError>) {
+        let answers_caller = self.pending.administration.answers_caller();
+        // If another transfer is in progress, wait for its end.
+        let is_over = !matches!(outcome, Err(TransferError::InProgress(_)));
+        let for_shutdown = self.leaving && !answers_caller;
+        if !for_shutdown || is_over {
+            self.pending.administration.transfer_ended(outcome);
+        }
+        if for_shutdown && is_over {
+            self.stop_for(StopReason::Shutdown);
+        }
+    }
+
+    /// Stops the node. A leader transfers its leadership first; the core limits this to one election
+    /// timeout.
+    pub(in crate::node) fn shut_down(&mut self) {
+        if self.leaving {
+            return;
+        }
+        if self.raft.leadership().role != RoleName::Leader {
+            return self.stop_for(StopReason::Shutdown);
+        }
+        self.leaving = true;
+        self.push_event(Event::TransferRequested(TransferTarget::Best));
+    }
+
+    /// Changes the settings. The caller has checked them.
+    pub fn configure(&mut self, config: Config) {
+        self.pending.set_patience(&config);
+        self.restoring.set_room(&config);
+        self.stated_addresses.set_pause(config.election_timeout);
+        self.silence.set_election_timeout(config.election_timeout);
+        self.setup.config = config.clone();
+        self.push_event(Event::ConfigChanged(Box::new(config)));
+    }
+}

@@ -1,0 +1,123 @@
+//! Decides when snapshots are taken, sent and removed.
+
+use tokio::sync::oneshot;
+
+use super::Replica;
+use super::output::Output;
+use crate::consensus::Event;
+use crate::id::LogId;
+use crate::node::error::SnapshotError;
+use crate::node::events::NodeEvent;
+use crate::node::requests::pending_snapshots::SnapshotResult;
+use crate::node::requests::retention::Removal;
+use crate::node::workers::jobs::{Delivery, Frozen, Job, Replaced};
+use crate::snapshot::SnapshotMeta;
+
+impl Replica {
+    /// Takes a snapshot of everything that is applied, and answers when it is durable.
+    pub fn snapshot(&mut self, reply: oneshot::Sender<SnapshotResult>) {
+        if self.snapshotting.caller_asks(self.applied, reply) {
+            self.begin_snapshot(Job::TakeSnapshot);
+        }
+    }
+
+    /// Whether a snapshot is being taken.
+    pub fn is_taking_snapshot(&self) -> bool {
+        self.snapshotting.is_in_progress()
+    }
+
+    /// Whether the state machine still has to restore a snapshot.
+    pub fn is_installing_snapshot(&self) -> bool {
+        self.restores > 0
+    }
+
+    pub(super) fn core_asks_for_snapshot(&mut self) {
+        if self.snapshotting.core_asks() {
+            self.begin_snapshot(Job::SnapshotForPurge);
+        }
+    }
+
+    pub(super) fn member_needs_state(&mut self, delivery: Delivery) {
+        if self.snapshotting.member_needs(delivery) {
+            self.begin_snapshot(Job::TakeSnapshot);
+        }
+    }
+
+    fn begin_snapshot(&mut self, job: Job) {
+        self.latency.snapshot_begun(self.now);
+        self.output(Output::Apply(job));
+    }
+
+    /// A view of the state was frozen, or there is no state yet.
+    pub(super) fn on_frozen(&mut self, frozen: Option<Box<Frozen>>) {
+        match frozen {
+            Some(frozen) => self.output(Output::WriteSnapshot(frozen)),
+            None => self.on_snapshot_ended(&Err(SnapshotError::NothingApplied)),
+        }
+    }
+
+    pub(super) fn on_snapshot_ended(&mut self, result: &SnapshotResult) {
+        let ended = self.snapshotting.ended(result);
+        self.latency.snapshot_ended(result.is_ok(), self.now);
+        for delivery in ended.deliveries {
+            match result {
+                Ok(_) => self.output(Output::SendSnapshot(delivery)),
+                Err(error) => {
+                    let newest = self.snapshotting.newest();
+                    let last = newest.map_or(LogId::ORIGIN, SnapshotMeta::id);
+                    let failed = Err(error.to_string());
+                    self.on_snapshot_sent(delivery.to.id, delivery.term, last, failed);
+                }
+            }
+        }
+        match result {
+            Ok(meta) => self.on_snapshot_taken(meta.clone()),
+            Err(error) => {
+                self.counters.snapshots_failed += 1;
+                let detail = error.to_string();
+                tracing::warn!(detail, "failed to take a snapshot");
+                self.publish(NodeEvent::SnapshotFailed { detail });
+                if ended.for_core {
+                    self.push_event(Event::SnapshotNotTaken);
+                }
+            }
+        }
+        if ended.again {
+            self.begin_snapshot(Job::TakeSnapshot);
+        }
+    }
+
+    /// A backup has become the state, and a snapshot.
+    pub(super) fn on_replaced(&mut self, replaced: Replaced) {
+        let Replaced { meta, ends_delay } = replaced;
+        tracing::info!(%meta, "a backup has replaced the state");
+        self.publish(NodeEvent::BackupRestored { at: meta.id() });
+        if ends_delay {
+            self.on_snapshot_ended(&Ok(meta));
+        } else {
+            self.snapshotting.stored(&meta);
+            self.on_snapshot_taken(meta);
+        }
+    }
+
+    fn on_snapshot_taken(&mut self, meta: SnapshotMeta) {
+        tracing::info!(%meta, "snapshot taken");
+        self.retention.snapshot_stored(meta.id().index, meta.size);
+        self.retain_snapshots();
+        self.publish(NodeEvent::SnapshotTaken(meta.clone()));
+        self.push_event(Event::SnapshotTaken(meta));
+    }
+
+    /// Removes old snapshots, except those that the machine may still have to restore. Another snapshot may
+    /// arrive before this is done, so snapshots after the machine's position stay.
+    pub(super) fn retain_snapshots(&mut self) {
+        if self.restores == 0 {
+            let through = self.applied;
+            let count = self.setup.config.snapshots_retained;
+            let removal = Removal::Snapshots { count, through };
+            if self.retention.permits(removal) {
+                self.remove(removal);
+            }
+        }
+    }
+}
