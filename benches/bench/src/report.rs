@@ -413,7 +413,7 @@ impl fmt::Display for Load {
 /// The meaning of the columns.
 pub(super) const COLUMNS: &str = "The latencies are those of the callers. The columns from `CPU us` on are \
 the costs of one call, for all nodes and callers together: CPU time; context switches; system calls that \
-read or write, without send and recv; messages between nodes; ffsyncs of the log, here for each node; bytes \
+read or write, without send and recv; messages between nodes; fsyncs of the log, here for each node; bytes \
 written to the disk, by any program, for each node and byte of payload. `noise` is the number of cores that other \
 programs used meanwhile: figures with more than 0.1 are worth little. The `baseline` copies the same writes to \
 the files of a majority, without Raft. Only raft-core counts its messages and fsyncs.";
