@@ -111,14 +111,24 @@ impl Node {
     /// # Errors
     /// As [`Node::read_barrier`].
     pub async fn read_point(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
-        if matches!(mode, ReadMode::Bounded { lag } if lag.is_zero()) {
-            return Err(ReadError::ZeroLag);
-        }
+        let Some(point) = self.read_published(mode) else {
+            // Boxed, so that the future of a read that needs no message stays small.
+            return Box::pin(self.read_at_event_loop(mode)).await;
+        };
+        // Otherwise a loop of such reads would never yield to the other tasks of its thread.
+        tokio::task::coop::consume_budget().await;
+        Ok(point)
+    }
+
+    #[inline]
+    fn read_published(&self, mode: ReadMode) -> Option<ReadPoint> {
         let now = || self.shared.clock.now_for_reads();
-        if let Some(point) = self.shared.published.answer(mode, now) {
-            // Otherwise a loop of such reads would never yield to the other tasks of its thread.
-            tokio::task::coop::consume_budget().await;
-            return Ok(point);
+        (!has_zero_lag(mode)).then(|| self.shared.published.answer(mode, now))?
+    }
+
+    async fn read_at_event_loop(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
+        if has_zero_lag(mode) {
+            return Err(ReadError::ZeroLag);
         }
         let (reply, answer) = self.shared.replies.channel();
         self.ask(Request::Read(mode, reply), answer)
@@ -446,6 +456,11 @@ impl fmt::Debug for Node {
             .field("leadership", &*self.leadership.borrow())
             .finish_non_exhaustive()
     }
+}
+
+#[inline]
+fn has_zero_lag(mode: ReadMode) -> bool {
+    matches!(mode, ReadMode::Bounded { lag } if lag.is_zero())
 }
 
 /// The current date; `None` if the clock is outside the years 1970 to 9999.
