@@ -7,6 +7,7 @@ mod cluster;
 mod failover;
 mod figures;
 mod floor;
+mod groups;
 mod html;
 mod idle;
 mod large_state;
@@ -26,6 +27,7 @@ mod thread;
 mod usage;
 mod writes;
 
+pub use groups::GroupsOptions;
 pub use large_state::KeyValues;
 pub use options::{BenchOptions, Work};
 pub use setting::Setting;
@@ -74,6 +76,15 @@ pub fn run_large_state<M: KeyValues>(
     let measured = in_runtime(large_state((mib.into(), open), options, &mut report));
     report.note("large state", measured);
     exit_code(publish(&report, options))
+}
+
+/// Measures many groups, and prints the figures. Each run starts this program again, with the argument `groups` and
+/// these options.
+pub fn run_groups(options: &GroupsOptions) -> ExitCode {
+    let general = options.general();
+    let mut report = Report::begin(&general);
+    let measured = in_runtime(options.serve_one_run()).and_then(|()| options.measure(&mut report));
+    exit_code(measured.and_then(|()| publish(&report, &general)))
 }
 
 fn exit_code(done: Result<(), Failure>) -> ExitCode {

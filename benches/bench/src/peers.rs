@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::terminal::complain;
+use serde::de::DeserializeOwned;
 
 use super::load::{Load, Measured};
 use super::report::Subject;
@@ -74,6 +75,11 @@ impl Peers {
         Ok(peers)
     }
 
+    /// The program that measures the Go libraries.
+    pub(super) fn go(&self) -> Option<&Path> {
+        self.go.as_deref()
+    }
+
     /// Measures one run of each peer that can be measured under these circumstances.
     pub(super) fn measure(
         &self,
@@ -124,6 +130,17 @@ fn measure(
         ]);
         command.args((subject.setting == Setting::MemoryTwoThreads).then_some("--two-threads"));
     }
+    figures_of(command, peer, |measured| measured)
+}
+
+/// Runs a program that measures `library`, and parses its last line. `calls` finds the measurement of the calls there.
+pub(super) fn figures_of<T: DeserializeOwned>(
+    mut command: Command,
+    library: &str,
+    calls: impl FnOnce(&mut T) -> &mut Measured,
+) -> Result<T, Failure> {
+    let program = PathBuf::from(command.get_program());
+    let cannot = || format!("cannot run {}", program.display());
     let mut child = command.stdout(Stdio::piped()).spawn().or_fail(cannot)?;
     // The Go program counts only its own costs, and says when to sample those of the whole machine.
     let (mut begin, mut machine, mut json) = (Usage::default(), None, String::new());
@@ -140,12 +157,13 @@ fn measure(
     }
     let status = child.wait().or_fail(cannot)?;
     if !status.success() {
-        return Err(Failure::new(format!("{peer} failed: {status}")));
+        return Err(Failure::new(format!("{library} failed: {status}")));
     }
-    let measured = serde_json::from_str::<Measured>(&json);
-    let mut measured = measured.or_fail(|| format!("cannot parse the figures of {peer}"))?;
+    let figures = serde_json::from_str::<T>(&json);
+    let mut figures = figures.or_fail(|| format!("cannot parse the figures of {library}"))?;
     if let Some(machine) = machine {
+        let measured = calls(&mut figures);
         measured.usage = machine.with(measured.usage);
     }
-    Ok(measured)
+    Ok(figures)
 }

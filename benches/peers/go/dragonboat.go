@@ -9,77 +9,97 @@ import (
 	"strconv"
 
 	"github.com/lni/dragonboat/v4"
+	"github.com/lni/dragonboat/v4/client"
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/logger"
 	"github.com/lni/dragonboat/v4/statemachine"
 	"github.com/lni/vfs"
 )
 
-const shard = 1
-
-// A replica is one member of the shard.
-type replica struct {
-	id   uint64
-	host *dragonboat.NodeHost
-}
-
-// startDragonboat runs one shard on the default log store, Pebble. The library has no store in memory, so Pebble gets
-// a file system in memory instead.
+// startDragonboat runs one shard.
 func startDragonboat(o options) (writeFunc, error) {
-	for _, name := range []string{"config", "dragonboat", "logdb", "raft", "rsm", "transport"} {
-		logger.GetLogger(name).SetLevel(logger.CRITICAL)
-	}
-	addresses, err := freeAddresses(o.nodes)
+	const shard = 1
+	hosts, members, err := startHosts(o, func(c *config.NodeHostConfig) { c.RTTMillisecond = 50 })
 	if err != nil {
 		return nil, err
 	}
-	members := map[uint64]dragonboat.Target{}
-	for i, address := range addresses {
-		members[uint64(i+1)] = address
+	if err := startShard(hosts, members, shard, 20); err != nil {
+		return nil, err
 	}
+	leader, err := awaitLeaders(hosts, shard, noHost)
+	if err != nil {
+		return nil, err
+	}
+	session := hosts[leader].GetNoOPSession(shard)
+	return func(command []byte) error { return propose(hosts[leader], session, command) }, nil
+}
 
-	var replicas []replica
-	for id, address := range members {
-		directory := filepath.Join(o.directory, strconv.FormatUint(id, 10))
-		hostConfig := config.NodeHostConfig{NodeHostDir: directory, RaftAddress: address, RTTMillisecond: 50}
+// addresses has the address of each host, by the id of its replicas. That is the host's position plus one.
+type addresses = map[uint64]dragonboat.Target
+
+// startHosts uses the default log store, Pebble. The library has no store in memory, so Pebble gets a file system in
+// memory instead.
+func startHosts(o options, adjust func(*config.NodeHostConfig)) ([]*dragonboat.NodeHost, addresses, error) {
+	for _, name := range []string{"config", "dragonboat", "logdb", "raft", "rsm", "transport"} {
+		logger.GetLogger(name).SetLevel(logger.CRITICAL)
+	}
+	free, err := freeAddresses(o.nodes)
+	if err != nil {
+		return nil, nil, err
+	}
+	hosts, members := make([]*dragonboat.NodeHost, o.nodes), addresses{}
+	for i, address := range free {
+		members[uint64(i+1)] = address
+		hostConfig := config.NodeHostConfig{NodeHostDir: filepath.Join(o.directory, strconv.Itoa(i+1)), RaftAddress: address}
 		if !o.durable {
 			hostConfig.Expert.FS = vfs.NewMem()
 			log.SetOutput(io.Discard) // Pebble keeps reporting that this file system has no disk usage.
 		}
-		host, err := dragonboat.NewNodeHost(hostConfig)
-		if err != nil {
-			return nil, err
+		adjust(&hostConfig)
+		if hosts[i], err = dragonboat.NewNodeHost(hostConfig); err != nil {
+			return nil, nil, err
 		}
-		machine := func(uint64, uint64) statemachine.IStateMachine { return &dragonboatCounter{} }
+	}
+	return hosts, members, nil
+}
+
+func startShard(hosts []*dragonboat.NodeHost, members addresses, shard, electionTicks uint64) error {
+	machine := func(uint64, uint64) statemachine.IStateMachine { return &dragonboatCounter{} }
+	for i, host := range hosts {
 		replicaConfig := config.Config{
-			ShardID: shard, ReplicaID: id, HeartbeatRTT: 1, ElectionRTT: 20, CheckQuorum: true, PreVote: true,
+			ShardID: shard, ReplicaID: uint64(i + 1), HeartbeatRTT: 1, ElectionRTT: electionTicks, CheckQuorum: true, PreVote: true,
 		}
 		if err := host.StartReplica(members, false, machine, replicaConfig); err != nil {
-			return nil, err
-		}
-		replicas = append(replicas, replica{id, host})
-	}
-
-	leader, err := awaitLeader(replicas, func(r replica) bool {
-		id, _, known, err := r.host.GetLeaderID(shard)
-		return err == nil && known && id == r.id
-	})
-	if err != nil {
-		return nil, err
-	}
-	session := leader.host.GetNoOPSession(shard)
-	// Unlike SyncPropose, this needs no context and no timer for each write.
-	return func(command []byte) error {
-		request, err := leader.host.Propose(session, command, writeDeadline)
-		if err != nil {
 			return err
 		}
-		defer request.Release()
-		if result := <-request.ResultC(); !result.Completed() {
-			return fmt.Errorf("the write did not complete: %+v", result)
+	}
+	return nil
+}
+
+// leaderOf returns the position of a host that leads the shard and is not `except`, or noHost.
+func leaderOf(hosts []*dragonboat.NodeHost, shard uint64, except int) int {
+	for i, host := range hosts {
+		if i == except {
+			continue
 		}
-		return nil
-	}, nil
+		if id, _, known, err := host.GetLeaderID(shard); err == nil && known && id == uint64(i+1) {
+			return i
+		}
+	}
+	return noHost
+}
+
+// propose waits until the command is applied. Unlike SyncPropose, it needs no context and no timer for each write.
+func propose(leader *dragonboat.NodeHost, session *client.Session, command []byte) error {
+	request, err := leader.Propose(session, command, writeDeadline)
+	if err != nil {
+		return err
+	}
+	defer request.Release()
+	if result := <-request.ResultC(); !result.Completed() {
+		return fmt.Errorf("the write did not complete: %+v", result)
+	}
+	return nil
 }
 
 // dragonboatCounter counts commands.

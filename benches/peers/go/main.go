@@ -24,6 +24,9 @@ type options struct {
 	durable   bool
 	directory string
 	time      time.Duration
+	// groups is zero for the writes to a single group.
+	groups          uint64
+	electionTimeout time.Duration
 }
 
 // A writeFunc proposes a command at the leader and waits until it is applied there.
@@ -55,6 +58,8 @@ func run() error {
 	flag.IntVar(&o.payload, "payload", 256, "the size of a write, in bytes")
 	flag.BoolVar(&o.durable, "durable", false, "keep the logs on disk, with fsync")
 	flag.StringVar(&o.directory, "directory", "", "an empty directory for the nodes' data, which the caller removes")
+	flag.Uint64Var(&o.groups, "groups", 0, "measure this many groups of dragonboat, as bench groups does")
+	flag.DurationVar(&o.electionTimeout, "election-timeout", time.Second, "the election timeout with -groups")
 	millis := flag.Int("millis", 1000, "how long to measure, after a warm-up half as long")
 	flag.Parse()
 	o.time = time.Duration(*millis) * time.Millisecond
@@ -67,6 +72,14 @@ func run() error {
 		return errors.New("-directory is missing: name an empty directory")
 	case o.nodes < 1 || o.writers < 1 || o.payload < 0 || o.time <= 0:
 		return errors.New("-nodes, -writers and -millis must be positive, and -payload must not be negative")
+	case o.groups > 0 && *peer != "dragonboat":
+		return errors.New("only dragonboat has -groups")
+	case o.groups > 0:
+		result, err := measureGroups(o)
+		if err != nil {
+			return fmt.Errorf("%s: %w", *peer, err)
+		}
+		return json.NewEncoder(os.Stdout).Encode(result)
 	}
 	write, err := start(o)
 	if err != nil {

@@ -2,11 +2,16 @@
 
 use std::process::ExitCode;
 
-use clap::{Parser, value_parser};
-use raft_bench::{BenchOptions, run};
+use clap::{Parser, Subcommand, value_parser};
+use raft_bench::{BenchOptions, GroupsOptions, run, run_groups};
 
 #[derive(Parser)]
-#[command(name = "bench", version)]
+#[command(
+    name = "bench",
+    version,
+    args_conflicts_with_subcommands = true,
+    disable_help_subcommand = true
+)]
 struct Arguments {
     #[command(flatten)]
     options: BenchOptions,
@@ -14,13 +19,24 @@ struct Arguments {
     /// `rocksdb`, and room for the state two and a half times.
     #[arg(long, value_name = "MIB", conflicts_with_all = ["work", "only", "peers"], value_parser = value_parser!(u32).range(16..))]
     large_state: Option<u32>,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    Groups(GroupsOptions),
 }
 
 fn main() -> ExitCode {
     let Arguments {
         options,
         large_state,
+        command,
     } = Arguments::parse();
+    if let Some(Command::Groups(options)) = command {
+        return run_groups(&options);
+    }
     match large_state {
         None => run(&options),
         #[cfg(feature = "rocksdb")]

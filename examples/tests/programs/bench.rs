@@ -74,6 +74,17 @@ fn sizes_of_writes_and_of_groups_have_plots() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn many_groups_take_writes_and_outlive_a_host() {
+    let report = report("groups --groups 2 --writers 4", &[]);
+    let line = &report["lines"][0];
+    assert_eq!(line["kind"], "2 groups");
+    assert!(line["figures"]["syncs_a_node"]["median"].as_f64() > Some(0.0));
+    assert!(fact(&report, "threads of a replica") >= 1.0, "{report}");
+    assert!(fact(&report, "loss of a host until all groups are led") > 0.0);
+}
+
 #[test]
 fn reads_are_measured_in_every_mode() {
     let report = report("reads --only tcp --writers 1", &[]);
