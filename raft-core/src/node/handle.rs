@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::task::coop::consume_budget;
 
 use super::backup::{BackupDescription, BackupMeta};
 use super::check_config::SetConfigError;
@@ -102,7 +103,13 @@ impl Node {
     /// [`ReadError`]. Nothing was changed, so the read may be tried again.
     #[doc(alias("ensure_linearizable", "read_index", "ReadIndex", "SyncRead"))]
     pub async fn read_barrier(&self, mode: ReadMode) -> Result<LogIndex, ReadError> {
-        Ok(self.read_point(mode).await?.index)
+        // A call of `read_point` would take a third of the time of a read that needs no message.
+        let Some(point) = self.read_published(mode) else {
+            return Ok(self.read_at_event_loop(mode).await?.index);
+        };
+        // Otherwise a loop of such reads would never yield to the other tasks of its thread.
+        consume_budget().await;
+        Ok(point.index)
     }
 
     /// As [`Node::read_barrier`], and also returns the group's time. With [`ReadMode::Timed`] the time is
@@ -112,11 +119,9 @@ impl Node {
     /// As [`Node::read_barrier`].
     pub async fn read_point(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
         let Some(point) = self.read_published(mode) else {
-            // Boxed, so that the future of a read that needs no message stays small.
-            return Box::pin(self.read_at_event_loop(mode)).await;
+            return self.read_at_event_loop(mode).await;
         };
-        // Otherwise a loop of such reads would never yield to the other tasks of its thread.
-        tokio::task::coop::consume_budget().await;
+        consume_budget().await;
         Ok(point)
     }
 
