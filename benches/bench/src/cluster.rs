@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use raft_admin::failure::{Failure, OrFail};
 use raft_backends::BackendConfig;
 use raft_core::change::MembershipChange;
@@ -293,12 +294,14 @@ pub(super) async fn applied(node: &Node, through: LogIndex) -> Result<(), Failur
 /// The counters of these nodes together.
 pub(super) async fn counts(nodes: &[Node]) -> Counts {
     let mut counts = Counts::default();
-    for node in nodes {
-        // A node that has stopped is not counted. Its callers report the reason.
-        if let Ok(status) = node.status().await {
-            counts.syncs += status.counters.log_syncs;
-            counts.messages += status.counters.messages_sent;
-        }
+    // A node that has stopped is not counted. Its callers report the reason.
+    for status in join_all(nodes.iter().map(Node::status))
+        .await
+        .iter()
+        .flatten()
+    {
+        counts.syncs += status.counters.log_syncs;
+        counts.messages += status.counters.messages_sent;
     }
     counts
 }

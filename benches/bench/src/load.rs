@@ -132,7 +132,8 @@ pub(crate) async fn measure_during<T>(
     }
     sleep(warm_up).await;
     let counts = shared.operation.counts().await?;
-    let (started, usage) = (Instant::now(), Usage::now());
+    // With many threads it takes long to read the usage.
+    let (usage, started) = (Usage::now(), Instant::now());
     shared.phase.store(MEASURING, Ordering::Relaxed);
     let done = work.await;
     // A machine may pause for the whole of a short measurement. That is a slow run, not a failed one.

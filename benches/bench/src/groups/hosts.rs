@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::counts;
 use crate::load::{CallError, Counts, Load, Measured, Operation, measure};
 use crate::sink::Sink;
-use crate::usage::Usage;
+use crate::usage::cpu;
 
 /// The circumstances of a run.
 pub(super) struct Plan {
@@ -78,9 +78,9 @@ pub(super) async fn measure_here(
     let created = began.elapsed();
 
     sleep(plan.time / 2).await;
-    let before = Usage::now();
+    let before = cpu().unwrap_or_default();
     sleep(plan.time).await;
-    let cores = Usage::now().since(before).cpu.div_duration_f64(plan.time);
+    let cores = (cpu().unwrap_or_default() - before).div_duration_f64(plan.time);
     let replicas = f64::from(plan.groups) * f64::from(HOSTS);
     let mut used = footprint();
     for (used, empty) in used.iter_mut().zip(empty) {
@@ -136,6 +136,8 @@ async fn lose_host(groups: &[Group]) -> Result<Duration, Failure> {
     let lost = Instant::now();
     for member in groups.iter().filter_map(|group| group.get(victim)) {
         member.transport.stop();
+        let node = member.node.clone();
+        tokio::spawn(async move { node.shutdown().await });
     }
     await_leaders(groups, Some(victim)).await?;
     Ok(lost.elapsed())
