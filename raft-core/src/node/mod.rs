@@ -26,8 +26,10 @@
 //! # The simulated part
 //!
 //! The work of a node is separate from the threads that do it. The simulator (`raft-sim`) runs the same code: the
-//! preparation of the stores, the replica with its core and its callers, the writer of the log, and the applier. The
-//! event loop, the threads and their channels run only in the tests of the node.
+//! preparation of the stores, the replica with its core and its callers, the writer of the log, and the applier. Only the
+//! tests of the node run the event loop, the threads and their channels, and these parts of the replica: subscriptions,
+//! the queue of a restore's parts, the bootstrap of a running node, the status, the transfer before a shutdown, and the
+//! results of reads from the log.
 //!
 //! # Shutdown
 //!

@@ -128,8 +128,8 @@ impl Node {
         initial_members: Option<Membership>,
     ) -> Result<Self, Broken> {
         let identity = identity(id, incarnation(id, disks_lost));
-        let replica = OwnMachine::default();
-        let machine = Box::new(replica.clone());
+        let own = OwnMachine::default();
+        let machine = Box::new(own.clone());
         let who = (identity, initial_members);
         let started = LentDisk::default().start(None, &mut disk, who, config, machine);
         let (started, _) = started.map_err(|error| Broken {
@@ -152,7 +152,7 @@ impl Node {
             was_rolled_back: false,
             raft: Raft::new(setup, started.recovery, started.applied, now),
             disk,
-            machine: replica.at(&started.applier.position),
+            machine: own.at(&started.applier.position),
             tasks: VecDeque::new(),
             now,
         })

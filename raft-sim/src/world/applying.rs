@@ -128,8 +128,12 @@ impl Cluster {
         }
         self.meet_if(progress.is_delayed, Situation::SnapshotDelayed);
         let has_no_state = progress.frozen.iter().any(Option::is_none);
-        if has_no_state || progress.replaced.iter().any(|it| it.ends_delay) {
+        let ends_delay = progress.replaced.iter().any(|it| it.ends_delay);
+        if has_no_state || ends_delay {
             self.futures.answer(id, Asked::SnapshotEnd);
+        }
+        if ends_delay {
+            self.announce(Occasion::SnapshotTaken(id))?;
         }
         self.complete(id, Completion::Applied(progress))?;
         self.follow_snapshot(id);

@@ -182,7 +182,12 @@ impl Cluster {
             }
             // The simulated transport reads the addresses from the replica, a disk is full only by a fault, and no caller
             // listens to events, subscribes or asks for the status.
-            _ => {}
+            Output::Members(_)
+            | Output::ClaimSpace(_)
+            | Output::Event(_)
+            | Output::ReadLog(..)
+            | Output::Status(..) => {}
+            other => return broken("the simulator performs every output", format!("{other:?}")),
         }
         Ok(())
     }

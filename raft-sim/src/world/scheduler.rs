@@ -14,7 +14,7 @@ use crate::node::SimNode;
 pub(crate) trait Scheduler {
     fn schedule(&self, happening: Happening);
 
-    /// The node is about to execute this effect.
+    /// The node has executed this effect, and its outputs come next.
     fn executes(&self, node: NodeId, effect: &Effect);
 
     /// The state machine of the node has done its jobs, and its core does not know that yet.

@@ -175,11 +175,12 @@ impl EventLoop {
 
     /// Answers every waiting caller.
     fn finish(&mut self, reason: &StopReason) {
-        self.input(|replica| replica.finish(reason));
+        self.input(|replica| replica.resign(reason));
         if matches!(reason, StopReason::Fault(_)) {
             self.write_log();
             self.workers.log.hand_off();
         }
+        self.replica.finish(reason);
         // Closed first, so that no further request is accepted.
         self.sources.requests.close();
         while let Ok(request) = self.sources.requests.try_recv() {

@@ -34,6 +34,8 @@ pub(super) enum FollowUp {
     Restored(usize),
     /// The requested snapshot waits for the end of a restore.
     Delayed,
+    /// Members may have moved.
+    Addresses,
     Replaced(Box<Replaced>),
     Frozen(Option<Box<Frozen>>),
 }

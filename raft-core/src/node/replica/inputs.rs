@@ -203,6 +203,7 @@ impl Replica {
                 self.retain_snapshots();
             }
             FollowUp::Delayed => self.snapshotting.delayed(),
+            FollowUp::Addresses => self.record_address_changes(),
             FollowUp::Replaced(replaced) => self.on_replaced(*replaced),
             FollowUp::Frozen(frozen) => self.on_frozen(frozen),
         }

@@ -1,17 +1,18 @@
-//! One member of one group, without threads, channels, timers or I/O.
+//! One member of one group, without threads, timers or I/O.
 //!
-//! A replica is the core and all bookkeeping around it. Inputs go in; messages, writes, jobs and a deadline come out. The
-//! event loop and the simulator drive it in the same way:
+//! A replica is the core and all bookkeeping around it. Inputs go in; messages, writes, jobs and a deadline come out. Its
+//! driver is the event loop or the simulator. A turn is:
 //!
 //! ```text
 //! set_time
-//! for each input:  receive, complete, a request, flush or wake
-//!                  then, until next_event returns nothing:  step, and execute each effect
-//!                  and perform each next_output before the next step
+//! inputs: receive, complete, requests and then flush, wake
+//! settle, until it has nothing to do
 //! end_turn
+//! if there is a stop_reason: resign, then finish
 //! ```
 //!
-//! The driver makes each step itself, so that the simulator can check the core between any two.
+//! After each of these calls the driver takes every `next_event`, makes a `step` with it, and executes the effects. It
+//! performs every `next_output` before the next step. So the simulator can check the core between any two steps.
 
 mod addresses;
 mod bootstrap;
@@ -203,7 +204,9 @@ impl Replica {
         if self.raft.deadline().is_some_and(|due| due <= self.now) {
             self.push_event(Event::TimePassed);
         }
-        self.record_address_changes();
+        if self.stated_addresses.deadline().is_some() {
+            self.follow_ups.push_back(FollowUp::Addresses);
+        }
     }
 
     /// Queues an event for the core.
@@ -274,14 +277,13 @@ impl Replica {
         self.stop.as_ref()
     }
 
-    /// Answers every waiting caller. The outputs are still to be performed.
-    pub fn finish(&mut self, reason: &StopReason) {
+    /// Publishes the stop, and asks to record a fault. Perform that write before the callers learn of the stop.
+    pub(super) fn resign(&mut self, reason: &StopReason) {
         match reason {
             StopReason::Shutdown => tracing::info!("node is shutting down"),
             reason => tracing::error!(%reason, "node stops"),
         }
-        self.stop_for(reason.clone());
-        self.resign();
+        self.publish_stop();
         // The record keeps a supervisor from starting the node again. If the store has failed and it cannot be
         // written, the next start finds the fault again.
         if let StopReason::Fault(fault) = reason {
@@ -290,6 +292,11 @@ impl Replica {
                 ..Write::default()
             }));
         }
+    }
+
+    /// Answers every waiting caller.
+    pub fn finish(&mut self, reason: &StopReason) {
+        self.stop_for(reason.clone());
         self.pending.fail_all(reason);
         self.restoring.fail_all(reason);
         self.snapshotting.fail_all(reason);
@@ -321,7 +328,7 @@ impl Replica {
     }
 
     /// Publishes that this node neither leads nor knows a leader, because it no longer hears the group.
-    fn resign(&self) {
+    fn publish_stop(&self) {
         self.published.close();
         let before = *self.leadership.borrow();
         let last = Leadership {
@@ -337,9 +344,9 @@ impl Replica {
 }
 
 impl Drop for Replica {
-    /// A panic and the end of the runtime skip [`Replica::finish`].
+    /// A panic and the end of the runtime skip [`Replica::resign`].
     fn drop(&mut self) {
-        self.resign();
+        self.publish_stop();
     }
 }
 
