@@ -57,7 +57,6 @@ impl Timestamp {
 impl Add<Duration> for Timestamp {
     type Output = Self;
 
-    #[inline]
     fn add(self, later: Duration) -> Self {
         let nanos = u64::try_from(later.as_nanos()).unwrap_or(u64::MAX);
         Self(self.0.saturating_add(nanos))

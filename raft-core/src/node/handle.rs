@@ -6,7 +6,6 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
-use tokio::task::coop::consume_budget;
 
 use super::backup::{BackupDescription, BackupMeta};
 use super::check_config::SetConfigError;
@@ -103,13 +102,7 @@ impl Node {
     /// [`ReadError`]. Nothing was changed, so the read may be tried again.
     #[doc(alias("ensure_linearizable", "read_index", "ReadIndex", "SyncRead"))]
     pub async fn read_barrier(&self, mode: ReadMode) -> Result<LogIndex, ReadError> {
-        // A call of `read_point` would take a third of the time of a read that needs no message.
-        let Some(point) = self.read_published(mode) else {
-            return Ok(self.read_at_event_loop(mode).await?.index);
-        };
-        // Otherwise a loop of such reads would never yield to the other tasks of its thread.
-        consume_budget().await;
-        Ok(point.index)
+        Ok(self.read_point(mode).await?.index)
     }
 
     /// As [`Node::read_barrier`], and also returns the group's time. With [`ReadMode::Timed`] the time is
@@ -118,22 +111,14 @@ impl Node {
     /// # Errors
     /// As [`Node::read_barrier`].
     pub async fn read_point(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
-        let Some(point) = self.read_published(mode) else {
-            return self.read_at_event_loop(mode).await;
-        };
-        consume_budget().await;
-        Ok(point)
-    }
-
-    #[inline]
-    fn read_published(&self, mode: ReadMode) -> Option<ReadPoint> {
-        let now = || self.shared.clock.now_for_reads();
-        (!has_zero_lag(mode)).then(|| self.shared.published.answer(mode, now))?
-    }
-
-    async fn read_at_event_loop(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
-        if has_zero_lag(mode) {
+        if matches!(mode, ReadMode::Bounded { lag } if lag.is_zero()) {
             return Err(ReadError::ZeroLag);
+        }
+        let now = || self.shared.clock.now_for_reads();
+        if let Some(point) = self.shared.published.answer(mode, now) {
+            // Otherwise a loop of such reads would never yield to the other tasks of its thread.
+            tokio::task::coop::consume_budget().await;
+            return Ok(point);
         }
         let (reply, answer) = self.shared.replies.channel();
         self.ask(Request::Read(mode, reply), answer)
@@ -461,11 +446,6 @@ impl fmt::Debug for Node {
             .field("leadership", &*self.leadership.borrow())
             .finish_non_exhaustive()
     }
-}
-
-#[inline]
-fn has_zero_lag(mode: ReadMode) -> bool {
-    matches!(mode, ReadMode::Bounded { lag } if lag.is_zero())
 }
 
 /// The current date; `None` if the clock is outside the years 1970 to 9999.
