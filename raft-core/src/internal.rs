@@ -7,20 +7,28 @@ use std::io;
 use crate::config::Config;
 use crate::node::restore::InitialState;
 use crate::node::startup::stores;
+use crate::node::workers::log_reader::{self, Fetch, ReadJob};
 use crate::node::{BackupMeta, StartError};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{SnapshotView, StateMachine};
-use crate::store::Stores;
+use crate::store::{LogReader, Stores};
 use crate::transport::IncomingSnapshot;
 
 pub use crate::checkpoint::store::NodeSnapshots;
 pub use crate::consensus::checker_view::{Belief, Brief};
+pub use crate::consensus::hosted::Contact;
+pub use crate::host::catalog::Catalog;
+pub use crate::host::fence::Fence;
+pub use crate::host::groups::{Driver, Groups, Parts, Settings};
+pub use crate::host::log::HostLog;
+pub use crate::host::work::{Chore, LogJob, Opening, Report};
 pub use crate::node::replica::Replica;
 pub use crate::node::replica::output::Output;
 pub use crate::node::replica::published::ReadView;
 pub use crate::node::requests::pending_changes::{ChangeResult, TransferResult};
 pub use crate::node::requests::pending_proposals::Responder;
 pub use crate::node::requests::pending_snapshots::SnapshotResult;
+pub use crate::node::requests::request::ReplicaKey;
 pub use crate::node::results::{ProposeResult, ReadResult};
 pub use crate::node::startup::stores::{Recovered, Who};
 pub use crate::node::workers::applier::{Applier, Position};
@@ -45,7 +53,7 @@ pub fn recover(
     stores: Stores,
     machine: Box<dyn StateMachine>,
 ) -> Result<Recovered, StartError> {
-    stores::recover(who, config, stores, machine, None)
+    stores::recover(who, config, stores, machine, None, false)
 }
 
 /// As [`recover`]. Empty stores with an initial membership begin with this backup as their state.
@@ -63,7 +71,7 @@ pub fn recover_with_state(
         meta,
         data: Box::new(io::Cursor::new(data)),
     });
-    stores::recover(who, config, stores, machine, state)
+    stores::recover(who, config, stores, machine, state, false)
 }
 
 /// Whether the view is a [placeholder](SnapshotView::placeholder).
@@ -77,4 +85,9 @@ pub fn is_placeholder(view: &SnapshotView) -> bool {
 /// The error of the store, or that data are missing.
 pub fn complete(snapshot: IncomingSnapshot) -> io::Result<SnapshotMeta> {
     snapshot.complete()
+}
+
+/// Reads entries for the core, as the host's reader does. Blocks.
+pub fn fetch(log: &mut dyn LogReader, fetch: Fetch) -> Option<Completion> {
+    log_reader::perform(log, ReadJob::Core(fetch))
 }

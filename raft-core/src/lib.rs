@@ -75,6 +75,7 @@
 //! | monitor a node | [`Node::status`], [`Node::wait_for`], [`Node::watch`], [`Node::events`] |
 //! | back up and restore | [`Node::create_backup`], [`Node::restore_backup`] |
 //! | recover from a lost quorum | [`recover`] |
+//! | run many groups in one process | [`host`] |
 //! | write a store or a transport | [`store`], [`transport`], [`wire`] |
 //! | run the protocol without threads or IO | [`consensus`] |
 //!
@@ -89,6 +90,7 @@ pub mod codec;
 pub mod config;
 pub mod consensus;
 pub mod entry;
+pub mod host;
 pub mod id;
 #[doc(hidden)]
 pub mod internal;
@@ -124,6 +126,7 @@ pub use config::{Config, ConfigError};
 pub use deprecated::*;
 pub use former_incarnations::FormerIncarnations;
 pub use hard_state::{HardState, Identity};
+pub use host::Host;
 pub use id::NodeId;
 pub use membership::{Membership, MembershipError};
 pub use memory::{MemoryStores, Network};

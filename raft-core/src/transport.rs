@@ -1,25 +1,22 @@
 //! The contract of a transport, and the inbox through which it reaches the node.
 
+mod host;
+mod inbox;
 mod incoming;
 mod outgoing;
 
 pub use crate::deprecated::transport::*;
+pub use host::{Envelope, HOST_MESSAGE_BYTES_MAX, HostIdentity};
+pub use inbox::{Inbound, Inbox, InboxReceiver, Stopped};
 pub use incoming::{IncomingSnapshot, SnapshotReceiver};
 pub use outgoing::{OutboundSnapshot, SnapshotPart, SnapshotParts};
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::{fmt, io};
-
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use std::io;
 
 use crate::address::AddressForm;
 use crate::hard_state::Identity;
-use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::membership::Peer;
 use crate::message::Message;
-use crate::snapshot::SnapshotMeta;
-use crate::store::SnapshotStore;
 
 /// Carries messages between nodes.
 ///
@@ -46,6 +43,27 @@ pub trait Transport: Send + Sync + 'static {
     /// Those of the system, for instance an address in use. After an error the node drops the transport and
     /// does not call [`Transport::stop`], so a second start must leave the first one running.
     fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()>;
+
+    /// As [`Transport::start`], for a [`Host`](crate::host::Host): one listener and one set of connections serve all its
+    /// groups. A host then sends only by [`Transport::send_envelope`], and calls [`Transport::set_members`] with the other
+    /// hosts. The other end of a connection may be a host, or a lone node of one group.
+    ///
+    /// # Errors
+    /// As [`Transport::start`]. By default `Unsupported`: the transport serves only lone nodes.
+    fn start_host(&self, local: HostIdentity, inbox: Inbox) -> io::Result<()> {
+        let _ = (local, inbox);
+        let text = "this transport serves only a lone node: implement Transport::start_host and \
+                    Transport::send_envelope, or use raft-transport-tcp or raft-transport-quic";
+        Err(io::Error::new(io::ErrorKind::Unsupported, text))
+    }
+
+    /// Sends for a host, and connects first if necessary. Never waits, as [`Transport::send`]. Lone nodes of one id may
+    /// listen at several addresses, one for each group, so an envelope for a different address closes no connection.
+    ///
+    /// Does nothing by default, because it is called only after [`Transport::start_host`].
+    fn send_envelope(&self, to: &Peer, envelope: Envelope) {
+        let _ = (to, envelope);
+    }
 
     /// Sends a message to `to`, and connects first if necessary. If the address of `to` has changed, the
     /// old connection is closed.
@@ -117,301 +135,5 @@ pub trait Transport: Send + Sync + 'static {
     /// connections.
     fn connections(&self) -> Option<u64> {
         None
-    }
-}
-
-/// The place where a transport delivers. A clone is another handle to the same inbox.
-#[derive(Clone)]
-pub struct Inbox {
-    control: mpsc::Sender<Inbound>,
-    bulk: mpsc::Sender<Inbound>,
-    bulk_bytes: Arc<Semaphore>,
-    bulk_bytes_max: Arc<AtomicU32>,
-    snapshots: Arc<dyn SnapshotStore>,
-    term_and_commit: Arc<Horizon>,
-}
-
-/// The node's end of an [`Inbox`].
-#[derive(Debug)]
-pub struct InboxReceiver {
-    /// Heartbeats, votes, replies and notices. The node reads them first.
-    pub control: mpsc::Receiver<Inbound>,
-    /// Entries.
-    pub bulk: mpsc::Receiver<Inbound>,
-}
-
-/// A message or a notice that a transport delivered.
-#[derive(Debug)]
-#[non_exhaustive]
-pub enum Inbound {
-    /// A message, with its share of the inbox. Dropping the permit gives the share back.
-    Message(Message, Option<OwnedSemaphorePermit>),
-    /// The connection to a peer broke, or cannot be made: messages to it may be lost.
-    Unreachable(NodeId),
-    /// A member has stated the address at which it is reached.
-    AddressStated {
-        /// The member. The transport has verified its identity like that of the sender of a message.
-        node: NodeId,
-        /// The address, in the form of [`Member::address`](crate::membership::Member::address).
-        address: String,
-    },
-    /// A second process claims to be a member that still answers. The transport has rejected it.
-    DuplicateNode {
-        /// The member.
-        node: NodeId,
-        /// The address at which the member answers.
-        address: String,
-        /// The address that the second process has stated.
-        duplicate: String,
-    },
-    /// A node of this group with a later recovery epoch has dialed this node. The transport has rejected it.
-    LaterEpoch(RecoveryEpoch),
-    /// A snapshot arrived and is durable.
-    SnapshotReceived {
-        /// The sender.
-        from: NodeId,
-        /// The sender's term.
-        term: Term,
-        /// The description of the snapshot.
-        meta: SnapshotMeta,
-    },
-    /// The receiver of a snapshot has more of it than before.
-    SnapshotProgressed {
-        /// The receiver.
-        to: NodeId,
-        /// The leader's term in which it is sent.
-        term: Term,
-        /// The number of bytes of the snapshot that the receiver has.
-        confirmed: u64,
-    },
-    /// The sending of a snapshot has ended.
-    SnapshotSent {
-        /// The receiver.
-        to: NodeId,
-        /// The term in which it was sent ([`OutboundSnapshot::term`]).
-        term: Term,
-        /// The last entry of the snapshot.
-        last: LogId,
-        /// `Ok` if the snapshot is durable at the receiver, otherwise the reason why it is not.
-        outcome: Result<(), String>,
-    },
-}
-
-/// The inbox is closed, because the node has stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the node has stopped")]
-pub struct Stopped;
-
-const CONTROL_MESSAGES_MAX: usize = 16_384;
-const BULK_MESSAGES_MAX: usize = 4_096;
-
-impl Inbox {
-    /// Makes an inbox for up to `bytes_max` bytes of entries, and its receiving end. Snapshots are stored
-    /// in `snapshots`.
-    pub fn new(bytes_max: u32, snapshots: Arc<dyn SnapshotStore>) -> (Self, InboxReceiver) {
-        let (control, control_receiver) = mpsc::channel(CONTROL_MESSAGES_MAX);
-        let (bulk, bulk_receiver) = mpsc::channel(BULK_MESSAGES_MAX);
-        let bulk_bytes = Arc::new(Semaphore::new(bytes_max as usize));
-        let inbox = Self {
-            control,
-            bulk,
-            bulk_bytes,
-            bulk_bytes_max: Arc::new(AtomicU32::new(bytes_max)),
-            snapshots,
-            term_and_commit: Arc::default(),
-        };
-        (
-            inbox,
-            InboxReceiver {
-                control: control_receiver,
-                bulk: bulk_receiver,
-            },
-        )
-    }
-
-    /// Delivers a message, and waits while the inbox is full. Call it from one task for each lane, so that
-    /// waiting entries do not delay heartbeats.
-    ///
-    /// # Errors
-    /// [`Stopped`] if the node has stopped.
-    pub async fn deliver(&self, message: Message) -> Result<(), Stopped> {
-        let (lane, permit) = if message.body.is_control() {
-            (&self.control, None)
-        } else {
-            let bytes = Arc::clone(&self.bulk_bytes);
-            let permit = bytes.acquire_many_owned(self.permits(&message)).await;
-            (&self.bulk, Some(permit.map_err(|_| Stopped)?))
-        };
-        lane.send(Inbound::Message(message, permit))
-            .await
-            .map_err(|_| Stopped)
-    }
-
-    /// Delivers a message if there is room for it now. Returns whether it did.
-    pub fn try_deliver(&self, message: Message) -> bool {
-        let (lane, permit) = if message.body.is_control() {
-            (&self.control, None)
-        } else {
-            let bytes = Arc::clone(&self.bulk_bytes);
-            match bytes.try_acquire_many_owned(self.permits(&message)) {
-                Ok(permit) => (&self.bulk, Some(permit)),
-                Err(_) => return false,
-            }
-        };
-        lane.try_send(Inbound::Message(message, permit)).is_ok()
-    }
-
-    /// Tells the node that messages to `peer` may be lost.
-    pub fn unreachable(&self, peer: NodeId) {
-        // If the lane is full, the hint is lost. Timeouts notice the loss too.
-        let _ = self.control.try_send(Inbound::Unreachable(peer));
-    }
-
-    /// Tells the node where `node` is reached, according to that node. If the membership has another
-    /// address, the leader changes it. Call this for every new connection, and only with an address from
-    /// that node's settings, never with one that was guessed from the connection. If the member still answers
-    /// at its former address, reject the connection and call [`Inbox::duplicate_node`] instead.
-    pub fn address_stated(&self, node: NodeId, address: String) {
-        // If the lane is full, this is lost. The next connection states the address again.
-        let _ = self
-            .control
-            .try_send(Inbound::AddressStated { node, address });
-    }
-
-    /// Tells the node that a process at `duplicate` claims to be `node`, which still answers at `address`.
-    /// The node logs each call, so do not repeat it for every connection.
-    pub fn duplicate_node(&self, node: NodeId, address: String, duplicate: String) {
-        // If the lane is full, this is lost. The transport reports a lasting duplicate again.
-        let _ = self.control.try_send(Inbound::DuplicateNode {
-            node,
-            address,
-            duplicate,
-        });
-    }
-
-    /// Tells the node that a node of its cluster and group has dialed it, and was rejected because it has this
-    /// later recovery epoch. A node without data can then [join that epoch](crate::node::Node::later_epoch).
-    pub fn later_epoch(&self, epoch: RecoveryEpoch) {
-        // If the lane is full, this is lost. The other node dials again.
-        let _ = self.control.try_send(Inbound::LaterEpoch(epoch));
-    }
-
-    /// Tells the node that the receiver of a snapshot has confirmed `confirmed` bytes of it, more than
-    /// before. So the receiver is alive, and the stream is moving.
-    pub fn snapshot_progressed(&self, to: NodeId, term: Term, confirmed: u64) {
-        let progressed = Inbound::SnapshotProgressed {
-            to,
-            term,
-            confirmed,
-        };
-        // If the lane is full, this is lost. The next report includes it.
-        let _ = self.control.try_send(progressed);
-    }
-
-    /// Sets the node's term and commit index, by which snapshots that the node does not need are rejected.
-    #[cfg_attr(not(api_check), doc(hidden))]
-    pub fn set_term_and_commit(&self, term: Term, committed: LogIndex) {
-        self.term_and_commit.set(term, committed);
-    }
-
-    /// Makes room for up to `bytes_max` bytes of entries, if there is less. Only the node itself may call this.
-    pub(crate) fn make_room_for(&self, bytes_max: u32) {
-        let present = self.bulk_bytes_max.load(Ordering::Relaxed);
-        if bytes_max > present {
-            // First the room, then the limit: a message never asks for more than there is.
-            self.bulk_bytes.add_permits((bytes_max - present) as usize);
-            self.bulk_bytes_max.store(bytes_max, Ordering::Release);
-        }
-    }
-
-    /// Tells the node how the sending of a snapshot in `term` ended. Waits for room, so that the outcome is
-    /// never lost.
-    ///
-    /// # Errors
-    /// [`Stopped`] if the node has stopped.
-    pub async fn snapshot_sent(
-        &self,
-        to: NodeId,
-        term: Term,
-        last: LogId,
-        outcome: Result<(), String>,
-    ) -> Result<(), Stopped> {
-        let sent = Inbound::SnapshotSent {
-            to,
-            term,
-            last,
-            outcome,
-        };
-        self.control.send(sent).await.map_err(|_| Stopped)
-    }
-
-    fn permits(&self, message: &Message) -> u32 {
-        // A message larger than the whole inbox passes alone (rule 5).
-        u32::try_from(message.bytes())
-            .unwrap_or(u32::MAX)
-            .min(self.bulk_bytes_max.load(Ordering::Relaxed))
-    }
-}
-
-/// The node's term and commit index, by which an incoming snapshot is judged. The event loop sets them a
-/// little late.
-#[derive(Debug, Default)]
-struct Horizon {
-    term: AtomicU64,
-    committed: AtomicU64,
-}
-
-impl Horizon {
-    fn set(&self, term: Term, committed: LogIndex) {
-        self.term.store(term.get(), Ordering::Relaxed);
-        self.committed.store(committed.get(), Ordering::Relaxed);
-    }
-
-    fn term(&self) -> Term {
-        Term::new(self.term.load(Ordering::Relaxed))
-    }
-
-    fn committed(&self) -> LogIndex {
-        LogIndex::new(self.committed.load(Ordering::Relaxed))
-    }
-}
-
-impl fmt::Debug for Inbox {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Inbox").finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::entry::Entries;
-    use crate::id::{GroupId, Incarnation};
-    use crate::memory::MemoryStores;
-    use crate::message::Body;
-
-    #[test]
-    fn an_inbox_that_grows_takes_more_and_none_shrinks() {
-        let append = || Message {
-            group: GroupId::default(),
-            from: NodeId::new(1),
-            incarnation: Incarnation::default(),
-            founding: None,
-            to: NodeId::new(2),
-            term: Term::new(1),
-            body: Body::Append {
-                previous: LogId::ORIGIN,
-                entries: Entries::default(),
-                commit: LogIndex::ZERO,
-            },
-        };
-        let bytes = u32::try_from(append().bytes()).unwrap();
-        let (inbox, _receiver) = Inbox::new(bytes, MemoryStores::new().open().snapshots);
-        assert!(inbox.try_deliver(append()));
-        assert!(!inbox.try_deliver(append()), "the inbox is full");
-        inbox.make_room_for(3 * bytes);
-        inbox.make_room_for(bytes);
-        assert!(inbox.try_deliver(append()) && inbox.try_deliver(append()));
-        assert!(!inbox.try_deliver(append()), "the inbox is full again");
     }
 }

@@ -67,6 +67,7 @@ impl NodeState {
     /// Whether the oldest write has been waiting for the disk for too long.
     pub(super) fn has_stalled_disk(&self) -> bool {
         self.disk_waits() >= self.config.disk_stall_timeout
+            || (self.hosting.as_ref()).is_some_and(|hosting| hosting.is_disk_stalled)
     }
 
     /// Connects to the other members, so that they learn this node's address, which may have changed. Only

@@ -167,6 +167,10 @@ impl Raft {
             }
             Role::Follower(follower) => {
                 assert!(follower.verified <= last.index, "verified beyond the log");
+                assert!(
+                    follower.leader.is_some() || !follower.is_delegated,
+                    "a delegated follower has a leader"
+                );
                 assert_ne!(
                     follower.leader,
                     Some(state.id),

@@ -18,6 +18,7 @@
 //! | a membership may change | `membership/mod.rs` | `may_step`, `check_quorum` |
 //! | a read may be served | `read/mod.rs` | `await_round`, `release_reads` |
 //! | the log is purged | `snapshot/mod.rs` | `purge_unneeded` |
+//! | a leader in a host sends no heartbeats | `replication/idle.rs` | `needs_round`, `is_idle` |
 //!
 //! # Conventions
 //!
@@ -33,6 +34,7 @@ mod config_change;
 mod effect;
 mod election;
 mod event;
+pub(crate) mod hosted;
 mod invariants;
 mod membership;
 mod read;
@@ -143,6 +145,7 @@ impl Raft {
             reads: Reads::new(first_request),
             forwards: Forwards::new(first_request),
             now,
+            hosting: None,
             disk_is_full: false,
             dropped: 0,
             transfer: None,

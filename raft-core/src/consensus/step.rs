@@ -28,7 +28,7 @@ impl Raft {
         let before = Mark::of(self);
         let leadership = self.leadership();
         let first = effects.len(); // `effects` may still hold those of earlier steps.
-        self.state.now = self.state.now.max(now);
+        self.note_time(now);
         self.on_event(event, effects);
         if matches!(&self.role, Role::Leader(leader) if leader.steps_down_when_committed) {
             self.note_leader_lost(LeadershipReason::Removed);
@@ -36,6 +36,7 @@ impl Raft {
         }
         self.state.note_repair(effects);
         self.state.issue_write(first, effects);
+        self.settle_hosted();
         if leadership != self.leadership() {
             let leader = self.leader();
             self.state.shorten_forward_waits(|to| Some(to) != leader);
@@ -154,6 +155,8 @@ impl Raft {
 
     fn on_disk_space_changed(&mut self, is_full: bool, out: &mut Effects) {
         self.state.disk_is_full = is_full;
+        // The leader learns of the change only by the reply to a heartbeat.
+        self.end_delegation();
         self.state.purge_unneeded(self.needed_after());
         self.state.consider_snapshot(out);
     }
@@ -196,7 +199,7 @@ impl Raft {
             self.state.expire_forwards(out);
         }
         if self.state.timers.take_due(Timer::Snapshot, now).is_some() {
-            self.state.on_snapshot_due(out);
+            self.state.on_snapshot_due(self.needed_after(), out);
         }
     }
 

@@ -38,7 +38,7 @@ impl Raft {
     /// Becomes a follower in `term`, which is the present term or a later one, and of its leader, if known.
     ///
     /// A running election timer continues. It is restarted only when this node hears a leader or grants its
-    /// vote (rule 60). A leader that steps down has no running one, so it is started here.
+    /// vote (rule 60). A leader and a delegated follower have no running one, so it is started here.
     pub(super) fn become_follower(
         &mut self,
         term: Term,
@@ -65,6 +65,7 @@ impl Raft {
                 leader.resign(&mut self.state, out);
                 self.state.restart_election_timer();
             }
+            Role::Follower(former) if former.is_delegated => self.state.restart_election_timer(),
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {}
         }
     }

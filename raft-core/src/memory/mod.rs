@@ -7,6 +7,7 @@
 mod disk;
 #[cfg(test)]
 pub(crate) mod fixtures;
+mod host_store;
 mod log;
 mod log_image;
 mod network;
@@ -14,5 +15,6 @@ mod snapshots;
 mod stable;
 mod stores;
 
+pub use host_store::MemoryHostStores;
 pub use network::{Network, NetworkCounts, NetworkTransport};
 pub use stores::MemoryStores;

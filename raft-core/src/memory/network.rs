@@ -1,25 +1,29 @@
 //! A network within one process: messages are passed from node to node without encoding.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use bytes::Bytes;
 use tokio::runtime::Handle;
 
 use crate::hard_state::Identity;
-use crate::id::NodeId;
+use crate::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
 use crate::membership::Peer;
 use crate::message::Message;
-use crate::transport::{Inbox, OutboundSnapshot, SnapshotReceiver, Transport};
+use crate::transport::{
+    Envelope, HostIdentity, Inbox, OutboundSnapshot, SnapshotReceiver, Transport,
+};
 
 /// Connects nodes of one process, and can disconnect them: for tests, for benchmarks without a network, and
 /// for whole clusters in one program.
 ///
 /// A message goes straight into the receiver's [`Inbox`], on the sender's thread, without a task, encoding
 /// or copy. Nodes are found by their id, and addresses are ignored. Nodes of different clusters, groups or
-/// recovery epochs may share a network, and never hear each other.
+/// recovery epochs may share a network, and never hear each other. A [`Host`](crate::host::Host) is attached like a node.
 ///
 /// A clone is another handle to the same network. Every method may be called on any thread.
 #[derive(Clone, Default)]
@@ -69,10 +73,15 @@ struct State {
 #[derive(Clone)]
 struct Attached {
     port: u64,
-    local: Identity,
+    cluster: ClusterId,
+    /// `None` for a host.
+    replica: Option<Family>,
     inbox: Inbox,
     runtime: Handle,
 }
+
+/// Only replicas of the same group and recovery epoch hear each other.
+type Family = (GroupId, RecoveryEpoch);
 
 type Loses = Box<dyn Fn(&Message) -> bool + Send + Sync>;
 
@@ -159,60 +168,37 @@ impl Transport for NetworkTransport {
     /// # Errors
     /// `InvalidInput` if `local` is the identity of another node, or outside a tokio runtime.
     fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
-        if local.node != self.id {
-            let text = format!("the transport of node {} was given to {local}", self.id);
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
-        }
-        let runtime = Handle::try_current()
-            .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        let port = self.switch.last_port.fetch_add(1, Ordering::Relaxed) + 1;
-        self.port.store(port, Ordering::Release);
-        let attached = Attached {
-            port,
-            local,
-            inbox,
-            runtime,
-        };
-        let mut state = self.switch.write();
-        if state.attached.insert(self.id, attached).is_some() {
-            state.say_unreachable(self.id);
-        }
-        Ok(())
+        let node = HostIdentity::new(local.cluster, local.node);
+        self.attach(node, Some((local.group, local.epoch)), inbox)
+    }
+
+    fn start_host(&self, local: HostIdentity, inbox: Inbox) -> io::Result<()> {
+        self.attach(local, None, inbox)
     }
 
     fn send(&self, to: &Peer, message: Message) {
-        let state = self.switch.read();
-        let counter = match state.route(self.id, self.port(), to.id) {
-            Ok((_, receiver)) if !state.loses(&message) && receiver.inbox.try_deliver(message) => {
-                &self.switch.delivered
-            }
-            Ok(_) => &self.switch.dropped,
-            Err(_) => {
-                state.tell_later_epoch(self.id, self.port(), to.id);
-                &self.switch.dropped
-            }
-        };
-        counter.fetch_add(1, Ordering::Relaxed);
+        self.send_message(to.id, None, message);
     }
 
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
-        let (from, port, to) = (self.id, self.port(), to.id);
-        let Some(sender) = self.switch.read().attached_at(from, port).cloned() else {
-            return; // The sender has stopped and needs no outcome.
-        };
-        let (term, last) = (snapshot.term, snapshot.meta.id());
-        let switch = Arc::clone(&self.switch);
-        sender.runtime.spawn(async move {
-            let copied = tokio::task::spawn_blocking(move || {
-                switch.copy_snapshot((from, port), to, snapshot)
-            });
-            let outcome = match copied.await {
-                Ok(outcome) => outcome.map_err(|error| error.to_string()),
-                Err(error) => Err(error.to_string()),
-            };
-            // A sender that has stopped needs no outcome.
-            let _ = sender.inbox.snapshot_sent(to, term, last, outcome).await;
-        });
+        self.stream(to.id, None, snapshot);
+    }
+
+    fn send_envelope(&self, to: &Peer, envelope: Envelope) {
+        match envelope {
+            Envelope::Message { epoch, message } => {
+                self.send_message(to.id, Some((message.group, epoch)), message);
+            }
+            Envelope::Snapshot {
+                identity,
+                inbox,
+                snapshot,
+            } => {
+                let family = (identity.group, identity.epoch);
+                self.stream(to.id, Some((family, inbox)), *snapshot);
+            }
+            Envelope::Host(data) => self.send_host_message(to.id, data),
+        }
     }
 
     fn stop(&self) {
@@ -232,6 +218,107 @@ impl NetworkTransport {
     fn port(&self) -> u64 {
         self.port.load(Ordering::Acquire)
     }
+
+    fn attach(&self, local: HostIdentity, replica: Option<Family>, inbox: Inbox) -> io::Result<()> {
+        if local.node != self.id {
+            let (own, other) = (self.id, local.node);
+            let text = format!("the transport of node {own} was given to node {other}");
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+        }
+        let runtime = Handle::try_current()
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
+        let port = self.switch.last_port.fetch_add(1, Ordering::Relaxed) + 1;
+        self.port.store(port, Ordering::Release);
+        let attached = Attached {
+            port,
+            cluster: local.cluster,
+            replica,
+            inbox,
+            runtime,
+        };
+        let mut state = self.switch.write();
+        if state.attached.insert(self.id, attached).is_some() {
+            state.say_unreachable(self.id);
+        }
+        Ok(())
+    }
+
+    /// `family` is that of the sender's replica, if this is a host.
+    fn send_message(&self, to: NodeId, family: Option<Family>, message: Message) {
+        let state = self.switch.read();
+        let route = state.route(self.id, self.port(), to);
+        let is_delivered = route.is_ok_and(|(sender, receiver)| {
+            let Some(family @ (_, epoch)) = family.or(sender.replica) else {
+                return false;
+            };
+            match (sender.replica, receiver.replica) {
+                (None, None) => {
+                    !state.loses(&message) && receiver.inbox.try_deliver_envelope(epoch, message)
+                }
+                _ => {
+                    receiver.inbox_of(family).is_some()
+                        && !state.loses(&message)
+                        && receiver.inbox.try_deliver(message)
+                }
+            }
+        });
+        self.switch.count(is_delivered);
+    }
+
+    fn send_host_message(&self, to: NodeId, data: Bytes) {
+        let state = self.switch.read();
+        let route = state.route(self.id, self.port(), to);
+        let is_delivered = route.is_ok_and(|(sender, receiver)| {
+            if receiver.replica.is_some() {
+                sender.inbox.lone_node(to);
+            }
+            receiver.replica.is_none() && receiver.inbox.try_host_message(self.id, data)
+        });
+        self.switch.count(is_delivered);
+    }
+
+    /// `replica` is the sender with its inbox, if this is a host.
+    fn stream(&self, to: NodeId, replica: Option<(Family, Inbox)>, snapshot: OutboundSnapshot) {
+        let (from, port) = (self.id, self.port());
+        let Some(sender) = self.switch.read().attached_at(from, port).cloned() else {
+            return; // The sender has stopped and needs no outcome.
+        };
+        let Some((family, inbox)) = replica.or(sender.replica.zip(Some(sender.inbox))) else {
+            return;
+        };
+        let (term, last) = (snapshot.term, snapshot.meta.id());
+        let (switch, progress) = (Arc::clone(&self.switch), inbox.clone());
+        sender.runtime.spawn(async move {
+            let copied = tokio::task::spawn_blocking(move || {
+                switch.copy_snapshot((from, port), (to, family), &progress, snapshot)
+            });
+            let outcome = match copied.await {
+                Ok(outcome) => outcome.map_err(|error| error.to_string()),
+                Err(error) => Err(error.to_string()),
+            };
+            // A sender that has stopped needs no outcome.
+            let _ = inbox.snapshot_sent(to, term, last, outcome).await;
+        });
+    }
+}
+
+impl Attached {
+    /// The inbox of the replica that hears this family. One of an earlier epoch is told what a handshake would tell it.
+    fn inbox_of(&self, (group, epoch): Family) -> Option<Cow<'_, Inbox>> {
+        let (own, inbox) = match self.replica {
+            Some((own, own_epoch)) => {
+                (own == group).then_some((own_epoch, Cow::Borrowed(&self.inbox)))?
+            }
+            None => {
+                let (identity, inbox) = self.inbox.of_group(group)?;
+                (identity.epoch, Cow::Owned(inbox))
+            }
+        };
+        if epoch > own {
+            inbox.later_epoch(epoch);
+        }
+        (epoch == own).then_some(inbox)
+    }
 }
 
 impl Switch {
@@ -244,18 +331,26 @@ impl Switch {
         self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn count(&self, is_delivered: bool) {
+        let counter = match is_delivered {
+            true => &self.delivered,
+            false => &self.dropped,
+        };
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Copies until the end, or until one of the nodes is gone or the link is cut.
     fn copy_snapshot(
         &self,
         (from, port): (NodeId, u64),
-        to: NodeId,
+        (to, family): (NodeId, Family),
+        sender: &Inbox,
         snapshot: OutboundSnapshot,
     ) -> io::Result<()> {
         const CHUNK_BYTES: u32 = 256 << 10;
         let receiver = self.receiver(from, port, to)?;
-        let sender = self.read().attached_at(from, port).cloned();
-        let sender = sender.ok_or_else(|| gone(from))?;
-        let (inbox, term) = (&receiver.inbox, snapshot.term);
+        let inbox = receiver.inbox_of(family).ok_or_else(|| cut(from, to))?;
+        let term = snapshot.term;
         let answer = inbox.receive_snapshot(from, term, snapshot.meta.clone());
         let mut incoming = match answer.map_err(io::Error::other)? {
             SnapshotReceiver::Wanted(incoming) => incoming,
@@ -272,7 +367,7 @@ impl Switch {
             }
             incoming.take(part.offset, &part.data)?;
             let confirmed = part.offset + part.data.len() as u64;
-            sender.inbox.snapshot_progressed(to, term, confirmed);
+            sender.snapshot_progressed(to, term, confirmed);
         }
         incoming.finish()
     }
@@ -290,30 +385,14 @@ impl State {
         (attached.port == port).then_some(attached)
     }
 
-    /// Both attachments, if a message sent now would arrive.
+    /// Both attachments, if the link between them works.
     fn route(&self, from: NodeId, port: u64, to: NodeId) -> io::Result<(&Attached, &Attached)> {
         let sender = self.attached_at(from, port).ok_or_else(|| gone(from))?;
         let receiver = self.attached.get(&to).ok_or_else(|| gone(to))?;
-        let family = |of: Identity| (of.cluster, of.group, of.epoch);
-        let related = family(sender.local) == family(receiver.local);
-        if !related || self.cut.contains(&(from, to)) {
-            let text = format!("the link from node {from} to node {to} is cut");
-            return Err(io::Error::new(io::ErrorKind::NotConnected, text));
+        if sender.cluster != receiver.cluster || self.cut.contains(&(from, to)) {
+            return Err(cut(from, to));
         }
         Ok((sender, receiver))
-    }
-
-    /// Tells the receiver what a handshake would tell it, if the sender has a later recovery epoch.
-    fn tell_later_epoch(&self, from: NodeId, port: u64, to: NodeId) {
-        let group = |of: Identity| (of.cluster, of.group);
-        if let (Some(sender), Some(receiver)) =
-            (self.attached_at(from, port), self.attached.get(&to))
-            && group(sender.local) == group(receiver.local)
-            && sender.local.epoch > receiver.local.epoch
-            && !self.cut.contains(&(from, to))
-        {
-            receiver.inbox.later_epoch(sender.local.epoch);
-        }
     }
 
     fn loses(&self, message: &Message) -> bool {
@@ -346,5 +425,10 @@ impl fmt::Debug for Switch {
 
 fn gone(node: NodeId) -> io::Error {
     let text = format!("node {node} is not attached");
+    io::Error::new(io::ErrorKind::NotConnected, text)
+}
+
+fn cut(from: NodeId, to: NodeId) -> io::Error {
+    let text = format!("the link from node {from} to node {to} is cut");
     io::Error::new(io::ErrorKind::NotConnected, text)
 }

@@ -147,7 +147,7 @@ impl BackupDescription {
     }
 
     /// Checks a machine of this kind that knows commands through the version `known`.
-    pub(super) fn check_machine(&self, kind: &str, known: u16) -> Result<(), BackupRejection> {
+    pub(crate) fn check_machine(&self, kind: &str, known: u16) -> Result<(), BackupRejection> {
         if let Some(backup) = self.kind.clone().filter(|backup| backup != kind) {
             let here = kind.to_owned();
             return Err(BackupRejection::WrongKind { backup, here });
@@ -156,7 +156,7 @@ impl BackupDescription {
     }
 
     /// Checks a program that knows commands through the version `known`.
-    pub(super) fn check_version(
+    pub(crate) fn check_version(
         &self,
         member: Option<NodeId>,
         known: u16,
@@ -192,7 +192,7 @@ impl From<BackupMeta> for BackupDescription {
     }
 }
 
-pub(super) fn check_space(member: NodeId, free: u64, needed: u64) -> Result<(), BackupRejection> {
+pub(crate) fn check_space(member: NodeId, free: u64, needed: u64) -> Result<(), BackupRejection> {
     match needed <= free {
         true => Ok(()),
         false => Err(BackupRejection::NoSpace {
@@ -222,7 +222,7 @@ impl BackupMeta {
     }
 
     /// Checks whether the cluster `here` may use the backup.
-    pub(super) fn check(&self, here: ClusterId) -> Result<(), ForeignBackup> {
+    pub(crate) fn check(&self, here: ClusterId) -> Result<(), ForeignBackup> {
         match self.cluster {
             Some(backup) if backup != here => Err(ForeignBackup { backup, here }),
             Some(_) | None => Ok(()),

@@ -32,7 +32,7 @@ fn how_to_restart(fixed: &[SettingChange]) -> &'static str {
 }
 
 /// Checks new settings for a node that runs with `present`, and returns what they change.
-pub(super) fn check_change(
+pub(crate) fn check_change(
     present: &Config,
     next: &Config,
     transport: &dyn Transport,
@@ -49,7 +49,7 @@ pub(super) fn check_change(
 }
 
 /// Refuses entries that are too large for the transport, because they could never be replicated.
-pub(super) fn check_transport(
+pub(crate) fn check_transport(
     transport: &dyn Transport,
     config: &Config,
 ) -> Result<(), ConfigError> {
@@ -67,7 +67,7 @@ pub(super) fn check_transport(
 
 /// The size of the entries that may wait in the inbox: those of one leader, and the remaining ones of its
 /// predecessor.
-pub(super) fn inbox_bytes_max(config: &Config) -> u32 {
+pub(crate) fn inbox_bytes_max(config: &Config) -> u32 {
     let bytes = config.in_flight_bytes_max.saturating_mul(2);
     u32::try_from(bytes).unwrap_or(u32::MAX)
 }

@@ -16,7 +16,7 @@ use crate::time::Timestamp;
 /// machine has slept: the monotonic clock of Linux stands still during a sleep, while leases expire on the
 /// other members.
 #[derive(Clone, Debug)]
-pub(super) struct Clock {
+pub(crate) struct Clock {
     start: Instant,
     asleep: Asleep,
     /// The time from the start of the machine to `start`, if the system tells it and no test can pause this clock.
@@ -36,7 +36,7 @@ const SLEEP_MIN: Duration = Duration::from_millis(1);
 
 impl Clock {
     /// A clock that starts now.
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self {
             boot_to_start: None,
             start: Instant::now(),
@@ -46,7 +46,7 @@ impl Clock {
     }
 
     /// As [`Clock::start`]. `is_real` says that the runtime is the node's own, whose time is never paused.
-    pub(super) fn start_for_reads(is_real: bool) -> Self {
+    pub(crate) fn start_for_reads(is_real: bool) -> Self {
         Self {
             // Read first, so that `now_for_reads` is never behind `now`.
             boot_to_start: since_boot().filter(|_| is_real),
@@ -55,20 +55,20 @@ impl Clock {
     }
 
     /// The time since the start.
-    pub(super) fn now(&self) -> Timestamp {
+    pub(crate) fn now(&self) -> Timestamp {
         let asleep = self.asleep.observe(time_suspended());
         Timestamp::ZERO + self.start.elapsed() + asleep
     }
 
     /// As [`Clock::now`], or slightly later. If possible it reads one clock of the system instead of three.
     #[inline]
-    pub(super) fn now_for_reads(&self) -> Timestamp {
+    pub(crate) fn now_for_reads(&self) -> Timestamp {
         let real = (self.boot_to_start).and_then(|start| since_boot()?.checked_sub(start));
         real.map_or_else(|| self.now(), |elapsed| Timestamp::ZERO + elapsed)
     }
 
     /// The time at which the timer must fire for `at`.
-    pub(super) fn instant(&self, at: Timestamp) -> Instant {
+    pub(crate) fn instant(&self, at: Timestamp) -> Instant {
         let since_start = at.since(Timestamp::ZERO);
         self.start + since_start.saturating_sub(self.asleep.known())
     }
@@ -76,7 +76,7 @@ impl Clock {
 
 /// Returns a function that tells the real time since this call. That time also passes if a test has paused the runtime's.
 #[expect(clippy::disallowed_methods, reason = "this file reads the clock")]
-pub(super) fn stopwatch() -> impl Fn() -> Duration {
+pub(crate) fn stopwatch() -> impl Fn() -> Duration {
     let start = std::time::Instant::now();
     move || start.elapsed()
 }

@@ -56,6 +56,9 @@ pub enum StopReason {
     /// The runtime that the builder was given ended before the node did.
     #[error("the node stopped because its runtime was shut down")]
     RuntimeGone,
+    /// In a host: the replica was removed from its group, or the group was destroyed.
+    #[error("the replica is deleted, because it was removed from its group, or by an operator")]
+    Deleted,
 }
 
 /// The reason why [`Node::found`](super::Node::found) or [`Node::bootstrap`](super::Node::bootstrap) did not bootstrap a
@@ -503,6 +506,12 @@ pub enum StartError {
     /// A store, the transport or the state machine panicked during the start.
     #[error("the node panicked while it started")]
     Panicked,
+    /// In a host: [`StateMachines::open`](crate::host::StateMachines::open) has failed.
+    #[error("the state machine could not be opened: {0}")]
+    MachineNotOpened(StateMachineError),
+    /// The host stopped while it started its replicas.
+    #[error(transparent)]
+    Stopped(StopReason),
 }
 
 impl StopReason {
@@ -533,6 +542,8 @@ impl StartError {
             | Self::StateMachine(_)
             | Self::Transport { .. }
             | Self::Thread(_)
+            | Self::MachineNotOpened(_)
+            | Self::Stopped(_)
             | Self::Panicked => false,
         }
     }
@@ -570,7 +581,7 @@ impl ProposeError {
         )
     }
 
-    pub(super) fn refused(reason: &Refusal) -> Self {
+    pub(crate) fn refused(reason: &Refusal) -> Self {
         match *reason {
             Refusal::NotLeader(leader) => Self::NotLeader { leader },
             Refusal::Overloaded => Self::Overloaded,
@@ -660,7 +671,7 @@ fn at(address: &Option<String>) -> String {
 }
 
 impl ReadError {
-    pub(super) fn refused(reason: &Refusal) -> Self {
+    pub(crate) fn refused(reason: &Refusal) -> Self {
         match *reason {
             Refusal::NotLeader(leader) => Self::NotLeader { leader },
             Refusal::Overloaded | Refusal::TooLarge { .. } => Self::Overloaded,
@@ -687,7 +698,7 @@ fn for_restore(error: &ProposeError) -> String {
 }
 
 /// The message of a panic.
-pub(super) fn panic_message(panic: &(dyn Any + Send)) -> String {
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> String {
     if let Some(text) = panic.downcast_ref::<&str>() {
         (*text).to_owned()
     } else if let Some(text) = panic.downcast_ref::<String>() {

@@ -1,6 +1,6 @@
 //! The events of a node, as a stream for any number of readers.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{broadcast, watch};
@@ -156,34 +156,82 @@ pub enum NodeEvent {
     PeerResumed(NodeId),
 }
 
-/// The events of one node since [`super::Node::events`] was called.
+/// The events of one node since [`super::Node::events`] was called, or those of a [host](crate::host::Host::events).
 ///
 /// The stream is bounded and never delays the node: a slow reader misses the oldest events, and
 /// [`EventStream::missed`] counts them.
 #[derive(Debug)]
-pub struct EventStream {
-    events: broadcast::Receiver<NodeEvent>,
+pub struct EventStream<E = NodeEvent> {
+    events: broadcast::Receiver<E>,
     stopped: watch::Receiver<Option<StopReason>>,
     missed: u64,
 }
 
-/// The number of events that a reader may lag behind.
-pub(super) const EVENTS_MAX: usize = 1_024;
+/// The events and the end of a node or a host, for its handles.
+#[derive(Debug)]
+pub(crate) struct Signals<E> {
+    /// Made for the first listener, because it takes far more memory than an idle replica.
+    events: OnceLock<broadcast::Sender<E>>,
+    /// `None` until it has stopped.
+    stopped: watch::Sender<Option<StopReason>>,
+}
 
-impl EventStream {
-    pub(super) fn new(
-        events: broadcast::Receiver<NodeEvent>,
-        stopped: watch::Receiver<Option<StopReason>>,
-    ) -> Self {
-        Self {
-            events,
-            stopped,
+/// The number of events of a node that a reader may lag behind.
+pub(crate) const EVENTS_MAX: usize = 1_024;
+
+impl<E: Clone> Signals<E> {
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self {
+            events: OnceLock::new(),
+            stopped: watch::Sender::new(None),
+        })
+    }
+
+    /// A stream whose reader may lag behind by `events_max` events.
+    pub(crate) fn listen(&self, events_max: usize) -> EventStream<E> {
+        let events = self
+            .events
+            .get_or_init(|| broadcast::Sender::new(events_max));
+        EventStream {
+            events: events.subscribe(),
+            stopped: self.stopped.subscribe(),
             missed: 0,
         }
     }
 
+    pub(crate) fn publish(&self, event: E) {
+        if let Some(events) = self.events.get() {
+            // Fails if there is no listener.
+            let _ = events.send(event);
+        }
+    }
+
+    pub(crate) fn stop(&self, reason: StopReason) {
+        self.stopped.send_replace(Some(reason));
+    }
+
+    pub(crate) fn stop_reason(&self) -> Option<StopReason> {
+        self.stopped.borrow().clone()
+    }
+
+    pub(crate) async fn stopped(&self) -> StopReason {
+        let mut stopped = self.stopped.subscribe();
+        let reason = stopped.wait_for(Option::is_some).await.ok();
+        (reason.and_then(|reason| reason.clone())).unwrap_or(StopReason::RuntimeGone)
+    }
+}
+
+impl Signals<NodeEvent> {
+    /// Tells the listeners, and then those that wait for the end.
+    pub(crate) fn stop_node(&self, reason: StopReason) {
+        self.publish(NodeEvent::Stopped(reason.clone()));
+        self.stop(reason);
+    }
+}
+
+impl<E: Clone> EventStream<E> {
     /// Waits for the next event. `None` if the node has stopped and all events were read.
-    pub async fn next(&mut self) -> Option<NodeEvent> {
+    pub async fn next(&mut self) -> Option<E> {
         loop {
             let received = tokio::select! {
                 biased;
@@ -204,7 +252,7 @@ impl EventStream {
         self.missed
     }
 
-    fn left_over(&mut self) -> Option<NodeEvent> {
+    fn left_over(&mut self) -> Option<E> {
         loop {
             match self.events.try_recv() {
                 Ok(event) => return Some(event),

@@ -1,11 +1,12 @@
 //! The handle by which a program uses a running node.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 
 use super::backup::{BackupDescription, BackupMeta};
 use super::check_config::SetConfigError;
@@ -14,10 +15,10 @@ use super::error::{
     ChangeMembershipError, FoundError, ReadError, SnapshotError, StopReason,
     TransferLeadershipError,
 };
-use super::events::{EventStream, NodeEvent};
-use super::replica::published::Published;
+use super::events::{EVENTS_MAX, EventStream, NodeEvent, Signals};
+use super::replica::published::{DELEGATED, Published};
 use super::requests::reply_queue::ReplyQueues;
-use super::requests::request::{ProposalLimit, Request};
+use super::requests::request::{ProposalLimit, ReplicaKey, Request, Requests};
 use super::results::{ReadMode, ReadPoint};
 use super::status::{SessionMeter, Status};
 use crate::change::MembershipChange;
@@ -33,49 +34,63 @@ use crate::time::Timestamp;
 use crate::transport::Transport;
 
 /// A handle to a running node. Clone it freely: the node runs until [`Node::shutdown`] is called, or the
-/// last handle is dropped.
+/// last handle is dropped. A replica in a [`Host`](crate::host::Host) also runs without handles of its own.
 ///
 /// Every method may be called on any thread and any executor. Every future resolves: with a result, with an
 /// error that says whether anything may have changed, or with the reason why the node stopped (rule 6).
 #[derive(Clone)]
 #[doc(alias("NodeHost", "server", "replica"))]
 pub struct Node {
-    pub(super) shared: Arc<Shared>,
-    /// The event loop ends the node when the last of these is dropped.
-    pub(super) requests: mpsc::UnboundedSender<Request>,
-    pub(super) leadership: watch::Receiver<Leadership>,
+    pub(crate) shared: Arc<Shared>,
+    /// The event loop ends when the last of these is dropped.
+    pub(crate) requests: Requests,
 }
 
-/// The state that the handles share with each other and with the event loop.
-pub(super) struct Shared {
-    pub(super) identity: Identity,
+/// The state that all replicas of a host share with their handles.
+pub(crate) struct Surroundings {
     /// The address at which the transport listens; `None` if it has none.
-    pub(super) address: Option<String>,
-    /// The present settings. Only the event loop changes them.
-    pub(super) config: watch::Sender<Config>,
-    pub(super) clock: Clock,
-    pub(super) published: Arc<Published>,
-    /// The state machine's check of a backup.
-    pub(super) restore_check: Option<RestoreCheck>,
-    /// The commands that the state machine knows.
-    pub(super) command_versions: CommandVersions,
-    /// Reads the size of the state machine's session tables.
-    pub(super) session_meter: Option<SessionMeter>,
-    /// Whether a backup is being restored through one of the handles.
-    pub(super) restores: AtomicBool,
-    /// Whether a backup of a checkpoint leaves the log while it is restored.
-    pub(super) spools_backups: bool,
-    pub(super) snapshots: Arc<NodeSnapshots>,
+    pub(crate) address: Option<String>,
     /// A handle must not keep the transport of a stopped node.
-    pub(super) transport: Weak<dyn Transport>,
+    pub(crate) transport: Weak<dyn Transport>,
+    pub(crate) replies: ReplyQueues,
+    /// The time at which the link with each host has last worked.
+    pub(crate) links_heard: Mutex<BTreeMap<NodeId, Timestamp>>,
+}
+
+/// The state that the handles of one replica share with each other and with the event loop.
+pub(crate) struct Shared {
+    pub(crate) key: ReplicaKey,
+    pub(crate) identity: Identity,
+    pub(crate) host: Arc<Surroundings>,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    /// The present settings. Only the event loop changes them.
+    pub(crate) config: Mutex<Arc<Config>>,
+    /// Whether the replica takes no more requests.
+    pub(crate) is_closed: AtomicBool,
+    pub(crate) clock: Clock,
+    pub(crate) published: Arc<Published>,
+    /// The state machine's check of a backup.
+    pub(crate) restore_check: Option<RestoreCheck>,
+    /// The commands that the state machine knows.
+    pub(crate) command_versions: CommandVersions,
+    /// Reads the size of the state machine's session tables.
+    pub(crate) session_meter: Option<SessionMeter>,
+    /// Whether a backup is being restored through one of the handles.
+    pub(crate) restores: AtomicBool,
+    /// Whether a backup of a checkpoint leaves the log while it is restored.
+    pub(crate) spools_backups: bool,
+    pub(crate) snapshots: Arc<NodeSnapshots>,
     /// The number of proposals whose callers were told that the outcome is unknown.
-    pub(super) proposals_failed: AtomicU64,
+    pub(crate) proposals_failed: AtomicU64,
     /// Limits the proposals that wait for the event loop.
-    pub(super) gate: ProposalLimit,
-    pub(super) replies: ReplyQueues,
-    pub(super) events: broadcast::Sender<NodeEvent>,
-    /// `None` until the node has stopped.
-    pub(super) stopped: watch::Receiver<Option<StopReason>>,
+    pub(crate) gate: ProposalLimit,
+    pub(crate) signals: Arc<Signals<NodeEvent>>,
+}
+
+impl Shared {
+    pub(crate) fn config(&self) -> Arc<Config> {
+        Arc::clone(&self.config.lock().unwrap_or_else(PoisonError::into_inner))
+    }
 }
 
 impl Node {
@@ -92,7 +107,7 @@ impl Node {
     /// The address at which the transport listens, with the port that the system chose. `None` if it has
     /// none.
     pub fn local_address(&self) -> Option<&str> {
-        self.shared.address.as_deref()
+        self.shared.host.address.as_deref()
     }
 
     /// Waits until this node's state machine may be read with the freshness of `mode`. Returns the index
@@ -120,7 +135,7 @@ impl Node {
             tokio::task::coop::consume_budget().await;
             return Ok(point);
         }
-        let (reply, answer) = self.shared.replies.channel();
+        let (reply, answer) = self.shared.host.replies.channel();
         self.ask(Request::Read(mode, reply), answer)
             .await
             .unwrap_or_else(|reason| Err(ReadError::Stopped(reason)))
@@ -157,19 +172,27 @@ impl Node {
     }
 
     /// The status, as soon as the core has made more than this number of steps. It makes the first when it starts.
-    pub(super) async fn status_after(&self, steps: u64) -> Result<Box<Status>, StopReason> {
+    pub(crate) async fn status_after(&self, steps: u64) -> Result<Box<Status>, StopReason> {
         let (reply, answer) = oneshot::channel();
         self.ask(Request::StatusAfter(steps, reply), answer).await
     }
 
     /// The time since this node last got a heartbeat or entries from a leader. `None` on a leader, and until a leader is
-    /// heard after the start or after this node has led. Does not involve the event loop.
+    /// heard after the start or after this node has led. Does not involve the event loop. In a host, the heartbeats of the
+    /// leader's host count too.
     ///
     /// A node that hears its leader may still lack entries. To limit staleness, read with [`ReadMode::Bounded`].
     #[doc(alias = "LastContact")]
     pub fn last_contact(&self) -> Option<Duration> {
         let heard = self.shared.published.leader_heard.load(Ordering::Relaxed);
-        let heard = Timestamp::from_nanos(heard.checked_sub(1)?);
+        let heard = match heard {
+            DELEGATED => {
+                let leader = self.shared.leadership.borrow().leader?;
+                let links = self.shared.host.links_heard.lock();
+                *links.unwrap_or_else(PoisonError::into_inner).get(&leader)?
+            }
+            _ => Timestamp::from_nanos(heard.checked_sub(1)?),
+        };
         Some(self.shared.clock.now().since(heard))
     }
 
@@ -189,14 +212,13 @@ impl Node {
     /// is a follower and knows no leader. Then the channel closes.
     #[doc(alias("LeaderCh", "current_leader", "is_leader"))]
     pub fn watch(&self) -> watch::Receiver<Leadership> {
-        self.leadership.clone()
+        self.shared.leadership.clone()
     }
 
     /// The events of the node from now on.
     #[doc(alias("Observer", "RegisterObserver"))]
     pub fn events(&self) -> EventStream {
-        let events = self.shared.events.subscribe();
-        EventStream::new(events, self.shared.stopped.clone())
+        self.shared.signals.listen(EVENTS_MAX)
     }
 
     /// Takes a snapshot of everything that is applied now, and returns when it is durable. If a snapshot
@@ -318,7 +340,7 @@ impl Node {
             return Err(FoundError::NotAlone { membership });
         }
         // If the node has stopped, the wait below ends.
-        let _ = self.requests.send(Request::Found);
+        self.send(Request::Found);
         let (mut leadership, own) = (self.watch(), Some(self.id()));
         while leadership.wait_for(|now| now.leader == own).await.is_ok() {
             // A read is served when the leader's first entry is committed, which a change waits for too.
@@ -334,7 +356,7 @@ impl Node {
     #[doc(alias = "elect")]
     pub fn campaign(&self) {
         // A node that has stopped does not campaign.
-        let _ = self.requests.send(Request::Campaign);
+        self.send(Request::Campaign);
     }
 
     /// Stops the node, and returns when its threads have ended and its log is closed. The snapshots stay in use
@@ -343,11 +365,13 @@ impl Node {
     /// A leader transfers its leadership first, so that the others need no election; this takes at most one
     /// election timeout. Other handles get [`StopReason::Shutdown`]. It is safe to call this twice.
     ///
+    /// In a host this stops only this replica, until [`Host::restart`](crate::host::Host::restart).
+    ///
     /// # Errors
     /// The reason, if the node has stopped for another one.
     pub async fn shutdown(&self) -> Result<(), StopReason> {
         // Fails only if the node has stopped, or is about to.
-        let _ = self.requests.send(Request::Shutdown);
+        self.send(Request::Shutdown);
         match self.stopped().await {
             StopReason::Shutdown => Ok(()),
             reason => Err(reason),
@@ -356,11 +380,7 @@ impl Node {
 
     /// Resolves when the node has stopped, with the reason.
     pub async fn stopped(&self) -> StopReason {
-        let mut stopped = self.shared.stopped.clone();
-        match stopped.wait_for(Option::is_some).await {
-            Ok(reason) => reason.clone().unwrap_or(StopReason::RuntimeGone),
-            Err(_) => StopReason::RuntimeGone,
-        }
+        self.shared.signals.stopped().await
     }
 
     /// Resolves when this node has no data, and a node of a later recovery epoch has dialed it: the group was
@@ -383,15 +403,21 @@ impl Node {
         }
     }
 
+    /// Sends a request to the event loop. Returns whether it did; otherwise the node has stopped, or is about to.
+    pub(crate) fn send(&self, request: Request) -> bool {
+        !self.shared.is_closed.load(Ordering::Relaxed)
+            && self.requests.send((self.shared.key, request)).is_ok()
+    }
+
     /// Sends a request to the event loop, and waits for its answer or its end.
-    pub(super) async fn ask<T>(
+    pub(crate) async fn ask<T>(
         &self,
         request: Request,
         answer: oneshot::Receiver<T>,
     ) -> Result<T, StopReason> {
         // If the request cannot be sent, its responder is dropped, and the caller gets the reason of the
         // stop.
-        let _ = self.requests.send(request);
+        self.send(request);
         match answer.await {
             Ok(answer) => Ok(answer),
             Err(_) => Err(self.stopped().await),
@@ -400,12 +426,12 @@ impl Node {
 
     /// The settings with which the node runs now.
     pub fn config(&self) -> Config {
-        self.shared.config.borrow().clone()
+        Config::clone(&self.shared.config())
     }
 
     /// Changes the settings of the running node, and returns those that have changed. Most take effect at once;
     /// [`Config`] lists the exceptions. The node does not store its settings, so the next start needs them
-    /// again.
+    /// again. In a host, the timeouts, the heartbeat interval and the disk reserve cannot be changed for one group.
     ///
     /// Begin with the current ones:
     ///
@@ -433,7 +459,7 @@ impl Node {
     /// ([`Transport::set_snapshot_rate`](crate::transport::Transport::set_snapshot_rate)).
     pub fn set_snapshot_rate(&self, bytes_per_second: Option<u64>) {
         // A node that has stopped sends nothing.
-        if let Some(transport) = self.shared.transport.upgrade() {
+        if let Some(transport) = self.shared.host.transport.upgrade() {
             transport.set_snapshot_rate(bytes_per_second);
         }
     }
@@ -443,7 +469,7 @@ impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node")
             .field("id", &self.id())
-            .field("leadership", &*self.leadership.borrow())
+            .field("leadership", &*self.shared.leadership.borrow())
             .finish_non_exhaustive()
     }
 }

@@ -1,6 +1,7 @@
 //! Measures how long the parts of a node's work take.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use crate::message::Round;
 use crate::queue::pop_front_if;
 use crate::time::Timestamp;
 
-/// Durations since the node started.
+/// Durations since the node started. In a host they are those of all its groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -85,10 +86,20 @@ impl Histogram {
     }
 }
 
+/// The durations of a lone node, or of all groups of a host.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SharedLatencies(Arc<Mutex<Latencies>>);
+
+impl SharedLatencies {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Latencies> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// Measures the work that the event loop waits for.
 #[derive(Debug, Default)]
 pub(super) struct LatencyMeter {
-    pub(super) measured: Latencies,
+    pub(super) measured: SharedLatencies,
     uncommitted: VecDeque<Batch>,
     unapplied: VecDeque<Batch>,
     /// The heartbeat to each member whose answer is awaited.
@@ -115,12 +126,9 @@ impl LatencyMeter {
     }
 
     pub(super) fn committed(&mut self, through: LogIndex, now: Timestamp) {
-        end(
-            &mut self.uncommitted,
-            through,
-            now,
-            &mut self.measured.commit,
-        );
+        end(&mut self.uncommitted, through, |count, since| {
+            self.measured.lock().commit.record(now.since(since), count);
+        });
     }
 
     /// The appended entries may be replaced.
@@ -136,7 +144,9 @@ impl LatencyMeter {
     }
 
     pub(super) fn applied(&mut self, through: LogIndex, now: Timestamp) {
-        end(&mut self.unapplied, through, now, &mut self.measured.apply);
+        end(&mut self.unapplied, through, |count, since| {
+            self.measured.lock().apply.record(now.since(since), count);
+        });
     }
 
     pub(super) fn heartbeat_sent(&mut self, to: NodeId, round: Round, now: Timestamp) {
@@ -150,7 +160,8 @@ impl LatencyMeter {
         if let Some((awaited, since)) = self.heartbeats.get(&from)
             && *awaited == round
         {
-            let round_trip = self.measured.round_trips.entry(from).or_default();
+            let mut measured = self.measured.lock();
+            let round_trip = measured.round_trips.entry(from).or_default();
             round_trip.record(now.since(*since), 1);
             self.heartbeats.remove(&from);
         }
@@ -158,7 +169,7 @@ impl LatencyMeter {
 
     /// Forgets nodes that were removed.
     pub(super) fn learn(&mut self, membership: &Membership) {
-        let round_trips = &mut self.measured.round_trips;
+        let round_trips = &mut self.measured.lock().round_trips;
         round_trips.retain(|node, _| membership.contains(*node));
     }
 
@@ -170,14 +181,14 @@ impl LatencyMeter {
         if let Some(since) = self.snapshot_since.take()
             && is_taken
         {
-            self.measured.snapshot.record(now.since(since), 1);
+            self.measured.lock().snapshot.record(now.since(since), 1);
         }
     }
 }
 
-fn end(waiting: &mut VecDeque<Batch>, through: LogIndex, now: Timestamp, into: &mut Histogram) {
+fn end(waiting: &mut VecDeque<Batch>, through: LogIndex, mut record: impl FnMut(u64, Timestamp)) {
     while let Some(batch) = pop_front_if(waiting, |batch| batch.last <= through) {
-        into.record(now.since(batch.since), batch.count);
+        record(batch.count, batch.since);
     }
 }
 
@@ -212,11 +223,14 @@ mod tests {
         meter.appended(LogIndex::new(3), 3, at(0));
         meter.appended(LogIndex::new(4), 1, at(5));
         meter.committed(LogIndex::new(3), at(10));
-        assert_eq!(meter.measured.commit.count(), 3);
+        assert_eq!(meter.measured.lock().commit.count(), 3);
         meter.leadership_lost();
         meter.committed(LogIndex::new(4), at(99));
-        assert_eq!(meter.measured.commit.count(), 3);
-        assert_eq!(meter.measured.commit.sum(), Duration::from_millis(30));
+        assert_eq!(meter.measured.lock().commit.count(), 3);
+        assert_eq!(
+            meter.measured.lock().commit.sum(),
+            Duration::from_millis(30)
+        );
     }
 
     #[test]
@@ -225,11 +239,14 @@ mod tests {
         meter.heartbeat_sent(peer, Round(1), at(0));
         meter.heartbeat_sent(peer, Round(2), at(50));
         meter.heartbeat_answered(peer, Round(2), at(51));
-        assert!(meter.measured.round_trips.is_empty(), "round 1 is awaited");
+        assert!(
+            meter.measured.lock().round_trips.is_empty(),
+            "round 1 is awaited"
+        );
         meter.heartbeat_sent(peer, Round(200), at(6_000));
         meter.heartbeat_answered(peer, Round(1), at(6_001));
         meter.heartbeat_answered(peer, Round(200), at(6_002));
-        let measured = meter.measured.round_trips[&peer];
+        let measured = meter.measured.lock().round_trips[&peer];
         assert_eq!(
             (measured.count(), measured.sum()),
             (1, Duration::from_millis(2))

@@ -158,7 +158,7 @@ impl Node {
         if !self.shared.gate.enter(bytes) {
             return Err(ProposeError::Overloaded);
         }
-        let (reply, answer) = self.shared.replies.channel();
+        let (reply, answer) = self.shared.host.replies.channel();
         let proposal = Proposal::command(command).needing(version);
         Ok((proposal, Responder { reply, deadline }, answer))
     }
@@ -166,9 +166,9 @@ impl Node {
     /// Sends proposals. Returns their outcome for the case that no answer comes. If they cannot be sent,
     /// their responders are dropped, so that no caller waits for them.
     fn send_proposals(&self, request: Request) -> Outcome {
-        match self.requests.send(request) {
-            Ok(()) => Outcome::Unknown,
-            Err(_) => Outcome::NeverApplied,
+        match self.send(request) {
+            true => Outcome::Unknown,
+            false => Outcome::NeverApplied,
         }
     }
 

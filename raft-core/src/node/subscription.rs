@@ -79,7 +79,7 @@ impl Node {
         let begin = check.and_then(|check| check.replay);
         let hold = Hold::new(next.previous(), begin.is_some(), held_bytes_max);
         // If the node has stopped, the first call of `next` says so.
-        let _ = self.requests.send(Request::Hold(Arc::downgrade(&hold)));
+        self.send(Request::Hold(Arc::downgrade(&hold)));
         let cursor = Ok(Cursor {
             node: self.clone(),
             hold,
@@ -248,7 +248,7 @@ impl<T> Question<T> {
         let open = self.0.get_or_insert_with(|| {
             let (reply, answer) = oneshot::channel();
             // If the node has stopped, the reply is dropped.
-            let _ = node.requests.send(request(reply));
+            node.send(request(reply));
             answer
         });
         let answer = open.await;

@@ -75,6 +75,16 @@ pub trait LogStore: Send + 'static {
     #[doc(alias = "fsync")]
     fn sync(&mut self) -> Result<(), StoreError>;
 
+    /// As [`LogStore::sync`], for a log of a [`HostStore`](super::HostStore): the earlier calls, and those of
+    /// [`set_with_log`](super::StableStore::set_with_log), need not be durable before that store's next commit. The
+    /// default is [`LogStore::sync`].
+    ///
+    /// # Errors
+    /// As [`LogStore::sync`].
+    fn stage(&mut self) -> Result<(), StoreError> {
+        self.sync()
+    }
+
     /// Opens a reader for another thread. It sees at least the entries that the last sync made durable.
     ///
     /// # Errors

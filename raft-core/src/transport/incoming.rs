@@ -4,12 +4,10 @@ use std::fmt;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use tokio::sync::mpsc;
-
-use super::{Horizon, Inbound, Inbox};
+use super::inbox::{Inbound, Inbox, Recipient};
 use crate::id::{NodeId, Term};
 use crate::snapshot::{ContentDigest, SnapshotMeta};
-use crate::store::{SnapshotSink, SnapshotStore, StoreError};
+use crate::store::{SnapshotSink, StoreError};
 
 const SKIPPED_AT_ONCE_BYTES: u64 = 64 << 20;
 
@@ -33,9 +31,8 @@ pub struct IncomingSnapshot {
     skipped_to: u64,
     /// `Some` until the end.
     sink: Option<Box<dyn SnapshotSink>>,
-    snapshots: Arc<dyn SnapshotStore>,
-    term_and_commit: Arc<Horizon>,
-    control: mpsc::Sender<Inbound>,
+    replica: Arc<Recipient>,
+    inbox: Inbox,
 }
 
 impl Inbox {
@@ -52,7 +49,10 @@ impl Inbox {
         meta: SnapshotMeta,
     ) -> Result<SnapshotReceiver, StoreError> {
         let refuse = |detail: String| Err(StoreError::misuse(format!("node {from}"), &detail));
-        let now = self.term_and_commit.term();
+        let Some(replica) = &self.replica else {
+            return refuse("its snapshot was offered to a host: use Inbox::of_group".into());
+        };
+        let now = replica.term_and_commit.term();
         if term < now {
             return refuse(format!("its term {term} is over, this is term {now}"));
         }
@@ -60,10 +60,10 @@ impl Inbox {
         if !meta.is_possible_in(term) {
             return refuse(format!("{meta} cannot exist in term {term}"));
         }
-        if meta.id().index <= self.term_and_commit.committed() {
+        if meta.id().index <= replica.term_and_commit.committed() {
             return Ok(SnapshotReceiver::Unneeded);
         }
-        let sink = self.snapshots.receive(&meta)?;
+        let sink = replica.snapshots.receive(&meta)?;
         Ok(SnapshotReceiver::Wanted(IncomingSnapshot {
             from,
             term,
@@ -71,9 +71,8 @@ impl Inbox {
             kept: sink.kept(),
             skipped_to: 0,
             sink: Some(sink),
-            snapshots: Arc::clone(&self.snapshots),
-            term_and_commit: Arc::clone(&self.term_and_commit),
-            control: self.control.clone(),
+            replica: Arc::clone(replica),
+            inbox: self.clone(),
         }))
     }
 }
@@ -132,7 +131,7 @@ impl IncomingSnapshot {
         if let Some(sink) = self.sink.take() {
             sink.discard();
         }
-        let sink = self.snapshots.receive(&self.expected);
+        let sink = self.replica.snapshots.receive(&self.expected);
         let sink = sink.map_err(io::Error::other)?;
         (self.kept, self.skipped_to) = (sink.kept(), 0);
         self.sink = Some(sink);
@@ -145,7 +144,7 @@ impl IncomingSnapshot {
     /// # Errors
     /// The reason why the stream ends. `Ok(false)` if the snapshot has become unneeded.
     pub fn is_wanted(&self) -> io::Result<bool> {
-        let now = self.term_and_commit.term();
+        let now = self.replica.term_and_commit.term();
         if self.term < now {
             let term = self.term;
             return Err(invalid(format!(
@@ -153,7 +152,7 @@ impl IncomingSnapshot {
                 self.from
             )));
         }
-        Ok(self.expected.id().index > self.term_and_commit.committed())
+        Ok(self.expected.id().index > self.replica.term_and_commit.committed())
     }
 
     /// Discards the snapshot, because no later attempt will need it. May block.
@@ -169,10 +168,10 @@ impl IncomingSnapshot {
     /// `InvalidData` if the bytes are not those that were announced; all of them are discarded then.
     /// Otherwise the store's error.
     pub fn finish(self) -> io::Result<()> {
-        let (from, term, control) = (self.from, self.term, self.control.clone());
+        let (from, term, inbox) = (self.from, self.term, self.inbox.clone());
         let meta = self.complete()?;
         let received = Inbound::SnapshotReceived { from, term, meta };
-        control.blocking_send(received).map_err(io::Error::other)
+        inbox.tell(received).map_err(io::Error::other)
     }
 
     /// As [`Self::finish`], but without telling the node.

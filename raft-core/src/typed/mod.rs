@@ -70,12 +70,14 @@
 //! ```
 
 mod durable;
+mod host;
 mod node;
 mod records;
 mod session;
 
 pub use crate::deprecated::typed::*;
 pub use durable::{Batch, Durable, DurableError, DurableStateMachine};
+pub use host::{TypedHost, TypedStateMachines};
 pub use node::{TypedCommands, TypedError, TypedNode};
 pub use records::Records;
 pub use session::TypedSession;

@@ -20,6 +20,8 @@ use crate::membership::Priority;
 /// The largest number of election timeouts that a node leaves to voters of higher priority. With more, an
 /// election would take too long.
 const TURNS_MAX: usize = 3;
+/// The number of election timeouts that a drained host leaves to the others.
+const DRAINED_TURNS: usize = 2;
 /// The number of election timeouts for which a voter of higher priority must have been ready before the
 /// leadership is transferred to it. This is also the shortest time between two attempts, so that the
 /// leadership does not change back and forth.
@@ -51,7 +53,10 @@ impl NodeState {
             .map(|node| membership.priority(*node))
             .filter(|priority| *priority > own)
             .collect();
-        let defers = (turns as usize) < better.len().min(TURNS_MAX);
+        // A drained host should not lead either. It campaigns in the end, because no other node may be able to win.
+        let is_drained = (self.hosting.as_ref()).is_some_and(|hosting| hosting.is_draining);
+        let drained = if is_drained { DRAINED_TURNS } else { 0 };
+        let defers = (turns as usize) < (better.len() + drained).min(TURNS_MAX);
         self.backoff.turns += u32::from(defers);
         defers
     }
@@ -195,10 +200,14 @@ impl Leader {
 
     /// Whether `node` could lead at once: it answers, has caught up, is able to lead, and has not failed
     /// lately.
-    fn is_ready(&self, state: &NodeState, node: NodeId) -> bool {
+    pub(crate) fn is_ready(&self, state: &NodeState, node: NodeId) -> bool {
+        self.could_take_over(state, node) && !state.has_failed_lately(node)
+    }
+
+    /// As [`is_ready`](Self::is_ready), whatever the node's failures.
+    pub(crate) fn could_take_over(&self, state: &NodeState, node: NodeId) -> bool {
         self.counted_progress(state, node).is_some_and(|progress| {
-            let is_able =
-                !self.preferred.unable_to_lead.contains(&node) && !state.has_failed_lately(node);
+            let is_able = !self.preferred.unable_to_lead.contains(&node) && !state.is_down(node);
             state.has_heard(progress)
                 && is_able
                 && progress.matched >= self.preferred.caught_up_from

@@ -163,7 +163,8 @@ impl Raft {
     /// The leader wants to transfer its leadership to this node. So this node asks the voters whether they
     /// would follow it.
     pub(crate) fn on_prepare_to_lead(&mut self, from: NodeId, out: &mut Effects) {
-        if self.leader() != Some(from) || !self.state.could_lead() {
+        let is_draining = (self.state.hosting.as_ref()).is_some_and(|it| it.is_draining);
+        if self.leader() != Some(from) || !self.state.could_lead() || is_draining {
             return; // The leader gives the transfer up after a while.
         }
         let now = self.state.now;

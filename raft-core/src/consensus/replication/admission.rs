@@ -101,7 +101,10 @@ impl Leader {
         }
         // If nothing else waits, a proposal of any permitted size is accepted (rule 5).
         let waiting = self.unapplied_bytes + before;
-        let is_full = waiting > 0 && waiting + bytes > state.config.unapplied_bytes_max;
+        let share = state.hosting.as_ref().and_then(|it| it.unapplied_bytes_max);
+        let is_over = |bytes_max| waiting + bytes > bytes_max;
+        let is_full = waiting > 0
+            && (is_over(state.config.unapplied_bytes_max) || share.is_some_and(is_over));
         is_full.then_some(Refusal::Overloaded)
     }
 }

@@ -225,7 +225,9 @@ impl Leader {
         }
         let pause = self.heartbeat_pause(state);
         state.timers.set(Timer::Heartbeat, state.now + pause);
-        self.start_full_round(state, out);
+        if self.needs_round(state) {
+            self.start_full_round(state, out);
+        }
         for progress in self.peers.values_mut() {
             if let Replication::Probe { awaiting_reply, .. } = &mut progress.state {
                 // One probe with each heartbeat, because the last one may have been lost.
@@ -326,7 +328,9 @@ impl Leader {
     pub(crate) fn start_round(&mut self, state: &mut NodeState, out: &mut Effects) {
         self.round = Round(self.round.0 + 1);
         self.record_sent_round(state);
-        for (peer, progress) in self.peers.iter().filter(|(peer, _)| self.asks(**peer)) {
+        self.note_informed(state);
+        let is_asked = |peer: NodeId| self.asks(peer) && !state.is_down(peer);
+        for (peer, progress) in self.peers.iter().filter(|(peer, _)| is_asked(**peer)) {
             let heartbeat = heartbeat(state, self.round, progress, state.committed);
             state.send(*peer, heartbeat, out);
         }

@@ -5,6 +5,7 @@ mod apply;
 mod commit;
 mod follower;
 mod forward;
+mod idle;
 mod leader;
 
 use super::effect::{Effect, Effects};
@@ -39,7 +40,7 @@ impl Leader {
 
     /// Sends everything that the follower's window has room for.
     pub(super) fn replicate_to(&mut self, to: NodeId, state: &mut NodeState, out: &mut Effects) {
-        let Some(progress) = self.peers.get_mut(&to) else {
+        let Some(progress) = self.peers.get_mut(&to).filter(|_| !state.is_down(to)) else {
             return;
         };
         loop {
@@ -257,6 +258,10 @@ impl Leader {
         // The log is not kept for a follower that does not answer.
         let needed_after = |progress: &Progress| progress.needed_after(state.has_heard(progress));
         let needed = self.peers.values().filter_map(needed_after);
+        // A purge for the host leaves no trailing entries, so those that a follower lacks are kept.
+        let lagging = self.peers.values();
+        let lagging = lagging.filter(|progress| state.is_crowded() && state.has_heard(progress));
+        let needed = needed.chain(lagging.map(|progress| progress.matched));
         needed.min().unwrap_or(LogIndex::new(u64::MAX))
     }
 }

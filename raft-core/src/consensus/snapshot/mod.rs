@@ -48,8 +48,12 @@ impl NodeState {
         self.await_snapshot();
     }
 
-    /// The time for a snapshot has come: an entry that no snapshot contains was applied long enough ago.
-    pub(super) fn on_snapshot_due(&mut self, out: &mut Effects) {
+    /// The time for a snapshot has come: an entry that no snapshot contains was applied long enough ago, or the host
+    /// needs the room.
+    pub(super) fn on_snapshot_due(&mut self, needed_after: LogIndex, out: &mut Effects) {
+        if self.is_crowded() {
+            self.purge_unneeded(needed_after);
+        }
         if self.apply.applied > self.snapshot_end() {
             self.ask_for_snapshot(out);
         }
@@ -133,10 +137,10 @@ impl NodeState {
         self.purge_unneeded(needed_after.max(needed_at_most));
     }
 
-    /// Purges the log that the newest snapshot replaces, except entries after `needed_after`. A full disk keeps
-    /// no other entries of that part.
+    /// Purges the log that the newest snapshot replaces, except entries after `needed_after`. A full disk and a full log
+    /// of a host keep no other entries of that part.
     pub(super) fn purge_unneeded(&mut self, needed_after: LogIndex) {
-        let through = match self.disk_is_full {
+        let through = match self.disk_is_full || self.is_crowded() {
             true => self.snapshot_end(),
             false => self.compaction.purge_through.min(self.fallback_end()),
         };

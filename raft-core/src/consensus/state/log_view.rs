@@ -305,6 +305,11 @@ impl LogView {
         self.newest.shrink(self.newest_bytes_max, self.durable);
     }
 
+    /// Removes the entries through `index` from memory, as far as they are on disk.
+    pub(crate) fn evict_through(&mut self, index: LogIndex) {
+        self.newest.shrink(0, index.min(self.durable));
+    }
+
     /// Checks the relations between the parts.
     pub(crate) fn check(&self) {
         let entries = self.last.id.index.distance_from(self.base.id.index);

@@ -103,6 +103,9 @@ pub(crate) struct NodeState {
     /// The repair of damaged or empty stores. `None` when the group counts this incarnation.
     pub(crate) repair: Option<Repair>,
 
+    /// `None` for a lone node.
+    pub(crate) hosting: Option<Hosting>,
+
     /// Whether the free space on the disk is below the reserve (`admission`).
     pub(crate) disk_is_full: bool,
     /// The number of invalid messages that were dropped.
@@ -295,6 +298,21 @@ pub(crate) struct Repair {
     pub(crate) is_suspended: bool,
 }
 
+/// The facts that a host has told one of its replicas (`hosted`).
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Hosting {
+    /// The members that cannot be reached.
+    pub(crate) down: Vec<NodeId>,
+    /// Whether a write of any group has waited for too long.
+    pub(crate) is_disk_stalled: bool,
+    /// Whether this node takes over no leadership by a transfer.
+    pub(crate) is_draining: bool,
+    /// This group's share of the host's limit for proposals that are not applied, in bytes.
+    pub(crate) unapplied_bytes_max: Option<usize>,
+    /// The host's log is full, so this group's log should be purged through this index.
+    pub(crate) purge_wanted: LogIndex,
+}
+
 /// A node with its incarnation.
 pub(crate) type Replica = (NodeId, Incarnation);
 
@@ -314,6 +332,17 @@ impl NodeState {
     /// Whether the follower with this progress was heard within an election timeout.
     pub(crate) fn has_heard(&self, progress: &Progress) -> bool {
         self.now.since(progress.last_contact) < self.config.election_timeout
+    }
+
+    /// Whether the host has said that `node` cannot be reached.
+    pub(crate) fn is_down(&self, node: NodeId) -> bool {
+        (self.hosting.as_ref()).is_some_and(|hosting| hosting.down.contains(&node))
+    }
+
+    /// Whether the host needs the room that this group's log takes.
+    pub(crate) fn is_crowded(&self) -> bool {
+        let purged = self.log.base().id.index;
+        (self.hosting.as_ref()).is_some_and(|hosting| purged < hosting.purge_wanted)
     }
 
     /// Every other member.

@@ -42,6 +42,9 @@ pub(crate) struct Progress {
     pub(crate) verified: LogIndex,
     /// The commit index in the last commit notice to the follower.
     pub(crate) noticed: LogIndex,
+    /// In a host: the first round of heartbeats that told the follower that the whole log is committed, and the end of
+    /// that log.
+    pub(crate) informed: Option<(Round, LogIndex)>,
     /// The latest version of commands that the follower's state machine knows, according to its last reply to
     /// a heartbeat. `None` before the first reply.
     pub(crate) command_version: Option<u16>,

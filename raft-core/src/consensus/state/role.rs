@@ -39,6 +39,8 @@ pub(crate) struct Follower {
     /// Set while the leader wants to transfer its leadership to this node: the time at which this node began
     /// to ask the voters, and their answers.
     pub(crate) readiness: Option<(Timestamp, VoteTally)>,
+    /// Whether the host watches the leader, in place of the election timer (`hosted`).
+    pub(crate) is_delegated: bool,
 }
 
 /// The answers of the voters to a candidate, a pre-candidate, or the target of a transfer. Each voter counts
@@ -66,6 +68,8 @@ pub(crate) struct Leader {
     /// The state of each other member, and for a while of removed ones, as far as this leader knows
     /// (`progress`).
     pub(crate) peers: BTreeMap<NodeId, Progress>,
+    /// The peers that the host watches, in place of heartbeats (`hosted`).
+    pub(crate) delegated: Vec<NodeId>,
     /// The snapshots that the leader is sending.
     pub(crate) snapshots: SnapshotAttempts,
     /// The last round of heartbeats that has begun.

@@ -11,7 +11,7 @@ use crate::time::Timestamp;
 
 impl Replica {
     /// Tells the form of the transport's addresses, and the address at which others reach this node if its settings say so.
-    pub fn set_addressing(&mut self, form: AddressForm, own: Option<String>) {
+    pub(crate) fn set_addressing(&mut self, form: AddressForm, own: Option<String>) {
         self.stated_addresses.form = form;
         self.own_address = own;
         self.state_own_address();
@@ -19,7 +19,14 @@ impl Replica {
 
     pub(super) fn state_own_address(&mut self) {
         if let Some(address) = self.own_address.clone() {
-            self.stated_addresses.state(self.identity.node, address);
+            self.state_address(self.identity.node, &address);
+        }
+    }
+
+    /// `node` has stated its address. In a host most replicas have it in their membership, and keep no copy.
+    pub(crate) fn state_address(&mut self, node: NodeId, address: &str) {
+        if !self.is_hosted || self.stated_addresses.is_news(node, address) {
+            self.stated_addresses.state(node, address.to_owned());
         }
     }
 
@@ -56,7 +63,7 @@ impl Replica {
             node == status.id || peers.any(|peer| peer.id == node && peer.last_contact < silence)
         });
         if let Some(change) = change_of(&self.stated_addresses.due(self.now)) {
-            tracing::info!(?change, "members have moved");
+            log!(self, info, ?change, "members have moved");
             // No caller waits for the answer. A refused change is requested again later.
             self.push_event(Event::ChangeRequested(change));
         }
@@ -72,7 +79,7 @@ impl Replica {
 
     pub(super) fn on_duplicate(&mut self, node: NodeId, address: String, duplicate: String) {
         self.counters.duplicate_nodes += 1;
-        tracing::warn!(
+        log!(self, warn,
             peer = %node,
             address,
             duplicate,
@@ -91,7 +98,7 @@ impl Replica {
         let status = self.raft.status();
         let is_empty = status.last.index <= LogIndex::FIRST && status.snapshot.is_none();
         if is_empty && *self.published.later_epoch.borrow() < Some(epoch) {
-            tracing::warn!(
+            log!(self, warn,
                 %epoch,
                 "this node has no data, and its group was recovered: it joins when it starts again with this \
                  recovery epoch (NodeBuilder::recovery_epoch)"

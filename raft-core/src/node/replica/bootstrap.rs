@@ -7,17 +7,18 @@
 use tokio::sync::oneshot;
 
 use super::Replica;
+use crate::address::AddressForm;
 use crate::consensus::{Effect, Event, Raft, Recovery, Refusal, Write};
 use crate::entry::{Entry, Payload, Proposal};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
-use crate::id::{ChainLink, LogId, LogIndex, RecoveryEpoch, Term};
+use crate::id::{ChainLink, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::membership::Membership;
 use crate::node::error::FoundError;
 use crate::time::ClusterTime;
 
 impl Replica {
-    pub(in crate::node) fn bootstrap(
+    pub(crate) fn bootstrap(
         &mut self,
         membership: Membership,
         reply: oneshot::Sender<Result<(), FoundError>>,
@@ -42,7 +43,9 @@ impl Replica {
         }
         let first = self.first_entry(membership);
         let first = first.map_err(FoundError::InvalidMembership)?;
-        self.raft = self.core_with(first.clone());
+        let core = self.core_with(first.clone());
+        let former = std::mem::replace(&mut self.raft, core);
+        self.raft.keep_hosting(former);
         self.pending.proposals.fail_reads(&Refusal::NotLeader(None));
         let (at, membership) = (first.id(), self.raft.membership());
         self.execute(Effect::Persist(Write {
@@ -59,19 +62,7 @@ impl Replica {
     }
 
     fn first_entry(&self, membership: Membership) -> Result<Entry, String> {
-        let node = self.identity.node;
-        if !membership.contains(node) {
-            return Err(format!("node {node} is not in it ({membership}): add it"));
-        }
-        if !membership.is_founding() || membership.founding().is_some() {
-            return Err("it is that of an existing group: use Membership::of_voters".into());
-        }
-        // No node dials a sole member, so it may have a placeholder such as port 0.
-        if membership.members().len() > 1 {
-            let form = self.stated_addresses.form;
-            let checked = form.check_members(&membership, None);
-            checked.map_err(|error| error.to_string())?;
-        }
+        check_initial_membership(&membership, self.identity.node, self.stated_addresses.form)?;
         let payload = Payload::membership(membership).map_err(|error| error.to_string())?;
         let (term, proposal) = (Term::ZERO.next(), Proposal::new(payload));
         Ok(Entry::new(
@@ -90,5 +81,24 @@ impl Replica {
         let replayed = recovery.replay(first);
         replayed.expect("the first entry follows the origin");
         Raft::new(self.setup.clone(), recovery, LogIndex::ZERO, self.now)
+    }
+}
+
+/// Checks that `node` can bootstrap a group with this membership. The error says why not.
+pub(crate) fn check_initial_membership(
+    membership: &Membership,
+    node: NodeId,
+    form: AddressForm,
+) -> Result<(), String> {
+    if !membership.contains(node) {
+        return Err(format!("node {node} is not in it ({membership}): add it"));
+    }
+    if !membership.is_founding() || membership.founding().is_some() {
+        return Err("it is that of an existing group: use Membership::of_voters".into());
+    }
+    // No node dials a sole member, so it may have a placeholder such as port 0.
+    match membership.members().len() {
+        1 => Ok(()),
+        _ => (form.check_members(membership, None)).map_err(|error| error.to_string()),
     }
 }

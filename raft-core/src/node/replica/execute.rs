@@ -156,9 +156,9 @@ impl Replica {
         if let Some(leader) = leader {
             let is_known = (before.term, before.leader) == (leadership.term, Some(leader));
             self.counters.leader_changes += u64::from(!is_known);
-            tracing::info!(%node, %leader, term, %reason, "the group has a leader");
+            log!(self, info, %node, %leader, term, %reason, "the group has a leader");
         } else if before.role == RoleName::Leader && gives_up {
-            tracing::warn!(%node, term, %reason, "this node steps down as leader");
+            log!(self, warn, %node, term, %reason, "this node steps down as leader");
         } else {
             tracing::debug!(%node, role, term, %reason, "no leader yet");
         }
@@ -174,15 +174,18 @@ impl Replica {
 
     fn leaderless(&mut self, lasts: Duration, reason: LeadershipReason) {
         let node = self.identity.node;
-        tracing::warn!(%node, ?lasts, %reason, "no leader is known");
+        log!(self, warn, %node, ?lasts, %reason, "no leader is known");
         self.publish(NodeEvent::Leaderless { lasts, reason });
     }
 
     fn membership_changed(&mut self, at: LogId, membership: Arc<Membership>) {
-        tracing::info!(%at, %membership, "membership changed");
-        self.peers.learn(&membership);
-        self.output(Output::Members(peers_of(&membership)));
-        self.latency.learn(&membership);
+        log!(self, info, %at, %membership, "membership changed");
+        let members = peers_of(&membership);
+        self.peers.learn(&members);
+        self.output(Output::Members(members));
+        if !self.is_hosted {
+            self.latency.learn(&membership);
+        }
         self.silence.learn(&membership);
         self.stated_addresses.learn(self.now, at.index, &membership);
         self.publish(NodeEvent::MembershipChanged { at, membership });
@@ -192,6 +195,7 @@ impl Replica {
         let node = self.identity.node;
         tracing::warn!(
             %node,
+            group = %self.identity.group,
             own = %self.identity.incarnation,
             voting = %by,
             "another incarnation of this node has its vote, so this one abstains and does not count towards a \
@@ -202,7 +206,7 @@ impl Replica {
     }
 
     fn removed(&mut self, at: LogId) {
-        tracing::warn!(
+        log!(self, warn,
             node = %self.identity.node,
             %at,
             "this node is no longer a member of the group, and campaigns only rarely from now on. If it was \
@@ -213,7 +217,7 @@ impl Replica {
     }
 
     fn rebuilding(&mut self, reason: String) {
-        tracing::warn!(
+        log!(self, warn,
             node = %self.identity.node,
             own = %self.identity.incarnation,
             reason,
@@ -224,12 +228,12 @@ impl Replica {
     }
 
     fn repaired(&mut self) {
-        tracing::info!(node = %self.identity.node, "repaired: the group counts this node again");
+        log!(self, info, node = %self.identity.node, "repaired: the group counts this node again");
         self.publish(NodeEvent::Rebuilt);
     }
 
     fn loss_found(&mut self, acknowledged: LogIndex, last: LogIndex) {
-        tracing::error!(
+        tracing::error!(group = %self.identity.group,
             %acknowledged,
             %last,
             "this node's disk has lost entries that it had acknowledged: an old copy was put back, or the disk \
@@ -239,7 +243,7 @@ impl Replica {
     }
 
     fn peer_lost_entries(&mut self, node: NodeId, acknowledged: LogIndex, last: LogIndex) {
-        tracing::error!(
+        tracing::error!(group = %self.identity.group,
             peer = %node,
             %acknowledged,
             %last,
@@ -254,12 +258,12 @@ impl Replica {
     }
 
     fn obstructed(&mut self, obstacle: Obstacle) {
-        tracing::warn!("no leader: {obstacle}");
+        log!(self, warn, "no leader: {obstacle}");
         self.publish(NodeEvent::Obstructed(obstacle));
     }
 
     fn dropped(&mut self, invalid_message: InvalidMessage) {
-        tracing::warn!(?invalid_message, "dropped an invalid message from a peer");
+        tracing::warn!(group = %self.identity.group, ?invalid_message, "dropped an invalid message from a peer");
         self.publish(NodeEvent::InvalidMessageDropped(invalid_message));
     }
 }

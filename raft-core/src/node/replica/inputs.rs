@@ -33,7 +33,7 @@ impl Replica {
             } => self.on_duplicate(node, address, duplicate),
             Inbound::LaterEpoch(epoch) => self.on_later_epoch(epoch),
             Inbound::SnapshotReceived { from, term, meta } => {
-                tracing::info!(%from, %meta, "snapshot received");
+                log!(self, info, %from, %meta, "snapshot received");
                 self.snapshotting.stored(&meta);
                 self.retention.snapshot_stored(meta.id().index, meta.size);
                 let received = meta.clone();
@@ -58,6 +58,11 @@ impl Replica {
                 last,
                 outcome,
             } => self.on_snapshot_sent(to, term, last, outcome),
+            // Only a host takes these.
+            Inbound::Envelope { .. }
+            | Inbound::HostMessage { .. }
+            | Inbound::LoneNode(_)
+            | Inbound::OfGroup { .. } => {}
         }
     }
 
@@ -69,11 +74,11 @@ impl Replica {
         outcome: Result<(), String>,
     ) {
         if let Err(detail) = outcome {
-            tracing::warn!(%to, detail, "snapshot not sent");
+            log!(self, warn, %to, detail, "snapshot not sent");
             self.publish(NodeEvent::SnapshotNotSent { to, detail });
             self.push_event(Event::SnapshotNotSent { to, term, last });
         } else {
-            tracing::info!(%to, %last, "snapshot sent");
+            log!(self, info, %to, %last, "snapshot sent");
             self.publish(NodeEvent::SnapshotSent { to, last });
             self.push_event(Event::SnapshotSent { to, term, last });
         }
@@ -95,8 +100,11 @@ impl Replica {
         match completion {
             Completion::Persisted(persisted, took) => {
                 self.counters.log_syncs += persisted.log_syncs;
-                let log_sync = &mut self.latency.measured.log_sync;
-                log_sync.record(took, persisted.log_syncs);
+                // A host counts each commit once.
+                if !self.is_hosted {
+                    let log_sync = &mut self.latency.measured.lock().log_sync;
+                    log_sync.record(took, persisted.log_syncs);
+                }
                 self.push_event(Event::Persisted(persisted.through));
                 if let Some(reply) = self.bootstrapping.take() {
                     // Fails if the caller has gone.
@@ -116,15 +124,13 @@ impl Replica {
             Completion::FetchMissing(.., error) => {
                 self.stop_for(StopReason::Store(Arc::new(error)));
             }
-            Completion::Applied(progress) | Completion::Performed(_, progress) => {
-                self.on_progress(progress);
-            }
+            Completion::Applied(progress) => self.on_progress(progress),
             Completion::SnapshotWritten(result) => {
                 self.on_snapshot_ended(&result.map_err(SnapshotError::Failed));
             }
             Completion::StateWanted(delivery) => self.member_needs_state(delivery),
             Completion::SnapshotUnreadable { to, term, detail } => {
-                tracing::error!(%to, detail, "failed to read the snapshot to send");
+                tracing::error!(group = %self.identity.group, %to, detail, "failed to read the snapshot to send");
                 self.publish(NodeEvent::SnapshotUnreadable { to, detail });
                 self.push_event(Event::SnapshotUnreadable { to, term });
             }
@@ -135,13 +141,15 @@ impl Replica {
 
     fn on_disk_space(&mut self, is_full: bool, free: u64) {
         if is_full {
-            tracing::warn!(
+            log!(
+                self,
+                warn,
                 free_mib = free >> 20,
                 "the disk is nearly full: free some space. Writes fail when no quorum has more than disk_reserve"
             );
             self.publish(NodeEvent::DiskFull { free });
         } else {
-            tracing::info!(free_mib = free >> 20, "the disk has room again");
+            log!(self, info, free_mib = free >> 20, "the disk has room again");
             self.publish(NodeEvent::DiskHasRoom { free });
         }
         self.retention.disk_is_full = is_full;
@@ -179,18 +187,21 @@ impl Replica {
             self.push_event(Event::Responded { to, responses });
         }
         if progress.restored > 0 {
-            self.follow_ups
+            self.queues
+                .follow_ups
                 .push_back(FollowUp::Restored(progress.restored));
         }
         if progress.is_delayed {
-            self.follow_ups.push_back(FollowUp::Delayed);
+            self.queues.follow_ups.push_back(FollowUp::Delayed);
         }
         for replaced in progress.replaced {
-            self.follow_ups
+            self.queues
+                .follow_ups
                 .push_back(FollowUp::Replaced(Box::new(replaced)));
         }
         for frozen in progress.frozen {
-            self.follow_ups
+            self.queues
+                .follow_ups
                 .push_back(FollowUp::Frozen(frozen.map(Box::new)));
         }
     }

@@ -1,7 +1,7 @@
 //! One member of one group, without threads, timers or I/O.
 //!
 //! A replica is the core and all bookkeeping around it. Inputs go in; messages, writes, jobs and a deadline come out. Its
-//! driver is the event loop or the simulator. A turn is:
+//! driver is a host or the simulator. A turn is:
 //!
 //! ```text
 //! set_time
@@ -14,19 +14,32 @@
 //! After each of these calls the driver takes every `next_event`, makes a `step` with it, and executes the effects. It
 //! performs every `next_output` before the next step. So the simulator can check the core between any two steps.
 
+/// Logs an occurrence that is usual for a group. A host has too many groups for that, and logs a summary instead.
+macro_rules! log {
+    ($replica:expr, $level:ident, $($rest:tt)+) => {
+        match $replica.is_hosted {
+            true => tracing::debug!(group = %$replica.identity.group, $($rest)+),
+            false => tracing::$level!($($rest)+),
+        }
+    };
+}
+
 mod addresses;
 mod bootstrap;
 mod deferred;
 mod execute;
+mod hosted;
 mod inputs;
 pub(crate) mod output;
-pub(super) mod peers;
+pub(crate) mod peers;
 pub(crate) mod published;
 mod requests;
 mod silence;
 mod snapshots;
 mod stated_addresses;
 mod subscribers;
+
+pub(crate) use bootstrap::check_initial_membership;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -37,8 +50,8 @@ use tokio::sync::{oneshot, watch};
 
 use self::deferred::{FollowUp, Proposals, Reads};
 use self::output::Output;
-use self::peers::Peers;
-use self::published::{Published, ReadView};
+use self::peers::{Peers, peers_of};
+use self::published::{DELEGATED, Published, ReadView};
 use self::silence::Silence;
 use self::stated_addresses::StatedAddresses;
 use super::error::{FoundError, StopReason};
@@ -68,11 +81,7 @@ pub struct Replica {
     setup: Setup,
     raft: Raft,
     now: Timestamp,
-    /// The events that the core is still to get.
-    events: VecDeque<Event>,
-    /// The rest of the present input. Each part is handled when `events` is empty.
-    follow_ups: VecDeque<FollowUp>,
-    outputs: VecDeque<Output>,
+    queues: Queues,
     proposals: Proposals,
     reads: Reads,
     pending: PendingRequests,
@@ -85,7 +94,7 @@ pub struct Replica {
     /// The number of snapshots that the machine still has to restore.
     restores: usize,
     applied: LogIndex,
-    pub(super) published: Arc<Published>,
+    pub(crate) published: Arc<Published>,
     /// The view that readers have. `None` before the first.
     view: Option<ReadView>,
     /// The last write of the core.
@@ -104,13 +113,25 @@ pub struct Replica {
     stated_addresses: StatedAddresses,
     /// The address at which others reach this node, if its settings say so.
     own_address: Option<String>,
-    pub(super) leadership: watch::Sender<Leadership>,
-    pub(super) counters: Counters,
+    pub(crate) leadership: watch::Sender<Leadership>,
+    pub(crate) counters: Counters,
     latency: LatencyMeter,
     /// Whether the node is transferring its leadership before it shuts down.
     leaving: bool,
     /// The reason why the node must stop, if it must. The first reason counts.
     stop: Option<StopReason>,
+    /// Whether it shares its host with other groups.
+    is_hosted: bool,
+}
+
+/// The queues that are empty between two inputs.
+#[derive(Default)]
+pub(crate) struct Queues {
+    /// The events that the core is still to get.
+    events: VecDeque<Event>,
+    /// The rest of the present input. Each part is handled when `events` is empty.
+    follow_ups: VecDeque<FollowUp>,
+    outputs: VecDeque<Output>,
 }
 
 impl Replica {
@@ -126,16 +147,14 @@ impl Replica {
         let raft = Raft::new(setup.clone(), recovery, applied.index, now);
         let (status, config) = (raft.status(), &setup.config);
         let mut peers = Peers::default();
-        peers.learn(&status.membership);
+        peers.learn(&peers_of(&status.membership));
         let mut pending = PendingRequests::new(config, applied.index);
         pending.time = applied.time;
         let mut replica = Self {
             identity,
             raft,
             now,
-            events: VecDeque::new(),
-            follow_ups: VecDeque::new(),
-            outputs: VecDeque::new(),
+            queues: Queues::default(),
             proposals: Proposals::default(),
             reads: Reads::default(),
             pending,
@@ -162,6 +181,7 @@ impl Replica {
             latency: LatencyMeter::default(),
             leaving: false,
             stop: None,
+            is_hosted: false,
             setup,
         };
         replica.publish_reads();
@@ -205,22 +225,22 @@ impl Replica {
             self.push_event(Event::TimePassed);
         }
         if self.stated_addresses.deadline().is_some() {
-            self.follow_ups.push_back(FollowUp::Addresses);
+            self.queues.follow_ups.push_back(FollowUp::Addresses);
         }
     }
 
     /// Queues an event for the core.
     pub fn push_event(&mut self, event: Event) {
-        self.events.push_back(event);
+        self.queues.events.push_back(event);
     }
 
     /// The event for the next [step](Self::step). `None` when the last input is handled, or the replica must stop.
     pub fn next_event(&mut self) -> Option<Event> {
         while self.stop.is_none() {
-            if let Some(event) = self.events.pop_front() {
+            if let Some(event) = self.queues.events.pop_front() {
                 return Some(event);
             }
-            let follow_up = self.follow_ups.pop_front()?;
+            let follow_up = self.queues.follow_ups.pop_front()?;
             self.follow_up(follow_up);
         }
         None
@@ -239,10 +259,16 @@ impl Replica {
         self.raft.step(self.now, event, effects);
         // Before the effects, because one of them may give up the lease, or tell a commit.
         self.publish_reads();
+        if self.is_hosted {
+            self.publish_end_of_delegation();
+        }
         if let Some(claim) = claims_to_lead {
             let now = self.raft.leadership();
             if (now.leader, now.term) == claim {
-                let heard = self.now.as_nanos().saturating_add(1);
+                let heard = match now.leader.is_some_and(|it| self.raft.is_delegated(it)) {
+                    true => DELEGATED,
+                    false => self.now.as_nanos().saturating_add(1),
+                };
                 self.published.leader_heard.store(heard, Ordering::Relaxed);
             }
         }
@@ -250,11 +276,11 @@ impl Replica {
 
     /// The oldest work that the driver has not taken yet.
     pub fn next_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        self.queues.outputs.pop_front()
     }
 
     /// Begins work that has waited for the other inputs of the turn. Returns whether there was any.
-    pub(super) fn settle(&mut self) -> bool {
+    pub(crate) fn settle(&mut self) -> bool {
         self.propose_part() || self.serve_subscribers()
     }
 
@@ -268,20 +294,20 @@ impl Replica {
     }
 
     /// Whether no caller waits for a proposal or a read.
-    pub(super) fn has_no_callers(&self) -> bool {
+    pub(crate) fn has_no_callers(&self) -> bool {
         self.pending.is_empty()
     }
 
     /// The reason why the driver must [finish](Self::finish) the replica, if it must.
-    pub(super) fn stop_reason(&self) -> Option<&StopReason> {
+    pub(crate) fn stop_reason(&self) -> Option<&StopReason> {
         self.stop.as_ref()
     }
 
     /// Publishes the stop, and asks to record a fault. Perform that write before the callers learn of the stop.
-    pub(super) fn resign(&mut self, reason: &StopReason) {
+    pub(crate) fn resign(&mut self, reason: &StopReason) {
         match reason {
-            StopReason::Shutdown => tracing::info!("node is shutting down"),
-            reason => tracing::error!(%reason, "node stops"),
+            StopReason::Shutdown | StopReason::Deleted => log!(self, info, "node is shutting down"),
+            reason => tracing::error!(group = %self.identity.group, %reason, "node stops"),
         }
         self.publish_stop();
         // The record keeps a supervisor from starting the node again. If the store has failed and it cannot be
@@ -303,7 +329,7 @@ impl Replica {
     }
 
     fn output(&mut self, output: Output) {
-        self.outputs.push_back(output);
+        self.queues.outputs.push_back(output);
     }
 
     /// Sends an event to all listeners.
@@ -322,7 +348,7 @@ impl Replica {
     }
 
     /// Makes no further step.
-    fn stop_for(&mut self, reason: StopReason) {
+    pub(crate) fn stop_for(&mut self, reason: StopReason) {
         self.published.close();
         self.stop.get_or_insert(reason);
     }

@@ -13,10 +13,9 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    /// Takes the addresses from a membership.
-    pub(super) fn learn(&mut self, membership: &Membership) {
-        let members = peers_of(membership).into_iter();
-        self.known.extend(members.map(|peer| (peer.id, peer)));
+    /// Takes the addresses of the members.
+    pub(super) fn learn(&mut self, members: &[Peer]) {
+        (self.known).extend(members.iter().map(|peer| (peer.id, peer.clone())));
     }
 
     /// Calls `with` with the peer. A node that was never a member, such as one that asks and does not know

@@ -86,7 +86,7 @@ impl Replica {
     }
 
     /// Keeps a part of a backup until there is room for it.
-    pub(in crate::node) fn restore_part(&mut self, part: RestorationPart) {
+    pub(crate) fn restore_part(&mut self, part: RestorationPart) {
         self.restoring.push(part);
     }
 
@@ -115,11 +115,7 @@ impl Replica {
 
     /// Answers at the end of the first turn by which the core has made more than this number of steps. So the status
     /// shows all earlier proposals, on which a barrier relies.
-    pub(in crate::node) fn status_after(
-        &mut self,
-        steps: u64,
-        reply: oneshot::Sender<Box<Status>>,
-    ) {
+    pub(crate) fn status_after(&mut self, steps: u64, reply: oneshot::Sender<Box<Status>>) {
         self.status_waiters.push((steps, reply));
     }
 
@@ -142,7 +138,7 @@ impl Replica {
             snapshot_age: snapshot.map(|newest| raft.time.since(newest.header.time)),
             raft,
             counters: self.counters,
-            latencies: self.latency.measured.clone(),
+            latencies: self.latency.measured.lock().clone(),
             proposals_waiting: self.pending.proposals(),
             peer_connections: None,
             sessions: None,
@@ -180,7 +176,7 @@ impl Replica {
     ) {
         self.pending.administration.transfer_asked(reply);
         self.push_event(Event::TransferRequested(to));
-        self.follow_ups.push_back(FollowUp::TransferBegun);
+        self.queues.follow_ups.push_back(FollowUp::TransferBegun);
     }
 
     pub(super) fn transfer_ended(&mut self, outcome: Result<NodeId, TransferError>) {
@@ -198,7 +194,7 @@ impl Replica {
 
     /// Stops the node. A leader transfers its leadership first; the core limits this to one election
     /// timeout.
-    pub(in crate::node) fn shut_down(&mut self) {
+    pub(crate) fn shut_down(&mut self) {
         if self.leaving {
             return;
         }

@@ -60,6 +60,12 @@ impl Silence {
         false
     }
 
+    /// The member cannot be reached. Returns whether it has become silent.
+    pub(super) fn lose(&mut self, node: NodeId) -> bool {
+        let contact = self.members.get_mut(&node);
+        contact.is_some_and(|it| std::mem::replace(it, Contact::Silent) != Contact::Silent)
+    }
+
     /// Returns whether the member was silent.
     pub(super) fn heartbeat_answered(&mut self, from: NodeId) -> bool {
         let contact = self.members.get_mut(&from);

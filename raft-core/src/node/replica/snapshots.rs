@@ -75,7 +75,7 @@ impl Replica {
             Err(error) => {
                 self.counters.snapshots_failed += 1;
                 let detail = error.to_string();
-                tracing::warn!(detail, "failed to take a snapshot");
+                log!(self, warn, detail, "failed to take a snapshot");
                 self.publish(NodeEvent::SnapshotFailed { detail });
                 if ended.for_core {
                     self.push_event(Event::SnapshotNotTaken);
@@ -90,7 +90,7 @@ impl Replica {
     /// A backup has become the state, and a snapshot.
     pub(super) fn on_replaced(&mut self, replaced: Replaced) {
         let Replaced { meta, ends_delay } = replaced;
-        tracing::info!(%meta, "a backup has replaced the state");
+        log!(self, info, %meta, "a backup has replaced the state");
         self.publish(NodeEvent::BackupRestored { at: meta.id() });
         if ends_delay {
             self.on_snapshot_ended(&Ok(meta));
@@ -101,7 +101,7 @@ impl Replica {
     }
 
     fn on_snapshot_taken(&mut self, meta: SnapshotMeta) {
-        tracing::info!(%meta, "snapshot taken");
+        log!(self, info, %meta, "snapshot taken");
         self.retention.snapshot_stored(meta.id().index, meta.size);
         self.retain_snapshots();
         self.publish(NodeEvent::SnapshotTaken(meta.clone()));

@@ -82,6 +82,11 @@ impl StatedAddresses {
         self.note(node, address, false);
     }
 
+    /// Whether a membership that has `node` at a different address is in force, or the node has stated one before.
+    pub(super) fn is_news(&self, node: NodeId, address: &str) -> bool {
+        self.stated.contains_key(&node) || self.members.get(&node).is_some_and(|it| it != address)
+    }
+
     fn note(&mut self, node: NodeId, address: String, is_hearsay: bool) {
         if let Err(reason) = self.form.check(&address) {
             tracing::debug!(%node, reason, "ignored the address that a member states");

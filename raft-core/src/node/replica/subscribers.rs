@@ -10,12 +10,12 @@ use crate::node::workers::log_reader::LogRead;
 
 impl Replica {
     /// Keeps the entries that a subscription needs, until it drops the hold.
-    pub(in crate::node) fn hold(&mut self, hold: Weak<Hold>) {
+    pub(crate) fn hold(&mut self, hold: Weak<Hold>) {
         self.retention.add(hold);
     }
 
     /// Keeps a read until its first entry is applied.
-    pub(in crate::node) fn read_log(&mut self, read: LogRead) {
+    pub(crate) fn read_log(&mut self, read: LogRead) {
         self.log_reads.retain(|read| !read.reply.is_closed());
         self.log_reads.push(read);
     }
@@ -33,7 +33,9 @@ impl Replica {
                 // The log may still have uncommitted entries there. Fails if the subscriber has gone.
                 let _ = read.reply.send(Err(self.installed));
             } else {
-                self.outputs.push_back(Output::ReadLog(read, applied));
+                self.queues
+                    .outputs
+                    .push_back(Output::ReadLog(read, applied));
             }
         }
         has_served

@@ -7,8 +7,8 @@ mod owed_responses;
 pub(crate) mod pending_changes;
 pub(crate) mod pending_proposals;
 pub(crate) mod pending_snapshots;
-pub(super) mod reply_queue;
-pub(super) mod request;
+pub(crate) mod reply_queue;
+pub(crate) mod request;
 pub(super) mod retention;
 pub(super) mod waiting_parts;
 

@@ -3,7 +3,7 @@
 use std::sync::Weak;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use super::pending_changes::{ChangeResult, TransferResult};
 use super::pending_proposals::Responder;
@@ -25,6 +25,16 @@ use crate::node::status::Status;
 use crate::node::workers::log_reader::LogRead;
 use crate::node::workers::replay_start::ReplayStart;
 use crate::snapshot::SnapshotMeta;
+
+/// Names one start of one replica in its host. So a late request or report never reaches a later start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ReplicaKey {
+    index: u32,
+    serial: u32,
+}
+
+/// The queue from all handles of a host to its event loop.
+pub(crate) type Requests = mpsc::UnboundedSender<(ReplicaKey, Request)>;
 
 /// One call on a handle.
 #[derive(Debug)]
@@ -58,6 +68,28 @@ pub(crate) struct RestorationPart {
     pub(crate) responder: Responder,
     /// The term in which the restoration began.
     pub(crate) expected_term: Option<Term>,
+}
+
+impl ReplicaKey {
+    /// A key of the slot with this index.
+    pub(crate) fn first_at(index: usize) -> Self {
+        let index = u32::try_from(index).expect("memory ends long before");
+        Self { index, serial: 0 }
+    }
+
+    /// The key of a different start in the same slot.
+    pub(crate) fn with_serial(self, serial: u32) -> Self {
+        Self { serial, ..self }
+    }
+
+    pub(crate) fn index(self) -> usize {
+        self.index as usize
+    }
+
+    /// The number of the start, as in [`Inbound::OfGroup`](crate::transport::Inbound::OfGroup).
+    pub fn serial(self) -> u32 {
+        self.serial
+    }
 }
 
 impl Request {
@@ -162,7 +194,7 @@ impl ProposalLimit {
     }
 
     /// Gives back the room of the proposals among these requests, which the event loop has taken.
-    pub(crate) fn leave_with(&self, requests: &[Request]) {
+    pub(crate) fn leave_with<'a>(&self, requests: impl Iterator<Item = &'a Request>) {
         let (mut count, mut bytes) = (0, 0);
         let mut add = |proposal: &Proposal| (count, bytes) = (count + 1, bytes + proposal.len());
         for request in requests {

@@ -17,14 +17,14 @@ const SMALL_BYTES: usize = 64;
 
 /// The waiting parts, in order.
 #[derive(Debug)]
-pub(in crate::node) struct WaitingParts {
+pub(crate) struct WaitingParts {
     waiting: VecDeque<RestorationPart>,
     /// The bytes that proposals may take while a part is proposed.
     room_bytes: usize,
 }
 
 impl WaitingParts {
-    pub(in crate::node) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         let mut new = Self {
             waiting: VecDeque::new(),
             room_bytes: 0,
@@ -34,22 +34,22 @@ impl WaitingParts {
     }
 
     /// The settings have changed.
-    pub(in crate::node) fn set_room(&mut self, config: &Config) {
+    pub(crate) fn set_room(&mut self, config: &Config) {
         self.room_bytes = config.unapplied_bytes_max / 2;
     }
 
-    pub(in crate::node) fn push(&mut self, part: RestorationPart) {
+    pub(crate) fn push(&mut self, part: RestorationPart) {
         self.waiting.push_back(part);
     }
 
     /// The next part, if there is one and `raft` has room for it.
-    pub(in crate::node) fn take_next(&mut self, raft: &Raft) -> Option<RestorationPart> {
+    pub(crate) fn take_next(&mut self, raft: &Raft) -> Option<RestorationPart> {
         let room_bytes = self.room_bytes;
         pop_front_if(&mut self.waiting, |part| has_room(raft, part, room_bytes))
     }
 
     /// The earliest deadline.
-    pub(in crate::node) fn deadline(&self) -> Option<Timestamp> {
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
         self.waiting
             .iter()
             .filter_map(|part| part.responder.deadline)
@@ -57,7 +57,7 @@ impl WaitingParts {
     }
 
     /// Answers the parts whose deadline has passed. They are in no log.
-    pub(in crate::node) fn expire(&mut self, now: Timestamp) {
+    pub(crate) fn expire(&mut self, now: Timestamp) {
         if self.deadline().is_none_or(|due| due > now) {
             return;
         }
@@ -74,7 +74,7 @@ impl WaitingParts {
     }
 
     /// Answers every part, because the node stops.
-    pub(in crate::node) fn fail_all(&mut self, reason: &StopReason) {
+    pub(crate) fn fail_all(&mut self, reason: &StopReason) {
         for part in self.waiting.drain(..) {
             part.responder.answer(Err(ProposeError::Stopped {
                 reason: reason.clone(),

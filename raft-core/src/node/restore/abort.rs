@@ -13,22 +13,24 @@ use crate::id::LogId;
 use crate::node::error::ProposeError;
 use crate::node::handle::Node;
 use crate::node::requests::pending_proposals::Responder;
-use crate::node::requests::request::{Request, RestorationPart};
+use crate::node::requests::request::{ReplicaKey, Request, RestorationPart};
 use crate::node::results::ProposeResult;
 use crate::restoration::Restoration;
 
 /// An abort that was proposed. It is not a handle, so it keeps neither the node nor its stores open.
 pub(super) struct Abort {
-    requests: mpsc::WeakUnboundedSender<Request>,
+    requests: WeakRequests,
     begun: LogId,
     backoff: Duration,
     answer: oneshot::Receiver<ProposeResult>,
 }
 
+type WeakRequests = (ReplicaKey, mpsc::WeakUnboundedSender<(ReplicaKey, Request)>);
+
 impl Abort {
     /// Proposes to abort the restore that began with the entry `begun`.
     pub(super) fn propose(node: &Node, begun: LogId) -> Self {
-        let requests = node.requests.downgrade();
+        let requests = (node.shared.key, node.requests.downgrade());
         Self {
             answer: send(&requests, begun),
             requests,
@@ -49,10 +51,7 @@ impl Abort {
     }
 }
 
-fn send(
-    requests: &mpsc::WeakUnboundedSender<Request>,
-    begun: LogId,
-) -> oneshot::Receiver<ProposeResult> {
+fn send((key, requests): &WeakRequests, begun: LogId) -> oneshot::Receiver<ProposeResult> {
     let (reply, answer) = oneshot::channel();
     let abort = Restoration::Abort { begin: begun.index };
     let part = RestorationPart {
@@ -65,7 +64,7 @@ fn send(
     };
     // If the node has stopped, the responder is dropped, which ends the wait for the answer.
     if let Some(requests) = requests.upgrade() {
-        let _ = requests.send(Request::Restoration(part));
+        let _ = requests.send((*key, Request::Restoration(part)));
     }
     answer
 }
@@ -88,7 +87,10 @@ mod tests {
     #[test]
     fn a_rejected_abort_is_repeated_until_its_term_ends() {
         let (sender, mut requested) = mpsc::unbounded_channel();
-        let (requests, node) = (sender.downgrade(), NodeId::new(1));
+        let (requests, node) = (
+            (ReplicaKey::first_at(0), sender.downgrade()),
+            NodeId::new(1),
+        );
         let begun = LogId::new(Term::new(2), LogIndex::new(7));
         let abort = Abort {
             answer: send(&requests, begun),
@@ -106,7 +108,7 @@ mod tests {
             ProposeError::Transferring { to: node },
             ProposeError::NotLeader { leader: None },
         ] {
-            let Some(Request::Restoration(part)) = requested.blocking_recv() else {
+            let Some((_, Request::Restoration(part))) = requested.blocking_recv() else {
                 panic!("no abort was proposed to get `{error}`");
             };
             assert_eq!(part.expected_term, Some(begun.term));

@@ -64,7 +64,7 @@ pub(super) fn pad(
         forward: false,
     };
     // If the node has stopped, the responders are dropped, which ends the wait for the answers.
-    let _ = node.requests.send(Request::ProposeMany(batch, conditions));
+    node.send(Request::ProposeMany(batch, conditions));
     answers
 }
 

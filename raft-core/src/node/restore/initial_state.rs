@@ -37,7 +37,7 @@ impl InitialState {
     /// Its checksum is part of the identity of the snapshot's last entry. So founding members with
     /// different states notice this as soon as one of them leads. If `check` or the description refuses the
     /// state, the stores stay empty.
-    pub(in crate::node) fn found(
+    pub(crate) fn found(
         mut self,
         membership: Membership,
         check: Option<&RestoreCheck>,

@@ -209,7 +209,7 @@ impl Restorer {
         while self.deadline.is_none_or(|deadline| clock.now() < deadline) {
             let (reply, answer) = oneshot::channel();
             // If the node has stopped, the reply is dropped.
-            let _ = self.node.requests.send(Request::StatusAfter(steps, reply));
+            self.node.send(Request::StatusAfter(steps, reply));
             let Ok(status) = answer.blocking_recv() else {
                 return;
             };
@@ -298,7 +298,7 @@ impl Restorer {
             expected_term,
         };
         // If the part cannot be sent, its responder is dropped, and the caller gets the reason of the stop.
-        let _ = self.node.requests.send(Request::Restoration(part));
+        self.node.send(Request::Restoration(part));
         answer
     }
 
@@ -314,7 +314,7 @@ impl Restorer {
 
     fn wait(&self, answer: Answer) -> ProposeResult {
         answer.blocking_recv().unwrap_or_else(|_| {
-            let stopped = self.node.shared.stopped.borrow().clone();
+            let stopped = self.node.shared.signals.stop_reason();
             Err(ProposeError::Stopped {
                 reason: stopped.unwrap_or(StopReason::Shutdown),
                 outcome: Outcome::Unknown,

@@ -103,13 +103,14 @@ impl Recovered {
     }
 }
 
-/// Prepares the stores and the state machine. Blocks.
+/// Prepares the stores and the state machine. A replica that `is_hosted` logs nothing that is usual. Blocks.
 pub(crate) fn recover(
     who: &Who,
     config: &Config,
     stores: Stores,
     machine: Box<dyn StateMachine>,
     initial_state: Option<InitialState>,
+    is_hosted: bool,
 ) -> Result<Recovered, StartError> {
     let Stores {
         mut log,
@@ -128,7 +129,8 @@ pub(crate) fn recover(
     let (what, damaged) = (contents.as_deref(), damaged_before.as_ref());
     let identity = claim(who, stable.as_mut(), what, damaged)?;
     let former = FormerIncarnations::load(stable.as_ref())?;
-    if contents.is_none() && damaged_before.is_none() {
+    let joins_host = is_hosted && who.initial_membership.is_none();
+    if contents.is_none() && damaged_before.is_none() && !joins_host {
         let (machine, snapshots, log) = (machine.as_ref(), snapshots.as_ref(), log.as_mut());
         let founded = bootstrap(who, identity.epoch, initial_state, machine, snapshots, log)?;
         list.extend(founded);
@@ -172,7 +174,9 @@ pub(crate) fn recover(
     let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;
     begin_with(&mut applier, base.as_ref(), kept.or(ahead))?;
     let restore_check = applier.restore_check().map_err(StartError::StateMachine)?;
-    tell_recovered(identity, base.as_ref(), &recovery);
+    if !is_hosted {
+        tell_recovered(identity, base.as_ref(), &recovery);
+    }
     Ok(Recovered {
         identity,
         recovery,
@@ -295,20 +299,45 @@ fn bootstrap(
         return Ok(Some(founded));
     }
     tracing::info!(node = %who.node, %membership, "empty stores: bootstrapping with the initial membership");
-    let payload = Payload::membership(membership).map_err(|error| StoreError::Misuse {
-        place: LOG.into(),
-        detail: error.to_string(),
-    })?;
-    let term = Term::ZERO.next();
-    let first = Entry::new(
+    log.append(&[first_entry(membership)?])?;
+    log.sync()?;
+    Ok(None)
+}
+
+fn first_entry(membership: Membership) -> Result<Entry, StoreError> {
+    let payload = Payload::membership(membership);
+    let payload = payload.map_err(|error| StoreError::misuse(LOG, &error))?;
+    let (term, proposal) = (Term::ZERO.next(), Proposal::new(payload));
+    Ok(Entry::new(
         ChainLink::ORIGIN,
         term,
         ClusterTime::ZERO,
-        Proposal::new(payload),
-    );
-    log.append(&[first])?;
-    log.sync()?;
-    Ok(None)
+        proposal,
+    ))
+}
+
+/// In a host: stages steps 1 and 2 on empty stores, so that many new replicas share one commit. Blocks.
+pub(crate) fn stage_if_empty(
+    who: &Who,
+    incarnation: Incarnation,
+    stores: &mut Stores,
+) -> Result<(), StoreError> {
+    if Identity::load(stores.stable.as_ref())?.is_some() || stores.has_state()? {
+        return Ok(());
+    }
+    let identity = Identity {
+        cluster: who.cluster,
+        group: who.group,
+        node: who.node,
+        incarnation,
+        epoch: who.epoch,
+    };
+    FormerIncarnations::of_empty_stores().save_with_log(stores.stable.as_mut())?;
+    identity.save_with_log(stores.stable.as_mut())?;
+    if let Some(membership) = who.initial_membership.clone() {
+        stores.log.append(&[first_entry(membership)?])?;
+    }
+    stores.log.stage()
 }
 
 /// The newest intact snapshot, if the log continues it.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::applier::Applier;
 use super::jobs::{Delivery, Progress};
 use super::log_writer::Persisted;
 use crate::consensus::Reader;
@@ -26,8 +25,6 @@ pub enum Completion {
     FetchMissing(Reader, u64, StoreError),
     /// The state machine has done all its jobs so far.
     Applied(Progress),
-    /// As `Applied`, from the snapshot thread. It returns a machine that belongs to the event loop.
-    Performed(Box<Applier>, Progress),
     /// This node's own snapshot is durable, or could not be written.
     SnapshotWritten(Result<SnapshotMeta, String>),
     /// The snapshot that was to be sent is a placeholder, so a whole one has to be taken first.

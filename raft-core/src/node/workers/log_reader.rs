@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
 use super::completion::Completion;
 use crate::consensus::{IndexRange, Reader};
@@ -72,26 +72,5 @@ fn fetch(log: &mut dyn LogReader, fetch: Fetch) -> Completion {
         Err(StoreError::Purged { .. }) => Completion::FetchPurged(reader),
         Err(error @ StoreError::Misuse { .. }) => Completion::FetchMissing(reader, removals, error),
         Err(error) => Completion::Failed(StopReason::Store(Arc::new(error))),
-    }
-}
-
-/// The reader thread. It reports each read by itself, so that no caller waits for the reads of others.
-pub(crate) fn run(
-    mut log: Box<dyn LogReader>,
-    mut queue: mpsc::UnboundedReceiver<Vec<ReadJob>>,
-    completions: &mpsc::UnboundedSender<Completion>,
-) {
-    while let Some(batch) = queue.blocking_recv() {
-        for job in batch {
-            let Some(completion) = perform(log.as_mut(), job) else {
-                continue;
-            };
-            let failed = matches!(completion, Completion::Failed(_));
-            // If the event loop has ended, the queue ends as well.
-            let _ = completions.send(completion);
-            if failed {
-                return;
-            }
-        }
     }
 }

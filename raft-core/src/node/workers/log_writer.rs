@@ -45,23 +45,27 @@ impl LogWriter {
         Self { log, stable }
     }
 
-    /// Whether the calls need a thread of their own.
-    pub(crate) fn may_block(&self) -> bool {
-        self.log.may_block() || self.stable.may_block()
-    }
-
     /// Makes a batch of writes durable, in order. After an error nothing is repeated (rule 4).
     ///
     /// # Errors
     /// The error of the store. The node must stop.
     pub fn perform(&mut self, batch: &[Write]) -> Result<Persisted, StoreError> {
+        self.write(batch, false)
+    }
+
+    /// As [`LogWriter::perform`], in a host. The writes are durable only after its next commit.
+    pub(crate) fn stage(&mut self, batch: &[Write]) -> Result<Persisted, StoreError> {
+        self.write(batch, true)
+    }
+
+    fn write(&mut self, batch: &[Write], is_staged: bool) -> Result<Persisted, StoreError> {
         for reason in batch
             .iter()
             .filter_map(|write| write.protective_stop.as_ref())
         {
             ProtectiveStop::new(reason).save(self.stable.as_mut())?;
         }
-        let touches_log = batch.iter().any(touches_log);
+        let touches_log = is_staged || batch.iter().any(touches_log);
         match last_hard_state(batch) {
             Some(hard_state) if touches_log => hard_state.save_with_log(self.stable.as_mut())?,
             Some(hard_state) => hard_state.save(self.stable.as_mut())?,
@@ -71,10 +75,13 @@ impl LogWriter {
             for write in batch {
                 self.change_log(write)?;
             }
-            self.log.sync()?;
+            match is_staged {
+                true => self.log.stage()?,
+                false => self.log.sync()?,
+            }
         }
         if batch.iter().any(|write| write.repaired) {
-            self.note_repair()?;
+            self.note_repair(is_staged)?;
         }
         let through = batch
             .last()
@@ -85,14 +92,18 @@ impl LogWriter {
 
     /// Records that the repair of these stores is over. This comes last, because the log that says so must
     /// be durable first.
-    fn note_repair(&mut self) -> Result<(), StoreError> {
+    fn note_repair(&mut self, is_staged: bool) -> Result<(), StoreError> {
         let former = FormerIncarnations::load(self.stable.as_ref())?;
         former.map_or(Ok(()), |former| {
             let repaired = FormerIncarnations {
                 is_repaired: true,
                 ..former
             };
-            repaired.save(self.stable.as_mut())
+            if !is_staged {
+                return repaired.save(self.stable.as_mut());
+            }
+            repaired.save_with_log(self.stable.as_mut())?;
+            self.log.stage()
         })
     }
 

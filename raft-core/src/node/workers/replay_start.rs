@@ -29,7 +29,7 @@ pub(crate) type Started = Result<(LogIndex, Gathering, Box<dyn Replay>), Subscri
 
 impl ReplayStart {
     /// Answers the request, unless the node stops. Blocks.
-    pub(super) fn perform(self, snapshots: &NodeSnapshots, stopping: &AtomicBool) {
+    pub(crate) fn perform(self, snapshots: &NodeSnapshots, stopping: &AtomicBool) {
         if self.reply.is_closed() {
             return;
         }

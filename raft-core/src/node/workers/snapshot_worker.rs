@@ -1,138 +1,17 @@
-//! The snapshot thread: all work on snapshots that may block.
+//! Stores and opens the snapshots of a replica.
 
 use std::fmt;
 use std::io::{self, Write};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio::sync::{broadcast, mpsc};
-
-use super::applier::Applier;
-use super::completion::Completion;
-use super::jobs::{Delivery, Frozen, Job};
-use super::replay_start::ReplayStart;
+use super::jobs::Frozen;
 use crate::checkpoint::store::NodeSnapshots;
-use crate::id::{LogId, LogIndex, NodeId};
-use crate::node::events::NodeEvent;
-use crate::snapshot::{ContentDigest, SnapshotMeta};
+use crate::id::{LogId, LogIndex};
+use crate::snapshot::SnapshotMeta;
 use crate::state_machine::Body;
 use crate::store::{SnapshotRead, SnapshotStore, StoreError};
-use crate::transport::{OutboundSnapshot, Transport};
-
-/// A job for the thread.
-pub(crate) enum SnapshotJob {
-    /// Write out a view, unless the store has an intact snapshot of the same entry.
-    Write(Frozen),
-    /// Open the newest snapshot and give it to the transport.
-    Send(Delivery),
-    /// Replace the state of a machine that belongs to the event loop, and return it.
-    Perform(Box<Applier>, Job),
-    /// Remove old snapshots, of those that end at `through` or before, except the newest `count`.
-    Retain { count: usize, through: LogIndex },
-    /// Load the session table for a subscription.
-    StartReplay(ReplayStart),
-}
 
 type Opened = (SnapshotMeta, Box<dyn SnapshotRead>);
-
-/// The resources of the thread.
-pub(crate) struct SnapshotWorker {
-    pub(crate) snapshots: Arc<NodeSnapshots>,
-    pub(crate) transport: Arc<dyn Transport>,
-    /// Set when the node stops. A long write is then given up.
-    pub(crate) stopping: Arc<AtomicBool>,
-    pub(crate) node: NodeId,
-    pub(crate) events: broadcast::Sender<NodeEvent>,
-}
-
-/// The snapshot thread: one job after the other.
-pub(crate) fn run(
-    worker: &SnapshotWorker,
-    mut queue: mpsc::UnboundedReceiver<SnapshotJob>,
-    completions: &mpsc::UnboundedSender<Completion>,
-) {
-    while let Some(job) = queue.blocking_recv() {
-        let completion = match job {
-            SnapshotJob::Write(frozen) => Some(Completion::SnapshotWritten(worker.take(frozen))),
-            SnapshotJob::Send(delivery) => worker.send(delivery, completions),
-            SnapshotJob::Perform(applier, job) => Some(perform(applier, job)),
-            SnapshotJob::Retain { count, through } => {
-                worker.retain(count, through);
-                None
-            }
-            SnapshotJob::StartReplay(start) => {
-                start.perform(&worker.snapshots, &worker.stopping);
-                None
-            }
-        };
-        if let Some(completion) = completion {
-            // If the event loop has ended, the queue ends as well.
-            let _ = completions.send(completion);
-        }
-    }
-}
-
-impl SnapshotWorker {
-    fn keeper(&self) -> SnapshotKeeper<'_> {
-        SnapshotKeeper::new(&self.snapshots, &self.stopping)
-    }
-
-    fn take(&self, frozen: Frozen) -> Result<SnapshotMeta, String> {
-        self.keeper().take(frozen, |detail| {
-            tracing::error!(
-                detail,
-                "the newest snapshot is corrupt, and is replaced by a new one; check this node's disk"
-            );
-            let to = self.node;
-            // Fails if there is no listener.
-            let _ = self
-                .events
-                .send(NodeEvent::SnapshotUnreadable { to, detail });
-        })
-    }
-
-    fn send(
-        &self,
-        delivery: Delivery,
-        completions: &mpsc::UnboundedSender<Completion>,
-    ) -> Option<Completion> {
-        let (to_id, term) = (delivery.to.id, delivery.term);
-        match self.keeper().newest(delivery.reaches) {
-            Ok(None) => Some(Completion::StateWanted(delivery)),
-            Ok(Some((meta, data))) => {
-                tracing::info!(to = %to_id, %meta, "sending a snapshot");
-                let completions = completions.clone();
-                let unreadable = move |detail| {
-                    // Fails if the event loop has ended.
-                    let _ = completions.send(Completion::SnapshotUnreadable {
-                        to: to_id,
-                        term,
-                        detail,
-                    });
-                };
-                let data = Box::new(Watched {
-                    data,
-                    unreadable,
-                    goes_on: false,
-                });
-                let outbound = OutboundSnapshot { term, meta, data };
-                self.transport.send_snapshot(&delivery.to, outbound);
-                None
-            }
-            Err(detail) => Some(Completion::SnapshotUnreadable {
-                to: to_id,
-                term,
-                detail,
-            }),
-        }
-    }
-
-    fn retain(&self, count: usize, through: LogIndex) {
-        if let Err(error) = self.snapshots.retain(count, through) {
-            tracing::warn!(%error, "failed to remove old snapshots");
-        }
-    }
-}
 
 /// Stores the views of a state machine, and opens snapshots for members. Every method may block.
 #[derive(Debug)]
@@ -249,48 +128,6 @@ impl<'a> SnapshotKeeper<'a> {
                  directory emptied?"
             ),
         }
-    }
-}
-
-fn perform(mut applier: Box<Applier>, job: Job) -> Completion {
-    match applier.perform([job]) {
-        Ok(progress) => Completion::Performed(applier, progress),
-        Err(reason) => Completion::Failed(reason),
-    }
-}
-
-/// Reads for a transport, and tells the node if reading fails, because a transport cannot distinguish a
-/// damaged file from a broken connection.
-struct Watched<F> {
-    data: Box<dyn SnapshotRead>,
-    unreadable: F,
-    /// Whether the receiver has the first part. If the rest does not fit, the receiver's part may be wrong,
-    /// and the snapshot is read again.
-    goes_on: bool,
-}
-
-impl<F: Fn(String)> io::Read for Watched<F> {
-    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.data.read(bytes).inspect_err(|error| {
-            let may_be_theirs = self.goes_on && error.kind() == io::ErrorKind::InvalidData;
-            if error.kind() != io::ErrorKind::Interrupted && !may_be_theirs {
-                (self.unreadable)(error.to_string());
-            }
-        })
-    }
-}
-
-impl<F: Fn(String) + Send> SnapshotRead for Watched<F> {
-    fn start_after(&mut self, kept: ContentDigest) -> io::Result<bool> {
-        let moved = self.data.start_after(kept)?;
-        if moved {
-            self.goes_on = kept.size > 0;
-        }
-        Ok(moved)
-    }
-
-    fn skip_to(&mut self, offset: u64) -> io::Result<bool> {
-        self.data.skip_to(offset)
     }
 }
 

@@ -29,8 +29,8 @@ const WORDS: Ring = &[
 const CORE: Ring = &["consensus"];
 /// The traits that backends and state machines implement, and their building blocks.
 const CONTRACTS: Ring = &["store", "transport", "state_machine", "checkpoint"];
-/// The shell, and what stands beside it.
-const SHELL: Ring = &["node"];
+/// One replica, and the host that runs it. The check for cycles keeps the node from importing the host.
+const SHELL: Ring = &["node", "host"];
 
 /// Each module, and the rings it may import besides itself. `None`: everything.
 const TABLE: &[(Ring, Option<&[Ring]>)] = &[
@@ -38,7 +38,7 @@ const TABLE: &[(Ring, Option<&[Ring]>)] = &[
     (WORDS, Some(&[WORDS])),
     (CORE, Some(&[WORDS])),
     (CONTRACTS, Some(&[WORDS, CONTRACTS])),
-    (SHELL, Some(&[WORDS, CORE, CONTRACTS])),
+    (SHELL, Some(&[WORDS, CORE, CONTRACTS, SHELL])),
     (&["wire"], Some(&[WORDS, CORE, CONTRACTS])),
     (&["memory"], Some(&[WORDS, CORE, CONTRACTS, &["wire"]])),
     (

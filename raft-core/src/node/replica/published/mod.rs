@@ -31,15 +31,18 @@ pub struct ReadView {
 }
 
 /// Only the replica writes this.
-pub(in crate::node) struct Published {
+pub(crate) struct Published {
     view: CacheLines,
     /// The time at which a leader was last heard, in nanoseconds plus one. Zero if none was, or if this node has led since.
-    pub(in crate::node) leader_heard: AtomicU64,
+    pub(crate) leader_heard: AtomicU64,
     /// The disk space that an unfinished restore still needs on this node, in bytes.
-    pub(in crate::node) restore_needs: AtomicU64,
+    pub(crate) restore_needs: AtomicU64,
     /// The recovery epoch that this node could join.
-    pub(in crate::node) later_epoch: watch::Sender<Option<RecoveryEpoch>>,
+    pub(crate) later_epoch: watch::Sender<Option<RecoveryEpoch>>,
 }
+
+/// The value of [`Published::leader_heard`] while the link between the hosts tells that time.
+pub(crate) const DELEGATED: u64 = u64::MAX;
 
 /// The [`ReadView`] has cache lines of its own, which readers never write.
 #[repr(align(128))]
@@ -103,7 +106,7 @@ impl Published {
 
     /// As [`ReadView::answer`].
     #[inline]
-    pub(in crate::node) fn answer(
+    pub(crate) fn answer(
         &self,
         mode: ReadMode,
         now: impl FnOnce() -> Timestamp,

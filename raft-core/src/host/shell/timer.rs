@@ -14,7 +14,7 @@ use crate::time::Timestamp;
 
 /// A follower's deadline moves with every message, by a random distance. The timer follows it to later times only now and
 /// then: to move it each time would slow a busy node, and to leave it would wake an idle node for nothing.
-pub(in crate::node) struct Timer {
+pub(super) struct Timer {
     /// `None` if the system has no such timer, or has refused to set it.
     system: Option<SystemTimer>,
     sleep: Pin<Box<Option<Sleep>>>,
@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_millis(40);
 
 impl Timer {
     /// A timer for any runtime, also for one without sockets or with a paused clock.
-    pub(in crate::node) fn of_runtime() -> Self {
+    pub(super) fn of_runtime() -> Self {
         Self {
             system: None,
             sleep: Box::pin(None),
@@ -39,7 +39,7 @@ impl Timer {
     }
 
     /// A timer for the node's own runtime. Call this on that runtime.
-    pub(in crate::node) fn of_system() -> Self {
+    pub(super) fn of_system() -> Self {
         Self {
             system: SystemTimer::new().ok(),
             ..Self::of_runtime()
@@ -47,7 +47,7 @@ impl Timer {
     }
 
     /// Whether the timer runs in real time, whatever a test does to the runtime.
-    pub(in crate::node) fn is_of_system(&self) -> bool {
+    pub(super) fn is_of_system(&self) -> bool {
         self.system.is_some()
     }
 

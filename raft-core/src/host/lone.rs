@@ -1,4 +1,4 @@
-//! Builds a node from its parts and settings.
+//! Builds a lone node: a host with one group, which has stores and a transport of its own.
 
 use std::fmt;
 use std::io::Read;
@@ -6,21 +6,18 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
-use super::stores::Who;
-use super::{NodeParts, Surroundings, start};
+use super::shell::start::{Contents, Launch, start};
 use crate::config::Config;
 use crate::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
 use crate::membership::Membership;
-use crate::node::backup::BackupMeta;
 use crate::node::check_config::check_transport;
-use crate::node::error::StartError;
-use crate::node::handle::Node;
 use crate::node::replica::peers::peers_of;
 use crate::node::restore::InitialState;
-use crate::node::status::SessionMeter;
+use crate::node::startup::stores::{Who, check_initial_addresses, join_later_epoch, recover};
+use crate::node::{BackupMeta, Node, SessionMeter, StartError};
 use crate::state_machine::StateMachine;
 use crate::store::Stores;
-use crate::transport::Transport;
+use crate::transport::{HostIdentity, Transport};
 
 /// Builds a node. Settings without a good default are arguments of [`Node::builder`].
 ///
@@ -31,6 +28,17 @@ pub struct NodeBuilder<H = Node> {
     parts: NodeParts,
     runtime: Option<Handle>,
     handle: fn(Node) -> H,
+}
+
+/// The parts of a node, as its builder has collected them.
+struct NodeParts {
+    who: Who,
+    config: Config,
+    stores: Stores,
+    machine: Box<dyn StateMachine>,
+    initial_state: Option<InitialState>,
+    transport: Arc<dyn Transport>,
+    session_meter: Option<SessionMeter>,
 }
 
 impl Node {
@@ -79,11 +87,8 @@ impl<H> NodeBuilder<H> {
             stores,
             machine,
             initial_state: None,
-            surroundings: Surroundings {
-                transport,
-                configured: Vec::new(),
-                session_meter: None,
-            },
+            transport,
+            session_meter: None,
         };
         Self {
             parts,
@@ -99,8 +104,8 @@ impl<H> NodeBuilder<H> {
         self
     }
 
-    /// The group within the cluster. Default: group zero. Each group of a process has a node, stores and a transport
-    /// of its own. All groups can share one write-ahead log of `raft-store-wal`.
+    /// The group within the cluster. Default: group zero. For many groups in one process, use a
+    /// [`Host`](crate::host::Host).
     pub fn group(mut self, group: GroupId) -> Self {
         self.parts.who.group = group;
         self
@@ -124,7 +129,6 @@ impl<H> NodeBuilder<H> {
     /// ([`MembershipChange::set_address`](crate::change::MembershipChange::set_address)).
     #[doc(alias("bootstrap", "BootstrapCluster", "initialize", "initial_cluster"))]
     pub fn initial_membership(mut self, membership: Membership) -> Self {
-        self.parts.surroundings.configured = peers_of(&membership);
         self.parts.who.initial_membership = Some(membership);
         self
     }
@@ -162,7 +166,7 @@ impl<H> NodeBuilder<H> {
     /// Shows the size of the machine's session tables in the node's [status](crate::node::Status::sessions), and so
     /// in its metrics. Default: the status does not have it.
     pub fn session_meter(mut self, meter: SessionMeter) -> Self {
-        self.parts.surroundings.session_meter = Some(meter);
+        self.parts.session_meter = Some(meter);
         self
     }
 
@@ -183,7 +187,7 @@ impl<H> NodeBuilder<H> {
     pub async fn start(self) -> Result<H, StartError> {
         let parts = &self.parts;
         parts.config.validate()?;
-        check_transport(parts.surroundings.transport.as_ref(), &parts.config)?;
+        check_transport(parts.transport.as_ref(), &parts.config)?;
         if let Some(membership) = &parts.who.initial_membership
             && !membership.contains(parts.who.node)
         {
@@ -195,8 +199,41 @@ impl<H> NodeBuilder<H> {
         if let Some(state) = &parts.initial_state {
             state.meta.check(parts.who.cluster)?;
         }
-        let node = start(self.parts, self.runtime).await?;
-        Ok((self.handle)(node))
+        let (id, parts) = (parts.who.node, self.parts);
+        let started = start(id, self.runtime, || parts.recover()).await?;
+        Ok((self.handle)(started.lone.ok_or(StartError::Panicked)?))
+    }
+}
+
+impl NodeParts {
+    /// Prepares the stores and the state machine. Blocks.
+    fn recover(mut self) -> Result<Launch, StartError> {
+        let (who, config) = (&self.who, &self.config);
+        check_initial_addresses(who, &self.stores, self.transport.address_form())?;
+        join_later_epoch(who, &mut self.stores)?;
+        let recovered = recover(
+            who,
+            config,
+            self.stores,
+            self.machine,
+            self.initial_state,
+            false,
+        )?;
+        let contents = Contents::Lone {
+            recovered: Box::new(recovered),
+            configured: who
+                .initial_membership
+                .as_ref()
+                .map(peers_of)
+                .unwrap_or_default(),
+            session_meter: self.session_meter,
+        };
+        Ok(Launch {
+            identity: HostIdentity::new(who.cluster, who.node),
+            config: self.config,
+            transport: self.transport,
+            contents,
+        })
     }
 }
 

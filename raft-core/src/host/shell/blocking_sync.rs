@@ -22,7 +22,7 @@ use crate::node::clock::Clock;
 use crate::time::Timestamp;
 
 /// The node's own runtime, which the node's thread and the log thread run in turns.
-pub(crate) struct SharedRuntime {
+pub(super) struct SharedRuntime {
     /// `None` after the shutdown.
     runtime: RwLock<Option<Runtime>>,
     clock: Clock,
@@ -45,13 +45,13 @@ struct State {
 }
 
 /// The log thread's access to the runtime. Dropping it gives the runtime back.
-pub(crate) struct RuntimeLoan {
+pub(super) struct RuntimeLoan {
     shared: Arc<SharedRuntime>,
     timeout: Duration,
 }
 
 impl SharedRuntime {
-    pub(crate) fn new(runtime: Runtime) -> Arc<Self> {
+    pub(super) fn new(runtime: Runtime) -> Arc<Self> {
         Arc::new(Self {
             runtime: RwLock::new(Some(runtime)),
             clock: Clock::start(),
@@ -62,14 +62,14 @@ impl SharedRuntime {
     }
 
     /// The access for a log thread, each of whose writes may hold up the runtime for `timeout`.
-    pub(crate) fn loan(self: &Arc<Self>, timeout: Duration) -> RuntimeLoan {
+    pub(super) fn loan(self: &Arc<Self>, timeout: Duration) -> RuntimeLoan {
         let shared = Arc::clone(self);
         RuntimeLoan { shared, timeout }
     }
 
     /// Runs `node` to its end, and then shuts the runtime down within `shutdown_max`. Called once, on the node's thread.
     /// While the runtime is lent only its tasks run, and `node` does not.
-    pub(crate) fn run<T>(&self, node: impl Future<Output = T>, shutdown_max: Duration) -> T {
+    pub(super) fn run<T>(&self, node: impl Future<Output = T>, shutdown_max: Duration) -> T {
         let mut node = pin!(node);
         let ended = loop {
             let until_lent = async {
@@ -129,7 +129,7 @@ impl RuntimeLoan {
     /// runs the runtime meanwhile. `None` if the runtime was shut down; `next` has not run then.
     ///
     /// `next` must end when the node has ended, because the shutdown waits for it.
-    pub(crate) fn between_writes<T>(&self, next: impl Future<Output = T>) -> Option<T> {
+    pub(super) fn between_writes<T>(&self, next: impl Future<Output = T>) -> Option<T> {
         self.end_write();
         let next = self.shared.block_on(next);
         self.begin_write();

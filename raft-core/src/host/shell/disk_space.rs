@@ -13,11 +13,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-use super::completion::Completion;
 use super::threads::Threads;
-use crate::consensus::Write;
-use crate::entry::Entry;
-use crate::store::SnapshotStore;
+use crate::host::work::Report;
+use crate::store::StoreError;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The space is measured after this many bytes were written, too.
@@ -29,7 +27,7 @@ const UNKNOWN: u64 = u64::MAX;
 
 /// The last measurement. The thread ends when this is dropped.
 #[derive(Debug)]
-pub(crate) struct DiskSpace {
+pub(super) struct DiskSpace {
     free_bytes: Arc<AtomicU64>,
     claimed_bytes: Arc<AtomicU64>,
     /// Asks for a measurement, and may give a new reserve.
@@ -38,16 +36,15 @@ pub(crate) struct DiskSpace {
 
 /// Counts the bytes that the log thread writes, and asks for measurements. The thread does not end before this is dropped.
 #[derive(Debug)]
-pub(crate) struct WrittenBytes {
+pub(super) struct WrittenBytes {
     unmeasured: usize,
     measure: Sender<Option<u64>>,
 }
 
 impl WrittenBytes {
-    /// Counts a batch that is durable.
-    pub(crate) fn add(&mut self, batch: &[Write]) {
-        let entries = batch.iter().flat_map(|write| write.append.iter());
-        self.unmeasured += COMMIT_BYTES_MIN + entries.map(Entry::record_bytes).sum::<usize>();
+    /// Counts a commit with this many bytes of entries.
+    pub(super) fn add(&mut self, bytes: usize) {
+        self.unmeasured += COMMIT_BYTES_MIN + bytes;
         if self.unmeasured >= INTERVAL_BYTES {
             self.unmeasured = 0;
             // Fails if the thread has panicked, which it reports.
@@ -57,14 +54,14 @@ impl WrittenBytes {
 }
 
 impl DiskSpace {
-    /// Starts the thread, unless the store does not know its space. A disk with less free space than
+    /// Starts the thread, unless `measure` does not know the free space. A disk with less free space than
     /// `reserve_bytes` counts as full.
-    pub(crate) fn watch(
-        store: Arc<dyn SnapshotStore>,
+    pub(super) fn watch(
+        measure: impl Fn() -> Result<Option<u64>, StoreError> + Send + 'static,
         reserve_bytes: u64,
-        threads: &mut Threads,
+        threads: &Threads,
     ) -> io::Result<Option<Self>> {
-        if !matches!(store.free_bytes(), Ok(Some(_))) {
+        if !matches!(measure(), Ok(Some(_))) {
             return Ok(None);
         }
         let free_bytes = Arc::new(AtomicU64::new(UNKNOWN));
@@ -74,7 +71,7 @@ impl DiskSpace {
         threads.start("disk", move |events| {
             let (mut reserve_bytes, mut was_full, mut is_low) = (reserve_bytes, false, false);
             loop {
-                if let Ok(Some(free)) = store.free_bytes() {
+                if let Ok(Some(free)) = measure() {
                     // Without a reserve, nothing measures again.
                     let shown = if reserve_bytes == 0 { UNKNOWN } else { free };
                     measured.store(shown, Ordering::Relaxed);
@@ -84,7 +81,7 @@ impl DiskSpace {
                     let is_full = is_low || free < needed;
                     if is_full != was_full {
                         // If the event loop has ended, this thread ends as well.
-                        let _ = events.send(Completion::DiskSpaceChanged { is_full, free });
+                        let _ = events.send(Report::DiskSpaceChanged { is_full, free });
                     }
                     was_full = is_full;
                 }
@@ -102,13 +99,13 @@ impl DiskSpace {
     }
 
     /// Changes the reserve, and lets the thread measure now.
-    pub(crate) fn set_reserve(&self, bytes: u64) {
+    pub(super) fn set_reserve(&self, bytes: u64) {
         // Fails if the thread has ended with the node.
         let _ = self.reserve.send(Some(bytes));
     }
 
     /// Counts this many bytes as taken, and lets the thread measure if that is a change.
-    pub(crate) fn claim(&self, bytes: u64) {
+    pub(super) fn claim(&self, bytes: u64) {
         if self.claimed_bytes.load(Ordering::Relaxed) != bytes {
             self.claimed_bytes.store(bytes, Ordering::Relaxed);
             // Fails if the thread has ended with the node.
@@ -117,7 +114,7 @@ impl DiskSpace {
     }
 
     /// A counter for the log thread.
-    pub(crate) fn written_bytes(&self) -> WrittenBytes {
+    pub(super) fn written_bytes(&self) -> WrittenBytes {
         WrittenBytes {
             unmeasured: 0,
             measure: self.reserve.clone(),
@@ -125,7 +122,7 @@ impl DiskSpace {
     }
 
     /// The free space at the last measurement, in bytes.
-    pub(crate) fn free_bytes(&self) -> Option<u64> {
+    pub(super) fn free_bytes(&self) -> Option<u64> {
         let free = self.free_bytes.load(Ordering::Relaxed);
         (free != UNKNOWN).then_some(free)
     }
@@ -161,21 +158,12 @@ mod tests {
 
     #[test]
     fn large_writes_are_measured_without_waiting_for_the_interval() {
-        use crate::entry::Proposal;
-        use crate::id::{ChainLink, Term};
-        use crate::time::ClusterTime;
         let (measure, asked) = channel();
         let mut written = WrittenBytes {
             unmeasured: 0,
             measure,
         };
-        let command = Proposal::command(vec![0; INTERVAL_BYTES / 2]);
-        let entry = Entry::new(ChainLink::ORIGIN, Term::new(1), ClusterTime::ZERO, command);
-        let batch = [Write {
-            append: [entry].into(),
-            ..Write::default()
-        }];
-        (0..5).for_each(|_| written.add(&batch));
+        (0..5).for_each(|_| written.add(INTERVAL_BYTES / 2));
         assert_eq!(asked.try_iter().count(), 2);
     }
 

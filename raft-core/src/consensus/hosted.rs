@@ -1,0 +1,277 @@
+//! The inputs and queries of a core that runs in a [`Host`](crate::host::Host).
+//!
+//! A host watches the other hosts once for all its groups, and tells each core its [`Contact`] with each member. It also
+//! decides when an election timeout takes effect, so that not all groups campaign at once.
+//!
+//! Safety depends on none of this (rule 195). These inputs have no effects: they only move timers, withhold messages, and
+//! make a follower reject votes for longer. Commits, read rounds and leases count only the group's own messages.
+
+use super::Raft;
+use super::state::progress::{Progress, Replication};
+use super::state::role::Role;
+use super::state::timer::Timer;
+use super::state::{Hosting, quorum};
+use crate::id::{FoundingId, LogId, LogIndex, NodeId};
+use crate::membership::Membership;
+use crate::time::Timestamp;
+
+/// How a core knows that a member is alive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Contact {
+    /// By the group's own heartbeats, as a lone node does.
+    Plain,
+    /// By the host. The member counts as heard until the host says otherwise. This holds only between a leader and its
+    /// follower, and ends with the role.
+    Delegated,
+    /// The member cannot be reached. A leader sends it nothing.
+    Down,
+}
+
+/// The host's side of a core. Only for the host and the simulator.
+#[doc(hidden)]
+impl Raft {
+    /// Sets the contact with a member. The first call makes this the core of a host.
+    pub fn set_contact(&mut self, now: Timestamp, peer: NodeId, contact: Contact) {
+        self.note_time(now);
+        let is_delegated = contact == Contact::Delegated;
+        let down = &mut self.hosting().down;
+        down.retain(|node| *node != peer);
+        down.extend((contact == Contact::Down).then_some(peer));
+        let state = &mut self.state;
+        match &mut self.role {
+            Role::Leader(leader) => {
+                leader.delegated.retain(|node| *node != peer);
+                if let Some(progress) = leader.peers.get_mut(&peer) {
+                    // The member may have started again, or lost its disk. Only a real round shows that.
+                    progress.informed = None;
+                    match contact {
+                        Contact::Plain => state.timers.bring_forward(Timer::Heartbeat, state.now),
+                        Contact::Delegated => leader.delegated.push(peer),
+                        Contact::Down => progress.lose_connection(),
+                    }
+                }
+            }
+            Role::Follower(follower) if follower.leader == Some(peer) => {
+                if contact == Contact::Down {
+                    follower.last_contact = None;
+                }
+                match is_delegated {
+                    true => follower.is_delegated = true,
+                    false => self.end_delegation(),
+                }
+            }
+            // The member is not this node's leader.
+            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {}
+        }
+        self.note_time(now);
+        self.settle_hosted();
+    }
+
+    /// Whether the contact with the member is [`Contact::Delegated`].
+    pub fn is_delegated(&self, peer: NodeId) -> bool {
+        match &self.role {
+            Role::Leader(leader) => leader.delegated.contains(&peer),
+            Role::Follower(follower) => follower.is_delegated && follower.leader == Some(peer),
+            Role::PreCandidate(_) | Role::Candidate(_) => false,
+        }
+    }
+
+    /// Moves the next election timeout, if this node waits for a leader. `None` holds it until the next such call, or until
+    /// the node hears a leader or votes.
+    pub fn set_election_deadline(&mut self, deadline: Option<Timestamp>) {
+        match deadline.filter(|_| self.waits_for_leader()) {
+            Some(deadline) => self.state.timers.set(Timer::Election, deadline),
+            None => self.state.timers.stop(Timer::Election),
+        }
+    }
+
+    /// Whether the election timeout is [held](Self::set_election_deadline).
+    pub fn is_election_held(&self) -> bool {
+        self.waits_for_leader() && self.election_deadline().is_none()
+    }
+
+    /// The last committed entry, if this node knows that `node` is not a member there, or in any later entry.
+    pub fn absent_as_of(&self, node: NodeId) -> Option<LogId> {
+        self.state.removal_of(node)?;
+        self.state.log.id_at(self.state.committed)
+    }
+}
+
+impl Raft {
+    /// Advances the time. Delegated members count as heard now.
+    #[inline]
+    pub(crate) fn note_time(&mut self, now: Timestamp) {
+        self.state.now = self.state.now.max(now);
+        if self.state.hosting.is_some() {
+            self.hear_delegated();
+        }
+    }
+
+    fn hear_delegated(&mut self) {
+        let now = self.state.now;
+        match &mut self.role {
+            Role::Leader(leader) => {
+                let peers = &mut leader.peers;
+                leader.delegated.retain(|peer| {
+                    let progress = peers.get_mut(peer);
+                    progress
+                        .map(|progress| progress.last_contact = now)
+                        .is_some()
+                });
+            }
+            Role::Follower(follower) if follower.is_delegated => follower.last_contact = Some(now),
+            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {}
+        }
+    }
+
+    /// Lets a delegated follower wait for its leader's own heartbeats again.
+    pub(super) fn end_delegation(&mut self) {
+        if let Role::Follower(follower) = &mut self.role
+            && std::mem::take(&mut follower.is_delegated)
+        {
+            self.state.restart_election_timer();
+        }
+    }
+
+    /// After a step or an input of the host: runs exactly the timers that are needed, and frees the entries that are not.
+    #[inline]
+    pub(super) fn settle_hosted(&mut self) {
+        if self.state.hosting.is_some() {
+            self.settle_timers_and_cache();
+        }
+    }
+
+    fn settle_timers_and_cache(&mut self) {
+        let state = &mut self.state;
+        let mut unneeded = state.apply.handed;
+        match &self.role {
+            Role::Leader(leader) => {
+                if leader.is_idle(state) {
+                    state.timers.stop(Timer::Heartbeat);
+                } else if state.timers.deadline(Timer::Heartbeat).is_none() {
+                    let next = state.now + state.config.heartbeat_interval;
+                    state.timers.set(Timer::Heartbeat, next);
+                }
+                let reached = leader.peers.iter().filter(|(it, _)| !state.is_down(**it));
+                unneeded = reached.fold(unneeded, |index, (_, it)| index.min(it.matched));
+            }
+            Role::Follower(follower) if follower.is_delegated => state.timers.stop(Timer::Election),
+            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {}
+        }
+        // A received entry keeps a whole buffer of the transport in memory, which it shares with other groups.
+        state.log.evict_through(unneeded);
+    }
+
+    fn waits_for_leader(&self) -> bool {
+        match &self.role {
+            Role::Leader(_) => false,
+            Role::Follower(follower) => !follower.is_delegated,
+            Role::PreCandidate(_) | Role::Candidate(_) => true,
+        }
+    }
+
+    fn hosting(&mut self) -> &mut Hosting {
+        self.state.hosting.get_or_insert_default()
+    }
+
+    /// Tells the state of the host. The first call makes this the core of a host.
+    pub(crate) fn set_host_state(&mut self, is_disk_stalled: bool, is_draining: bool) {
+        let hosting = self.hosting();
+        (hosting.is_disk_stalled, hosting.is_draining) = (is_disk_stalled, is_draining);
+        self.settle_hosted();
+    }
+
+    /// This core replaces `former`, which has stored nothing.
+    pub(crate) fn keep_hosting(&mut self, former: Self) {
+        self.state.hosting = former.state.hosting;
+    }
+
+    /// Limits the proposals that are not applied to this many bytes, beside the group's own limit.
+    pub(crate) fn set_unapplied_share(&mut self, bytes_max: usize) {
+        self.hosting().unapplied_bytes_max = Some(bytes_max);
+    }
+
+    /// Removes all entries from memory that are on disk.
+    pub(crate) fn clear_cache(&mut self) {
+        self.state.log.evict_through(LogIndex::new(u64::MAX));
+    }
+
+    /// Takes a snapshot with the next timeout, and purges all entries that no running follower lacks.
+    pub(crate) fn compact(&mut self) {
+        self.hosting().purge_wanted = self.state.apply.applied;
+        (self.state.timers).bring_forward(Timer::Snapshot, self.state.now);
+    }
+
+    /// The membership in force, with its entry.
+    pub(crate) fn membership_in_force(&self) -> (LogId, &Membership) {
+        (
+            self.state.memberships.current_at(),
+            self.state.membership().as_ref(),
+        )
+    }
+
+    /// The bootstrap id of this node's data.
+    pub(crate) fn founding(&self) -> Option<FoundingId> {
+        self.state.founding()
+    }
+
+    /// Whether this node has only an initial membership, in which it votes.
+    pub(crate) fn bootstraps(&self) -> bool {
+        let state = &self.state;
+        state.is_founding() && state.founding().is_none() && state.membership().is_voter(state.id)
+    }
+
+    /// Whether the voters that are not down are a quorum, or no voter is known.
+    pub(crate) fn reaches_quorum(&self) -> bool {
+        let is_up = |voter| !self.state.is_down(voter);
+        quorum::agreed(self.state.membership(), is_up).unwrap_or(true)
+    }
+
+    /// Whether a transfer of leadership is open, in any stage.
+    pub(crate) fn hands_over(&self) -> bool {
+        self.state.transfer.is_some()
+    }
+
+    /// Whether a write waits for the disk.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.state.pending.waiting_since().is_some()
+    }
+
+    /// The size of the entries in memory, in bytes.
+    pub(crate) fn cached_bytes(&self) -> usize {
+        self.state.log.cached_bytes()
+    }
+
+    /// On a leader: the voters that could take over now, each with whether it has failed lately.
+    pub(crate) fn successors(&self) -> impl Iterator<Item = (NodeId, bool)> {
+        let (state, voters) = (&self.state, self.state.membership().voters());
+        voters.iter().filter_map(move |voter| {
+            let leader = self.role.as_leader()?;
+            let is_able = leader.could_take_over(state, *voter);
+            is_able.then(|| (*voter, !leader.is_ready(state, *voter)))
+        })
+    }
+
+    /// On a leader: the size of the entries on their way to `peer`, in bytes.
+    pub(crate) fn bytes_in_flight(&self, peer: NodeId) -> usize {
+        let progress = self.role.as_leader().and_then(|it| it.peers.get(&peer));
+        progress.map_or(0, |progress| progress.in_flight().1)
+    }
+
+    /// On a leader: the members that do not answer, or that are catching up from the disk or by a snapshot.
+    pub(crate) fn members_behind(&self) -> impl Iterator<Item = NodeId> {
+        let state = &self.state;
+        let keeps_up = |progress: &Progress| {
+            let has_all = progress.next > state.log.last().id.index;
+            matches!(progress.state, Replication::Replicate(_))
+                && state.has_heard(progress)
+                && (has_all || state.log.is_cached(progress.next))
+        };
+        let peers = self.role.as_leader().into_iter().flat_map(|it| &it.peers);
+        let members = peers.filter(|(_, progress)| progress.removed_at.is_none());
+        members
+            .filter(move |(peer, progress)| state.is_down(**peer) || !keeps_up(progress))
+            .map(|(peer, _)| *peer)
+    }
+}

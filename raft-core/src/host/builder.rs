@@ -1,0 +1,152 @@
+//! Builds a host from its parts and settings.
+
+use std::fmt;
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+
+use super::catalog::Catalog;
+use super::handle::Host;
+use super::limits::HostLimits;
+use super::machines::StateMachines;
+use super::shell::start::{Contents, Launch, start};
+use crate::config::Config;
+use crate::id::{ClusterId, NodeId};
+use crate::node::StartError;
+use crate::node::check_config::check_transport;
+use crate::store::HostStore;
+use crate::transport::{HostIdentity, Transport};
+
+/// Builds a host. Settings without a good default are arguments of [`Host::builder`].
+///
+/// `H` is the handle that [`HostBuilder::start`] returns: a [`Host`], or a [`TypedHost`](crate::typed::TypedHost).
+#[must_use = "a builder does nothing before `start`"]
+pub struct HostBuilder<H = Host> {
+    identity: HostIdentity,
+    store: Box<dyn HostStore>,
+    transport: Arc<dyn Transport>,
+    machines: Arc<dyn StateMachines>,
+    config: Config,
+    limits: HostLimits,
+    runtime: Option<Handle>,
+    handle: fn(Host) -> H,
+}
+
+impl Host {
+    /// Begins to build a host from the parts that have no good default. `id` is the node id of all its replicas.
+    pub fn builder(
+        id: impl Into<NodeId>,
+        store: impl HostStore,
+        transport: impl Transport,
+        machines: impl StateMachines,
+    ) -> HostBuilder {
+        Self::builder_boxed(id, Box::new(store), Box::new(transport), Box::new(machines))
+    }
+
+    /// As [`Host::builder`], for parts that were chosen at run time.
+    pub fn builder_boxed(
+        id: impl Into<NodeId>,
+        store: Box<dyn HostStore>,
+        transport: Box<dyn Transport>,
+        machines: Box<dyn StateMachines>,
+    ) -> HostBuilder {
+        HostBuilder::new(id.into(), store, transport, machines, |host| host)
+    }
+}
+
+impl<H> HostBuilder<H> {
+    pub(crate) fn new(
+        id: NodeId,
+        store: Box<dyn HostStore>,
+        transport: Box<dyn Transport>,
+        machines: Box<dyn StateMachines>,
+        handle: fn(Host) -> H,
+    ) -> Self {
+        Self {
+            identity: HostIdentity::new(ClusterId::from_name("default"), id),
+            store,
+            transport: transport.into(),
+            machines: machines.into(),
+            config: Config::default(),
+            limits: HostLimits::default(),
+            runtime: None,
+            handle,
+        }
+    }
+
+    /// The cluster. Default: the one named `default`. Hosts of different clusters reject each other, and each other's stores.
+    pub fn cluster(mut self, cluster: ClusterId) -> Self {
+        self.identity.cluster = cluster;
+        self
+    }
+
+    /// The settings with which every replica starts. Default: [`Config::default`]. The timeouts, the heartbeat interval and
+    /// the disk reserve belong to the host; [`Node::set_config`](crate::node::Node::set_config) changes the others for one
+    /// group. All hosts should have the same timings.
+    pub fn config(mut self, config: Config) -> Self {
+        self.config = config;
+        self
+    }
+
+    /// The limits of the whole host. Default: [`HostLimits::default`].
+    pub fn limits(mut self, limits: HostLimits) -> Self {
+        self.limits = limits;
+        self
+    }
+
+    /// Runs the event loop and the transport on this runtime. Default: on a thread of the host's own, so that a busy
+    /// application cannot delay heartbeats. Stop the host before the runtime.
+    pub fn runtime(mut self, runtime: Handle) -> Self {
+        self.runtime = Some(runtime);
+        self
+    }
+
+    /// Checks the settings, and returns when every stored replica runs, or has failed to start. A replica that fails is
+    /// [listed](Host::groups) as stopped, and does not concern the others. May be called on any executor. If the future is
+    /// dropped, the host shuts down.
+    ///
+    /// # Errors
+    /// [`StartError`], with the remedy. A failed start loses no stored data, and drops the store and the transport before it
+    /// returns.
+    pub async fn start(self) -> Result<H, StartError> {
+        self.config.validate()?;
+        self.limits.validate()?;
+        check_transport(self.transport.as_ref(), &self.config)?;
+        let Self {
+            identity,
+            mut store,
+            transport,
+            machines,
+            config,
+            limits,
+            ..
+        } = self;
+        let load = move || {
+            let contents = Contents::Host {
+                catalog: Catalog::load(store.as_mut(), identity)?,
+                store,
+                machines,
+                limits,
+            };
+            Ok(Launch {
+                identity,
+                config,
+                transport,
+                contents,
+            })
+        };
+        let host = Host::new(start(identity.node, self.runtime, load).await?);
+        host.opened().await.map_err(StartError::Stopped)?;
+        Ok((self.handle)(host))
+    }
+}
+
+impl<H> fmt::Debug for HostBuilder<H> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HostBuilder")
+            .field("identity", &self.identity)
+            .field("config", &self.config)
+            .field("limits", &self.limits)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,227 @@
+//! The record that a host stores for each group: the origin of its replica, or a tombstone.
+//!
+//! ```text
+//!  0         1           1+n      5+n
+//!  | version | value (n) | crc32c |
+//! ```
+//!
+//! The value is a [`Record`], encoded by [`crate::codec`]. The checksum is little-endian, and covers the group's id and
+//! everything before it.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::codec::{self, CodecError};
+use crate::hard_state::Identity;
+use crate::id::{
+    ClusterId, FoundingId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
+};
+use crate::membership::Membership;
+use crate::node::StartError;
+use crate::store::{HostStore, StableRecord, StoreError};
+use crate::transport::HostIdentity;
+
+/// The groups in a host's store when it starts.
+#[derive(Debug, Default)]
+pub struct Catalog(pub(super) Vec<(GroupId, Entry)>);
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Record {
+    cluster: ClusterId,
+    node: NodeId,
+    entry: Entry,
+}
+
+/// The state of one group on this host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Entry {
+    /// The host has a replica, with this encoded [`Origin`].
+    Replica(Bytes),
+    /// The replica is being deleted. A start repeats that.
+    Deleting {
+        label: String,
+        tombstone: Tombstone,
+    },
+    Deleted(Tombstone),
+}
+
+/// The facts with which a replica is created. They travel in the notice that creates it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Origin {
+    pub(super) label: String,
+    pub(super) epoch: RecoveryEpoch,
+    /// The entry of `membership`. Earlier memberships need not contain this node, so they never delete the replica.
+    pub(super) since: LogId,
+    /// A membership that contains this node. `None` if the replica was adopted from a lone node.
+    pub(super) membership: Option<Membership>,
+}
+
+/// Keeps a deleted replica from being created by a member whose knowledge is older.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Tombstone {
+    /// `None` if the group had not been bootstrapped.
+    pub(super) founding: Option<FoundingId>,
+    pub(super) epoch: RecoveryEpoch,
+    pub(super) cause: Cause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Cause {
+    /// This node is not a member as of this committed entry.
+    Removed(LogId),
+    /// An operator has deleted this replica alone, as if its disk had been lost.
+    Discarded,
+    /// The whole group is gone.
+    Destroyed,
+}
+
+/// The entry of an initial membership.
+pub(super) const INITIAL: LogId = LogId::new(Term::new(1), LogIndex::FIRST);
+
+/// An origin must fit into one message between hosts, and into a record.
+const ORIGIN_BYTES_MAX: usize = 512 << 10;
+const VERSION: u8 = 1;
+const PLACE: &str = "the host's catalog";
+
+impl Catalog {
+    /// Reads the catalog, and gives a record to each group that a lone node has written. Blocks.
+    ///
+    /// # Errors
+    /// [`StartError::WrongIdentity`] if any group belongs to a different node or cluster; nothing is written then.
+    /// Otherwise those of the store.
+    pub fn load(store: &mut dyn HostStore, owner: HostIdentity) -> Result<Self, StartError> {
+        let (mut entries, mut adopted) = (Vec::new(), Vec::new());
+        for (group, stored) in store.catalog()? {
+            let record = match stored.is_empty() {
+                true => adopt(store, group, owner)?,
+                false => Record::decode(group, &stored)?,
+            };
+            if (record.cluster, record.node) != (owner.cluster, owner.node) {
+                return Err(StartError::WrongIdentity {
+                    found: replica(record.cluster, group, record.node),
+                    expected: replica(owner.cluster, group, owner.node),
+                });
+            }
+            if stored.is_empty() {
+                adopted.push((group, record.entry.encode(group, owner)));
+            }
+            entries.push((group, record.entry));
+        }
+        for (group, record) in &adopted {
+            store.put(*group, record)?;
+        }
+        if !adopted.is_empty() {
+            store.commit()?;
+            tracing::info!(groups = adopted.len(), "adopted the groups of lone nodes");
+        }
+        entries.sort_by_key(|(group, _)| *group);
+        Ok(Self(entries))
+    }
+}
+
+fn adopt(
+    store: &mut dyn HostStore,
+    group: GroupId,
+    owner: HostIdentity,
+) -> Result<Record, StoreError> {
+    let found = Identity::load(store.open(group)?.stable.as_ref())?;
+    let origin = Origin {
+        epoch: found.map(|it| it.epoch).unwrap_or_default(),
+        ..Origin::default()
+    };
+    let origin = origin.encode();
+    Ok(Record {
+        cluster: found.map_or(owner.cluster, |it| it.cluster),
+        node: found.map_or(owner.node, |it| it.node),
+        entry: Entry::Replica(origin.map_err(|error| StoreError::misuse(PLACE, &error))?),
+    })
+}
+
+fn replica(cluster: ClusterId, group: GroupId, node: NodeId) -> Box<Identity> {
+    Box::new(Identity {
+        cluster,
+        group,
+        node,
+        incarnation: Incarnation::default(),
+        epoch: RecoveryEpoch::default(),
+    })
+}
+
+impl Entry {
+    /// The record to store.
+    pub(super) fn encode(&self, group: GroupId, owner: HostIdentity) -> Bytes {
+        let record = Record {
+            cluster: owner.cluster,
+            node: owner.node,
+            entry: self.clone(),
+        };
+        let value = codec::encode(PLACE, &record).expect("origins and labels are bounded");
+        let checked = [&[VERSION], value.as_slice()].concat();
+        [checked.as_slice(), &checksum(group, &checked)]
+            .concat()
+            .into()
+    }
+}
+
+impl Record {
+    fn decode(group: GroupId, stored: &[u8]) -> Result<Self, StoreError> {
+        let what = || format!("the record of group {group}");
+        let intact = stored.split_last_chunk();
+        let intact = intact.filter(|(checked, sum)| **sum == checksum(group, checked));
+        match intact.map(|(checked, _)| checked) {
+            Some([VERSION, value @ ..]) => codec::decode(PLACE, value)
+                .map_err(|error| StoreError::damaged(PLACE, what(), &error)),
+            Some([version, ..]) => Err(StoreError::Format {
+                place: what(),
+                found: version.to_string(),
+                known: VERSION.to_string(),
+            }),
+            Some([]) | None => Err(StoreError::damaged(PLACE, what(), &"its checksum fails")),
+        }
+    }
+}
+
+fn checksum(group: GroupId, checked: &[u8]) -> [u8; 4] {
+    crc32c::crc32c_append(crc32c::crc32c(&group.get().to_le_bytes()), checked).to_le_bytes()
+}
+
+impl Origin {
+    pub(super) fn encode(&self) -> Result<Bytes, CodecError> {
+        let encoded = codec::encode_within("the origin of a replica", self, ORIGIN_BYTES_MAX)?;
+        Ok(encoded.into_boxed_slice().into())
+    }
+
+    /// `None` if the bytes are not an origin.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let decoded = codec::decode("the origin of a replica", bytes).ok();
+        decoded.filter(|_| bytes.len() <= ORIGIN_BYTES_MAX)
+    }
+
+    pub(super) fn founding(&self) -> Option<FoundingId> {
+        self.membership.as_ref()?.founding()
+    }
+
+    /// The membership with which the replica bootstraps its group. `None` if it joins one.
+    pub(super) fn initial_membership(&self) -> Option<&Membership> {
+        let is_first = self.since == INITIAL && self.epoch == RecoveryEpoch::default();
+        let is_initial = |it: &&Membership| it.is_founding() && it.founding().is_none();
+        self.membership
+            .as_ref()
+            .filter(|it| is_first && is_initial(it))
+    }
+}
+
+impl Tombstone {
+    /// Whether a member that sends this origin knows more than the deleted replica did.
+    pub(super) fn admits(&self, origin: &Origin) -> bool {
+        let is_different_group = origin.founding().is_some() && origin.founding() != self.founding;
+        match self.cause {
+            Cause::Removed(as_of) => {
+                is_different_group || (origin.epoch, origin.since) > (self.epoch, as_of)
+            }
+            Cause::Discarded => true,
+            // A replica that was destroyed before its bootstrap could not tell the group.
+            Cause::Destroyed => is_different_group && self.founding.is_none(),
+        }
+    }
+}

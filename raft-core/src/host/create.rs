@@ -1,0 +1,96 @@
+//! The call that creates a group.
+
+use std::fmt;
+use std::pin::Pin;
+use std::time::Duration;
+
+use super::error::GroupError;
+use super::handle::Host;
+use super::machines::GroupInfo;
+use super::shell::callers::Awaited;
+use crate::id::GroupId;
+use crate::membership::Membership;
+use crate::node::Node;
+
+/// The creation of a group, from [`Host::create`]. Await it. `H` is the handle that it returns.
+#[must_use = "nothing is created before this is awaited"]
+pub struct Create<H = Node> {
+    host: Host,
+    info: GroupInfo,
+    membership: Membership,
+    within: Duration,
+    handle: fn(Node) -> H,
+}
+
+/// The default deadline of a creation, in election timeouts.
+const CREATE_TIMEOUTS: u32 = 100;
+
+impl Host {
+    /// Creates a group with this initial membership, and returns its replica on this host, which is its first leader unless
+    /// the election is disturbed. Call it once for a new id, on one of the voters. The other members create their replicas
+    /// themselves, and every start of a host starts the replicas that it has.
+    ///
+    /// The first election needs every initial voter. If the future is dropped, the group may still be created.
+    ///
+    /// The future fails with [`GroupError`]. After [`GroupError::NoLeader`] the group exists, and goes on trying.
+    #[doc(alias("StartReplica", "StartCluster", "add_group"))]
+    pub fn create(&self, group: GroupId, membership: Membership) -> Create {
+        Create::new(self, group, membership, |node| node)
+    }
+}
+
+impl<H> Create<H> {
+    pub(crate) fn new(
+        host: &Host,
+        group: GroupId,
+        membership: Membership,
+        handle: fn(Node) -> H,
+    ) -> Self {
+        Self {
+            host: host.clone(),
+            info: GroupInfo::new(group, ""),
+            membership,
+            within: CREATE_TIMEOUTS * host.config().election_timeout,
+            handle,
+        }
+    }
+
+    /// A text that every host gets with the group: for lists, and to choose the group's [state machine](super::StateMachines).
+    /// It has at most [`LABEL_BYTES_MAX`](super::LABEL_BYTES_MAX) bytes, and no control characters. Default: empty.
+    pub fn label(mut self, label: impl AsRef<str>) -> Self {
+        self.info.label = label.as_ref().into();
+        self
+    }
+
+    /// Waits at most this long for the first leader. Default: 100 election timeouts.
+    pub fn within(mut self, deadline: Duration) -> Self {
+        self.within = deadline;
+        self
+    }
+}
+
+impl<H: 'static> IntoFuture for Create<H> {
+    type Output = Result<H, GroupError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let (group, awaited) = (self.info.id, Awaited::Created(self.within));
+        Box::pin(async move {
+            let (info, membership) = (self.info, self.membership);
+            (self.host)
+                .change(group, awaited, |groups| groups.create(info, membership))
+                .await?;
+            let node = self.host.node(group).ok_or(GroupError::Unknown(group))?;
+            Ok((self.handle)(node))
+        })
+    }
+}
+
+impl<H> fmt::Debug for Create<H> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Create")
+            .field("info", &self.info)
+            .field("membership", &self.membership)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,67 @@
+//! The errors of a host's methods.
+
+use std::sync::Arc;
+
+use super::machines::LABEL_BYTES_MAX;
+use crate::id::GroupId;
+use crate::node::{StartError, StopReason};
+use crate::state_machine::StateMachineError;
+
+/// The reason why a host did not create, restart or delete a replica.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum GroupError {
+    /// The host has a replica of the group.
+    #[error("group {0} exists on this host: use it, or choose a new id")]
+    Exists(GroupId),
+    /// The host has no replica of the group.
+    #[error("this host has no replica of group {0}: ask a host that is a member of the group")]
+    Unknown(GroupId),
+    /// The host's replica was deleted, or is being deleted. The group may still exist on other hosts.
+    #[error(
+        "the replica of group {0} was deleted from this host: add the host to the group again, or choose a new id, \
+         because an id is used only once"
+    )]
+    Deleted(GroupId),
+    /// The host has [`groups_max`](super::HostLimits::groups_max) replicas.
+    #[error(
+        "this host has its limit of {groups_max} groups: raise groups_max, or use a different host"
+    )]
+    TooMany {
+        /// The limit.
+        groups_max: usize,
+    },
+    /// The label cannot be used.
+    #[error("the label must have at most {LABEL_BYTES_MAX} bytes, and no control characters")]
+    InvalidLabel,
+    /// The membership cannot be the initial one.
+    #[error("the initial membership cannot be used: {0}")]
+    InvalidMembership(String),
+    /// The replica could not start. If its state machine could not be opened, a new replica has left nothing behind.
+    #[error("the replica of group {group} did not start: {source}")]
+    NotStarted {
+        /// The group.
+        group: GroupId,
+        /// The reason.
+        source: Arc<StartError>,
+    },
+    /// The new group has elected no leader in time. Its replica stays, and goes on trying.
+    #[error(
+        "group {0} has elected no leader yet, which needs every initial voter: check that they run at their addresses, \
+         and have room for the group. It goes on trying until you destroy it"
+    )]
+    NoLeader(GroupId),
+    /// The replica's stores are erased, and its state machine could not be deleted.
+    #[error(
+        "the state machine of group {group} was not deleted: {source}; fix that, and delete the replica again"
+    )]
+    NotDeleted {
+        /// The group.
+        group: GroupId,
+        /// The error of [`StateMachines::delete`](super::StateMachines::delete).
+        source: Arc<StateMachineError>,
+    },
+    /// The host has stopped.
+    #[error(transparent)]
+    Stopped(#[from] StopReason),
+}

@@ -1,0 +1,271 @@
+//! Keeps the sums over all replicas, and shares the host's memory, bandwidth and disk among them.
+//!
+//! Each sum is corrected when a replica has had input, so reading it visits none.
+
+use std::time::Duration;
+
+use super::driver::Driver;
+use super::neighbor::{Neighbor, Throttle};
+use super::slots::{Counted, Hosted, Tie};
+use super::state::Groups;
+use crate::consensus::RoleName;
+use crate::host::limits::HostLimits;
+use crate::host::status::GroupState;
+use crate::id::NodeId;
+use crate::node::replica::output::Output;
+use crate::time::Timestamp;
+
+impl<D: Driver> Groups<D> {
+    /// Tells a replica how many bytes of proposals it may have.
+    pub(super) fn share_unapplied(&mut self, hosted: &mut Hosted<D::Workers>) {
+        let bytes_max = self.settings.limits.unapplied_bytes_max;
+        let share = (self.sums.unapplied).share(hosted.counted.unapplied_bytes, bytes_max);
+        hosted.replica.raft_mut().set_unapplied_share(share);
+    }
+
+    /// Counts the proposals at once, because the next replica's share depends on them.
+    pub(super) fn count_unapplied(&mut self, hosted: &mut Hosted<D::Workers>) {
+        let bytes = hosted.replica.raft().unapplied_bytes();
+        let former = std::mem::replace(&mut hosted.counted.unapplied_bytes, bytes);
+        self.sums.unapplied.change(former, bytes);
+    }
+
+    /// At the end of a turn: corrects the sums, and frees the entries that exceed the replica's share.
+    pub(super) fn count(&mut self, hosted: &mut Hosted<D::Workers>) {
+        let bytes_max = self.settings.limits.cached_bytes_max;
+        let share = (self.sums.cached).share(hosted.counted.cached_bytes, bytes_max);
+        if hosted.replica.raft().cached_bytes() > share {
+            hosted.replica.raft_mut().clear_cache();
+        }
+        let (raft, own) = (hosted.replica.raft(), &hosted.replica.counters);
+        let leadership = raft.leadership();
+        let counted = Counted {
+            leader: leadership.leader,
+            unapplied_bytes: raft.unapplied_bytes(),
+            cached_bytes: raft.cached_bytes(),
+            is_writing: raft.is_writing(),
+            hands_over: raft.hands_over(),
+            is_behind: raft.members_behind().next().is_some(),
+            counters: [
+                own.proposals_accepted,
+                own.proposals_refused,
+                own.entries_applied,
+                own.leader_changes,
+            ],
+        };
+        for tie in &mut hosted.ties {
+            let bytes = raft.bytes_in_flight(tie.peer);
+            let former = std::mem::replace(&mut tie.in_flight_bytes, bytes);
+            if former != bytes {
+                let sum = &mut self.neighbor(tie.peer).in_flight_bytes;
+                *sum = *sum - former + bytes;
+            }
+        }
+        let state = match (leadership.role, leadership.leader) {
+            (RoleName::Leader, _) => GroupState::Leader,
+            (_, Some(_)) => GroupState::Follower,
+            (_, None) => GroupState::Leaderless,
+        };
+        if counted.leader != hosted.counted.leader {
+            self.slots.set_state(hosted.key, state);
+        }
+        self.recount(hosted, counted);
+    }
+
+    /// Replaces a replica's shares of the sums.
+    pub(super) fn recount(&mut self, hosted: &mut Hosted<D::Workers>, now: Counted) {
+        let former = std::mem::replace(&mut hosted.counted, now);
+        let change =
+            |sum: &mut usize, was: bool, is: bool| *sum = *sum - usize::from(was) + usize::from(is);
+        if self.sums.writing == 0 {
+            self.disk.progressed = self.now;
+        }
+        (self.sums.unapplied).change(former.unapplied_bytes, now.unapplied_bytes);
+        self.sums
+            .cached
+            .change(former.cached_bytes, now.cached_bytes);
+        change(&mut self.sums.writing, former.is_writing, now.is_writing);
+        change(
+            &mut self.sums.handing_over,
+            former.hands_over,
+            now.hands_over,
+        );
+        change(
+            &mut self.slots.counts.behind,
+            former.is_behind,
+            now.is_behind,
+        );
+        if former.leader != now.leader {
+            if let Some(leader) = former.leader
+                && let Some(count) = self.leaders.get_mut(&leader)
+            {
+                *count -= 1;
+                self.leaders.retain(|_, count| *count > 0);
+            }
+            if let Some(leader) = now.leader {
+                *self.leaders.entry(leader).or_default() += 1;
+            }
+        }
+        let totals = &mut self.counters;
+        let totals = [
+            &mut totals.proposals_accepted,
+            &mut totals.proposals_refused,
+            &mut totals.entries_applied,
+            &mut totals.leader_changes,
+        ];
+        for ((total, former), now) in totals.into_iter().zip(former.counters).zip(now.counters) {
+            *total += now.saturating_sub(former);
+        }
+    }
+
+    /// Performs a read from the log or a snapshot for `peer`, or holds it back until fewer are under way.
+    pub(super) fn throttle(
+        &mut self,
+        hosted: &mut Hosted<D::Workers>,
+        peer: NodeId,
+        output: Output,
+    ) {
+        let is_fetch = matches!(output, Output::Fetch(_));
+        if let Some(neighbor) = self.neighbors.get_mut(&peer)
+            && (!neighbor.has_room(is_fetch, &self.settings.limits)
+                || !neighbor.throttle(is_fetch).held.is_empty())
+        {
+            return neighbor
+                .throttle(is_fetch)
+                .held
+                .push_back((hosted.key, output));
+        }
+        self.begin_catch_up(hosted, peer, output);
+    }
+
+    fn begin_catch_up(
+        &mut self,
+        hosted: &mut Hosted<D::Workers>,
+        peer: NodeId,
+        mut output: Output,
+    ) {
+        self.set_under_way(hosted, peer, matches!(output, Output::Fetch(_)), true);
+        if let Output::SendSnapshot(delivery) = &mut output
+            && let Some(neighbor) = self.neighbors.get(&peer).filter(|it| it.link.is_up())
+        {
+            delivery.to.clone_from(&neighbor.peer);
+        }
+        (self.driver).perform(&mut hosted.workers, &hosted.replica, output);
+    }
+
+    pub(super) fn fetch_ended(&mut self, hosted: &mut Hosted<D::Workers>, peer: NodeId) {
+        self.set_under_way(hosted, peer, true, false);
+    }
+
+    pub(super) fn snapshot_ended(&mut self, hosted: &mut Hosted<D::Workers>, peer: NodeId) {
+        self.set_under_way(hosted, peer, false, false);
+    }
+
+    fn set_under_way(
+        &mut self,
+        hosted: &mut Hosted<D::Workers>,
+        peer: NodeId,
+        is_fetch: bool,
+        is: bool,
+    ) {
+        if let Some(tie) = hosted.tie(peer) {
+            let was = std::mem::replace(tie.under_way(is_fetch), is);
+            let count = &mut self.neighbor(peer).throttle(is_fetch).under_way;
+            *count = *count - usize::from(was) + usize::from(is);
+        }
+    }
+
+    /// A neighbor for which held work may begin, and whether that is a read from the log.
+    pub(super) fn next_catch_up(&self) -> Option<(NodeId, bool)> {
+        let limits = &self.settings.limits;
+        self.neighbors.iter().find_map(|(peer, it)| {
+            let fetches = !it.fetches.held.is_empty() && it.has_room(true, limits);
+            let sends = !it.snapshots.held.is_empty() && it.has_room(false, limits);
+            (fetches || sends).then_some((*peer, fetches))
+        })
+    }
+
+    /// Begins a slice of the held work for which there is room.
+    pub(super) fn continue_catch_ups(&mut self) {
+        for _ in 0..self.settings.slice {
+            let Some((peer, is_fetch)) = self.next_catch_up() else {
+                return;
+            };
+            if let Some((key, output)) = self.neighbor(peer).throttle(is_fetch).held.pop_front() {
+                self.visit(key, |groups, hosted| {
+                    groups.begin_catch_up(hosted, peer, output)
+                });
+            }
+        }
+    }
+
+    pub(super) fn on_committed(&mut self, took: Duration) {
+        self.counters.commits += 1;
+        self.latencies.lock().log_sync.record(took, 1);
+        self.disk.progressed = self.now;
+        if std::mem::take(&mut self.disk.is_stalled) {
+            tracing::info!(?took, "the disk works again");
+            self.announce();
+        }
+    }
+
+    /// The time at which the disk counts as stalled. That holds for idle groups too, so that none of them leads from here.
+    pub(super) fn stall_deadline(&self) -> Option<Timestamp> {
+        let waits = self.sums.writing > 0 && !self.disk.is_stalled;
+        waits.then(|| self.disk.progressed + self.settings.config.disk_stall_timeout)
+    }
+
+    pub(super) fn watch_disk(&mut self) {
+        if self.stall_deadline().is_some_and(|due| due <= self.now) {
+            let waits = self.now.since(self.disk.progressed);
+            tracing::warn!(
+                ?waits,
+                "the disk has stalled: this host leads no group until it works again"
+            );
+            self.disk.is_stalled = true;
+            self.announce();
+        }
+    }
+
+    pub(super) fn on_disk_space(&mut self, is_full: bool, free: u64) {
+        match (self.lone, is_full) {
+            (Some(_), _) => {} // The replica says it.
+            (None, true) => tracing::warn!(
+                free_mib = free >> 20,
+                "the disk is nearly full: free some space. Writes fail when no quorum has more than disk_reserve"
+            ),
+            (None, false) => tracing::info!(free_mib = free >> 20, "the disk has room again"),
+        }
+        (self.disk.is_full, self.disk.free) = (is_full, free);
+        self.announce();
+    }
+}
+
+impl Neighbor {
+    fn throttle(&mut self, is_fetch: bool) -> &mut Throttle {
+        match is_fetch {
+            true => &mut self.fetches,
+            false => &mut self.snapshots,
+        }
+    }
+
+    /// One read is always allowed, because busy groups may keep the bytes above the limit.
+    fn has_room(&self, is_fetch: bool, limits: &HostLimits) -> bool {
+        match is_fetch {
+            true if self.in_flight_bytes >= limits.in_flight_bytes_max => {
+                self.fetches.under_way == 0
+            }
+            true => self.fetches.under_way < limits.catch_ups_max,
+            false => self.snapshots.under_way < limits.catch_ups_max,
+        }
+    }
+}
+
+impl Tie {
+    fn under_way(&mut self, is_fetch: bool) -> &mut bool {
+        match is_fetch {
+            true => &mut self.is_fetching,
+            false => &mut self.sends_snapshot,
+        }
+    }
+}

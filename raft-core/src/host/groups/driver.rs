@@ -1,0 +1,105 @@
+//! The contract between the groups of a host and the code that does their I/O.
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::checkpoint::store::NodeSnapshots;
+use crate::consensus::{Effects, Event};
+use crate::hard_state::Identity;
+use crate::host::fence::Fence;
+use crate::host::status::HostEvent;
+use crate::host::work::{Chore, LogJob};
+use crate::id::NodeId;
+use crate::membership::Peer;
+use crate::node::replica::Replica;
+use crate::node::replica::output::Output;
+use crate::node::requests::request::ReplicaKey;
+use crate::node::workers::applier::Applier;
+use crate::node::workers::completion::Completion;
+use crate::state_machine::{CommandVersions, RestoreCheck};
+use crate::store::LogReader;
+use crate::time::Timestamp;
+use crate::transport::Envelope;
+
+/// Does the I/O of [`Groups`](super::Groups): the event loop, or the simulator. No method may block. The results come back
+/// as [reports](super::Groups::report).
+pub trait Driver {
+    /// The driver's state for one running replica.
+    type Workers;
+
+    /// A replica begins to run.
+    fn attach(&mut self, key: ReplicaKey, replica: &Replica, parts: Parts) -> Self::Workers;
+
+    /// Gives the core an event. The simulator checks it before and after.
+    #[inline]
+    fn step(
+        &mut self,
+        _workers: &mut Self::Workers,
+        replica: &mut Replica,
+        event: Event,
+        effects: &mut Effects,
+    ) {
+        replica.step(event, effects);
+    }
+
+    /// Performs an output, or queues it. Writes never come here, and the outputs for the transport only on a lone node.
+    fn perform(&mut self, workers: &mut Self::Workers, replica: &Replica, output: Output);
+
+    /// Does queued work of the replica that needs no thread. Returns its result, and the time after it.
+    fn work(&mut self, _workers: &mut Self::Workers) -> Option<(Completion, Timestamp)> {
+        None
+    }
+
+    /// The state machine has reported its progress.
+    fn applied(&mut self, _workers: &mut Self::Workers) {}
+
+    /// The replica has had its last input of the turn.
+    fn end_turn(&mut self, _workers: &mut Self::Workers, _replica: &Replica) {}
+
+    /// The replica has stopped. Drop its parts and close its fence, and then report
+    /// [`Report::Released`](crate::host::work::Report::Released).
+    fn release(&mut self, workers: Self::Workers);
+
+    /// Sends to a different host.
+    fn send(&mut self, to: &Peer, envelope: Envelope);
+
+    /// The hosts that share a group with this one are at these addresses.
+    fn set_peers(&mut self, _peers: &[Peer]) {}
+
+    /// The link with `peer` has worked at this time.
+    fn heard(&mut self, _peer: NodeId, _now: Timestamp) {}
+
+    /// Queues a job for the log. Jobs stay in order.
+    fn log(&mut self, job: LogJob);
+
+    /// Queues a chore.
+    fn run(&mut self, chore: Chore);
+
+    /// Tells the listeners.
+    fn publish(&mut self, event: HostEvent);
+}
+
+/// The parts of a replica that its driver works with.
+#[non_exhaustive]
+pub struct Parts {
+    /// The owner of the stores.
+    pub identity: Identity,
+    /// Reads the log beside its writer.
+    pub reader: Box<dyn LogReader>,
+    /// The snapshots.
+    pub snapshots: Arc<NodeSnapshots>,
+    /// The fence around their store. `None` for a lone node.
+    pub fence: Option<Arc<Fence>>,
+    /// The state machine.
+    pub applier: Applier,
+    pub(in crate::host) restore_check: Option<RestoreCheck>,
+    pub(in crate::host) command_versions: CommandVersions,
+}
+
+impl fmt::Debug for Parts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Parts")
+            .field("identity", &self.identity)
+            .finish_non_exhaustive()
+    }
+}

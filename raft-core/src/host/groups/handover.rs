@@ -1,0 +1,127 @@
+//! Decides which host should lead a group, and transfers leaderships for a rebalance, a drain and a shutdown.
+//!
+//! Each group ranks its voters by priority, and then by a hash of group and node. So all hosts agree on the ranks, and the
+//! leaders spread evenly without a coordinator.
+
+use std::cmp::Reverse;
+
+use super::driver::Driver;
+use super::slots::Hosted;
+use super::state::{Groups, Queue};
+use crate::consensus::{Event, RoleName, TransferTarget};
+use crate::host::status::LinkState;
+use crate::id::NodeId;
+use crate::membership::Priority;
+use crate::node::StopReason;
+
+/// A leader on a drained host tries this many transfers. It tries again when a link changes.
+const DRAIN_ATTEMPTS: u8 = 2;
+/// A shutdown waits for its transfers for at most this many election timeouts.
+const SHUTDOWN_TIMEOUTS: u32 = 100;
+
+impl<D: Driver> Groups<D> {
+    /// Begins to transfer each leadership to the first voter by rank that is ready.
+    pub fn rebalance(&mut self) {
+        self.handover_news = self.announce();
+        self.sums.handovers = 0;
+    }
+
+    /// Begins to transfer every leadership, and takes none. With `false`, takes them again.
+    pub fn set_draining(&mut self, is_draining: bool) {
+        self.is_draining = is_draining;
+        self.announce();
+        self.sums.handovers = 0;
+        // The other hosts learn it now.
+        self.next_heartbeat = self.next_heartbeat.min(self.now);
+    }
+
+    /// The number of transfers that the last rebalance or drain has begun, once none is left to do.
+    pub fn handed_over(&self) -> Option<usize> {
+        let is_over = self.sweep.left == 0
+            && self.pacing.waiting(Queue::Handovers) == 0
+            && self.sums.handing_over == 0;
+        is_over.then_some(self.sums.handovers)
+    }
+
+    /// Begins to drain the host, and stops it then.
+    pub fn shut_down(&mut self) {
+        if let Some(key) = self.lone {
+            self.visit(key, |_, hosted| hosted.replica.shut_down());
+        } else if self.leaves_at.is_none() {
+            self.leaves_at =
+                Some(self.now + SHUTDOWN_TIMEOUTS * self.settings.config.election_timeout);
+            self.set_draining(true);
+        }
+    }
+
+    pub(super) fn leave_if_drained(&mut self) {
+        if (self.leaves_at).is_some_and(|at| at <= self.now || self.handed_over().is_some()) {
+            self.stop_all(&StopReason::Shutdown);
+        }
+    }
+
+    pub(super) fn allow_handovers(&self, hosted: &mut Hosted<D::Workers>) {
+        hosted.pace.handovers = if self.is_draining { DRAIN_ATTEMPTS } else { 1 };
+    }
+
+    /// At the end of a turn: queues the transfer that a drain or a rebalance needs.
+    pub(super) fn review_handover(&mut self, hosted: &mut Hosted<D::Workers>) {
+        let raft = hosted.replica.raft();
+        if raft.leadership().role != RoleName::Leader {
+            // It may be elected although its host is drained.
+            hosted.pace.handovers = if self.is_draining { DRAIN_ATTEMPTS } else { 0 };
+        } else if hosted.pace.handovers > 0 && !raft.hands_over() {
+            match self.successor(hosted) {
+                Some(_) => self.enqueue(hosted, Queue::Handovers),
+                None if self.is_draining => {} // The leader has input when a voter becomes ready.
+                None => hosted.pace.handovers = 0,
+            }
+        }
+    }
+
+    /// Returns whether a transfer has begun.
+    pub(super) fn hand_over(&mut self, hosted: &mut Hosted<D::Workers>) -> bool {
+        let may = hosted.pace.handovers > 0 && !hosted.replica.raft().hands_over();
+        let Some(successor) = self.successor(hosted).filter(|_| may) else {
+            return false;
+        };
+        hosted.pace.handovers -= 1;
+        self.sums.handovers += 1;
+        (hosted.replica).push_event(Event::TransferRequested(TransferTarget::Node(successor)));
+        true
+    }
+
+    /// The voter that should lead in place of this replica, if there is one.
+    fn successor(&self, hosted: &Hosted<D::Workers>) -> Option<NodeId> {
+        let is_drained = |node: &NodeId| self.neighbors.get(node).is_some_and(|it| it.is_draining);
+        let successors = hosted.replica.raft().successors();
+        let successors = successors.filter(|(node, _)| !is_drained(node));
+        // A drain avoids a voter that has just failed to take over. A rebalance is often meant for a host that has crashed.
+        let order = |(node, has_failed): &(NodeId, bool)| {
+            (*has_failed && self.is_draining, rank(hosted, *node))
+        };
+        let (best, _) = successors.min_by_key(order)?;
+        (self.is_draining || rank(hosted, best) < rank(hosted, self.id())).then_some(best)
+    }
+
+    /// Whether this node is the first by rank of the voters that can lead.
+    pub(super) fn is_first(&self, hosted: &Hosted<D::Workers>) -> bool {
+        let can_lead = |node: &&NodeId| match self.neighbors.get(*node) {
+            Some(neighbor) => neighbor.state() != LinkState::Down && !neighbor.is_draining,
+            None => **node == self.id(),
+        };
+        let voters = hosted.replica.raft().membership_in_force().1.voters();
+        voters
+            .iter()
+            .filter(can_lead)
+            .min_by_key(|node| rank(hosted, **node))
+            == Some(&self.id())
+    }
+}
+
+/// The smaller, the more a voter is preferred as leader. Hosts of different releases must agree on it.
+fn rank<W>(hosted: &Hosted<W>, node: NodeId) -> (Reverse<Priority>, u64) {
+    let priority = hosted.replica.raft().membership_in_force().1.priority(node);
+    let pair = (u128::from(hosted.group.get()) << 64 | u128::from(node.get())).to_le_bytes();
+    (Reverse(priority), xxhash_rust::xxh3::xxh3_64(&pair))
+}

@@ -1,0 +1,255 @@
+//! Keeps a link with each host that shares a group with this one, and sends their heartbeats.
+
+use std::time::Duration;
+
+use rand_core::Rng;
+
+use super::driver::Driver;
+use super::neighbor::Neighbor;
+use super::slots::Hosted;
+use super::state::Groups;
+use crate::host::link::notice::{HostHeartbeat, Notice};
+use crate::host::link::{Link, LinkLimits};
+use crate::host::status::{HostEvent, LinkState};
+use crate::id::{GroupId, NodeId};
+use crate::membership::Peer;
+use crate::message::{Body, Message};
+use crate::time::Timestamp;
+use crate::transport::Envelope;
+
+/// The links are idle if none has changed or carried a notice for this many election timeouts.
+const IDLE_AFTER_TIMEOUTS: u32 = 10;
+/// The pause between the heartbeats of idle links, in percent of the heartbeat interval. As for a lone leader, two such
+/// pauses are shorter than an election timeout.
+const IDLE_PAUSE_PERCENT: u32 = 250;
+/// A host that shares no group with this one gets no link if there are this many.
+const NEIGHBORS_MAX: usize = 1_024;
+/// The notices that may wait for one link, for each group that a host may have.
+const BACKLOG_PER_GROUP: usize = 8;
+
+impl<D: Driver> Groups<D> {
+    /// The neighbor with this id, which is made if there is none.
+    pub(super) fn neighbor(&mut self, id: NodeId) -> &mut Neighbor {
+        let settings = &self.settings;
+        let groups_max = settings.limits.groups_max.max(self.slots.len());
+        let limits = LinkLimits {
+            heartbeat_interval: settings.config.heartbeat_interval,
+            election_timeout: settings.config.election_timeout,
+            window: settings.notices_max,
+            backlog: groups_max
+                .saturating_add(512)
+                .saturating_mul(BACKLOG_PER_GROUP),
+        };
+        if self.neighbors.is_empty() {
+            self.next_heartbeat = self.now + limits.heartbeat_interval;
+        }
+        self.neighbors.entry(id).or_insert_with(|| {
+            self.links_busy_at = self.now;
+            Neighbor::new(id, Link::new(self.rng.next_u64(), limits), self.now)
+        })
+    }
+
+    pub(super) fn link_state(&self, peer: NodeId) -> LinkState {
+        (self.neighbors.get(&peer)).map_or(LinkState::Down, Neighbor::state)
+    }
+
+    pub(super) fn is_lone_node(&self, peer: NodeId) -> bool {
+        self.link_state(peer) == LinkState::Lone
+    }
+
+    /// Tells a different host something about a group, if the link is up. Otherwise both begin again when it is.
+    pub(super) fn notify(&mut self, peer: NodeId, group: GroupId, notice: Notice) {
+        if let Some(neighbor) = self.neighbors.get_mut(&peer) {
+            neighbor.link.notify(self.now, group, notice);
+            self.links_busy_at = self.now;
+        }
+    }
+
+    /// Sends the message of a group. While a link is up, all groups use its address, and so one set of connections.
+    pub(super) fn send(&mut self, hosted: &Hosted<D::Workers>, message: Message) {
+        let neighbor = self.neighbors.get(&message.to);
+        let state = neighbor.map(Neighbor::state);
+        let campaigns = matches!(message.body, Body::PreVote { .. } | Body::Vote { .. });
+        if campaigns && state == Some(LinkState::Down) {
+            return; // The election is tried again when the link is up.
+        }
+        self.counters.messages_sent += 1;
+        let (to, epoch) = (message.to, hosted.epoch);
+        let envelope = Envelope::Message { epoch, message };
+        match neighbor.map(|it| &it.peer) {
+            Some(peer) if state == Some(LinkState::Up) => self.driver.send(peer, envelope),
+            linked => hosted.replica.with_peer(to, |own| {
+                let peer = linked.filter(|_| own.address.is_empty()).unwrap_or(own);
+                self.driver.send(peer, envelope);
+            }),
+        }
+    }
+
+    pub(super) fn on_host_message(&mut self, from: NodeId, data: &[u8]) {
+        let Some(mut heartbeat) = HostHeartbeat::decode(data) else {
+            return tracing::warn!(peer = %from, "dropped an invalid message from a host");
+        };
+        let may_link = self.neighbors.contains_key(&from)
+            || (heartbeat.is_needed && self.neighbors.len() < NEIGHBORS_MAX && from != self.id());
+        if self.opening > 0 || !may_link {
+            return;
+        }
+        let now = self.now;
+        let neighbor = self.neighbor(from);
+        let counts = neighbor.link.receive(now, &mut heartbeat);
+        neighbor.needs_link = heartbeat.is_needed;
+        if counts {
+            (neighbor.last_contact, neighbor.has_lone_nodes) = (Some(now), false);
+            neighbor.is_draining = heartbeat.is_draining;
+            self.driver.heard(from, now);
+        }
+        self.review_link(from);
+        for (group, notice) in heartbeat.notices {
+            self.links_busy_at = now;
+            self.on_notice(from, group, notice);
+        }
+    }
+
+    fn on_notice(&mut self, from: NodeId, group: GroupId, notice: Notice) {
+        match notice {
+            Notice::Follows(term) => self.on_follows(from, group, term),
+            Notice::Ends(term) => self.on_ends(from, group, term),
+            Notice::Unknown => self.on_unknown(from, group),
+            Notice::Create(origin) => self.on_create(from, group, origin),
+            Notice::Present => self.on_present(from, group),
+            Notice::Ask => self.on_ask(from, group),
+            Notice::Removed {
+                founding,
+                epoch,
+                as_of,
+            } => self.on_removed(group, founding, epoch, as_of),
+            Notice::Destroyed(founding) => self.on_destroyed(from, group, founding),
+        }
+    }
+
+    pub(super) fn on_lone_node(&mut self, node: NodeId) {
+        if let Some(neighbor) = self.neighbors.get_mut(&node)
+            && !std::mem::replace(&mut neighbor.has_lone_nodes, true)
+        {
+            self.review_link(node);
+        }
+    }
+
+    pub(super) fn on_unreachable(&mut self, peer: NodeId) {
+        let news = self.is_lone_node(peer).then(|| self.announce());
+        if let Some(neighbor) = self.neighbors.get_mut(&peer) {
+            neighbor.broken = news.unwrap_or(neighbor.broken);
+            neighbor.link.doubt(self.now);
+        }
+    }
+
+    pub(super) fn on_address_stated(&mut self, node: NodeId, address: String) {
+        let is_news = |it: &Neighbor| {
+            it.stated
+                .as_ref()
+                .is_none_or(|(known, _)| *known != address)
+        };
+        let is_valid = self.settings.address_form.check(&address).is_ok();
+        if is_valid && self.neighbors.get(&node).is_some_and(is_news) {
+            let news = self.announce();
+            let neighbor = self.neighbor(node);
+            let has_moved = neighbor.move_to(&address);
+            neighbor.stated = Some((address, news));
+            self.has_new_addresses |= has_moved;
+        }
+    }
+
+    /// Makes news of a link that has come up, or has ended.
+    fn review_link(&mut self, peer: NodeId) {
+        let Some(neighbor) = self.neighbors.get_mut(&peer) else {
+            return;
+        };
+        let now @ (link, _) = (neighbor.state(), neighbor.link.up_in());
+        let (former, generation) = std::mem::replace(&mut neighbor.told, now);
+        if (former, generation) == now {
+            return;
+        }
+        let (address, groups) = (&neighbor.peer.address, neighbor.groups);
+        match link {
+            LinkState::Down if groups > 0 => {
+                tracing::warn!(%peer, address, groups, "lost the link with a host");
+            }
+            LinkState::Down => {}
+            LinkState::Up => tracing::info!(%peer, address, "linked with a host"),
+            LinkState::Lone => tracing::info!(%peer, address, "the peer is a lone node"),
+        }
+        self.counters.links_ended += u64::from(former == LinkState::Up && groups > 0);
+        self.links_busy_at = self.now;
+        self.next_heartbeat = (self.next_heartbeat).min(self.now + self.heartbeat_pause());
+        let changed = (self.announce(), self.now);
+        self.neighbor(peer).changed = changed;
+        self.driver.publish(HostEvent::LinkChanged { peer, link });
+    }
+
+    /// Ends the links that are silent, and begins the regular heartbeats. All links have them at the same time, so that the
+    /// other hosts notice the death of this one together.
+    pub(super) fn wake_links(&mut self) {
+        if self.links_deadline().is_none_or(|due| self.now < due) {
+            return;
+        }
+        let (now, config) = (self.now, &self.settings.config);
+        let is_late = now.since(self.next_heartbeat) > config.heartbeat_interval;
+        let (is_due, tried) = (
+            self.next_heartbeat <= now,
+            now.before(2 * config.election_timeout),
+        );
+        let mut ended = Vec::new();
+        for (peer, neighbor) in &mut self.neighbors {
+            if is_late {
+                neighbor.link.allow_for_pause(now);
+            }
+            neighbor.link.expire(now);
+            if is_due {
+                neighbor.link.tick(now);
+                self.has_new_addresses |= neighbor.try_next_address(now, tried);
+            }
+            ended.extend((neighbor.told.1 != neighbor.link.up_in()).then_some(*peer));
+        }
+        ended.into_iter().for_each(|peer| self.review_link(peer));
+        if is_due {
+            let count = self.neighbors.len();
+            (self.neighbors)
+                .retain(|_, it| it.is_needed() || (it.needs_link && it.link.has_heard()));
+            self.has_new_addresses |= self.neighbors.len() != count;
+            self.next_heartbeat = now + self.heartbeat_pause();
+        }
+    }
+
+    fn heartbeat_pause(&self) -> Duration {
+        let config = &self.settings.config;
+        let (interval, timeout) = (config.heartbeat_interval, config.election_timeout);
+        let is_idle = self.now.since(self.links_busy_at) >= IDLE_AFTER_TIMEOUTS * timeout;
+        match is_idle && timeout >= 6 * interval {
+            true => interval * IDLE_PAUSE_PERCENT / 100,
+            false => interval,
+        }
+    }
+
+    pub(super) fn links_deadline(&self) -> Option<Timestamp> {
+        let expiries = self.neighbors.values().filter_map(|it| it.link.deadline());
+        let has_links = self.opening == 0 && !self.neighbors.is_empty();
+        has_links.then(|| expiries.fold(self.next_heartbeat, Timestamp::min))
+    }
+
+    /// Sends the heartbeats that are due, and those with new notices or acknowledgements.
+    pub(super) fn send_heartbeats(&mut self) {
+        if std::mem::take(&mut self.has_new_addresses) {
+            let peers = self.neighbors.values().map(|it| it.peer.clone());
+            let peers: Vec<Peer> = peers.filter(|it| !it.address.is_empty()).collect();
+            self.driver.set_peers(&peers);
+        }
+        for neighbor in self.neighbors.values_mut().filter(|_| self.opening == 0) {
+            while let Some(mut heartbeat) = neighbor.link.next_heartbeat() {
+                heartbeat.is_needed = neighbor.is_needed();
+                heartbeat.is_draining = self.is_draining;
+                self.counters.host_heartbeats_sent += 1;
+                (self.driver).send(&neighbor.peer, Envelope::Host(heartbeat.encode()));
+            }
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! All replicas of a host, without threads, timers or I/O. Its driver is the event loop or the simulator. A turn is:
+//!
+//! ```text
+//! set_time
+//! inputs: receive, report, input, create, ...
+//! wake
+//! settle, and again after any further report
+//! end_turn
+//! until there is a stop_reason, come back by the deadline
+//! ```
+//!
+//! No turn visits all replicas. A change that concerns many, such as the end of a link, is *news*. A *sweep* tells it to
+//! them in slices, and a replica that gets input earlier is told first.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `turn` | the order of the work in a turn |
+//! | `inputs` | the replica that an input belongs to |
+//! | `links` | when hosts send heartbeats, and which links exist |
+//! | `ties` | when a follower delegates its election timer to the link |
+//! | `lifecycle` | how a replica is started, stopped and deleted |
+//! | `membership` | when a replica is created or deleted because of its group's membership |
+//! | `pacing` | when an election, a creation or a retry has its turn |
+//! | `handover` | which host should lead a group |
+//! | `budget` | each group's share of memory and bandwidth |
+
+mod budget;
+mod driver;
+mod handover;
+mod inputs;
+mod lifecycle;
+mod links;
+mod membership;
+mod neighbor;
+mod pacing;
+mod permits;
+mod queries;
+mod slots;
+mod state;
+mod ties;
+mod turn;
+
+pub use driver::{Driver, Parts};
+pub use state::{Groups, Settings};

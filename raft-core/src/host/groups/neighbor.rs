@@ -1,0 +1,143 @@
+//! A different host that shares groups with this one: the link with it, and the sums over those groups.
+
+use std::collections::VecDeque;
+
+use crate::consensus::hosted::Contact;
+use crate::host::link::Link;
+use crate::host::status::LinkState;
+use crate::id::NodeId;
+use crate::membership::Peer;
+use crate::node::replica::output::Output;
+use crate::node::requests::request::ReplicaKey;
+use crate::time::Timestamp;
+
+pub(super) struct Neighbor {
+    /// The address at which it is dialed. Empty until a membership tells one.
+    pub(super) peer: Peer,
+    /// The other addresses that memberships have told, which are tried in turn while the link is down.
+    spare_addresses: VecDeque<String>,
+    /// The time at which the link last worked, or the address was changed.
+    tried_since: Timestamp,
+    pub(super) link: Link,
+    pub(super) last_contact: Option<Timestamp>,
+    /// Whether a lone node has answered under its id since the link was last up.
+    pub(super) has_lone_nodes: bool,
+    /// The state that the replicas are told, with the generation of a link that is up.
+    pub(super) told: (LinkState, Option<u64>),
+    /// The host's news in which that state changed, and the time.
+    pub(super) changed: (u64, Timestamp),
+    /// The news in which a connection with a lone node broke.
+    pub(super) broken: u64,
+    /// The address that it states itself, and the news in which that changed.
+    pub(super) stated: Option<(String, u64)>,
+    /// The flags of its last heartbeat.
+    pub(super) needs_link: bool,
+    pub(super) is_draining: bool,
+    /// The number of ties with it.
+    pub(super) groups: usize,
+    pub(super) in_flight_bytes: usize,
+    pub(super) fetches: Throttle,
+    pub(super) snapshots: Throttle,
+}
+
+/// One kind of work by which the neighbor's replicas catch up.
+#[derive(Default)]
+pub(super) struct Throttle {
+    pub(super) under_way: usize,
+    /// At most one for each replica, unless its leadership has changed meanwhile.
+    pub(super) held: VecDeque<(ReplicaKey, Output)>,
+}
+
+const SPARE_ADDRESSES_MAX: usize = 8;
+
+impl Neighbor {
+    pub(super) fn new(id: NodeId, link: Link, now: Timestamp) -> Self {
+        Self {
+            peer: Peer {
+                id,
+                address: String::new(),
+            },
+            spare_addresses: VecDeque::new(),
+            tried_since: now,
+            link,
+            last_contact: None,
+            has_lone_nodes: false,
+            told: (LinkState::Down, None),
+            changed: (0, now),
+            broken: 0,
+            stated: None,
+            needs_link: false,
+            is_draining: false,
+            groups: 0,
+            in_flight_bytes: 0,
+            fetches: Throttle::default(),
+            snapshots: Throttle::default(),
+        }
+    }
+
+    pub(super) fn state(&self) -> LinkState {
+        match (self.link.is_up(), self.has_lone_nodes) {
+            (true, _) => LinkState::Up,
+            (false, true) => LinkState::Lone,
+            (false, false) => LinkState::Down,
+        }
+    }
+
+    /// The contact of a replica that has no bond with it.
+    pub(super) fn contact(&self) -> Contact {
+        match self.state() {
+            LinkState::Down => Contact::Down,
+            LinkState::Up | LinkState::Lone => Contact::Plain,
+        }
+    }
+
+    /// A membership has this address for it. A wrong address in one group must not cut off all others, so the present one
+    /// stays as long as it works. Returns whether the address has changed.
+    pub(super) fn learn_address(&mut self, address: &str) -> bool {
+        if self.peer.address.is_empty() {
+            address.clone_into(&mut self.peer.address);
+            return true;
+        }
+        if self.peer.address != address && !self.spare_addresses.iter().any(|it| it == address) {
+            self.spare_addresses.truncate(SPARE_ADDRESSES_MAX - 1);
+            self.spare_addresses.push_front(address.to_owned());
+        }
+        false
+    }
+
+    /// It says itself where it is. Returns whether the address has changed.
+    pub(super) fn move_to(&mut self, address: &str) -> bool {
+        let is_new = self.peer.address != address;
+        if is_new {
+            let former = std::mem::replace(&mut self.peer.address, address.to_owned());
+            self.spare_addresses.retain(|it| it != address);
+            if !former.is_empty() {
+                self.learn_address(&former);
+            }
+        }
+        is_new
+    }
+
+    /// Turns to the next address if the link has not worked since `deadline`. Returns whether it did.
+    pub(super) fn try_next_address(&mut self, now: Timestamp, deadline: Timestamp) -> bool {
+        if self.link.is_up() {
+            self.tried_since = now;
+        }
+        let next = (self.tried_since < deadline).then(|| self.spare_addresses.pop_front());
+        let Some(next) = next.flatten() else {
+            return false;
+        };
+        let former = std::mem::replace(&mut self.peer.address, next);
+        self.spare_addresses.push_back(former);
+        self.tried_since = now;
+        true
+    }
+
+    /// Whether this host has any use for the link.
+    pub(super) fn is_needed(&self) -> bool {
+        self.groups > 0
+            || self.link.backlog() > 0
+            || !self.fetches.held.is_empty()
+            || !self.snapshots.held.is_empty()
+    }
+}

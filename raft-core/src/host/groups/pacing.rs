@@ -1,0 +1,282 @@
+//! Decides when elections, creations and retries have their turn, so that a storm of them harms nobody.
+//!
+//! A replica's election timeout does not take effect by itself. The host holds it, and queues the replica. Only a bounded
+//! number campaign at once, and those that keep failing share a slow rate. A replica that has failed and reaches no member
+//! is in no queue, so it costs nothing until a link changes.
+
+use std::time::Duration;
+
+use super::driver::Driver;
+use super::slots::{Bond, Hosted, Stage};
+use super::state::{Groups, Queue};
+use crate::consensus::{Event, RoleName};
+use crate::host::catalog::INITIAL;
+use crate::host::status::{HostEvent, LinkState};
+use crate::id::NodeId;
+use crate::node::requests::request::ReplicaKey;
+use crate::time::Timestamp;
+
+/// After this many election timeouts without a leader, a replica campaigns at the slow rate.
+const FAILURES_MAX: u8 = 3;
+/// A member that has not created its replica is invited again after this many election timeouts.
+const INVITE_TIMEOUTS: u32 = 10;
+/// Slow work that was not done for this long may be done at once.
+const SLOW_BURST: Duration = Duration::from_millis(10);
+
+impl<D: Driver> Groups<D> {
+    /// Holds an election timeout that is due.
+    pub(super) fn hold_election(&mut self, hosted: &mut Hosted<D::Workers>) {
+        let due = hosted.replica.raft().election_deadline();
+        let Some(due) = due.filter(|due| *due <= self.now) else {
+            return;
+        };
+        // After a pause of this process the core waits again (rule 62). A lone node relies on hearing the members of its group.
+        let has_overslept = self.now.since(due) >= self.settings.config.election_timeout;
+        if !has_overslept && !hosted.ties.iter().any(|tie| self.is_lone_node(tie.peer)) {
+            hosted.replica.raft_mut().set_election_deadline(None);
+        }
+    }
+
+    /// Lets the first election timeout begin when the host has started, and has links.
+    pub(super) fn delay_first_wait(&mut self, hosted: &mut Hosted<D::Workers>) {
+        let raft = hosted.replica.raft_mut();
+        if self.opening > 0 {
+            hosted.pace.first_wait = raft.election_deadline().map(|due| due.since(self.now));
+            raft.set_election_deadline(None);
+        }
+    }
+
+    pub(super) fn begin_first_wait(&mut self, hosted: &mut Hosted<D::Workers>) {
+        let raft = hosted.replica.raft_mut();
+        if let Some(wait) = hosted.pace.first_wait.take_if(|_| self.opening == 0)
+            && raft.is_election_held()
+        {
+            raft.set_election_deadline(Some(self.now + wait));
+        }
+    }
+
+    /// The link with the leader's host has ended at `lost_at`. The first voter by rank campaigns a heartbeat interval later,
+    /// when the other hosts have noticed it too. The others wait as usual, so votes rarely split.
+    pub(super) fn campaign_first(&mut self, hosted: &mut Hosted<D::Workers>, lost_at: Timestamp) {
+        if self.is_first(hosted) && !self.is_draining {
+            let soon = self
+                .now
+                .max(lost_at + self.settings.config.heartbeat_interval);
+            let raft = hosted.replica.raft_mut();
+            let sooner = raft.election_deadline().map(|due| due.min(soon));
+            raft.set_election_deadline(sooner);
+        }
+    }
+
+    /// Requests the first election of a group that was created here, as soon as every initial voter has its replica.
+    pub(super) fn campaign_as_founder(&mut self, hosted: &mut Hosted<D::Workers>) {
+        if !hosted.pace.is_founder || hosted.pace.has_campaigned {
+            return;
+        }
+        let raft = hosted.replica.raft();
+        let mut voters =
+            (hosted.ties.iter()).filter(|tie| raft.membership_in_force().1.is_voter(tie.peer));
+        let is_ready = voters
+            .all(|tie| tie.bond != Bond::Absent && self.link_state(tie.peer) != LinkState::Down);
+        // A candidate would give up an election that it is about to win.
+        if is_ready && raft.bootstraps() && raft.leadership().role != RoleName::Candidate {
+            hosted.pace.has_campaigned = true;
+            hosted.replica.push_event(Event::CampaignRequested);
+        }
+    }
+
+    /// At the end of a turn: gives back the permits for work that is over, and queues the work that is due.
+    pub(super) fn review_pace(&mut self, hosted: &mut Hosted<D::Workers>) {
+        if hosted.pace.round_permit.is_some() && !self.awaits_followers(hosted) {
+            (self.pacing.rounds).give_back(hosted.key, &mut hosted.pace.round_permit);
+        }
+        let (raft, pace) = (hosted.replica.raft(), &mut hosted.pace);
+        let (now, is_held) = (raft.leadership(), raft.is_election_held());
+        if pace.is_founder && now.leader.is_some() && raft.term_and_commit().1 > INITIAL.index {
+            pace.is_founder = false;
+            self.driver.publish(HostEvent::Created(hosted.group));
+        }
+        if now.leader.is_some() && !is_held {
+            (pace.failures, pace.has_caller) = (0, false);
+        }
+        let campaigns = matches!(now.role, RoleName::PreCandidate | RoleName::Candidate);
+        if !(campaigns || pace.is_founder || raft.hands_over()) {
+            self.pacing
+                .campaigns
+                .give_back(hosted.key, &mut pace.permit);
+        }
+        let is_retried = pace.queued & bit(Queue::Retries) != 0;
+        let has_absent = hosted.ties.iter().any(|tie| tie.bond == Bond::Absent);
+        let again = self.now + INVITE_TIMEOUTS * self.settings.config.election_timeout;
+        pace.invites_at = (has_absent && !is_retried).then(|| pace.invites_at.unwrap_or(again));
+        if pace.invites_at.take_if(|at| *at <= self.now).is_some() {
+            self.enqueue(hosted, Queue::Retries);
+        }
+        if is_held && let Some(queue) = self.election_queue(hosted) {
+            self.enqueue(hosted, queue);
+        }
+    }
+
+    fn election_queue(&self, hosted: &Hosted<D::Workers>) -> Option<Queue> {
+        let pace = &hosted.pace;
+        let has_lone_peer = || hosted.ties.iter().any(|tie| self.is_lone_node(tie.peer));
+        if pace.first_wait.is_some() {
+            None
+        } else if pace.has_caller
+            || (pace.failures == 0 && self.is_first(hosted))
+            || has_lone_peer()
+        {
+            Some(Queue::Urgent)
+        } else if pace.failures < FAILURES_MAX {
+            Some(Queue::Elections)
+        } else {
+            // A member that is not a voter still has to ask whether it was removed.
+            let reaches_any = || {
+                hosted
+                    .ties
+                    .iter()
+                    .any(|it| self.link_state(it.peer) == LinkState::Up)
+            };
+            (hosted.replica.raft().reaches_quorum() || reaches_any()).then_some(Queue::Retries)
+        }
+    }
+
+    pub(super) fn enqueue(&mut self, hosted: &mut Hosted<D::Workers>, queue: Queue) {
+        if hosted.pace.queued & bit(queue) == 0 {
+            hosted.pace.queued |= bit(queue);
+            self.pacing.queue(queue).push_back(hosted.key);
+        }
+    }
+
+    /// Gives a slice of the waiting work its turn. Urgent elections come first, and the other queues take turns.
+    pub(super) fn serve_queues(&mut self) {
+        self.pacing.campaigns.expire(self.now);
+        if self.queues_deadline().is_none_or(|due| self.now < due) {
+            return;
+        }
+        let mut left = self.settings.slice;
+        while left > 0 && self.serve(Queue::Urgent) {
+            left -= 1;
+        }
+        while left > 0 {
+            let served = OTHER_QUEUES
+                .iter()
+                .filter(|queue| self.serve(**queue))
+                .count();
+            left = left.saturating_sub(served);
+            if served == 0 {
+                break;
+            }
+        }
+    }
+
+    pub(super) fn queues_deadline(&self) -> Option<Timestamp> {
+        let queues = OTHER_QUEUES.iter().chain([&Queue::Urgent]);
+        let waiting = queues.filter(|queue| self.pacing.waiting(**queue) > 0 && self.opening == 0);
+        waiting.map(|queue| self.turn_at(*queue)).min()
+    }
+
+    /// The time from which on the first replica in a queue may have its turn.
+    fn turn_at(&self, queue: Queue) -> Timestamp {
+        let (room, slow) = (self.pacing.campaigns.room_at(), self.pacing.next_slow);
+        match queue {
+            Queue::Handovers if self.is_slow(queue) => room.max(slow),
+            Queue::Urgent | Queue::Elections | Queue::Creations | Queue::Handovers => room,
+            Queue::Retries => slow,
+            Queue::Compactions => Timestamp::ZERO,
+        }
+    }
+
+    fn is_slow(&self, queue: Queue) -> bool {
+        queue == Queue::Retries || (queue == Queue::Handovers && !self.is_draining)
+    }
+
+    /// Returns whether a replica of this queue has had its turn.
+    fn serve(&mut self, queue: Queue) -> bool {
+        let may = self.turn_at(queue) <= self.now;
+        let Some(key) = may.then(|| self.pacing.queue(queue).pop_front()).flatten() else {
+            return false;
+        };
+        if self.pacing.waiting(queue) == 0 {
+            self.pacing.queue(queue).shrink_to(16);
+        }
+        let has_worked = match queue {
+            Queue::Creations => self.begin_creation(key),
+            _ => self.visit(key, |groups, hosted| groups.take_turn(hosted, queue)) == Some(true),
+        };
+        if has_worked && self.is_slow(queue) {
+            let pause = Duration::from_secs(1) / self.settings.limits.retries_per_second;
+            self.pacing.next_slow = self.pacing.next_slow.max(self.now.before(SLOW_BURST)) + pause;
+        }
+        true
+    }
+
+    fn begin_creation(&mut self, key: ReplicaKey) -> bool {
+        let slot = self.slots.get_mut(key);
+        let Some(slot) = slot.filter(|slot| matches!(slot.stage, Stage::Queued)) else {
+            return false;
+        };
+        let until = self.now + self.settings.config.election_timeout;
+        self.pacing.campaigns.take(key, &mut slot.permit, until);
+        self.start(key);
+        true
+    }
+
+    /// Returns whether the work was still needed.
+    fn take_turn(&mut self, hosted: &mut Hosted<D::Workers>, queue: Queue) -> bool {
+        hosted.pace.queued &= !bit(queue);
+        let has_worked = match queue {
+            Queue::Retries => return self.invite_again(hosted) | self.time_out(hosted),
+            Queue::Compactions => {
+                hosted.replica.raft_mut().compact();
+                return true;
+            }
+            Queue::Handovers => self.hand_over(hosted),
+            Queue::Urgent | Queue::Elections | Queue::Creations => self.time_out(hosted),
+        };
+        // An election that cannot reach a quorum sends next to nothing.
+        if has_worked && hosted.replica.raft().reaches_quorum() {
+            let until = self.now + self.settings.config.election_timeout;
+            (self.pacing.campaigns).take(hosted.key, &mut hosted.pace.permit, until);
+        }
+        has_worked
+    }
+
+    fn invite_again(&mut self, hosted: &mut Hosted<D::Workers>) -> bool {
+        let absent = hosted.ties.iter().filter(|tie| tie.bond == Bond::Absent);
+        let absent: Vec<NodeId> = absent.map(|tie| tie.peer).collect();
+        absent.iter().for_each(|peer| self.invite(hosted, *peer));
+        !absent.is_empty()
+    }
+
+    /// Lets a held election timeout take effect.
+    fn time_out(&mut self, hosted: &mut Hosted<D::Workers>) -> bool {
+        if !hosted.replica.raft().is_election_held() {
+            return false;
+        }
+        let failures = hosted.pace.failures;
+        (hosted.pace.failures, hosted.pace.has_caller) = (failures.saturating_add(1), false);
+        self.counters.election_timeouts += 1;
+        if failures > 0 {
+            self.ask_members(hosted);
+        }
+        hosted
+            .replica
+            .raft_mut()
+            .set_election_deadline(Some(self.now));
+        hosted.replica.push_event(Event::TimePassed);
+        true
+    }
+}
+
+const OTHER_QUEUES: [Queue; 5] = [
+    Queue::Elections,
+    Queue::Creations,
+    Queue::Handovers,
+    Queue::Retries,
+    Queue::Compactions,
+];
+
+fn bit(queue: Queue) -> u8 {
+    1 << queue as u8
+}

@@ -1,0 +1,312 @@
+//! The replicas of a host, each in a numbered slot, and the host's data about each. This file decides nothing.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::host::catalog::Tombstone;
+use crate::host::machines::GroupInfo;
+use crate::host::status::{GroupCounts, GroupState};
+use crate::id::{FoundingId, GroupId, LogId, NodeId, RecoveryEpoch, Term};
+use crate::membership::Peer;
+use crate::node::StopReason;
+use crate::node::replica::Replica;
+use crate::node::requests::request::ReplicaKey;
+use crate::state_machine::StateMachine;
+use crate::time::Timestamp;
+
+pub(super) struct Slots<W> {
+    slots: Vec<Option<Slot<W>>>,
+    free: Vec<ReplicaKey>,
+    by_group: BTreeMap<GroupId, ReplicaKey>,
+    /// The serial number of the last start.
+    serial: u32,
+    pub(super) counts: GroupCounts,
+}
+
+/// One group, from the decision to have a replica of it until that is deleted.
+pub(super) struct Slot<W> {
+    pub(super) key: ReplicaKey,
+    pub(super) info: GroupInfo,
+    /// The encoded origin.
+    pub(super) origin: Bytes,
+    pub(super) stage: Stage<W>,
+    /// Change it by [`Slots::set_state`].
+    pub(super) state: GroupState,
+    /// The bootstrap id that the replica knew when it last stopped.
+    pub(super) founding: Option<FoundingId>,
+    /// Whether the store has the record of this replica.
+    pub(super) is_stored: bool,
+    /// Whether the group was created on this host since it started.
+    pub(super) is_founder: bool,
+    /// Whether the host's start waits for this replica.
+    pub(super) is_awaited: bool,
+    /// Whether the replica starts again when it has stopped.
+    pub(super) restarts: bool,
+    /// Set if the replica is to be deleted when it has stopped, and while it is.
+    pub(super) tombstone: Option<Box<Tombstone>>,
+    /// The creation's place among the campaigns.
+    pub(super) permit: Option<Timestamp>,
+}
+
+pub(super) enum Stage<W> {
+    /// The creation waits for its turn.
+    Queued,
+    /// The machine is here while the stores are being opened.
+    Starting(Option<Box<dyn StateMachine>>),
+    /// `None` while the replica handles an input.
+    Running(Option<Box<Hosted<W>>>),
+    /// The replica has stopped, and so many of the log and the driver still use its parts.
+    Closing(Box<StopReason>, u8),
+    /// With the reason, and whether it has run.
+    Stopped(Box<(String, Option<StopReason>)>),
+    /// The tombstone is being stored, and the stores erased.
+    Erasing,
+    DeletingMachine,
+    /// This tombstone is being marked as complete.
+    Completing(Box<Tombstone>),
+}
+
+/// A running replica.
+pub(super) struct Hosted<W> {
+    pub(super) key: ReplicaKey,
+    pub(super) group: GroupId,
+    pub(super) epoch: RecoveryEpoch,
+    pub(super) replica: Replica,
+    pub(super) workers: W,
+    /// The entry of the membership in the origin, and that membership's bootstrap id.
+    pub(super) since: LogId,
+    pub(super) founding: Option<FoundingId>,
+    /// The members in the origin, until the replica's own log has them.
+    pub(super) introduced: Vec<Peer>,
+    /// One for each other member.
+    pub(super) ties: Vec<Tie>,
+    pub(super) has_new_members: bool,
+    /// The host's news that the replica has been told.
+    pub(super) news: u64,
+    pub(super) disk_is_full: bool,
+    /// Its place among the deadlines.
+    pub(super) due: Option<Timestamp>,
+    /// Whether it is in the lists of these names.
+    pub(super) is_unsettled: bool,
+    pub(super) is_touched: bool,
+    /// Whether it has had its first timeout, and whether it has announced its stop.
+    pub(super) has_begun: bool,
+    pub(super) has_resigned: bool,
+    pub(super) pace: Pace,
+    pub(super) counted: Counted,
+}
+
+/// A replica's relation with one other member.
+#[derive(Debug)]
+pub(super) struct Tie {
+    pub(super) peer: NodeId,
+    pub(super) bond: Bond,
+    /// The replica's shares of the sums in its neighbor.
+    pub(super) in_flight_bytes: usize,
+    pub(super) is_fetching: bool,
+    pub(super) sends_snapshot: bool,
+}
+
+/// The agreement of two replicas in the present generation of their hosts' link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bond {
+    None,
+    /// The other host runs no replica, and was invited to.
+    Absent,
+    /// This replica has said that it follows the other one.
+    Follows(Term),
+    /// The other replica has said that it follows this one.
+    Leads(Term),
+}
+
+/// The state by which a replica's elections, invitations and transfers are paced.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    /// The election timeouts since a leader was known, or a link changed.
+    pub(super) failures: u8,
+    /// A bit for each queue that the replica is in.
+    pub(super) queued: u8,
+    /// Its places among the campaigns, and among the rounds of a sweep.
+    pub(super) permit: Option<Timestamp>,
+    pub(super) round_permit: Option<Timestamp>,
+    /// The time at which absent members are invited again.
+    pub(super) invites_at: Option<Timestamp>,
+    /// The first election timeout, while it waits for the host's start to end.
+    pub(super) first_wait: Option<Duration>,
+    /// Whether a caller has found no leader since the last election timeout.
+    pub(super) has_caller: bool,
+    /// Whether this replica leads the bootstrap of its group, and has requested the election for it.
+    pub(super) is_founder: bool,
+    pub(super) has_campaigned: bool,
+    /// The transfers that the replica may still try, for a drain or a rebalance.
+    pub(super) handovers: u8,
+}
+
+/// A replica's shares of the host's sums.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Counted {
+    pub(super) leader: Option<NodeId>,
+    pub(super) unapplied_bytes: usize,
+    pub(super) cached_bytes: usize,
+    pub(super) is_writing: bool,
+    pub(super) hands_over: bool,
+    pub(super) is_behind: bool,
+    /// Proposals accepted and rejected, entries applied, and changes of the leader.
+    pub(super) counters: [u64; 4],
+}
+
+impl<W> Slots<W> {
+    pub(super) fn new() -> Self {
+        Self {
+            slots: Vec::new(),
+            free: Vec::new(),
+            by_group: BTreeMap::new(),
+            serial: 0,
+            counts: GroupCounts::default(),
+        }
+    }
+
+    /// The number of groups.
+    pub(super) fn len(&self) -> usize {
+        self.by_group.len()
+    }
+
+    /// The number of slots, including the free ones.
+    pub(super) fn capacity(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Gives a group a slot, in which it waits to be started.
+    pub(super) fn insert(&mut self, info: GroupInfo, origin: Bytes) -> &mut Slot<W> {
+        let place = self.free.pop();
+        let place = place.unwrap_or_else(|| ReplicaKey::first_at(self.slots.len()));
+        let key = self.next_key(place, info.id);
+        self.slots
+            .resize_with(self.slots.len().max(key.index() + 1), || None);
+        self.counts.starting += 1;
+        let place = self.slots.get_mut(key.index()).expect("it was just made");
+        place.insert(Slot {
+            key,
+            info,
+            origin,
+            stage: Stage::Queued,
+            state: GroupState::Starting,
+            founding: None,
+            is_stored: false,
+            is_founder: false,
+            is_awaited: false,
+            restarts: false,
+            tombstone: None,
+            permit: None,
+        })
+    }
+
+    /// Gives the slot a new key, so that nothing of its earlier replica reaches the next one.
+    pub(super) fn renew(&mut self, key: ReplicaKey) -> Option<&mut Slot<W>> {
+        let group = self.get(key)?.info.id;
+        let next = self.next_key(key, group);
+        let slot = self.get_mut(key)?;
+        slot.key = next;
+        Some(slot)
+    }
+
+    fn next_key(&mut self, place: ReplicaKey, group: GroupId) -> ReplicaKey {
+        self.serial = self.serial.wrapping_add(1);
+        let key = place.with_serial(self.serial);
+        self.by_group.insert(group, key);
+        key
+    }
+
+    pub(super) fn remove(&mut self, key: ReplicaKey) -> Option<Slot<W>> {
+        let slot = (self.slots.get_mut(key.index())?).take_if(|slot| slot.key == key)?;
+        self.by_group.remove(&slot.info.id);
+        self.free.push(key);
+        *self.counts.of(slot.state) -= 1;
+        Some(slot)
+    }
+
+    pub(super) fn key_of(&self, group: GroupId) -> Option<ReplicaKey> {
+        self.by_group.get(&group).copied()
+    }
+
+    pub(super) fn key_at(&self, index: usize) -> Option<ReplicaKey> {
+        Some(self.slots.get(index)?.as_ref()?.key)
+    }
+
+    pub(super) fn get(&self, key: ReplicaKey) -> Option<&Slot<W>> {
+        let slot = self.slots.get(key.index())?.as_ref();
+        slot.filter(|slot| slot.key == key)
+    }
+
+    pub(super) fn get_mut(&mut self, key: ReplicaKey) -> Option<&mut Slot<W>> {
+        let slot = self.slots.get_mut(key.index())?.as_mut();
+        slot.filter(|slot| slot.key == key)
+    }
+
+    /// The slots of the groups after `group`, in the order of their ids.
+    pub(super) fn after(&self, group: Option<GroupId>) -> impl Iterator<Item = &Slot<W>> {
+        let from = group.map_or(Bound::Unbounded, Bound::Excluded);
+        let keys = self.by_group.range((from, Bound::Unbounded));
+        keys.filter_map(|(_, key)| self.get(*key))
+    }
+
+    /// Takes a running replica out of its slot, until [`Slots::put_back`].
+    #[inline]
+    pub(super) fn take(&mut self, key: ReplicaKey) -> Option<Box<Hosted<W>>> {
+        match &mut self.get_mut(key)?.stage {
+            Stage::Running(hosted) => hosted.take(),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    pub(super) fn put_back(&mut self, hosted: Box<Hosted<W>>) {
+        if let Some(Stage::Running(place)) = self.get_mut(hosted.key).map(|slot| &mut slot.stage) {
+            *place = Some(hosted);
+        }
+    }
+
+    pub(super) fn set_state(&mut self, key: ReplicaKey, state: GroupState) {
+        if let Some(slot) = self.get_mut(key) {
+            let former = std::mem::replace(&mut slot.state, state);
+            *self.counts.of(former) -= 1;
+            *self.counts.of(state) += 1;
+        }
+    }
+
+    pub(super) fn set_stage(&mut self, key: ReplicaKey, stage: Stage<W>) {
+        let state = match stage {
+            Stage::Queued | Stage::Starting(_) => GroupState::Starting,
+            Stage::Running(_) => GroupState::Leaderless,
+            Stage::Closing(..) | Stage::Stopped(_) => GroupState::Stopped,
+            Stage::Erasing | Stage::DeletingMachine | Stage::Completing(_) => GroupState::Deleting,
+        };
+        self.set_state(key, state);
+        if let Some(slot) = self.get_mut(key) {
+            slot.stage = stage;
+        }
+    }
+}
+
+impl<W> Slot<W> {
+    pub(super) fn hosted(&self) -> Option<&Hosted<W>> {
+        match &self.stage {
+            Stage::Running(hosted) => hosted.as_deref(),
+            _ => None,
+        }
+    }
+}
+
+impl<W> Hosted<W> {
+    pub(super) fn tie(&mut self, peer: NodeId) -> Option<&mut Tie> {
+        self.ties.iter_mut().find(|tie| tie.peer == peer)
+    }
+
+    /// The bootstrap id of the group, as far as this replica knows it.
+    pub(super) fn founding(&self) -> Option<FoundingId> {
+        self.replica.raft().founding().or(self.founding)
+    }
+}

@@ -1,0 +1,266 @@
+//! The state of all groups of a host. The other files of this folder have its functions.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::sync::Arc;
+
+use rand_core::SeedableRng;
+use rand_pcg::Pcg64Mcg;
+
+use super::driver::Driver;
+use super::neighbor::Neighbor;
+use super::permits::Permits;
+use super::slots::Slots;
+use crate::address::AddressForm;
+use crate::config::Config;
+use crate::consensus::Effects;
+use crate::host::catalog::Tombstone;
+use crate::host::limits::HostLimits;
+use crate::host::status::HostCounters;
+use crate::id::{GroupId, NodeId};
+use crate::node::StopReason;
+use crate::node::latency::SharedLatencies;
+use crate::node::replica::Queues;
+use crate::node::requests::request::ReplicaKey;
+use crate::time::Timestamp;
+use crate::transport::HostIdentity;
+
+/// All replicas of a host, with its links, its catalog and its limits. It has no thread, timer or I/O.
+pub struct Groups<D: Driver> {
+    /// Does the I/O.
+    pub driver: D,
+    pub(super) settings: Settings,
+    /// A lone node has one replica, and neither links nor a catalog. Nothing of it is paced.
+    pub(super) lone: Option<ReplicaKey>,
+    pub(super) now: Timestamp,
+    pub(super) rng: Pcg64Mcg,
+    pub(super) slots: Slots<D::Workers>,
+    pub(super) tombstones: BTreeMap<GroupId, Tombstone>,
+    /// The number of stored replicas that the start still waits for. Until it is zero the host has no links.
+    pub(super) opening: usize,
+
+    /// The replicas that have had input since they last settled, and in this turn.
+    pub(super) unsettled: VecDeque<ReplicaKey>,
+    pub(super) touched: Vec<ReplicaKey>,
+    /// The deadline of each replica that has one. Idle replicas have none.
+    pub(super) deadlines: BTreeSet<(Timestamp, ReplicaKey)>,
+    /// The buffers of the replica that handles an input, so that idle ones need none.
+    pub(super) queues: Queues,
+    pub(super) effects: Effects,
+
+    pub(super) neighbors: BTreeMap<NodeId, Neighbor>,
+    pub(super) next_heartbeat: Timestamp,
+    /// The time at which a link last changed, or carried a notice.
+    pub(super) links_busy_at: Timestamp,
+    pub(super) has_new_addresses: bool,
+
+    /// Rises with each change that concerns many replicas. A sweep tells them, and so does their next input.
+    pub(super) news: u64,
+    pub(super) sweep: Sweep,
+    pub(super) pacing: Pacing,
+    pub(super) disk: Disk,
+    pub(super) sums: Sums,
+    /// The number of groups that each node leads, as far as the replicas know.
+    pub(super) leaders: BTreeMap<NodeId, usize>,
+    pub(super) is_draining: bool,
+    /// The news of the last drain or rebalance.
+    pub(super) handover_news: u64,
+    /// The time at which a host that shuts down stops at the latest.
+    pub(super) leaves_at: Option<Timestamp>,
+    pub(super) stop: Option<StopReason>,
+
+    pub(super) counters: HostCounters,
+    pub(super) latencies: SharedLatencies,
+    /// The counters in the last summary in the log, and its time.
+    pub(super) logged: (HostCounters, Timestamp),
+}
+
+/// The settings of a host, which are fixed while it runs.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The host.
+    pub identity: HostIdentity,
+    /// The settings with which each replica starts.
+    pub config: Arc<Config>,
+    /// The limits of the whole host.
+    pub limits: HostLimits,
+    /// The form of the transport's addresses.
+    pub address_form: AddressForm,
+    /// The address at which others reach this host, if its settings say so.
+    pub stated_address: Option<String>,
+    /// The largest number of notices to one host that are sent and not acknowledged.
+    pub notices_max: usize,
+    /// The largest number of slots that one turn visits for a sweep, and for deadlines.
+    pub slice: usize,
+}
+
+/// A walk over all slots, in slices.
+#[derive(Debug, Default)]
+pub(super) struct Sweep {
+    pub(super) next: usize,
+    /// The number of slots until all have been visited since the last news.
+    pub(super) left: usize,
+    /// The number of slots that `left` allows for.
+    pub(super) slots: usize,
+}
+
+/// The work that waits for its turn.
+#[derive(Debug)]
+pub(super) struct Pacing {
+    /// By [`Queue`].
+    pub(super) queues: [VecDeque<ReplicaKey>; 6],
+    /// For elections, creations and transfers.
+    pub(super) campaigns: Permits,
+    /// For leaders that a sweep has made send heartbeats.
+    pub(super) rounds: Permits,
+    /// The time from which on the next slow work may be done.
+    pub(super) next_slow: Timestamp,
+}
+
+/// The queues of [`Pacing`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Queue {
+    /// Elections for which a caller waits, or in which this node is the preferred candidate.
+    Urgent,
+    Elections,
+    Creations,
+    Handovers,
+    /// Elections that have failed, and repeated invitations.
+    Retries,
+    Compactions,
+}
+
+/// The state of the host's disk.
+#[derive(Debug, Default)]
+pub(super) struct Disk {
+    pub(super) is_full: bool,
+    pub(super) free: u64,
+    pub(super) is_stalled: bool,
+    /// The time of the last commit, or since which a write waits.
+    pub(super) progressed: Timestamp,
+}
+
+/// Sums over the running replicas.
+#[derive(Debug, Default)]
+pub(super) struct Sums {
+    pub(super) unapplied: Shared,
+    pub(super) cached: Shared,
+    pub(super) writing: usize,
+    pub(super) handing_over: usize,
+    /// The transfers that were begun for the last drain or rebalance.
+    pub(super) handovers: usize,
+}
+
+/// Bytes that the replicas share.
+#[derive(Debug, Default)]
+pub(super) struct Shared {
+    pub(super) bytes: usize,
+    /// The number of replicas that have any.
+    pub(super) users: usize,
+}
+
+impl Settings {
+    /// The settings of a host whose transport takes any address.
+    pub fn new(identity: HostIdentity, config: Config, limits: HostLimits) -> Self {
+        Self {
+            identity,
+            config: Arc::new(config),
+            limits,
+            address_form: AddressForm::Opaque,
+            stated_address: None,
+            notices_max: 4_096,
+            slice: 256,
+        }
+    }
+}
+
+impl<D: Driver> Groups<D> {
+    /// A host without groups. `seed` must differ between hosts, and between the starts of one host.
+    pub fn new(driver: D, settings: Settings, seed: u64, now: Timestamp) -> Self {
+        let campaigns_max = settings.limits.campaigns_max;
+        Self {
+            driver,
+            settings,
+            lone: None,
+            now,
+            rng: Pcg64Mcg::seed_from_u64(seed),
+            slots: Slots::new(),
+            tombstones: BTreeMap::new(),
+            opening: 0,
+            unsettled: VecDeque::new(),
+            touched: Vec::new(),
+            deadlines: BTreeSet::new(),
+            queues: Queues::default(),
+            effects: Effects::new(),
+            neighbors: BTreeMap::new(),
+            next_heartbeat: now,
+            links_busy_at: now,
+            has_new_addresses: false,
+            news: 1,
+            sweep: Sweep::default(),
+            pacing: Pacing {
+                queues: Default::default(),
+                campaigns: Permits::new(campaigns_max),
+                rounds: Permits::new(campaigns_max),
+                next_slow: now,
+            },
+            disk: Disk::default(),
+            sums: Sums::default(),
+            leaders: BTreeMap::new(),
+            is_draining: false,
+            handover_news: 0,
+            leaves_at: None,
+            stop: None,
+            counters: HostCounters::default(),
+            latencies: SharedLatencies::default(),
+            logged: (HostCounters::default(), now),
+        }
+    }
+
+    pub(super) fn id(&self) -> NodeId {
+        self.settings.identity.node
+    }
+
+    /// Something has changed that concerns many replicas. Returns the number of this news.
+    pub(super) fn announce(&mut self) -> u64 {
+        self.news += 1;
+        (self.sweep.left, self.sweep.slots) = (self.slots.capacity(), self.slots.capacity());
+        self.news
+    }
+}
+
+impl Pacing {
+    #[expect(clippy::indexing_slicing, reason = "the table has every queue")]
+    pub(super) fn queue(&mut self, queue: Queue) -> &mut VecDeque<ReplicaKey> {
+        &mut self.queues[queue as usize]
+    }
+
+    #[expect(clippy::indexing_slicing, reason = "the table has every queue")]
+    pub(super) fn waiting(&self, queue: Queue) -> usize {
+        self.queues[queue as usize].len()
+    }
+}
+
+impl Shared {
+    /// A replica that had `former` bytes has `bytes` now.
+    pub(super) fn change(&mut self, former: usize, bytes: usize) {
+        self.bytes = self.bytes - former + bytes;
+        self.users = self.users - usize::from(former > 0) + usize::from(bytes > 0);
+    }
+
+    /// The bytes that a replica may have which has `own` now: all that are free, and at least an equal share.
+    pub(super) fn share(&self, own: usize, bytes_max: usize) -> usize {
+        let equal = bytes_max / (self.users + usize::from(own == 0));
+        equal.max(bytes_max.saturating_sub(self.bytes - own))
+    }
+}
+
+impl<D: Driver> fmt::Debug for Groups<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Groups")
+            .field("identity", &self.settings.identity)
+            .field("groups", &self.slots.counts)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,257 @@
+//! Lets a follower delegate its election timer to the link with its leader's host, so that an idle group sends nothing.
+//!
+//! A follower that gets a heartbeat of its leader says `Follows`, and stops its timer. The leader's host accepts that, or
+//! answers `Ends`. Either host says `Ends` as soon as its replica no longer has that role in that term. The follower's host
+//! also says it when the leader's host has: so the follower's last notice always tells its state.
+//!
+//! A delegation thus outlasts its leader only until a notice arrives, or the generation of the link ends (rule 196).
+
+use super::driver::Driver;
+use super::slots::{Bond, Hosted, Tie};
+use super::state::Groups;
+use crate::consensus::RoleName;
+use crate::consensus::hosted::Contact;
+use crate::host::link::notice::Notice;
+use crate::host::status::LinkState;
+use crate::id::{GroupId, NodeId, Term};
+use crate::membership::Peer;
+use crate::node::replica::peers::peers_of;
+use crate::node::workers::completion::Completion;
+use crate::transport::Inbound;
+
+impl<D: Driver> Groups<D> {
+    /// `leader` has sent a heartbeat in `term`.
+    pub(super) fn offer_to_follow(
+        &mut self,
+        hosted: &mut Hosted<D::Workers>,
+        leader: NodeId,
+        term: Term,
+    ) {
+        let (raft, group) = (hosted.replica.raft(), hosted.group);
+        let now = raft.leadership();
+        let follows = (now.role, now.term, now.leader) == (RoleName::Follower, term, Some(leader));
+        if !follows || raft.is_delegated(leader) || self.link_state(leader) != LinkState::Up {
+            return;
+        }
+        // The entries before this heartbeat may have brought the first membership.
+        self.retie(hosted);
+        let Some(tie) = hosted.tie(leader) else {
+            return;
+        };
+        self.end_bond(group, tie);
+        tie.bond = Bond::Follows(term);
+        hosted.replica.set_contact(leader, Contact::Delegated);
+        self.notify(leader, group, Notice::Follows(term));
+    }
+
+    pub(super) fn on_follows(&mut self, from: NodeId, group: GroupId, term: Term) {
+        let accept = |groups: &mut Self, hosted: &mut Hosted<D::Workers>| {
+            groups.retie(hosted);
+            let now = hosted.replica.raft().leadership();
+            let leads = (now.role, now.term) == (RoleName::Leader, term);
+            let Some(tie) = hosted.tie(from).filter(|_| leads) else {
+                return false;
+            };
+            // An earlier bond is of an earlier term, which the other replica has left.
+            tie.bond = Bond::Leads(term);
+            hosted.replica.set_contact(from, Contact::Delegated);
+            true
+        };
+        let key = self.slots.key_of(group);
+        if key.and_then(|key| self.visit(key, accept)) != Some(true) {
+            self.notify(from, group, Notice::Ends(term));
+        }
+    }
+
+    pub(super) fn on_ends(&mut self, from: NodeId, group: GroupId, term: Term) {
+        let Some(key) = self.slots.key_of(group) else {
+            return;
+        };
+        self.visit(key, |groups, hosted| {
+            let Some(tie) = hosted.tie(from) else { return };
+            match tie.bond {
+                Bond::Follows(own) if own == term => groups.end_bond(group, tie),
+                Bond::Leads(own) if own == term => tie.bond = Bond::None,
+                _ => return,
+            }
+            hosted.replica.set_contact(from, Contact::Plain);
+        });
+    }
+
+    fn end_bond(&mut self, group: GroupId, tie: &mut Tie) {
+        if let Bond::Follows(term) | Bond::Leads(term) =
+            std::mem::replace(&mut tie.bond, Bond::None)
+        {
+            self.notify(tie.peer, group, Notice::Ends(term));
+        }
+    }
+
+    /// At the end of a turn: ends the bonds that the core no longer has.
+    pub(super) fn review_ties(&mut self, hosted: &mut Hosted<D::Workers>) {
+        self.retie(hosted);
+        let may_invite = Self::may_invite(hosted);
+        for tie in &mut hosted.ties {
+            match tie.bond {
+                Bond::Follows(_) | Bond::Leads(_)
+                    if !hosted.replica.raft().is_delegated(tie.peer) =>
+                {
+                    self.end_bond(hosted.group, tie);
+                }
+                Bond::Absent if !may_invite => {
+                    tie.bond = Bond::None;
+                    hosted.replica.set_contact(tie.peer, Contact::Plain);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Makes the ties those with the members, if these have changed.
+    pub(super) fn retie(&mut self, hosted: &mut Hosted<D::Workers>) {
+        if !std::mem::take(&mut hosted.has_new_members) {
+            return;
+        }
+        let (at, membership) = hosted.replica.raft().membership_in_force();
+        // A replica that catches up passes through memberships whose members and addresses may be long gone.
+        let mut members = match at < hosted.since {
+            true => hosted.introduced.clone(),
+            false => {
+                hosted.introduced = Vec::new();
+                peers_of(membership)
+            }
+        };
+        members.retain(|member| member.id != self.id());
+        let has_left = |tie: &mut Tie| members.iter().all(|member| member.id != tie.peer);
+        for tie in hosted.ties.extract_if(.., has_left) {
+            hosted.replica.set_contact(tie.peer, Contact::Plain);
+            self.untie(hosted.group, tie);
+        }
+        hosted.ties.reserve_exact(members.len() - hosted.ties.len());
+        for Peer { id, address } in members {
+            self.has_new_addresses |= self.neighbor(id).learn_address(&address);
+            if hosted.tie(id).is_none() {
+                self.neighbor(id).groups += 1;
+                hosted.ties.push(Tie {
+                    peer: id,
+                    bond: Bond::None,
+                    in_flight_bytes: 0,
+                    is_fetching: false,
+                    sends_snapshot: false,
+                });
+                self.renew_tie(hosted, id);
+                self.tell_stated_address(hosted, id);
+            }
+        }
+    }
+
+    pub(super) fn untie(&mut self, group: GroupId, mut tie: Tie) {
+        self.end_bond(group, &mut tie);
+        let neighbor = self.neighbor(tie.peer);
+        neighbor.groups -= 1;
+        neighbor.in_flight_bytes -= tie.in_flight_bytes;
+        neighbor.fetches.under_way -= usize::from(tie.is_fetching);
+        neighbor.snapshots.under_way -= usize::from(tie.sends_snapshot);
+    }
+
+    /// Begins the tie again in the present state of the link. The other host does the same, so it needs no notice.
+    fn renew_tie(&mut self, hosted: &mut Hosted<D::Workers>, peer: NodeId) {
+        if let Some(tie) = hosted.tie(peer) {
+            tie.bond = Bond::None;
+        }
+        hosted
+            .replica
+            .set_contact(peer, self.neighbor(peer).contact());
+        hosted.pace.failures = 0;
+        if hosted.pace.is_founder && self.link_state(peer) == LinkState::Up {
+            self.invite(hosted, peer);
+        }
+    }
+
+    fn tell_stated_address(&mut self, hosted: &mut Hosted<D::Workers>, node: NodeId) {
+        if let Some((address, _)) = &self.neighbor(node).stated {
+            hosted.replica.state_address(node, address);
+        }
+    }
+
+    /// Brings a replica up to date with the host.
+    pub(super) fn tell_news(&mut self, hosted: &mut Hosted<D::Workers>) {
+        let seen = std::mem::replace(&mut hosted.news, self.news);
+        if hosted.disk_is_full != self.disk.is_full {
+            let (is_full, free) = (self.disk.is_full, self.disk.free);
+            hosted.disk_is_full = is_full;
+            (hosted.replica).complete(Completion::DiskSpaceChanged { is_full, free });
+        }
+        if self.lone.is_some() {
+            return;
+        }
+        let raft = hosted.replica.raft_mut();
+        raft.set_host_state(self.disk.is_stalled, self.is_draining);
+        let (leader, mut leader_lost_at) = (raft.leadership().leader, None);
+        for at in 0..hosted.ties.len() {
+            let Some(peer) = hosted.ties.get(at).map(|tie| tie.peer) else {
+                break;
+            };
+            let neighbor = self.neighbor(peer);
+            let (changed, changed_at) = neighbor.changed;
+            let is_lost = leader == Some(peer) && neighbor.state() == LinkState::Down;
+            if neighbor.broken > seen {
+                hosted.replica.receive(Inbound::Unreachable(peer));
+            }
+            if neighbor
+                .stated
+                .as_ref()
+                .is_some_and(|(_, news)| *news > seen)
+            {
+                self.tell_stated_address(hosted, peer);
+            }
+            if changed > seen {
+                self.renew_tie(hosted, peer);
+                leader_lost_at = leader_lost_at.or(is_lost.then_some(changed_at));
+            }
+        }
+        if let Some(at) = leader_lost_at {
+            self.campaign_first(hosted, at);
+        }
+        self.begin_first_wait(hosted);
+        if self.handover_news > seen || self.is_draining {
+            self.allow_handovers(hosted);
+        }
+    }
+
+    /// Tells the news to a slice of the replicas. It pauses while too many leaders wait for the answers to their heartbeats,
+    /// because the other host could not keep up.
+    pub(super) fn continue_sweep(&mut self) {
+        if self.sweep.left == 0 {
+            return;
+        }
+        self.pacing.rounds.expire(self.now);
+        // New slots are on the way to those that are left.
+        let slots = self.slots.capacity();
+        self.sweep.left += slots - std::mem::replace(&mut self.sweep.slots, slots);
+        for _ in 0..self.settings.slice.min(self.sweep.left) {
+            if !self.pacing.rounds.has_room() {
+                return;
+            }
+            self.sweep.left -= 1;
+            self.sweep.next = (self.sweep.next + 1) % slots;
+            let key = self.slots.key_at(self.sweep.next);
+            let hosted = key.and_then(|key| self.slots.get(key)?.hosted());
+            if let Some(key) = hosted.filter(|it| it.news != self.news).map(|it| it.key) {
+                self.visit(key, |groups, hosted| {
+                    if groups.awaits_followers(hosted) {
+                        let until = groups.now + groups.settings.config.election_timeout;
+                        (groups.pacing.rounds).take(key, &mut hosted.pace.round_permit, until);
+                    }
+                });
+            }
+        }
+    }
+
+    /// Whether the replica leads, and a member that could delegate has not done so yet.
+    pub(super) fn awaits_followers(&self, hosted: &Hosted<D::Workers>) -> bool {
+        let is_open =
+            |tie: &Tie| tie.bond == Bond::None && self.link_state(tie.peer) == LinkState::Up;
+        hosted.replica.raft().leadership().role == RoleName::Leader
+            && hosted.ties.iter().any(is_open)
+    }
+}

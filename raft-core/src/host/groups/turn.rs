@@ -1,0 +1,275 @@
+//! The parts of a turn, and the one way in which a replica gets input.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use super::driver::Driver;
+use super::slots::Hosted;
+use super::state::Groups;
+use crate::consensus::{Event, Reader};
+use crate::host::status::HostEvent;
+use crate::host::work::LogJob;
+use crate::node::error::panic_message;
+use crate::node::replica::output::Output;
+use crate::node::requests::request::ReplicaKey;
+use crate::node::{NodeEvent, StopReason};
+use crate::time::Timestamp;
+
+impl<D: Driver> Groups<D> {
+    /// Sets the time of the following inputs.
+    pub fn set_time(&mut self, now: Timestamp) {
+        self.now = self.now.max(now);
+    }
+
+    /// Does a slice of the work that is due. Call it once in each turn, after the inputs.
+    pub fn wake(&mut self) {
+        self.counters.wake_ups += 1;
+        if self.lone.is_none() {
+            self.wake_links();
+            self.watch_disk();
+        }
+        self.continue_sweep();
+        for _ in 0..self.settings.slice {
+            let Some(&(_, key)) = self.deadlines.first().filter(|(at, _)| *at <= self.now) else {
+                break;
+            };
+            self.deadlines.pop_first();
+            self.visit(key, |_, hosted| hosted.due = None);
+        }
+        if self.lone.is_none() {
+            self.serve_queues();
+            self.continue_catch_ups();
+        }
+    }
+
+    /// Lets each replica that has had input do everything that needs no thread. So its proposals of a turn become one write.
+    pub fn settle(&mut self) {
+        while let Some(key) = self.unsettled.pop_front() {
+            self.enter(key, Self::settle_replica);
+            // Also after a panic, so that the replica resigns.
+            self.enter(key, |groups, hosted| {
+                hosted.is_unsettled = false;
+                groups.resign_if_stopped(hosted);
+            });
+        }
+    }
+
+    /// Draws the conclusions from the turn, and sends the notices.
+    pub fn end_turn(&mut self) {
+        let mut touched = std::mem::take(&mut self.touched);
+        for key in touched.drain(..) {
+            let has_resigned = self.enter(key, |groups, hosted| {
+                hosted.is_touched = false;
+                if !hosted.has_resigned {
+                    groups.end_replica_turn(hosted);
+                }
+                hosted.has_resigned
+            });
+            match has_resigned {
+                Some(true) => self.close(key),
+                Some(false) => {}
+                // It may have panicked.
+                None => drop(self.visit(key, |_, _| ())),
+            }
+        }
+        if self.touched.is_empty() {
+            self.touched = touched;
+        }
+        if self.lone.is_none() {
+            self.send_heartbeats();
+            self.log_summary();
+            self.leave_if_drained();
+        }
+    }
+
+    /// The time of the next turn, unless input comes earlier. It may have passed already.
+    pub fn deadline(&self) -> Option<Timestamp> {
+        if !self.unsettled.is_empty() {
+            return Some(Timestamp::ZERO);
+        }
+        let replicas = self.deadlines.first().map(|(at, _)| *at);
+        let sweep = (self.sweep.left > 0).then(|| self.pacing.rounds.room_at());
+        if self.lone.is_some() {
+            return sweep.or(replicas);
+        }
+        let deadlines = [
+            replicas,
+            sweep,
+            self.links_deadline(),
+            self.queues_deadline(),
+            self.next_catch_up().map(|_| Timestamp::ZERO),
+            self.stall_deadline(),
+            self.summary_deadline(),
+            self.leaves_at,
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Gives a running replica one input, and carries out all that follows from it. `None` if it does not run, or panics.
+    #[inline]
+    pub(super) fn visit<T>(
+        &mut self,
+        key: ReplicaKey,
+        input: impl FnOnce(&mut Self, &mut Hosted<D::Workers>) -> T,
+    ) -> Option<T> {
+        self.enter(key, |groups, hosted| {
+            groups.touch(hosted);
+            if hosted.news != groups.news {
+                groups.tell_news(hosted);
+                groups.advance(hosted);
+            }
+            input(groups, hosted)
+        })
+    }
+
+    /// Makes the replica settle, and take part in the end of the turn.
+    pub(super) fn touch(&mut self, hosted: &mut Hosted<D::Workers>) {
+        if !std::mem::replace(&mut hosted.is_unsettled, true) {
+            self.unsettled.push_back(hosted.key);
+        }
+        if !std::mem::replace(&mut hosted.is_touched, true) {
+            self.touched.push(hosted.key);
+        }
+    }
+
+    /// Works on a running replica. A panic stops only that one.
+    #[inline]
+    pub(super) fn enter<T>(
+        &mut self,
+        key: ReplicaKey,
+        work: impl FnOnce(&mut Self, &mut Hosted<D::Workers>) -> T,
+    ) -> Option<T> {
+        let mut hosted = self.slots.take(key)?;
+        hosted.replica.begin_input(self.now, &mut self.queues);
+        // After a panic the replica makes no further step.
+        let done = catch_unwind(AssertUnwindSafe(|| {
+            let result = work(self, &mut hosted);
+            self.advance(&mut hosted);
+            result
+        }));
+        hosted.replica.end_input(&mut self.queues);
+        if let Err(panic) = &done {
+            self.effects.drain().for_each(drop);
+            hosted.replica.stop_for(StopReason::Panicked {
+                place: "event loop",
+                message: panic_message(panic.as_ref()),
+            });
+        }
+        self.slots.put_back(hosted);
+        done.ok()
+    }
+
+    /// Steps the core until the last input is handled, and performs the outputs.
+    pub(super) fn advance(&mut self, hosted: &mut Hosted<D::Workers>) {
+        loop {
+            let event = hosted.replica.next_event();
+            while let Some(output) = hosted.replica.next_output() {
+                self.perform(hosted, output);
+            }
+            let Some(event) = event else { return };
+            let (workers, replica) = (&mut hosted.workers, &mut hosted.replica);
+            self.driver.step(workers, replica, event, &mut self.effects);
+            for effect in self.effects.drain() {
+                replica.execute(effect);
+            }
+        }
+    }
+
+    fn perform(&mut self, hosted: &mut Hosted<D::Workers>, output: Output) {
+        match output {
+            Output::Write(write) => {
+                self.counters.writes += 1;
+                return self.driver.log(LogJob::Write(hosted.key, write));
+            }
+            Output::Send(_) if self.lone.is_some() => self.counters.messages_sent += 1,
+            _ if self.lone.is_some() => {}
+            Output::Send(message) => return self.send(hosted, message),
+            Output::Members(_) => return hosted.has_new_members = true,
+            // The heartbeats of the link make the connections.
+            Output::Connect(_) => return,
+            Output::Fetch(ref fetch) => {
+                if let Reader::Peer(to) = fetch.reader {
+                    return self.throttle(hosted, to, output);
+                }
+            }
+            Output::SendSnapshot(ref delivery) => {
+                return self.throttle(hosted, delivery.to.id, output);
+            }
+            Output::Event(ref event) => match **event {
+                NodeEvent::LeadershipChanged(leadership) => {
+                    let group = hosted.group;
+                    (self.driver).publish(HostEvent::LeadershipChanged { group, leadership });
+                }
+                NodeEvent::Removed { .. } => self.ask_members(hosted),
+                _ => {}
+            },
+            _ => {}
+        }
+        (self.driver).perform(&mut hosted.workers, &hosted.replica, output);
+    }
+
+    fn settle_replica(&mut self, hosted: &mut Hosted<D::Workers>) {
+        if self.lone.is_none() {
+            self.share_unapplied(hosted);
+            self.hold_election(hosted);
+            self.campaign_as_founder(hosted);
+        }
+        if !std::mem::replace(&mut hosted.has_begun, true) {
+            // The core may have something to do already.
+            hosted.replica.push_event(Event::TimePassed);
+        }
+        hosted.replica.flush();
+        self.advance(hosted);
+        hosted.replica.wake();
+        self.advance(hosted);
+        while hosted.replica.stop_reason().is_none() {
+            if !hosted.replica.settle() {
+                let Some((completion, now)) = self.driver.work(&mut hosted.workers) else {
+                    break;
+                };
+                self.set_time(now);
+                hosted.replica.set_time(self.now);
+                self.complete(hosted, completion);
+            }
+            self.advance(hosted);
+        }
+        if self.lone.is_none() {
+            self.count_unapplied(hosted);
+        }
+    }
+
+    /// The record of a fault goes to the log now, and the callers learn of the stop at the end of the turn.
+    pub(super) fn resign_if_stopped(&mut self, hosted: &mut Hosted<D::Workers>) {
+        if !hosted.has_resigned
+            && let Some(reason) = hosted.replica.stop_reason().cloned()
+        {
+            hosted.has_resigned = true;
+            hosted.replica.resign(&reason);
+        }
+    }
+
+    fn end_replica_turn(&mut self, hosted: &mut Hosted<D::Workers>) {
+        hosted.replica.counters.wake_ups += 1;
+        if self.lone.is_none() {
+            self.review_ties(hosted);
+            self.review_pace(hosted);
+            self.review_handover(hosted);
+            self.review_membership(hosted);
+            self.count(hosted);
+        }
+        hosted.replica.end_turn();
+        self.advance(hosted);
+        self.driver.end_turn(&mut hosted.workers, &hosted.replica);
+        let due = [hosted.replica.deadline(), hosted.pace.invites_at];
+        self.set_deadline(hosted, due.into_iter().flatten().min());
+    }
+
+    pub(super) fn set_deadline(&mut self, hosted: &mut Hosted<D::Workers>, due: Option<Timestamp>) {
+        let former = std::mem::replace(&mut hosted.due, due);
+        if former != due {
+            if let Some(at) = former {
+                self.deadlines.remove(&(at, hosted.key));
+            }
+            self.deadlines.extend(due.map(|at| (at, hosted.key)));
+        }
+    }
+}

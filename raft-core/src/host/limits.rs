@@ -1,0 +1,81 @@
+//! The limits of a whole host.
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::ConfigError;
+use crate::units::size;
+
+/// Bounds the sums over all groups of a host. The limits in each group's [`Config`](crate::config::Config) apply too.
+///
+/// In a configuration file every field is a key of its name, and may be omitted. Sizes are written as `"16MiB"`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct HostLimits {
+    /// The largest number of replicas. Further ones are declined; those that are stored already still start. Default
+    /// 100,000.
+    pub groups_max: usize,
+    /// The entries that all groups keep in memory although they are on disk, in bytes. Above it, a group that has more than
+    /// an equal share drops them. Default 256 MiB.
+    #[serde(with = "size")]
+    pub cached_bytes_max: usize,
+    /// Backpressure: the proposals that all leaders have accepted and not yet applied, in bytes. Above it, only groups that
+    /// have more than an equal share reject proposals. Each group may always have one. Default 256 MiB.
+    #[serde(with = "size")]
+    pub unapplied_bytes_max: usize,
+    /// While this many bytes of entries are on their way to a different host, its replicas catch up one at a time. Default
+    /// 64 MiB.
+    #[serde(with = "size")]
+    pub in_flight_bytes_max: usize,
+    /// The largest number of reads from the log, and of snapshots, that are under way for a different host. Default 64.
+    pub catch_ups_max: usize,
+    /// The largest number of elections, creations and leadership transfers that this host has under way. One that takes
+    /// longer than an election timeout no longer counts. Default 1,024.
+    pub campaigns_max: usize,
+    /// The rate of work that can wait, per second: elections that have failed three times, invitations to a host that has
+    /// declined a replica, and the transfers of a [rebalance](super::Host::rebalance). Default 1,000.
+    pub retries_per_second: u32,
+    /// When the logs of all groups take more than this, the groups with the oldest entries take a snapshot and purge their
+    /// log. Needs a store that [names them](crate::store::HostStore::oldest_groups). Default 4 GiB.
+    #[serde(with = "size")]
+    pub log_bytes_max: u64,
+}
+
+impl Default for HostLimits {
+    fn default() -> Self {
+        const MIB: usize = 1 << 20;
+        Self {
+            groups_max: 100_000,
+            cached_bytes_max: 256 * MIB,
+            unapplied_bytes_max: 256 * MIB,
+            in_flight_bytes_max: 64 * MIB,
+            catch_ups_max: 64,
+            campaigns_max: 1_024,
+            retries_per_second: 1_000,
+            log_bytes_max: 4 << 30,
+        }
+    }
+}
+
+impl HostLimits {
+    /// Checks every field.
+    ///
+    /// # Errors
+    /// [`ConfigError`] names the field that is zero.
+    pub fn validate(&self) -> Result<(), ConfigError> {
+        let zeros = [
+            ("groups_max", self.groups_max == 0),
+            ("cached_bytes_max", self.cached_bytes_max == 0),
+            ("unapplied_bytes_max", self.unapplied_bytes_max == 0),
+            ("in_flight_bytes_max", self.in_flight_bytes_max == 0),
+            ("catch_ups_max", self.catch_ups_max == 0),
+            ("campaigns_max", self.campaigns_max == 0),
+            ("retries_per_second", self.retries_per_second == 0),
+            ("log_bytes_max", self.log_bytes_max == 0),
+        ];
+        match zeros.iter().find(|(_, is_zero)| *is_zero) {
+            Some((name, _)) => Err(ConfigError(format!("the host's {name} must be at least 1"))),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! One end of the link between two hosts: it detects failures for all their groups, and delivers notices. It has no I/O,
+//! and stores nothing.
+//!
+//! A heartbeat *counts* if its round is new and it names the receiver's boot id, because it then shows that both directions
+//! work. The link is *up* from the first one that counts until its *generation* ends. A host ends the generation, and begins
+//! a greater one, in these cases:
+//!
+//! - It has heard the other host in this generation, and no heartbeat has counted for an election timeout.
+//! - A boot id does not match, so one of the hosts has forgotten the link.
+//! - Its notices are not acknowledged for two election timeouts, or too many wait.
+//!
+//! A greater generation replaces a smaller one. So each notice either arrives, or both hosts leave its generation, in
+//! bounded time. Whatever they have agreed on by notices ends with the generation.
+
+pub(crate) mod notice;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use self::notice::{HostHeartbeat, Notice};
+use crate::id::GroupId;
+use crate::time::Timestamp;
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Link {
+    boot: u64,
+    round: u64,
+    limits: LinkLimits,
+    generation: Generation,
+    /// Whether a heartbeat is to be sent before the next regular one.
+    owes_heartbeat: bool,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct LinkLimits {
+    pub(crate) heartbeat_interval: Duration,
+    pub(crate) election_timeout: Duration,
+    /// The largest number of notices that are sent and not acknowledged.
+    pub(crate) window: usize,
+    /// The largest number of notices that wait.
+    pub(crate) backlog: usize,
+}
+
+/// Everything that ends with a generation.
+#[derive(Clone, Debug, Default, Hash)]
+struct Generation {
+    number: u64,
+    peer_boot: Option<u64>,
+    peer_round: u64,
+    is_up: bool,
+    /// The time at which the generation ends unless a heartbeat counts. `None` until the other host is heard.
+    expires: Option<Timestamp>,
+    /// Whether that time was moved for a pause of this host, since the last heartbeat that counted.
+    has_had_grace: bool,
+    /// Whether a connection has broken since then.
+    is_in_doubt: bool,
+    /// The notices that are not acknowledged.
+    waiting: VecDeque<(GroupId, Notice)>,
+    /// The number of notices before those.
+    acknowledged: u64,
+    /// The number of waiting notices that were sent.
+    sent: usize,
+    /// The time of the last acknowledgement, or since which a notice waits.
+    progressed: Timestamp,
+    /// The number of notices from the other host that were handled.
+    received: u64,
+}
+
+/// The size of the notices in one heartbeat. A larger notice travels alone.
+const NOTICE_BYTES_MAX: usize = 64 << 10;
+
+impl Link {
+    /// `boot` must be random.
+    pub(crate) fn new(boot: u64, limits: LinkLimits) -> Self {
+        Self {
+            boot,
+            round: 0,
+            limits,
+            generation: Generation::default(),
+            owes_heartbeat: true,
+        }
+    }
+
+    /// The generation, while the link is up.
+    pub(crate) fn up_in(&self) -> Option<u64> {
+        self.generation.is_up.then_some(self.generation.number)
+    }
+
+    pub(crate) fn is_up(&self) -> bool {
+        self.generation.is_up
+    }
+
+    /// Whether the other host was heard in this generation.
+    pub(crate) fn has_heard(&self) -> bool {
+        self.generation.peer_boot.is_some()
+    }
+
+    /// The number of notices that are not acknowledged.
+    pub(crate) fn backlog(&self) -> usize {
+        self.generation.waiting.len()
+    }
+
+    /// Queues a notice. Does nothing unless the link is up.
+    pub(crate) fn notify(&mut self, now: Timestamp, group: GroupId, notice: Notice) {
+        let generation = &mut self.generation;
+        if generation.waiting.is_empty() {
+            generation.progressed = now;
+        }
+        if generation.is_up {
+            generation.waiting.push_back((group, notice));
+        }
+    }
+
+    /// Takes a heartbeat. Returns whether it counts, and leaves only the notices in it that are to be handled.
+    pub(crate) fn receive(&mut self, now: Timestamp, heartbeat: &mut HostHeartbeat) -> bool {
+        let mut notices = std::mem::take(&mut heartbeat.notices);
+        self.owes_heartbeat |= heartbeat.wants_answer;
+        if heartbeat.generation < self.generation.number {
+            return false;
+        }
+        if heartbeat.generation > self.generation.number {
+            self.begin(heartbeat.generation);
+        }
+        let is_other = |known: Option<u64>, boot| known.is_some_and(|known| known != boot);
+        if is_other(self.generation.peer_boot, heartbeat.boot)
+            || is_other(heartbeat.hears, self.boot)
+        {
+            self.end();
+            return false;
+        }
+        let (generation, expires) = (&mut self.generation, now + self.limits.election_timeout);
+        generation.peer_boot = Some(heartbeat.boot);
+        generation.expires.get_or_insert(expires);
+        if heartbeat.hears.is_none() || heartbeat.round <= generation.peer_round {
+            return false;
+        }
+        (generation.peer_round, generation.expires) = (heartbeat.round, Some(expires));
+        (
+            generation.is_up,
+            generation.has_had_grace,
+            generation.is_in_doubt,
+        ) = (true, false, false);
+        generation.acknowledge(now, heartbeat.acknowledged);
+        self.owes_heartbeat |= !notices.is_empty();
+        // After a gap nothing is handled. The sender repeats its notices from the gap on.
+        let repeated = generation.received.checked_sub(heartbeat.first);
+        let repeated = repeated.and_then(|count| usize::try_from(count).ok());
+        heartbeat.notices = notices.split_off(repeated.unwrap_or(usize::MAX).min(notices.len()));
+        generation.received += heartbeat.notices.len() as u64;
+        true
+    }
+
+    /// A connection has broken, which is the first sign that a process has died. The other host must answer soon.
+    pub(crate) fn doubt(&mut self, now: Timestamp) {
+        let generation = &mut self.generation;
+        if generation.is_up && !std::mem::replace(&mut generation.is_in_doubt, true) {
+            let soon = now + 2 * self.limits.heartbeat_interval;
+            generation.expires = generation.expires.min(Some(soon));
+            self.owes_heartbeat = true;
+        }
+    }
+
+    /// This host has not run for a while, so heartbeats may wait in its inbox (rule 62). A host that is always late must
+    /// still notice a failure, so this works once for each heartbeat that counts.
+    pub(crate) fn allow_for_pause(&mut self, now: Timestamp) {
+        let (generation, later) = (
+            &mut self.generation,
+            now + 2 * self.limits.heartbeat_interval,
+        );
+        if generation.is_up && !std::mem::replace(&mut generation.has_had_grace, true) {
+            generation.expires = generation.expires.max(Some(later));
+            generation.progressed = generation
+                .progressed
+                .max(now.before(self.limits.election_timeout));
+        }
+    }
+
+    /// The time at which [`Link::expire`] is to be called. It is also called with each regular heartbeat.
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+        self.generation.expires
+    }
+
+    /// Ends the generation if that is due.
+    pub(crate) fn expire(&mut self, now: Timestamp) {
+        let generation = &self.generation;
+        let is_stuck = !generation.waiting.is_empty()
+            && now.since(generation.progressed) >= 2 * self.limits.election_timeout;
+        if generation.expires.is_some_and(|at| at <= now)
+            || is_stuck
+            || generation.waiting.len() > self.limits.backlog
+        {
+            self.end();
+        }
+    }
+
+    /// It is time for a regular heartbeat. It repeats the notices if they seem lost.
+    pub(crate) fn tick(&mut self, now: Timestamp) {
+        self.owes_heartbeat = true;
+        if now.since(self.generation.progressed) >= self.limits.heartbeat_interval {
+            self.generation.sent = 0;
+        }
+    }
+
+    /// The next heartbeat to send, if there is one.
+    pub(crate) fn next_heartbeat(&mut self) -> Option<HostHeartbeat> {
+        let generation = &mut self.generation;
+        let end = generation.waiting.len().min(self.limits.window);
+        if !std::mem::take(&mut self.owes_heartbeat) && generation.sent >= end {
+            return None;
+        }
+        let mut bytes = 0;
+        let fits = |(_, notice): &&(GroupId, Notice)| {
+            let is_first = bytes == 0;
+            bytes += notice.bytes();
+            is_first || bytes <= NOTICE_BYTES_MAX
+        };
+        let unsent = generation.waiting.range(generation.sent..end);
+        let notices: Vec<_> = unsent.take_while(fits).cloned().collect();
+        let first = generation.acknowledged + generation.sent as u64;
+        generation.sent += notices.len();
+        self.round += 1;
+        Some(HostHeartbeat {
+            boot: self.boot,
+            generation: generation.number,
+            round: self.round,
+            hears: generation.peer_boot,
+            acknowledged: generation.received,
+            first,
+            notices,
+            wants_answer: !generation.is_up || generation.is_in_doubt,
+            ..HostHeartbeat::default()
+        })
+    }
+
+    fn end(&mut self) {
+        self.begin(self.generation.number.saturating_add(1));
+    }
+
+    fn begin(&mut self, number: u64) {
+        self.generation = Generation {
+            number,
+            ..Generation::default()
+        };
+        self.owes_heartbeat = true;
+    }
+}
+
+impl Generation {
+    fn acknowledge(&mut self, now: Timestamp, total: u64) {
+        let count = usize::try_from(total.saturating_sub(self.acknowledged));
+        let count = count.unwrap_or(usize::MAX).min(self.waiting.len());
+        if count > 0 {
+            self.waiting.drain(..count);
+            self.acknowledged += count as u64;
+            (self.sent, self.progressed) = (self.sent.saturating_sub(count), now);
+        }
+        if self.waiting.is_empty() {
+            // A storm may have needed megabytes.
+            self.waiting.shrink_to(16);
+        }
+    }
+}

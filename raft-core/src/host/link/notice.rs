@@ -1,0 +1,79 @@
+//! The messages between two hosts. Their encoding by [`crate::codec`] is part of protocol 4.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::codec;
+use crate::id::{FoundingId, GroupId, LogId, RecoveryEpoch, Term};
+
+/// Shows that a host is alive, and carries its notices.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct HostHeartbeat {
+    /// A random number for the sender's end of the link. It changes when the sender forgets the link.
+    pub(crate) boot: u64,
+    pub(crate) generation: u64,
+    /// Rises with every heartbeat.
+    pub(crate) round: u64,
+    /// The receiver's boot id, if the sender has heard it in this generation.
+    pub(crate) hears: Option<u64>,
+    /// The number of notices that the sender has received in this generation.
+    pub(crate) acknowledged: u64,
+    /// The number of notices in this generation before the first one of `notices`.
+    pub(crate) first: u64,
+    pub(crate) notices: Vec<(GroupId, Notice)>,
+    /// Whether the receiver should answer at once.
+    pub(crate) wants_answer: bool,
+    /// Whether the sender has any use for the link.
+    pub(crate) is_needed: bool,
+    pub(crate) is_draining: bool,
+}
+
+/// A fact about one group. Within a generation of the link, each arrives once, and in order.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) enum Notice {
+    /// The sender follows the receiver in this term, and has stopped its election timer.
+    Follows(Term),
+    /// The delegation in this term is over, or is rejected.
+    Ends(Term),
+    /// The sender runs no replica of the group.
+    Unknown,
+    /// The receiver is a member, and should have a replica with this encoded origin.
+    Create(Bytes),
+    /// The sender runs a replica of the group.
+    Present,
+    /// The sender has no leader, and asks whether it is still a member.
+    Ask,
+    /// The receiver is not a member as of this committed entry.
+    Removed {
+        founding: Option<FoundingId>,
+        epoch: RecoveryEpoch,
+        as_of: LogId,
+    },
+    /// The group with this bootstrap id was destroyed.
+    Destroyed(Option<FoundingId>),
+}
+
+const WHAT: &str = "host heartbeat";
+
+impl HostHeartbeat {
+    pub(crate) fn encode(&self) -> Bytes {
+        let encoded = codec::encode(WHAT, self);
+        encoded.expect("the link bounds its heartbeats").into()
+    }
+
+    /// `None` if the bytes are not a heartbeat.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        codec::decode_grown(WHAT, bytes).ok()
+    }
+}
+
+impl Notice {
+    /// The size of the notice in a heartbeat, at most.
+    pub(crate) fn bytes(&self) -> usize {
+        const FIXED: usize = 48;
+        match self {
+            Self::Create(origin) => FIXED + origin.len(),
+            _ => FIXED,
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! The log of a host: stages the writes of all replicas, and makes them durable with one commit. It has no thread of its own.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+
+use super::work::{LogJob, Opening, Report};
+use crate::consensus::Write;
+use crate::entry::Entry;
+use crate::node::requests::request::ReplicaKey;
+use crate::node::startup::stores::stage_if_empty;
+use crate::node::workers::completion::Completion;
+use crate::node::workers::log_writer::{LogWriter, Persisted};
+use crate::node::{StartError, StopReason};
+use crate::store::{HostStore, StoreError, Stores};
+use crate::time::Timestamp;
+
+/// Owns the store of a host, and the log store and the stable store of each running replica.
+pub struct HostLog {
+    /// `None` for a lone node, whose own stores sync.
+    store: Option<Box<dyn HostStore>>,
+    /// By the index of their keys.
+    replicas: Vec<Option<Attached>>,
+    /// The replicas that have work, in the order of their turns.
+    waiting: VecDeque<ReplicaKey>,
+    catalog_jobs: VecDeque<LogJob>,
+    log_bytes_max: u64,
+    /// The bytes that were written since the store was asked for its oldest groups.
+    unchecked_bytes: u64,
+    has_failed: bool,
+}
+
+struct Attached {
+    /// `None` after an error.
+    writer: Option<LogWriter>,
+    writes: Vec<Write>,
+    is_waiting: bool,
+    detaches: bool,
+}
+
+/// A commit takes this much of one group while others wait, and at least one write.
+const GROUP_BYTES_MAX: usize = 1 << 20;
+/// After this much, a commit takes only writes without entries, such as votes.
+const COMMIT_BYTES_MAX: usize = 8 << 20;
+const CATALOG_JOBS_MAX: usize = 1_024;
+/// The store is asked for its oldest groups after this much, or after a sixteenth of its limit.
+const CHECK_BYTES: u64 = 16 << 20;
+
+impl HostLog {
+    /// The log of a host, with its [limit](super::HostLimits::log_bytes_max).
+    pub fn new(store: Box<dyn HostStore>, log_bytes_max: u64) -> Self {
+        Self {
+            store: Some(store),
+            log_bytes_max,
+            ..Self::lone()
+        }
+    }
+
+    pub(super) fn lone() -> Self {
+        Self {
+            store: None,
+            replicas: Vec::new(),
+            waiting: VecDeque::new(),
+            catalog_jobs: VecDeque::new(),
+            log_bytes_max: u64::MAX,
+            unchecked_bytes: 0,
+            has_failed: false,
+        }
+    }
+
+    /// Queues a job for a later commit. Never blocks.
+    pub fn push(&mut self, job: LogJob) {
+        match job {
+            _ if self.has_failed => {}
+            LogJob::Attach(key, writer) => {
+                let count = self.replicas.len().max(key.index() + 1);
+                self.replicas.resize_with(count, || None);
+                if let Some(place) = self.replicas.get_mut(key.index()) {
+                    *place = Some(Attached {
+                        writer: Some(writer),
+                        writes: Vec::new(),
+                        is_waiting: false,
+                        detaches: false,
+                    });
+                }
+            }
+            LogJob::Write(key, write) => self.give(key, |replica| replica.writes.push(write)),
+            LogJob::Detach(key) => self.give(key, |replica| replica.detaches = true),
+            LogJob::Open(..) | LogJob::Record { .. } => self.catalog_jobs.push_back(job),
+        }
+    }
+
+    /// Whether jobs wait for a commit.
+    pub fn has_work(&self) -> bool {
+        !self.has_failed && (!self.waiting.is_empty() || !self.catalog_jobs.is_empty())
+    }
+
+    /// Does a fair share of the waiting jobs, makes them durable, and adds their reports. Returns the size of the entries
+    /// that were written. Blocks.
+    pub fn commit(&mut self, now: impl Fn() -> Timestamp, reports: &mut Vec<Report>) -> usize {
+        let (began, first) = (now(), reports.len());
+        let bytes = self.stage_writes(reports);
+        if let Err(error) = self.commit_store(bytes, reports) {
+            self.has_failed = true;
+            reports.truncate(first);
+            reports.push(Report::Failed(StopReason::Store(Arc::new(error))));
+            return 0;
+        }
+        let elapsed = now().since(began);
+        for report in reports.iter_mut().skip(first) {
+            if let Report::Completed(_, Completion::Persisted(_, took)) = report {
+                *took = elapsed;
+            }
+        }
+        if self.store.is_some() {
+            reports.push(Report::Committed(elapsed));
+        }
+        bytes
+    }
+
+    fn give(&mut self, key: ReplicaKey, work: impl FnOnce(&mut Attached)) {
+        if let Some(Some(replica)) = self.replicas.get_mut(key.index()) {
+            work(replica);
+            if !std::mem::replace(&mut replica.is_waiting, true) {
+                self.waiting.push_back(key);
+            }
+        }
+    }
+
+    /// Gives each waiting replica one turn. Those that get nothing are first in the next commit.
+    fn stage_writes(&mut self, reports: &mut Vec<Report>) -> usize {
+        let (count, mut total, mut served) = (self.waiting.len(), 0, Vec::new());
+        let share = if count == 1 {
+            usize::MAX
+        } else {
+            GROUP_BYTES_MAX
+        };
+        for _ in 0..count {
+            let Some(key) = self.waiting.pop_front() else {
+                break;
+            };
+            let Some(place) = self.replicas.get_mut(key.index()) else {
+                continue;
+            };
+            let Some(replica) = place else { continue };
+            let room = if total < COMMIT_BYTES_MAX { share } else { 0 };
+            let (taken, bytes) = replica.take(room);
+            total += bytes;
+            let done = replica.write(taken, self.store.is_some());
+            reports.extend(done.map(|completion| Report::Completed(key, completion)));
+            match (replica.writes.is_empty(), taken) {
+                (true, _) if replica.detaches => {
+                    *place = None;
+                    reports.push(Report::Released(key));
+                }
+                (true, _) => replica.is_waiting = false,
+                (false, 0) => self.waiting.push_back(key),
+                (false, _) => served.push(key),
+            }
+        }
+        self.waiting.extend(served);
+        total
+    }
+
+    fn commit_store(&mut self, bytes: usize, reports: &mut Vec<Report>) -> Result<(), StoreError> {
+        let Some(store) = self.store.as_deref_mut() else {
+            return Ok(());
+        };
+        let count = self.catalog_jobs.len().min(CATALOG_JOBS_MAX);
+        for job in self.catalog_jobs.drain(..count) {
+            match job {
+                LogJob::Open(key, opening) => {
+                    if let Some(record) = &opening.record {
+                        store.put(opening.who.group, record)?;
+                    }
+                    reports.push(Report::StoresOpened(key, open(store, &opening)));
+                }
+                LogJob::Record {
+                    key,
+                    group,
+                    record,
+                    erases,
+                } => {
+                    store.put(group, &record)?;
+                    if erases {
+                        store.erase(group)?;
+                    }
+                    reports.push(Report::Recorded(key));
+                }
+                LogJob::Attach(..) | LogJob::Write(..) | LogJob::Detach(_) => {} // Not queued here.
+            }
+        }
+        store.commit()?;
+        self.unchecked_bytes += bytes as u64;
+        if self.unchecked_bytes >= CHECK_BYTES.min(self.log_bytes_max / 16) {
+            self.unchecked_bytes = 0;
+            let oldest = store.oldest_groups(self.log_bytes_max);
+            reports.extend((!oldest.is_empty()).then_some(Report::Crowded(oldest)));
+        }
+        Ok(())
+    }
+}
+
+fn open(store: &mut dyn HostStore, opening: &Opening) -> Result<Stores, StartError> {
+    let mut stores = store.open(opening.who.group)?;
+    stage_if_empty(&opening.who, opening.incarnation, &mut stores)?;
+    Ok(stores)
+}
+
+impl Attached {
+    /// The number of writes that begin within `room` bytes or have no entries, and the size of their entries.
+    fn take(&self, room: usize) -> (usize, usize) {
+        let mut bytes = 0;
+        let fits = |write: &&Write| {
+            let fits = bytes < room || write.append.is_empty();
+            if fits {
+                bytes += write.append.iter().map(Entry::record_bytes).sum::<usize>();
+            }
+            fits
+        };
+        (self.writes.iter().take_while(fits).count(), bytes)
+    }
+
+    /// Gives the first `count` writes to the stores. After an error the stores are dropped, and later writes too.
+    fn write(&mut self, count: usize, is_staged: bool) -> Option<Completion> {
+        let writes = self.writes.get(..count).filter(|it| !it.is_empty())?;
+        let done: Option<Result<Persisted, _>> = self.writer.as_mut().map(|it| match is_staged {
+            true => it.stage(writes),
+            false => it.perform(writes),
+        });
+        self.writes.drain(..count);
+        if is_staged && self.writes.is_empty() {
+            // An idle replica keeps no buffer.
+            self.writes = Vec::new();
+        }
+        Some(match done? {
+            Ok(persisted) => Completion::Persisted(persisted, std::time::Duration::ZERO),
+            Err(error) => {
+                self.writer = None;
+                Completion::Failed(StopReason::Store(Arc::new(error)))
+            }
+        })
+    }
+}
+
+impl fmt::Debug for HostLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HostLog").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,75 @@
+//! The contract by which a host gets a state machine for each group.
+
+use std::sync::Arc;
+
+use crate::id::GroupId;
+use crate::state_machine::{StateMachine, StateMachineError};
+
+/// Opens and deletes the state machines of a host's groups.
+///
+/// Any `Fn(&GroupInfo) -> Result<M, StateMachineError>` implements it, for machines that keep nothing on disk.
+///
+/// **Thread.** Up to four threads call it at once, never for the same group. Calls may block, unless
+/// [`StateMachines::may_block`] says otherwise.
+pub trait StateMachines: Send + Sync + 'static {
+    /// The machine of a group: a new one, or the one that it has stored. Called whenever a replica starts, after the group's
+    /// earlier machine was dropped.
+    ///
+    /// # Errors
+    /// Any error. A new replica is declined, and its leader asks again later. A stored replica stays
+    /// [stopped](super::GroupState::Stopped).
+    fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError>;
+
+    /// Removes everything that the group's machine has stored, durably. Called when a replica is deleted, after its machine
+    /// was dropped. A crash repeats the call, so it must be idempotent. Does nothing by default.
+    ///
+    /// # Errors
+    /// Any error. The replica stays stopped until it is [deleted again](super::Host::discard), or the host restarts.
+    fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
+        let _ = group;
+        Ok(())
+    }
+
+    /// Whether `open`, `delete`, or a new machine's `restore` may block. If not, and the store never blocks either, the host
+    /// starts replicas on its event loop.
+    fn may_block(&self) -> bool {
+        true
+    }
+}
+
+/// The facts about a group that every host knows before it has any of the group's data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupInfo {
+    /// The group.
+    pub id: GroupId,
+    /// The [label](super::Create::label) that it was created with. It never changes. Empty if it has none, and on a host that
+    /// has adopted the group from a lone node.
+    pub label: Arc<str>,
+}
+
+/// The largest size of a group's label, in bytes.
+pub const LABEL_BYTES_MAX: usize = 256;
+
+impl GroupInfo {
+    /// A group with this label.
+    pub fn new(id: GroupId, label: &str) -> Self {
+        let label = label.into();
+        Self { id, label }
+    }
+
+    /// Whether the label is short enough, and safe to show in a terminal.
+    pub(super) fn has_valid_label(&self) -> bool {
+        self.label.len() <= LABEL_BYTES_MAX && !self.label.contains(char::is_control)
+    }
+}
+
+impl<F, M> StateMachines for F
+where
+    F: Fn(&GroupInfo) -> Result<M, StateMachineError> + Send + Sync + 'static,
+    M: StateMachine,
+{
+    fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
+        Ok(Box::new(self(group)?))
+    }
+}

@@ -1,0 +1,111 @@
+//! The callers of a host that wait for a replica to be created, started or deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use crate::host::error::GroupError;
+use crate::host::status::HostEvent;
+use crate::id::GroupId;
+use crate::time::Timestamp;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::host) enum Awaited {
+    /// With the time that the caller waits.
+    Created(Duration),
+    Started,
+    Deleted,
+}
+
+pub(super) type Reply = oneshot::Sender<Result<(), GroupError>>;
+
+#[derive(Default)]
+pub(super) struct Callers {
+    waiting: BTreeMap<GroupId, Vec<Caller>>,
+    deadlines: BTreeSet<(Timestamp, GroupId)>,
+}
+
+struct Caller {
+    awaited: Awaited,
+    deadline: Option<Timestamp>,
+    reply: Reply,
+}
+
+impl Callers {
+    pub(super) fn add(&mut self, group: GroupId, awaited: Awaited, reply: Reply, now: Timestamp) {
+        let deadline = match awaited {
+            Awaited::Created(within) => Some(now + within),
+            Awaited::Started | Awaited::Deleted => None,
+        };
+        self.deadlines.extend(deadline.map(|at| (at, group)));
+        let waiting = self.waiting.entry(group).or_default();
+        // A replica that hangs would otherwise collect the callers that have given up.
+        waiting.retain(|caller| caller.deadline.is_some() || !caller.reply.is_closed());
+        waiting.push(Caller {
+            awaited,
+            deadline,
+            reply,
+        });
+    }
+
+    /// Answers the callers that an event concerns.
+    pub(super) fn hear(&mut self, event: &HostEvent) {
+        match *event {
+            HostEvent::Created(group) => {
+                self.answer(group, |it| {
+                    matches!(it.awaited, Awaited::Created(_)).then_some(Ok(()))
+                });
+            }
+            HostEvent::Started(group) => {
+                self.answer(group, |it| {
+                    (it.awaited == Awaited::Started).then_some(Ok(()))
+                });
+            }
+            HostEvent::Deleted(group) => self.answer(group, |it| match it.awaited {
+                Awaited::Deleted => Some(Ok(())),
+                Awaited::Created(_) | Awaited::Started => Some(Err(GroupError::Deleted(group))),
+            }),
+            // A replica that did not start can still be deleted.
+            HostEvent::Failed { group, ref error } => self.answer(group, |it| {
+                let goes_on = it.awaited == Awaited::Deleted
+                    && matches!(error, GroupError::NotStarted { .. });
+                (!goes_on).then(|| Err(error.clone()))
+            }),
+            HostEvent::LeadershipChanged { .. }
+            | HostEvent::Stopped { .. }
+            | HostEvent::LinkChanged { .. } => {}
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Timestamp> {
+        self.deadlines.first().map(|(at, _)| *at)
+    }
+
+    pub(super) fn expire(&mut self, now: Timestamp) {
+        while let Some(&(at, group)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
+            self.deadlines.pop_first();
+            self.answer(group, |it| {
+                (it.deadline == Some(at)).then_some(Err(GroupError::NoLeader(group)))
+            });
+        }
+    }
+
+    fn answer(
+        &mut self,
+        group: GroupId,
+        outcome: impl Fn(&Caller) -> Option<Result<(), GroupError>>,
+    ) {
+        for caller in self.waiting.remove(&group).into_iter().flatten() {
+            let Some(outcome) = outcome(&caller) else {
+                self.waiting.entry(group).or_default().push(caller);
+                continue;
+            };
+            if let Some(at) = caller.deadline {
+                self.deadlines.remove(&(at, group));
+            }
+            // Fails if the caller has gone.
+            let _ = caller.reply.send(outcome);
+        }
+    }
+}

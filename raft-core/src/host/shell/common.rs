@@ -1,0 +1,60 @@
+//! The state that the handles of a host share with its event loop.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+
+use crate::host::groups::Settings;
+use crate::host::status::HostEvent;
+use crate::id::GroupId;
+use crate::node::StopReason;
+use crate::node::events::Signals;
+use crate::node::handle::{Shared, Surroundings};
+
+pub(in crate::host) struct Common {
+    pub(in crate::host) settings: Settings,
+    pub(in crate::host) surroundings: Arc<Surroundings>,
+    /// The directory of the store.
+    pub(in crate::host) directory: Option<PathBuf>,
+    pub(in crate::host) signals: Arc<Signals<HostEvent>>,
+    /// The replicas whose end is not announced yet.
+    pub(super) replicas: RwLock<BTreeMap<GroupId, Arc<Shared>>>,
+}
+
+impl Common {
+    /// The replica of a group, if it runs.
+    pub(in crate::host) fn replica(&self, group: GroupId) -> Option<Arc<Shared>> {
+        let replicas = self.replicas.read().unwrap_or_else(PoisonError::into_inner);
+        let runs = |shared: &&Arc<Shared>| !shared.is_closed.load(Ordering::Relaxed);
+        replicas.get(&group).filter(runs).cloned()
+    }
+
+    pub(super) fn replicas(&self) -> RwLockWriteGuard<'_, BTreeMap<GroupId, Arc<Shared>>> {
+        self.replicas
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes every replica reject requests, and give up long jobs.
+    pub(super) fn close(&self) {
+        for shared in self.replicas().values() {
+            shared.is_closed.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Announces the end of every replica that is left, and then of the host.
+    pub(super) fn announce_end(&self, reason: &StopReason) {
+        let replicas = std::mem::take(&mut *self.replicas());
+        (replicas.into_values()).for_each(|shared| announce_end(shared, reason.clone()));
+        self.signals.stop(reason.clone());
+    }
+}
+
+/// Only the handles keep the snapshots of a replica by then, so a caller that drops them can open the stores again.
+pub(super) fn announce_end(shared: Arc<Shared>, reason: StopReason) {
+    shared.is_closed.store(true, Ordering::Relaxed);
+    let signals = Arc::clone(&shared.signals);
+    drop(shared);
+    signals.stop_node(reason);
+}

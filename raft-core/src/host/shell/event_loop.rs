@@ -1,0 +1,139 @@
+//! The event loop: waits for input, and gives it to the [`Groups`] in turns.
+//!
+//! One task owns all replicas and everything that does not block. All other work is given to threads, at most once in each
+//! turn, and comes back as reports.
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+
+use super::requests::pass_on;
+use super::sources::Sources;
+use super::workers::Shell;
+use crate::host::groups::Groups;
+use crate::node::StopReason;
+use crate::time::Timestamp;
+
+/// A call on the handle of a host.
+pub(super) type Call = Box<dyn FnOnce(&mut Groups<Shell>) + Send>;
+pub(in crate::host) type Calls = mpsc::UnboundedSender<Call>;
+
+pub(super) struct EventLoop {
+    groups: Groups<Shell>,
+    sources: Sources<Call>,
+    /// The time of the present turn.
+    now: Timestamp,
+}
+
+impl EventLoop {
+    pub(super) fn new(groups: Groups<Shell>, sources: Sources<Call>) -> Self {
+        let now = groups.driver.clock.now();
+        Self {
+            groups,
+            sources,
+            now,
+        }
+    }
+
+    /// Runs until the host must stop.
+    pub(super) async fn run(mut self) -> StopReason {
+        let surroundings = Arc::clone(&self.groups.driver.common.surroundings);
+        loop {
+            let sent = self.groups.messages_sent();
+            let answered = surroundings.replies.in_turn(|| self.turn());
+            if let Some(reason) = self.groups.stop_reason().cloned() {
+                self.finish(&reason);
+                return reason;
+            }
+            // The transport's tasks share this thread, so their messages would wait.
+            if answered > 0 && self.groups.messages_sent() == sent {
+                self.await_callers(answered);
+            }
+            let shell = &self.groups.driver;
+            let due = [self.groups.deadline(), shell.callers.deadline()];
+            let due = due.into_iter().flatten().min();
+            // The end of a turn may leave work: the last jobs of a replica that has stopped.
+            let is_due = due.is_some_and(|due| due <= self.now) || shell.log.has_work_in_place();
+            if !is_due {
+                self.sources.timer.arm(&shell.clock, self.now, due);
+            }
+            if is_due || self.sources.have_more() {
+                // The transport's sockets share this thread and need their turn.
+                tokio::task::yield_now().await;
+            }
+            if !is_due {
+                self.sources.wait().await;
+            }
+            self.sources.take();
+        }
+    }
+
+    /// Spins until the callers that were answered have called again, unless there is other work.
+    fn await_callers(&mut self, answered: usize) {
+        if self.groups.has_no_callers() && !self.sources.have_more() {
+            (self.groups.driver.spin).wait(answered, || self.sources.requests.len());
+        }
+    }
+
+    /// Handles all waiting input. Control messages come first, so that heartbeats are not delayed (rule 7).
+    fn turn(&mut self) {
+        self.read_clock();
+        let (groups, batch) = (&mut self.groups, &mut self.sources.batch);
+        batch.control.drain(..).for_each(|it| groups.receive(it));
+        batch.reports.drain(..).for_each(|it| groups.report(it));
+        batch.bulk.drain(..).for_each(|it| groups.receive(it));
+        pass_on(groups, &mut batch.requests);
+        batch.calls.drain(..).for_each(|call| call(groups));
+        if batch.deserted {
+            groups.shut_down();
+        }
+        groups.wake();
+        self.work_in_place();
+        // The writes do not wait for the rest of the turn.
+        self.groups.driver.log.hand_off();
+        self.groups.end_turn();
+        self.groups.driver.hand_off();
+        self.answer_callers();
+    }
+
+    /// Does the work that needs no thread until nothing is left.
+    fn work_in_place(&mut self) {
+        loop {
+            self.groups.settle();
+            let shell = &mut self.groups.driver;
+            shell.log.commit_in_place(&shell.clock, &mut shell.done);
+            if shell.done.is_empty() && !shell.log.has_work_in_place() {
+                return;
+            }
+            // The other vector is empty, and has room already.
+            std::mem::swap(&mut shell.done, &mut self.sources.batch.reports);
+            self.read_clock();
+            (self.sources.batch.reports.drain(..)).for_each(|it| self.groups.report(it));
+        }
+    }
+
+    fn answer_callers(&mut self) {
+        self.groups.driver.callers.expire(self.now);
+        if !self.groups.driver.conditions.is_empty() && self.groups.stop_reason().is_none() {
+            let mut conditions = std::mem::take(&mut self.groups.driver.conditions);
+            conditions.retain_mut(|is_over| !is_over(&self.groups));
+            self.groups.driver.conditions = conditions;
+        }
+    }
+
+    fn read_clock(&mut self) {
+        self.now = self.groups.driver.clock.now();
+        self.groups.set_time(self.now);
+    }
+
+    /// Performs the last writes, and answers the requests that are left.
+    fn finish(&mut self, reason: &StopReason) {
+        self.work_in_place();
+        self.groups.driver.hand_off();
+        // Closed first, so that no further request is accepted.
+        self.sources.requests.close();
+        while let Ok((_, request)) = self.sources.requests.try_recv() {
+            request.fail(reason);
+        }
+    }
+}

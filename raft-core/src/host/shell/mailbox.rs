@@ -1,0 +1,167 @@
+//! The jobs of one replica for one kind of worker. A pool does them in order, and on one thread at a time.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::pool::{Pool, Task};
+use super::threads::Reports;
+use crate::host::fence::Fence;
+use crate::host::work::Report;
+use crate::node::StopReason;
+use crate::node::error::panic_message;
+use crate::node::handle::Shared;
+use crate::node::workers::applier::Applier;
+use crate::node::workers::completion::Completion;
+use crate::node::workers::jobs::Job;
+use crate::node::workers::log_reader::{self, ReadJob};
+use crate::store::LogReader;
+use crate::transport::Inbox;
+
+/// A part of a replica whose calls may block.
+pub(super) trait Worker: Send + 'static {
+    type Job: Send;
+    /// The name of the part, if it panics.
+    const PLACE: &'static str;
+
+    /// Does the jobs, and reports them. After an error the worker is dropped, and the replica stops.
+    fn perform(&mut self, jobs: Vec<Self::Job>, context: &Context) -> Result<(), StopReason>;
+}
+
+/// The workers of a replica share this. When the last one is dropped, the replica is released.
+pub(super) struct Context {
+    pub(super) shared: Arc<Shared>,
+    pub(super) reports: Reports,
+    /// In a host: the replica's inbox, and the fence around its snapshots.
+    pub(super) hosted: Option<(Inbox, Arc<Fence>)>,
+}
+
+pub(super) struct Mailbox<W: Worker> {
+    queue: Mutex<Queue<W::Job>>,
+    /// `None` after a failure, and after the close. The worker is dropped first.
+    worker: Mutex<Option<(W, Arc<Context>)>>,
+}
+
+struct Queue<Job> {
+    jobs: Vec<Job>,
+    /// Whether a pool has this mailbox.
+    is_scheduled: bool,
+    is_closed: bool,
+}
+
+impl<W: Worker> Mailbox<W> {
+    pub(super) fn new(worker: W, context: &Arc<Context>) -> Arc<Self> {
+        Arc::new(Self {
+            queue: Mutex::new(Queue {
+                jobs: Vec::new(),
+                is_scheduled: false,
+                is_closed: false,
+            }),
+            worker: Mutex::new(Some((worker, Arc::clone(context)))),
+        })
+    }
+
+    /// Adds jobs after the earlier ones.
+    pub(super) fn post(self: &Arc<Self>, jobs: Vec<W::Job>, pool: &mut Pool) {
+        self.change(pool, |queue| match queue.jobs.is_empty() {
+            true => queue.jobs = jobs,
+            false => queue.jobs.extend(jobs),
+        });
+    }
+
+    /// Drops the worker on a thread of the pool, after its last job.
+    pub(super) fn close(self: Arc<Self>, pool: &mut Pool) {
+        self.change(pool, |queue| queue.is_closed = true);
+    }
+
+    /// Works on the calling thread. Only for a worker that never blocks, and has no jobs in a pool.
+    pub(super) fn in_place<T>(&self, work: impl FnOnce(&mut W) -> T) -> Option<T> {
+        lock(&self.worker).as_mut().map(|(worker, _)| work(worker))
+    }
+
+    fn change(self: &Arc<Self>, pool: &mut Pool, change: impl FnOnce(&mut Queue<W::Job>)) {
+        let mut queue = lock(&self.queue);
+        change(&mut queue);
+        if !std::mem::replace(&mut queue.is_scheduled, true) {
+            pool.push(Arc::clone(self) as _);
+        }
+    }
+}
+
+impl<W: Worker> Task for Mailbox<W> {
+    fn run(&self) -> bool {
+        let mut queue = lock(&self.queue);
+        let (jobs, is_closed) = (std::mem::take(&mut queue.jobs), queue.is_closed);
+        drop(queue);
+        let mut place = lock(&self.worker);
+        let mut has_failed = false;
+        if let Some((worker, context)) = place.as_mut().filter(|_| !jobs.is_empty()) {
+            // After a panic the worker is only dropped.
+            let done = catch_unwind(AssertUnwindSafe(|| worker.perform(jobs, context)));
+            let panicked = |panic: Box<_>| StopReason::Panicked {
+                place: W::PLACE,
+                message: panic_message(&*panic),
+            };
+            if let Err(reason) = done.map_err(panicked).flatten() {
+                context.complete(Completion::Failed(reason));
+                has_failed = true;
+            }
+        }
+        let ended = place.take_if(|_| has_failed || is_closed);
+        drop(place);
+        // A state machine that panics while it is dropped has stopped already.
+        let _ = catch_unwind(AssertUnwindSafe(|| drop(ended)));
+        let mut queue = lock(&self.queue);
+        queue.is_scheduled = !queue.jobs.is_empty() || queue.is_closed != is_closed;
+        queue.is_scheduled
+    }
+}
+
+impl Context {
+    pub(super) fn complete(&self, completion: Completion) {
+        // Fails if the event loop has ended.
+        let _ = self
+            .reports
+            .send(Report::Completed(self.shared.key, completion));
+    }
+}
+
+impl Drop for Context {
+    fn drop(&mut self) {
+        if let Some((_, fence)) = &self.hosted {
+            fence.close();
+            // Fails if the event loop has ended.
+            let _ = self.reports.send(Report::Released(self.shared.key));
+        }
+    }
+}
+
+impl Worker for Applier {
+    type Job = Job;
+    const PLACE: &'static str = "apply";
+
+    fn perform(&mut self, jobs: Vec<Job>, context: &Context) -> Result<(), StopReason> {
+        context.complete(Completion::Applied(Self::perform(self, jobs)?));
+        Ok(())
+    }
+}
+
+impl Worker for Box<dyn LogReader> {
+    type Job = ReadJob;
+    const PLACE: &'static str = "reader";
+
+    /// Reports each read by itself, so that no caller waits for the reads of others.
+    fn perform(&mut self, jobs: Vec<ReadJob>, context: &Context) -> Result<(), StopReason> {
+        for job in jobs {
+            match log_reader::perform(self.as_mut(), job) {
+                Some(Completion::Failed(reason)) => return Err(reason),
+                Some(completion) => context.complete(completion),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

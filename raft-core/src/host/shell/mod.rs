@@ -1,0 +1,21 @@
+//! The event loop and the threads of a host, with its channels and its timer. It makes no decision, and the simulator does not
+//! run it.
+//!
+//! Begin with `start.rs`, then `event_loop.rs`. `workers.rs` performs the outputs of the replicas.
+
+mod blocking_sync;
+pub(super) mod callers;
+pub(super) mod common;
+mod disk_space;
+pub(super) mod event_loop;
+mod log_thread;
+mod mailbox;
+mod pool;
+mod requests;
+mod snapshots;
+mod sources;
+mod spin;
+pub(super) mod start;
+mod threads;
+mod timer;
+pub(super) mod workers;

@@ -1,0 +1,245 @@
+//! Threads that share a queue of tasks, and of which only as many run as the tasks need.
+//!
+//! Most tasks take microseconds, so one thread does them faster than several could be woken. Further threads are for tasks that
+//! block. While tasks wait, one thread stands by. If a task has waited for [`DELAY`], that thread takes it, the running ones no
+//! longer count, and the next thread stands by. So a task that hangs delays the others once.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use super::threads::Threads;
+
+/// Work for a pool.
+pub(super) trait Task: Send + Sync {
+    /// Returns whether it has more to do, after the other tasks have had their turn.
+    fn run(&self) -> bool;
+}
+
+/// The threads end when this is dropped, and the queue is empty.
+pub(super) struct Pool {
+    shared: Arc<Shared>,
+    /// The tasks of the present turn of the event loop.
+    collected: Vec<Arc<dyn Task>>,
+}
+
+struct Shared {
+    name: &'static str,
+    threads_max: usize,
+    threads: Threads,
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    queue: VecDeque<Arc<dyn Task>>,
+    /// The number of tasks that were taken from the queue.
+    taken: u64,
+    threads: usize,
+    /// The threads that wait without a timeout, or have not begun yet.
+    idle: usize,
+    has_standby: bool,
+    /// Rises when the running threads no longer count.
+    epoch: u64,
+    /// The threads that run a task which they took in this epoch.
+    active: usize,
+    is_closed: bool,
+}
+
+const DELAY: Duration = Duration::from_millis(2);
+
+impl Pool {
+    /// Starts the first thread.
+    pub(super) fn start(
+        name: &'static str,
+        threads_max: usize,
+        threads: &Threads,
+    ) -> io::Result<Self> {
+        let shared = Arc::new(Shared {
+            name,
+            threads_max,
+            threads: threads.clone(),
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        });
+        shared.start_thread(&mut shared.state())?;
+        let collected = Vec::new();
+        Ok(Self { shared, collected })
+    }
+
+    /// Adds a task, which begins after [`Pool::hand_off`].
+    pub(super) fn push(&mut self, task: Arc<dyn Task>) {
+        self.collected.push(task);
+    }
+
+    /// Gives the tasks of a turn to the threads, with one wake-up.
+    pub(super) fn hand_off(&mut self) {
+        if !self.collected.is_empty() {
+            let mut state = self.shared.state();
+            state.queue.extend(self.collected.drain(..));
+            self.shared.summon(state);
+        }
+    }
+}
+
+impl Drop for Pool {
+    fn drop(&mut self) {
+        self.hand_off();
+        self.shared.state().is_closed = true;
+        self.shared.changed.notify_all();
+    }
+}
+
+impl Shared {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn start_thread(self: &Arc<Self>, state: &mut State) -> io::Result<()> {
+        let shared = Arc::clone(self);
+        self.threads.start(self.name, move |_| shared.work())?;
+        state.threads += 1;
+        state.idle += 1;
+        Ok(())
+    }
+
+    /// Makes sure that a thread takes the waiting tasks, or stands by.
+    fn summon(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+        if state.queue.is_empty() || (state.active > 0 && state.has_standby) {
+            return;
+        }
+        if state.idle > 0 || state.has_standby {
+            drop(state);
+            self.changed.notify_one();
+        } else if state.threads < self.threads_max
+            && let Err(error) = self.start_thread(&mut state)
+        {
+            tracing::debug!(%error, pool = self.name, "failed to start a further thread");
+        }
+    }
+
+    fn work(self: &Arc<Self>) {
+        let mut state = self.state();
+        state.idle -= 1;
+        // A thread that has just finished a task goes on, however many others run.
+        let mut is_working = false;
+        loop {
+            let may_take = is_working || state.active == 0;
+            if let Some(task) = may_take.then(|| state.queue.pop_front()).flatten() {
+                state = self.run(state, task);
+                is_working = true;
+            } else if !state.queue.is_empty() && !state.has_standby {
+                state = self.stand_by(state);
+            } else if state.is_closed {
+                return;
+            } else {
+                is_working = false;
+                state.idle += 1;
+                state = self
+                    .changed
+                    .wait(state)
+                    .unwrap_or_else(PoisonError::into_inner);
+                state.idle -= 1;
+            }
+        }
+    }
+
+    fn run<'a>(
+        self: &'a Arc<Self>,
+        mut state: MutexGuard<'a, State>,
+        task: Arc<dyn Task>,
+    ) -> MutexGuard<'a, State> {
+        state.taken += 1;
+        state.active += 1;
+        let epoch = state.epoch;
+        self.summon(state);
+        let again = task.run().then_some(task);
+        let mut state = self.state();
+        state.active -= usize::from(state.epoch == epoch);
+        state.queue.extend(again);
+        state
+    }
+
+    fn stand_by<'a>(&self, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
+        let due = state.taken + state.queue.len() as u64;
+        state.has_standby = true;
+        let woken = self.changed.wait_timeout(state, DELAY);
+        let (mut state, waited) = woken.unwrap_or_else(PoisonError::into_inner);
+        state.has_standby = false;
+        if waited.timed_out() && state.taken < due {
+            state.epoch += 1;
+            state.active = 0;
+        }
+        state
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Barrier, mpsc};
+
+    use super::*;
+    use crate::id::NodeId;
+
+    impl<F: Fn() + Send + Sync> Task for F {
+        fn run(&self) -> bool {
+            self();
+            false
+        }
+    }
+
+    const PATIENCE: Duration = Duration::from_secs(60);
+
+    fn threads() -> Threads {
+        Threads::new(NodeId::new(1), tracing::Span::none()).0
+    }
+
+    #[test]
+    fn tasks_that_block_each_get_a_thread_up_to_the_limit() {
+        let (threads, (done, ended)) = (threads(), mpsc::channel());
+        let mut pool = Pool::start("test", 8, &threads).unwrap();
+        let together = Arc::new(Barrier::new(8));
+        for _ in 0..16 {
+            let (together, done) = (Arc::clone(&together), done.clone());
+            pool.push(Arc::new(move || done.send(together.wait()).unwrap()));
+        }
+        pool.hand_off();
+        (0..16).for_each(|_| drop(ended.recv_timeout(PATIENCE).unwrap()));
+        assert_eq!(pool.shared.state().threads, 8);
+        drop(pool);
+        threads.join();
+    }
+
+    #[test]
+    fn a_task_that_hangs_does_not_keep_later_ones_waiting() {
+        let (threads, (done, ended)) = (threads(), mpsc::channel());
+        let mut pool = Pool::start("test", 2, &threads).unwrap();
+        let hangs = Arc::new(Barrier::new(2));
+        let hung = Arc::clone(&hangs);
+        pool.push(Arc::new(move || drop(hung.wait())));
+        for _ in 0..100 {
+            let done = done.clone();
+            pool.push(Arc::new(move || done.send(()).unwrap()));
+            pool.hand_off();
+            ended.recv_timeout(PATIENCE).unwrap();
+        }
+        hangs.wait();
+        drop(pool);
+        threads.join();
+    }
+
+    #[test]
+    fn the_tasks_of_a_dropped_pool_are_still_done() {
+        let (threads, (done, ended)) = (threads(), mpsc::channel());
+        let mut pool = Pool::start("test", 4, &threads).unwrap();
+        for _ in 0..1_000 {
+            let done = done.clone();
+            pool.push(Arc::new(move || done.send(()).unwrap()));
+        }
+        drop(pool);
+        threads.join();
+        assert_eq!(ended.try_iter().count(), 1_000);
+    }
+}

@@ -1,0 +1,121 @@
+//! Passes the requests of the handles to their replicas.
+
+use std::sync::{Arc, PoisonError};
+
+use super::snapshots::SnapshotJob;
+use super::spin::Spin;
+use super::workers::{Shell, Workers};
+use crate::config::{Config, ConfigError, SettingChange};
+use crate::consensus::Event;
+use crate::host::groups::Groups;
+use crate::node::check_config::{check_change, inbox_bytes_max};
+use crate::node::replica::Replica;
+use crate::node::requests::request::{ReplicaKey, Request};
+use crate::node::{NodeEvent, SetConfigError};
+
+/// The settings that are the same for all groups of a host.
+const OF_THE_HOST: [&str; 5] = [
+    "heartbeat_interval",
+    "election_timeout",
+    "disk_stall_timeout",
+    "disk_reserve",
+    "spin_timeout",
+];
+
+/// Handles the requests of a turn, in order.
+pub(super) fn pass_on(groups: &mut Groups<Shell>, requests: &mut Vec<(ReplicaKey, Request)>) {
+    let mut requests = requests.drain(..);
+    while let Some(&(key, _)) = requests.as_slice().first() {
+        let run = requests
+            .as_slice()
+            .iter()
+            .take_while(|(other, _)| *other == key);
+        // Once for all, because the callers' threads write to the same counters.
+        if let Some(workers) = groups.workers(key) {
+            workers
+                .shared
+                .gate
+                .leave_with(run.clone().map(|(_, request)| request));
+        }
+        let count = run.count();
+        let mut run = requests.by_ref().take(count).map(|(_, request)| request);
+        groups.input(key, &mut run, Shell::on_request);
+        match groups.stop_reason_of(key) {
+            Some(reason) => run.for_each(|request| request.fail(reason)),
+            // The callers get the reason from their handles.
+            None => run.for_each(drop),
+        }
+    }
+}
+
+impl Shell {
+    fn on_request(&mut self, workers: &mut Workers, replica: &mut Replica, request: Request) {
+        match request {
+            Request::Propose(proposal, responder, conditions) => {
+                replica.propose(proposal, responder, conditions);
+            }
+            Request::ProposeMany(many, conditions) => {
+                for (proposal, responder) in many {
+                    replica.propose(proposal, responder, conditions);
+                }
+            }
+            Request::Restoration(part) => replica.restore_part(part),
+            Request::Read(mode, reply) => replica.read(mode, reply),
+            Request::StatusAfter(steps, reply) => replica.status_after(steps, reply),
+            Request::Hold(hold) => replica.hold(hold),
+            Request::ReadLog(read) => replica.read_log(read),
+            Request::StartReplay(start) => self.post(workers, SnapshotJob::StartReplay(start)),
+            Request::Bootstrap(membership, reply) => replica.bootstrap(*membership, reply),
+            Request::Snapshot(reply) => replica.snapshot(reply),
+            Request::Change(change, reply) => replica.change_membership(change, reply),
+            Request::Transfer(to, reply) => replica.transfer_leadership(to, reply),
+            Request::SetConfig(config, reply) => {
+                // Fails if the caller has gone.
+                let _ = reply.send(self.set_config(workers, replica, *config));
+            }
+            // The core takes a request for an election as the permission to found a group of one.
+            Request::Campaign if replica.raft().waits_to_be_founded() => {}
+            Request::Campaign | Request::Found => replica.push_event(Event::CampaignRequested),
+            Request::Shutdown => replica.shut_down(),
+        }
+    }
+
+    /// Changes the settings of every part of the node that keeps some of them. If one is refused, none changes.
+    fn set_config(
+        &mut self,
+        workers: &Workers,
+        replica: &mut Replica,
+        config: Config,
+    ) -> Result<Vec<SettingChange>, SetConfigError> {
+        let (shared, is_lone) = (&workers.shared, self.machines.is_none());
+        let changes = check_change(&shared.config(), &config, self.transport.as_ref())?;
+        if let Some(change) = changes
+            .iter()
+            .find(|it| !is_lone && OF_THE_HOST.contains(&it.name))
+        {
+            let name = change.name;
+            let text = format!(
+                "{name} is the same for all groups of a host: set it in HostBuilder::config"
+            );
+            return Err(ConfigError(text).into());
+        }
+        if changes.is_empty() {
+            return Ok(changes);
+        }
+        for change in &changes {
+            tracing::info!(group = %shared.identity.group, %change, "setting changed");
+        }
+        shared
+            .signals
+            .publish(NodeEvent::SettingsChanged(changes.clone()));
+        shared.gate.set_limits(&config);
+        self.spin = Spin::new(config.spin_timeout);
+        self.inbox.make_room_for(inbox_bytes_max(&config));
+        if let Some(disk) = &self.disk {
+            disk.set_reserve(config.disk_reserve);
+        }
+        *shared.config.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config.clone());
+        replica.configure(config);
+        Ok(changes)
+    }
+}

@@ -1,0 +1,145 @@
+//! A replica's work on snapshots, all of which may block.
+
+use std::io;
+use std::sync::Arc;
+
+use super::mailbox::{Context, Worker};
+use crate::host::work::Report;
+use crate::id::LogIndex;
+use crate::node::workers::completion::Completion;
+use crate::node::workers::jobs::{Delivery, Frozen};
+use crate::node::workers::replay_start::ReplayStart;
+use crate::node::workers::snapshot_worker::SnapshotKeeper;
+use crate::node::{NodeEvent, StopReason};
+use crate::snapshot::{ContentDigest, SnapshotMeta};
+use crate::store::{SnapshotRead, SnapshotStore};
+use crate::transport::{Envelope, OutboundSnapshot, Transport};
+
+pub(super) enum SnapshotJob {
+    /// Write out a view, unless the store has an intact snapshot of the same entry.
+    Write(Box<Frozen>),
+    /// Open the newest snapshot and give it to the transport.
+    Send(Delivery),
+    /// Remove old snapshots, of those that end at `through` or before, except the newest `count`.
+    Retain { count: usize, through: LogIndex },
+    /// Load the session table for a subscription.
+    StartReplay(ReplayStart),
+}
+
+pub(super) struct SnapshotWorker {
+    pub(super) transport: Arc<dyn Transport>,
+}
+
+impl Worker for SnapshotWorker {
+    type Job = SnapshotJob;
+    const PLACE: &'static str = "snapshots";
+
+    fn perform(&mut self, jobs: Vec<SnapshotJob>, context: &Context) -> Result<(), StopReason> {
+        let (shared, snapshots) = (&context.shared, &context.shared.snapshots);
+        for job in jobs {
+            match job {
+                SnapshotJob::Write(frozen) => {
+                    context.complete(Completion::SnapshotWritten(take(*frozen, context)));
+                }
+                SnapshotJob::Send(delivery) => self.send(delivery, context),
+                SnapshotJob::Retain { count, through } => {
+                    if let Err(error) = snapshots.retain(count, through) {
+                        let group = shared.identity.group;
+                        tracing::warn!(%group, %error, "failed to remove old snapshots");
+                    }
+                }
+                SnapshotJob::StartReplay(start) => start.perform(snapshots, &shared.is_closed),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A long write is given up when the replica stops, because no caller waits for it then.
+fn keeper(context: &Context) -> SnapshotKeeper<'_> {
+    SnapshotKeeper::new(&context.shared.snapshots, &context.shared.is_closed)
+}
+
+fn take(frozen: Frozen, context: &Context) -> Result<SnapshotMeta, String> {
+    keeper(context).take(frozen, |detail| {
+        let (group, to) = (context.shared.identity.group, context.shared.identity.node);
+        tracing::error!(
+            %group,
+            detail,
+            "the newest snapshot is corrupt, and is replaced by a new one; check this node's disk"
+        );
+        (context.shared.signals).publish(NodeEvent::SnapshotUnreadable { to, detail });
+    })
+}
+
+impl SnapshotWorker {
+    fn send(&self, delivery: Delivery, context: &Context) {
+        let (to, term, key) = (delivery.to.id, delivery.term, context.shared.key);
+        let reports = context.reports.clone();
+        let unreadable = move |detail| {
+            let completion = Completion::SnapshotUnreadable { to, term, detail };
+            // Fails if the event loop has ended.
+            let _ = reports.send(Report::Completed(key, completion));
+        };
+        let (meta, data) = match keeper(context).newest(delivery.reaches) {
+            Ok(Some(opened)) => opened,
+            Ok(None) => return context.complete(Completion::StateWanted(delivery)),
+            Err(detail) => return unreadable(detail),
+        };
+        let data = Box::new(Watched {
+            data,
+            unreadable,
+            goes_on: false,
+        });
+        let (identity, snapshot) = (
+            context.shared.identity,
+            OutboundSnapshot { term, meta, data },
+        );
+        let Some((inbox, _)) = &context.hosted else {
+            tracing::info!(%to, meta = %snapshot.meta, "sending a snapshot");
+            return self.transport.send_snapshot(&delivery.to, snapshot);
+        };
+        tracing::debug!(group = %identity.group, %to, meta = %snapshot.meta, "sending a snapshot");
+        let envelope = Envelope::Snapshot {
+            identity,
+            inbox: inbox.clone(),
+            snapshot: Box::new(snapshot),
+        };
+        self.transport.send_envelope(&delivery.to, envelope);
+    }
+}
+
+/// Reads for a transport, and tells the node if reading fails, because a transport cannot distinguish a
+/// damaged file from a broken connection.
+struct Watched<F> {
+    data: Box<dyn SnapshotRead>,
+    unreadable: F,
+    /// Whether the receiver has the first part. If the rest does not fit, the receiver's part may be wrong,
+    /// and the snapshot is read again.
+    goes_on: bool,
+}
+
+impl<F: Fn(String)> io::Read for Watched<F> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        self.data.read(bytes).inspect_err(|error| {
+            let may_be_theirs = self.goes_on && error.kind() == io::ErrorKind::InvalidData;
+            if error.kind() != io::ErrorKind::Interrupted && !may_be_theirs {
+                (self.unreadable)(error.to_string());
+            }
+        })
+    }
+}
+
+impl<F: Fn(String) + Send> SnapshotRead for Watched<F> {
+    fn start_after(&mut self, kept: ContentDigest) -> io::Result<bool> {
+        let moved = self.data.start_after(kept)?;
+        if moved {
+            self.goes_on = kept.size > 0;
+        }
+        Ok(moved)
+    }
+
+    fn skip_to(&mut self, offset: u64) -> io::Result<bool> {
+        self.data.skip_to(offset)
+    }
+}

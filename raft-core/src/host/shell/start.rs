@@ -1,0 +1,402 @@
+//! Starts a host from its builder's parts, and runs it to its end. Read this file from top to bottom:
+//!
+//! 1. [`start`] gives the host a thread, and waits for the first handles.
+//! 2. [`run`] reads the stores, and picks the runtime.
+//! 3. [`serve`] runs the event loop there, and tells the caller.
+//! 4. Before that, [`assemble`] starts the transport and the threads, and makes the event loop.
+//! 5. [`Ended::join`] waits for the threads, and reports that the host has stopped or did not start.
+
+use std::sync::{Arc, Mutex, RwLock};
+use std::time::Duration;
+use std::{io, thread};
+
+use tokio::runtime::{self, Handle};
+use tokio::sync::{mpsc, oneshot};
+use tracing::Instrument;
+
+use super::blocking_sync::{RuntimeLoan, SharedRuntime};
+use super::callers::Callers;
+use super::common::Common;
+use super::disk_space::DiskSpace;
+use super::event_loop::{Calls, EventLoop};
+use super::log_thread::Log;
+use super::pool::Pool;
+use super::sources::Sources;
+use super::spin::Spin;
+use super::threads::Threads;
+use super::timer::Timer;
+use super::workers::{Pools, Shell};
+use crate::config::Config;
+use crate::host::catalog::Catalog;
+use crate::host::groups::{Groups, Settings};
+use crate::host::limits::HostLimits;
+use crate::host::log::HostLog;
+use crate::host::machines::StateMachines;
+use crate::host::work::Report;
+use crate::id::NodeId;
+use crate::membership::Peer;
+use crate::node::check_config::inbox_bytes_max;
+use crate::node::clock::Clock;
+use crate::node::error::panic_message;
+use crate::node::events::Signals;
+use crate::node::handle::Surroundings;
+use crate::node::requests::reply_queue::ReplyQueues;
+use crate::node::requests::request::Requests;
+use crate::node::startup::stores::Recovered;
+use crate::node::{Node, SessionMeter, StartError, StopReason};
+use crate::store::rng::entropy;
+use crate::store::support::reserve::refill_and_measure;
+use crate::store::{HostStore, SnapshotStore};
+use crate::transport::{HostIdentity, Inbox, InboxReceiver, Transport};
+
+/// The parts of a host whose stores are read.
+pub(in crate::host) struct Launch {
+    pub(in crate::host) identity: HostIdentity,
+    pub(in crate::host) config: Config,
+    pub(in crate::host) transport: Arc<dyn Transport>,
+    pub(in crate::host) contents: Contents,
+}
+
+pub(in crate::host) enum Contents {
+    Lone {
+        recovered: Box<Recovered>,
+        /// The addresses in the initial membership, which may be newer than the stored ones.
+        configured: Vec<Peer>,
+        session_meter: Option<SessionMeter>,
+    },
+    Host {
+        catalog: Catalog,
+        store: Box<dyn HostStore>,
+        machines: Arc<dyn StateMachines>,
+        limits: HostLimits,
+    },
+}
+
+/// The first handles.
+pub(in crate::host) struct Started {
+    pub(in crate::host) common: Arc<Common>,
+    pub(in crate::host) requests: Requests,
+    pub(in crate::host) calls: Calls,
+    pub(in crate::host) lone: Option<Node>,
+}
+
+/// Returns the first handles to the caller of [`start`], or the error.
+type Caller = oneshot::Sender<Result<Started, StartError>>;
+
+/// The time that the host's own runtime waits for remaining tasks of the transport after everything has stopped.
+const RUNTIME_END_MAX: Duration = Duration::from_secs(5);
+const READERS_MAX: usize = 4;
+const APPLIERS_MAX: usize = 64;
+const SNAPSHOT_THREADS_MAX: usize = 2;
+const CHORE_THREADS_MAX: usize = 4;
+
+/// Starts a host on `runtime`, or on a thread of its own. `load` reads its stores, and may block. Returns the first handles
+/// as soon as the event loop is about to run.
+pub(in crate::host) async fn start(
+    node: NodeId,
+    runtime: Option<Handle>,
+    load: impl FnOnce() -> Result<Launch, StartError> + Send + 'static,
+) -> Result<Started, StartError> {
+    let (caller, outcome) = oneshot::channel();
+    // This thread ends last, after it has joined the others, so no thread can join it.
+    thread::Builder::new()
+        .name(format!("raft-{node}"))
+        .spawn(move || match load() {
+            Ok(launch) => run(launch, runtime, caller),
+            Err(error) => refuse(caller, error),
+        })
+        .map_err(StartError::Thread)?;
+    outcome.await.unwrap_or(Err(StartError::Panicked))
+}
+
+/// Runs the host to its end. Blocks.
+fn run(launch: Launch, runtime: Option<Handle>, caller: Caller) {
+    if let Some(runtime) = runtime {
+        runtime.spawn(async move {
+            let ended = serve(launch, None, Timer::of_runtime, caller).await;
+            // If the runtime ends first, the threads end by themselves.
+            let _ = tokio::task::spawn_blocking(|| ended.join()).await;
+        });
+        return;
+    }
+    match runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(own) => {
+            let own = SharedRuntime::new(own);
+            let loan = launch.config.blocking_sync_timeout.map(|it| own.loan(it));
+            let host = serve(launch, loan, Timer::of_system, caller);
+            own.run(host, RUNTIME_END_MAX).join();
+        }
+        Err(error) => {
+            drop(launch);
+            refuse(caller, StartError::Thread(error));
+        }
+    }
+}
+
+/// Makes the host, and runs its event loop to the end.
+async fn serve(
+    launch: Launch,
+    loan: Option<RuntimeLoan>,
+    timer: fn() -> Timer,
+    caller: Caller,
+) -> Ended {
+    let (node, transport) = (launch.identity.node, Arc::clone(&launch.transport));
+    let span = match &launch.contents {
+        Contents::Lone { recovered, .. } => {
+            tracing::info_span!("raft", %node, group = %recovered.identity.group)
+        }
+        Contents::Host { .. } => tracing::info_span!("raft", %node),
+    };
+    let (threads, reports) = Threads::new(node, span.clone());
+    let assembled = span.in_scope(|| assemble(launch, loan, timer(), &threads, reports));
+    let (started, event_loop) = match assembled {
+        Ok(assembled) => assembled,
+        Err(error) => {
+            // A transport that did not start may be a clone of one that serves a different node.
+            if !matches!(error, StartError::Transport { .. }) {
+                transport.stop();
+            }
+            let outcome = Err((caller, error));
+            return Ended { threads, outcome };
+        }
+    };
+    let notifier = StopNotifier(Arc::clone(&started.common));
+    // If the caller no longer waits, the last handle is dropped here, and the host shuts down.
+    let _ = caller.send(Ok(started));
+    let ended = tokio::spawn(event_loop.run().instrument(span)).await;
+    transport.stop();
+    notifier.0.close();
+    let reason = ended.unwrap_or_else(|error| match error.try_into_panic() {
+        Ok(panic) => StopReason::Panicked {
+            place: "event loop",
+            message: panic_message(panic.as_ref()),
+        },
+        Err(_) => StopReason::RuntimeGone,
+    });
+    let outcome = Ok((notifier, reason));
+    Ended { threads, outcome }
+}
+
+/// Starts the transport and the threads, and makes the first handles and the event loop. Called on the runtime that will run
+/// the event loop.
+fn assemble(
+    launch: Launch,
+    loan: Option<RuntimeLoan>,
+    timer: Timer,
+    threads: &Threads,
+    reports: mpsc::UnboundedReceiver<Report>,
+) -> Result<(Started, EventLoop), StartError> {
+    let (inbox, inbound) = start_transport(&launch)?;
+    let clock = Clock::start_for_reads(timer.is_of_system());
+    let (common, transport) = (common(&launch), launch.transport);
+    let (pools, disk) =
+        start_threads(&launch.contents, &launch.config, threads).map_err(StartError::Thread)?;
+    let (log, machines, session_meter, stored) = match launch.contents {
+        Contents::Lone {
+            recovered,
+            configured,
+            session_meter,
+        } => (
+            HostLog::lone(),
+            None,
+            session_meter,
+            Err((recovered, configured)),
+        ),
+        Contents::Host {
+            catalog,
+            store,
+            machines,
+            limits,
+        } => (
+            HostLog::new(store, limits.log_bytes_max),
+            Some(machines),
+            None,
+            Ok(catalog),
+        ),
+    };
+    let written = disk.as_ref().map(DiskSpace::written_bytes);
+    let log = match pools.readers {
+        Some(_) => Log::on_thread(log, clock.clone(), written, loan, threads)
+            .map_err(StartError::Thread)?,
+        None => Log::InPlace(log),
+    };
+    let now = clock.now();
+    let shell = Shell {
+        common: Arc::clone(&common),
+        clock,
+        transport: Arc::clone(&transport),
+        inbox,
+        reports: threads.reports.clone(),
+        log,
+        pools,
+        machines,
+        session_meter,
+        disk,
+        claimed_bytes: 0,
+        spin: Spin::new(launch.config.spin_timeout),
+        done: Vec::new(),
+        callers: Callers::default(),
+        conditions: Vec::new(),
+    };
+    let mut groups = Groups::new(shell, common.settings.clone(), entropy(), now);
+    let ((requests, requested), (calls, called)) =
+        (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+    let lone = match stored {
+        Ok(catalog) => {
+            groups.open(catalog);
+            None
+        }
+        Err((recovered, configured)) => {
+            let group = recovered.identity.group;
+            let members = groups.run_alone(*recovered);
+            transport.set_members(&members);
+            transport.set_fallback_addresses(&configured);
+            let requests = Requests::clone(&requests);
+            common
+                .replica(group)
+                .map(|shared| Node { shared, requests })
+        }
+    };
+    let sources = Sources::new(
+        inbound,
+        reports,
+        requested,
+        lone.is_none().then_some(called),
+        timer,
+    );
+    let started = Started {
+        common,
+        requests,
+        calls,
+        lone,
+    };
+    Ok((started, EventLoop::new(groups, sources)))
+}
+
+fn start_transport(launch: &Launch) -> Result<(Inbox, InboxReceiver), StartError> {
+    let (transport, bytes_max) = (&launch.transport, inbox_bytes_max(&launch.config));
+    let (inbox, inbound) = match &launch.contents {
+        Contents::Lone { recovered, .. } => {
+            Inbox::new(bytes_max, Arc::clone(&recovered.snapshots) as _)
+        }
+        Contents::Host { .. } => Inbox::for_host(bytes_max),
+    };
+    let started = match &launch.contents {
+        Contents::Lone { recovered, .. } => transport.start(recovered.identity, inbox.clone()),
+        Contents::Host { .. } => transport.start_host(launch.identity, inbox.clone()),
+    };
+    started.map_err(|source| StartError::Transport {
+        address: transport.local_address(),
+        source,
+    })?;
+    Ok((inbox, inbound))
+}
+
+fn common(launch: &Launch) -> Arc<Common> {
+    let transport = &launch.transport;
+    let (limits, directory) = match &launch.contents {
+        Contents::Lone { .. } => (HostLimits::default(), None),
+        Contents::Host { store, limits, .. } => (limits.clone(), store.directory()),
+    };
+    Arc::new(Common {
+        settings: Settings {
+            address_form: transport.address_form(),
+            stated_address: transport.stated_address(),
+            ..Settings::new(launch.identity, launch.config.clone(), limits)
+        },
+        surroundings: Arc::new(Surroundings {
+            address: transport.local_address(),
+            transport: Arc::downgrade(transport),
+            replies: ReplyQueues::new(),
+            links_heard: Mutex::default(),
+        }),
+        directory,
+        signals: Signals::new(),
+        replicas: RwLock::default(),
+    })
+}
+
+/// Starts the threads for the work that may block, except that of the log.
+fn start_threads(
+    contents: &Contents,
+    config: &Config,
+    threads: &Threads,
+) -> io::Result<(Pools, Option<DiskSpace>)> {
+    let reserve = config.disk_reserve;
+    let (disk, [store_blocks, machine_blocks, chores_block]) = match contents {
+        Contents::Lone { recovered, .. } => {
+            let snapshots = Arc::clone(&recovered.snapshots);
+            let disk = DiskSpace::watch(move || snapshots.free_bytes(), reserve, threads)?;
+            let store_blocks = recovered.log.may_block() || recovered.stable.may_block();
+            (disk, [store_blocks, recovered.applier.may_block(), false])
+        }
+        Contents::Host {
+            store, machines, ..
+        } => {
+            let directory = store.directory();
+            let measure = move || directory.as_deref().map_or(Ok(None), refill_and_measure);
+            let disk = DiskSpace::watch(measure, reserve, threads)?;
+            (
+                disk,
+                [
+                    store.may_block(),
+                    true,
+                    store.may_block() || machines.may_block(),
+                ],
+            )
+        }
+    };
+    let is_lone = matches!(contents, Contents::Lone { .. });
+    let pool =
+        |name, threads_max| Pool::start(name, if is_lone { 1 } else { threads_max }, threads);
+    let pools = Pools {
+        snapshots: pool("snapshots", SNAPSHOT_THREADS_MAX)?,
+        readers: store_blocks
+            .then(|| pool("reader", READERS_MAX))
+            .transpose()?,
+        appliers: machine_blocks
+            .then(|| pool("apply", APPLIERS_MAX))
+            .transpose()?,
+        chores: chores_block
+            .then(|| pool("open", CHORE_THREADS_MAX))
+            .transpose()?,
+    };
+    Ok((pools, disk))
+}
+
+/// Returns an error to the caller of [`start`]. The stores and the transport must be dropped before, because the caller may
+/// open and bind them again at once.
+fn refuse(caller: Caller, error: StartError) {
+    tracing::error!(%error, "node not started");
+    // Fails if the caller has gone.
+    let _ = caller.send(Err(error));
+}
+
+/// A host whose event loop has ended.
+struct Ended {
+    threads: Threads,
+    /// The reason for the end; or the caller of [`start`] and its error, if the event loop never ran.
+    outcome: Result<(StopNotifier, StopReason), (Caller, StartError)>,
+}
+
+impl Ended {
+    /// Waits for the threads, then reports the end. Blocks.
+    fn join(self) {
+        self.threads.join();
+        match self.outcome {
+            Ok((notifier, reason)) => notifier.0.announce_end(&reason),
+            Err((caller, error)) => refuse(caller, error),
+        }
+    }
+}
+
+/// Reports that the host has stopped if its runtime ends first.
+struct StopNotifier(Arc<Common>);
+
+impl Drop for StopNotifier {
+    fn drop(&mut self) {
+        if self.0.signals.stop_reason().is_none() {
+            self.0.announce_end(&StopReason::RuntimeGone);
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The threads of a host. They have names, their panics are reported, and they are joined at the end.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{Builder, JoinHandle};
+
+use tokio::sync::mpsc;
+use tracing::Span;
+
+use crate::host::work::Report;
+use crate::id::NodeId;
+use crate::node::StopReason;
+use crate::node::error::panic_message;
+
+pub(super) type Reports = mpsc::UnboundedSender<Report>;
+
+/// Threads that end when the event loop drops their queues. A clone starts threads of the same host.
+#[derive(Clone)]
+pub(super) struct Threads {
+    node: NodeId,
+    span: Span,
+    /// Keeps the channel of the reports open, even if no thread uses it.
+    pub(super) reports: Reports,
+    threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
+}
+
+impl Threads {
+    /// No threads yet. The receiver gets the reports of later ones.
+    pub(super) fn new(node: NodeId, span: Span) -> (Self, mpsc::UnboundedReceiver<Report>) {
+        let (reports, reported) = mpsc::unbounded_channel();
+        let threads = Self {
+            node,
+            span,
+            reports,
+            threads: Arc::default(),
+        };
+        (threads, reported)
+    }
+
+    /// Starts a thread. If it panics, the host stops and says so.
+    pub(super) fn start(
+        &self,
+        place: &'static str,
+        body: impl FnOnce(&Reports) + Send + 'static,
+    ) -> io::Result<()> {
+        let (reports, span) = (self.reports.clone(), self.span.clone());
+        let run = move || {
+            let _entered = span.enter();
+            // The values of the body are dropped with it, and never used again.
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| body(&reports))) {
+                let message = panic_message(panic.as_ref());
+                // Fails if the event loop has ended.
+                let _ = reports.send(Report::Failed(StopReason::Panicked { place, message }));
+            }
+        };
+        let thread = Builder::new().name(format!("raft-{}-{place}", self.node));
+        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        threads.push(thread.spawn(run)?);
+        Ok(())
+    }
+
+    /// Waits until every thread has ended, including those that they start meanwhile. Blocks.
+    pub(super) fn join(self) {
+        let next = || {
+            self.threads
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .pop()
+        };
+        while let Some(thread) = next() {
+            // Its panic was caught and reported.
+            let _ = thread.join();
+        }
+    }
+}

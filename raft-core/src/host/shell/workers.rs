@@ -1,0 +1,412 @@
+//! Gives the outputs of the replicas to the transport and the threads, and does the work that needs no thread.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tokio::sync::oneshot;
+
+use super::callers::{Awaited, Callers, Reply};
+use super::common::{Common, announce_end};
+use super::disk_space::DiskSpace;
+use super::log_thread::Log;
+use super::mailbox::{Context, Mailbox};
+use super::pool::{Pool, Task};
+use super::snapshots::{SnapshotJob, SnapshotWorker};
+use super::spin::Spin;
+use super::threads::Reports;
+use crate::config::Config;
+use crate::host::groups::{Driver, Groups, Parts};
+use crate::host::machines::StateMachines;
+use crate::host::status::{HostEvent, HostStatus};
+use crate::host::work::{Chore, LogJob, Report};
+use crate::id::{GroupId, NodeId};
+use crate::membership::Peer;
+use crate::node::clock::Clock;
+use crate::node::events::Signals;
+use crate::node::handle::Shared;
+use crate::node::replica::Replica;
+use crate::node::replica::output::Output;
+use crate::node::requests::request::{ProposalLimit, ReplicaKey};
+use crate::node::workers::applier::Applier;
+use crate::node::workers::completion::Completion;
+use crate::node::workers::jobs::Job;
+use crate::node::workers::log_reader::{self, ReadJob};
+use crate::node::{SessionMeter, Status};
+use crate::store::LogReader;
+use crate::time::Timestamp;
+use crate::transport::{Envelope, Inbox, Transport};
+
+/// The driver of a real host.
+pub(in crate::host) struct Shell {
+    pub(super) common: Arc<Common>,
+    pub(super) clock: Clock,
+    pub(super) transport: Arc<dyn Transport>,
+    /// Keeps the lanes open after the transport has dropped its own handle.
+    pub(super) inbox: Inbox,
+    pub(super) reports: Reports,
+    pub(super) log: Log,
+    pub(super) pools: Pools,
+    /// `None` for a lone node.
+    pub(super) machines: Option<Arc<dyn StateMachines>>,
+    pub(super) session_meter: Option<SessionMeter>,
+    /// `None` if the free space of the disk is not watched.
+    pub(super) disk: Option<DiskSpace>,
+    /// The disk space that unfinished restores still need, in bytes.
+    pub(super) claimed_bytes: u64,
+    pub(super) spin: Spin,
+    /// The reports of the work that the event loop has done itself.
+    pub(super) done: Vec<Report>,
+    pub(super) callers: Callers,
+    /// Each is called after every turn, until it returns true.
+    pub(super) conditions: Vec<Condition>,
+}
+
+type Condition = Box<dyn FnMut(&Groups<Shell>) -> bool + Send>;
+
+/// A pool is `None` if the event loop does its work.
+pub(super) struct Pools {
+    pub(super) snapshots: Pool,
+    pub(super) readers: Option<Pool>,
+    pub(super) appliers: Option<Pool>,
+    pub(super) chores: Option<Pool>,
+}
+
+/// The workers of one replica, with its jobs of the present turn. A thread gets them together.
+pub(in crate::host) struct Workers {
+    pub(super) shared: Arc<Shared>,
+    inbox: Inbox,
+    reader: Arc<Mailbox<Box<dyn LogReader>>>,
+    reads: Vec<ReadJob>,
+    applier: Arc<Mailbox<Applier>>,
+    jobs: Vec<Job>,
+    machine: Place,
+    snapshots: Arc<Mailbox<SnapshotWorker>>,
+    claimed_bytes: u64,
+}
+
+/// The place where a state machine works.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Pool,
+    EventLoop,
+    /// It belongs to the event loop, and a snapshot thread does one job that needs the stores. Later jobs wait.
+    Lent,
+}
+
+struct ChoreTask {
+    chore: Mutex<Option<Chore>>,
+    machines: Arc<dyn StateMachines>,
+    config: Arc<Config>,
+    reports: Reports,
+}
+
+impl Driver for Shell {
+    type Workers = Workers;
+
+    fn attach(&mut self, key: ReplicaKey, replica: &Replica, parts: Parts) -> Workers {
+        let (identity, config) = (parts.identity, &self.common.settings.config);
+        let hosted = parts.fence.map(|fence| {
+            let snapshots = Arc::clone(&parts.snapshots) as _;
+            (
+                self.inbox.add_group(identity, key.serial(), snapshots),
+                fence,
+            )
+        });
+        let inbox = hosted
+            .as_ref()
+            .map_or(&self.inbox, |(inbox, _)| inbox)
+            .clone();
+        let shared = Arc::new(Shared {
+            key,
+            identity,
+            host: Arc::clone(&self.common.surroundings),
+            leadership: replica.leadership.subscribe(),
+            config: Mutex::new(Arc::clone(config)),
+            is_closed: AtomicBool::new(false),
+            clock: self.clock.clone(),
+            published: Arc::clone(&replica.published),
+            restore_check: parts.restore_check,
+            command_versions: parts.command_versions,
+            session_meter: self.session_meter.clone(),
+            restores: AtomicBool::new(false),
+            spools_backups: parts.applier.spools(),
+            snapshots: parts.snapshots,
+            proposals_failed: AtomicU64::new(0),
+            gate: ProposalLimit::new(config),
+            signals: Signals::new(),
+        });
+        self.common
+            .replicas()
+            .insert(identity.group, Arc::clone(&shared));
+        let context = Arc::new(Context {
+            shared: Arc::clone(&shared),
+            reports: self.reports.clone(),
+            hosted,
+        });
+        let transport = Arc::clone(&self.transport);
+        Workers {
+            shared,
+            inbox,
+            reader: Mailbox::new(parts.reader, &context),
+            reads: Vec::new(),
+            machine: match parts.applier.may_block() {
+                true => Place::Pool,
+                false => Place::EventLoop,
+            },
+            applier: Mailbox::new(parts.applier, &context),
+            jobs: Vec::new(),
+            snapshots: Mailbox::new(SnapshotWorker { transport }, &context),
+            claimed_bytes: 0,
+        }
+    }
+
+    fn perform(&mut self, workers: &mut Workers, replica: &Replica, output: Output) {
+        let transport = &self.transport;
+        match output {
+            Output::Send(message) => {
+                replica.with_peer(message.to, |peer| transport.send(peer, message));
+            }
+            Output::Connect(to) => replica.with_peer(to, |peer| transport.connect(peer)),
+            Output::Members(members) => transport.set_members(&members),
+            Output::Write(write) => self.log.push(LogJob::Write(workers.shared.key, write)),
+            Output::Fetch(fetch) => workers.reads.push(ReadJob::Core(fetch)),
+            Output::ReadLog(read, through) => {
+                workers.reads.push(ReadJob::Subscriber(read, through))
+            }
+            Output::Apply(job) => workers.jobs.push(job),
+            Output::WriteSnapshot(frozen) => self.post(workers, SnapshotJob::Write(frozen)),
+            Output::SendSnapshot(delivery) => self.post(workers, SnapshotJob::Send(delivery)),
+            Output::RetainSnapshots { count, through } => {
+                self.post(workers, SnapshotJob::Retain { count, through });
+            }
+            Output::ClaimSpace(bytes) => self.claim(workers, bytes),
+            Output::Event(event) => workers.shared.signals.publish(*event),
+            Output::Status(mut status, reply) => {
+                self.complete_replica_status(&workers.shared, &mut status);
+                // Fails if the caller has gone.
+                let _ = reply.send(status);
+            }
+        }
+    }
+
+    fn work(&mut self, workers: &mut Workers) -> Option<(Completion, Timestamp)> {
+        let done = self
+            .read_in_place(workers)
+            .or_else(|| self.apply_in_place(workers))?;
+        Some((done, self.clock.now()))
+    }
+
+    fn applied(&mut self, workers: &mut Workers) {
+        if workers.machine == Place::Lent {
+            workers.machine = Place::EventLoop;
+        }
+    }
+
+    fn end_turn(&mut self, workers: &mut Workers, replica: &Replica) {
+        if let Some(pool) = self
+            .pools
+            .readers
+            .as_mut()
+            .filter(|_| !workers.reads.is_empty())
+        {
+            workers
+                .reader
+                .post(std::mem::take(&mut workers.reads), pool);
+        }
+        if workers.machine == Place::Pool
+            && let Some(pool) = self
+                .pools
+                .appliers
+                .as_mut()
+                .filter(|_| !workers.jobs.is_empty())
+        {
+            workers
+                .applier
+                .post(std::mem::take(&mut workers.jobs), pool);
+        }
+        // The transport rejects snapshots that are no longer useful.
+        let (term, committed) = replica.raft().term_and_commit();
+        workers.inbox.set_term_and_commit(term, committed);
+    }
+
+    fn release(&mut self, mut workers: Workers) {
+        workers.shared.is_closed.store(true, Ordering::Relaxed);
+        self.inbox.remove_group(workers.shared.identity.group);
+        self.claim(&mut workers, 0);
+        let pools = &mut self.pools;
+        let appliers = pools
+            .appliers
+            .as_mut()
+            .filter(|_| workers.machine == Place::Pool);
+        workers
+            .applier
+            .close(appliers.unwrap_or(&mut pools.snapshots));
+        workers
+            .reader
+            .close(pools.readers.as_mut().unwrap_or(&mut pools.snapshots));
+        workers.snapshots.close(&mut pools.snapshots);
+    }
+
+    fn send(&mut self, to: &Peer, envelope: Envelope) {
+        self.transport.send_envelope(to, envelope);
+    }
+
+    fn set_peers(&mut self, peers: &[Peer]) {
+        self.transport.set_members(peers);
+    }
+
+    fn heard(&mut self, peer: NodeId, now: Timestamp) {
+        let heard = self.common.surroundings.links_heard.lock();
+        heard
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(peer, now);
+    }
+
+    fn log(&mut self, job: LogJob) {
+        self.log.push(job);
+    }
+
+    fn run(&mut self, chore: Chore) {
+        let (config, Some(machines)) = (&self.common.settings.config, &self.machines) else {
+            return;
+        };
+        match &mut self.pools.chores {
+            None => self.done.push(chore.perform(machines.as_ref(), config)),
+            Some(pool) => pool.push(Arc::new(ChoreTask {
+                chore: Mutex::new(Some(chore)),
+                machines: Arc::clone(machines),
+                config: Arc::clone(config),
+                reports: self.reports.clone(),
+            })),
+        }
+    }
+
+    fn publish(&mut self, event: HostEvent) {
+        if let HostEvent::Stopped { group, reason } = &event {
+            let shared = self.common.replicas().remove(group);
+            shared
+                .into_iter()
+                .for_each(|it| announce_end(it, reason.clone()));
+        }
+        self.callers.hear(&event);
+        self.common.signals.publish(event);
+    }
+}
+
+impl Shell {
+    pub(super) fn post(&mut self, workers: &Workers, job: SnapshotJob) {
+        workers.snapshots.post(vec![job], &mut self.pools.snapshots);
+    }
+
+    /// Gives the work of a turn to the threads.
+    pub(super) fn hand_off(&mut self) {
+        self.log.hand_off();
+        let pools = &mut self.pools;
+        let others = [&mut pools.appliers, &mut pools.readers, &mut pools.chores];
+        others.into_iter().flatten().for_each(Pool::hand_off);
+        pools.snapshots.hand_off();
+    }
+
+    /// Adds the facts that only the driver knows.
+    pub(in crate::host) fn complete_status(&self, mut status: HostStatus) -> HostStatus {
+        status.peer_connections = self.transport.connections();
+        status.disk_free = self.disk.as_ref().and_then(DiskSpace::free_bytes);
+        status
+    }
+
+    pub(in crate::host) fn await_change(&mut self, group: GroupId, awaited: Awaited, reply: Reply) {
+        self.callers.add(group, awaited, reply, self.clock.now());
+    }
+
+    /// Answers after the first turn at whose end `condition` returns a value.
+    pub(in crate::host) fn await_condition<T: Send + 'static>(
+        &mut self,
+        condition: impl Fn(&Groups<Self>) -> Option<T> + Send + 'static,
+        reply: oneshot::Sender<T>,
+    ) {
+        let mut reply = Some(reply);
+        self.conditions.push(Box::new(move |groups| {
+            if let Some((value, reply)) = condition(groups).and_then(|it| Some((it, reply.take()?)))
+            {
+                // Fails if the caller has gone.
+                let _ = reply.send(value);
+            }
+            reply.as_ref().is_none_or(oneshot::Sender::is_closed)
+        }));
+    }
+
+    fn complete_replica_status(&self, shared: &Shared, status: &mut Status) {
+        status.counters.proposals_failed = shared.proposals_failed.load(Ordering::Relaxed);
+        status.peer_connections = self.transport.connections();
+        status.sessions = shared.session_meter.as_ref().map(SessionMeter::usage);
+        status.disk_free = self.disk.as_ref().and_then(DiskSpace::free_bytes);
+    }
+
+    fn claim(&mut self, workers: &mut Workers, bytes: u64) {
+        let former = std::mem::replace(&mut workers.claimed_bytes, bytes);
+        self.claimed_bytes = self
+            .claimed_bytes
+            .saturating_sub(former)
+            .saturating_add(bytes);
+        if let Some(disk) = &self.disk {
+            disk.claim(self.claimed_bytes);
+        }
+    }
+
+    fn read_in_place(&self, workers: &mut Workers) -> Option<Completion> {
+        while self.pools.readers.is_none() && !workers.reads.is_empty() {
+            let job = workers.reads.remove(0);
+            let done = workers
+                .reader
+                .in_place(|log| log_reader::perform(log.as_mut(), job));
+            if let Some(completion) = done.flatten() {
+                return Some(completion);
+            }
+        }
+        None
+    }
+
+    /// Does the jobs before the next one that needs the stores. For that one, the machine goes to a snapshot thread.
+    fn apply_in_place(&mut self, workers: &mut Workers) -> Option<Completion> {
+        if workers.machine != Place::EventLoop || workers.jobs.is_empty() {
+            return None;
+        }
+        let count = workers
+            .jobs
+            .iter()
+            .take_while(|job| !job.may_block())
+            .count();
+        if count == 0 {
+            workers.machine = Place::Lent;
+            workers
+                .applier
+                .post(vec![workers.jobs.remove(0)], &mut self.pools.snapshots);
+            return None;
+        }
+        let done = workers
+            .applier
+            .in_place(|it| it.perform(workers.jobs.drain(..count)))?;
+        if self.machines.is_some() && workers.jobs.is_empty() {
+            // An idle replica keeps no buffer.
+            workers.jobs = Vec::new();
+        }
+        Some(done.map_or_else(Completion::Failed, Completion::Applied))
+    }
+}
+
+impl Task for ChoreTask {
+    fn run(&self) -> bool {
+        let chore = self
+            .chore
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
+        // After the end of the event loop nobody needs the result, and a start would delay the shutdown.
+        if let Some(chore) = chore.filter(|_| !self.reports.is_closed()) {
+            let _ = self
+                .reports
+                .send(chore.perform(self.machines.as_ref(), &self.config));
+        }
+        false
+    }
+}

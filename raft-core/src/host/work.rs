@@ -1,0 +1,145 @@
+//! The work that may block and that concerns the host itself, and the reports of all work.
+
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::fence::Fence;
+use super::machines::{GroupInfo, StateMachines};
+use crate::config::Config;
+use crate::consensus::Write;
+use crate::id::{GroupId, Incarnation};
+use crate::node::error::panic_message;
+use crate::node::requests::request::ReplicaKey;
+use crate::node::startup::stores::{Recovered, Who, recover};
+use crate::node::workers::completion::Completion;
+use crate::node::workers::log_writer::LogWriter;
+use crate::node::{StartError, StopReason};
+use crate::state_machine::{StateMachine, StateMachineError};
+use crate::store::Stores;
+
+/// A job for the [`HostLog`](super::log::HostLog).
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum LogJob {
+    /// The writes of this replica go to these stores.
+    Attach(ReplicaKey, LogWriter),
+    /// Make the write durable.
+    Write(ReplicaKey, Write),
+    /// Close the replica's stores after its last write, and report [`Report::Released`].
+    Detach(ReplicaKey),
+    /// Open the stores of a replica, and report [`Report::StoresOpened`].
+    Open(ReplicaKey, Box<Opening>),
+    /// Store the record of a group, and report [`Report::Recorded`].
+    Record {
+        /// The replica that is being deleted.
+        key: ReplicaKey,
+        /// Its group.
+        group: GroupId,
+        /// The record.
+        record: Bytes,
+        /// Whether the group's data is to be erased after that.
+        erases: bool,
+    },
+}
+
+/// The replica whose stores are to be opened.
+#[derive(Debug)]
+pub struct Opening {
+    pub(super) who: Who,
+    /// The incarnation, if the stores are empty.
+    pub(super) incarnation: Incarnation,
+    /// The record to store first, if the replica is new.
+    pub(super) record: Option<Bytes>,
+}
+
+/// A step in the start or the deletion of a replica that calls its state machine.
+pub struct Chore {
+    pub(super) key: ReplicaKey,
+    pub(super) kind: ChoreKind,
+}
+
+pub(super) enum ChoreKind {
+    OpenMachine(GroupInfo),
+    Recover(Box<(Who, Stores, Box<dyn StateMachine>)>),
+    DeleteMachine(GroupInfo),
+}
+
+/// Work is done.
+#[non_exhaustive]
+pub enum Report {
+    /// An output of a replica is performed.
+    Completed(ReplicaKey, Completion),
+    /// The store has committed, after this time of work.
+    Committed(Duration),
+    /// The logs of these groups should be purged.
+    Crowded(Vec<GroupId>),
+    /// The disk is nearly full, or has room again.
+    DiskSpaceChanged {
+        /// Whether it has less than the reserve.
+        is_full: bool,
+        /// The free space in bytes.
+        free: u64,
+    },
+    /// The first step of a start is done.
+    MachineOpened(ReplicaKey, Result<Box<dyn StateMachine>, StartError>),
+    /// The second step of a start is done. The record and the identity of a new replica are durable.
+    StoresOpened(ReplicaKey, Result<Stores, StartError>),
+    /// The last step of a start is done.
+    Recovered(ReplicaKey, Result<Box<(Recovered, Arc<Fence>)>, StartError>),
+    /// The log, or the driver, no longer uses anything of a stopped replica. Each of the two reports this once.
+    Released(ReplicaKey),
+    /// A record of a replica that is being deleted is durable.
+    Recorded(ReplicaKey),
+    /// The state machine of a replica is deleted.
+    MachineDeleted(ReplicaKey, Result<(), StateMachineError>),
+    /// The host cannot continue.
+    Failed(StopReason),
+}
+
+impl Chore {
+    /// Does the work. Blocks. A panic fails only this replica.
+    pub fn perform(self, machines: &dyn StateMachines, config: &Config) -> Report {
+        match self.kind {
+            ChoreKind::OpenMachine(info) => {
+                let opened = guarded(|| machines.open(&info)).flatten();
+                Report::MachineOpened(self.key, opened.map_err(StartError::MachineNotOpened))
+            }
+            ChoreKind::Recover(parts) => {
+                let (who, mut stores, machine) = *parts;
+                let fence = Fence::around(stores.snapshots);
+                stores.snapshots = Arc::clone(&fence) as _;
+                let recovered = guarded(|| recover(&who, config, stores, machine, None, true));
+                let recovered = recovered.unwrap_or(Err(StartError::Panicked));
+                Report::Recovered(self.key, recovered.map(|it| Box::new((it, fence))))
+            }
+            ChoreKind::DeleteMachine(info) => {
+                Report::MachineDeleted(self.key, guarded(|| machines.delete(&info)).flatten())
+            }
+        }
+    }
+}
+
+fn guarded<T>(call: impl FnOnce() -> T) -> Result<T, StateMachineError> {
+    // The values of the call are dropped with it, and never used again.
+    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
+        StateMachineError::new(format!("it panicked: {}", panic_message(panic.as_ref())))
+    })
+}
+
+impl fmt::Debug for Chore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Chore")
+            .field("key", &self.key)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Report").finish_non_exhaustive()
+    }
+}

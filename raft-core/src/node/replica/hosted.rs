@@ -1,0 +1,73 @@
+//! The methods of a replica that only its host calls.
+
+use std::sync::atomic::Ordering;
+
+use super::published::DELEGATED;
+use super::{Queues, Replica};
+use crate::consensus::hosted::Contact;
+use crate::consensus::{Raft, RoleName};
+use crate::id::{LogIndex, NodeId};
+use crate::node::events::NodeEvent;
+use crate::node::latency::SharedLatencies;
+use crate::time::Timestamp;
+
+impl Replica {
+    /// Makes this one of many replicas, which share their histograms.
+    pub(crate) fn join_host(&mut self, latencies: SharedLatencies) {
+        self.is_hosted = true;
+        self.latency.measured = latencies;
+    }
+
+    /// Sets the time, and borrows the host's queues until [`Self::end_input`].
+    #[inline]
+    pub(crate) fn begin_input(&mut self, now: Timestamp, queues: &mut Queues) {
+        self.now = now;
+        // An idle core has made no step for long, and its status would be old.
+        self.raft.note_time(now);
+        std::mem::swap(&mut self.queues, queues);
+    }
+
+    #[inline]
+    pub(crate) fn end_input(&mut self, queues: &mut Queues) {
+        std::mem::swap(&mut self.queues, queues);
+        // Only a replica that has stopped leaves anything.
+        if self.stop.is_some() {
+            *queues = Queues::default();
+        }
+    }
+
+    /// The core, for the host's inputs that have no effects.
+    pub(crate) fn raft_mut(&mut self) -> &mut Raft {
+        &mut self.raft
+    }
+
+    /// The index through which the state machine has applied the log.
+    pub fn applied(&self) -> LogIndex {
+        self.applied
+    }
+
+    pub(crate) fn set_contact(&mut self, peer: NodeId, contact: Contact) {
+        self.raft.set_contact(self.now, peer, contact);
+        match (self.raft.leadership().role, contact) {
+            (RoleName::Leader, Contact::Down) => {
+                if self.silence.lose(peer) {
+                    self.publish(NodeEvent::PeerSilent(peer));
+                }
+            }
+            (RoleName::Follower, Contact::Delegated) => {
+                (self.published.leader_heard).store(DELEGATED, Ordering::Relaxed);
+            }
+            _ => self.publish_end_of_delegation(),
+        }
+    }
+
+    /// The leader counts as heard until the end of a delegation.
+    pub(super) fn publish_end_of_delegation(&self) {
+        let (heard, leader) = (&self.published.leader_heard, self.raft.leadership().leader);
+        if heard.load(Ordering::Relaxed) == DELEGATED
+            && !leader.is_some_and(|it| self.raft.is_delegated(it))
+        {
+            heard.store(self.now.as_nanos().saturating_add(1), Ordering::Relaxed);
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! A host store from any store of one group.
+//!
+//! ```text
+//! lock
+//! catalog/7        the record of group 7, followed by its crc32c
+//! groups/7/        the stores of group 7
+//! ```
+
+use std::path::{Path, PathBuf};
+use std::{fmt, fs, io};
+
+use bytes::Bytes;
+
+use super::error::StoreError;
+use super::host::HostStore;
+use super::stores::Stores;
+use super::support::directory::{DirectoryLock, create_directory, publish, sync_directory};
+use crate::id::GroupId;
+
+/// A [`HostStore`] that opens a store of one group for each group, in a directory of its own. So any store serves a host
+/// unchanged.
+///
+/// Each group that writes costs an fsync, and each open group whatever files and threads its store needs. That suits
+/// hundreds of groups. To adopt the directory of a lone node, move it to `groups/ID` before the host starts.
+///
+/// ```
+/// # use raft_core::store::{DirectoryPerGroup, StoreError, Stores};
+/// # fn open_my_store(_: &std::path::Path) -> Result<Stores, StoreError> { unreachable!() }
+/// # let directory = tempfile::tempdir().unwrap();
+/// let store = DirectoryPerGroup::new(directory.path(), open_my_store)?;
+/// # Ok::<(), StoreError>(())
+/// ```
+pub struct DirectoryPerGroup {
+    root: PathBuf,
+    open: Open,
+    _lock: DirectoryLock,
+}
+
+type Open = Box<dyn FnMut(&Path) -> Result<Stores, StoreError> + Send>;
+
+const CATALOG: &str = "catalog";
+const GROUPS: &str = "groups";
+
+impl DirectoryPerGroup {
+    /// Opens or creates the host's directory. `open` opens the stores in the directory of one group, which exists and may
+    /// be empty.
+    ///
+    /// # Errors
+    /// [`StoreError::InUse`] if a different host has the directory, [`StoreError::Misuse`] if it has other files, such as
+    /// the stores of a lone node, and [`StoreError::Io`].
+    pub fn new(
+        directory: impl Into<PathBuf>,
+        open: impl FnMut(&Path) -> Result<Stores, StoreError> + Send + 'static,
+    ) -> Result<Self, StoreError> {
+        let root = directory.into();
+        create_directory(&root)?;
+        let lock = DirectoryLock::acquire(&root)?;
+        let is_foreign = |name: &String| !["lock", "lost+found"].contains(&name.as_str());
+        if !root.join(CATALOG).is_dir()
+            && let Some(name) = names(&root)?.into_iter().find(is_foreign)
+        {
+            let detail = format!(
+                "it has `{name}`, and is not the directory of a host: choose an empty directory. To adopt the stores \
+                 of a lone node, create `{CATALOG}` there, and move them to `{GROUPS}/ID`, with the id of their group"
+            );
+            return Err(StoreError::misuse(root.display().to_string(), &detail));
+        }
+        create_directory(&root.join(CATALOG))?;
+        create_directory(&root.join(GROUPS))?;
+        Ok(Self {
+            root,
+            open: Box::new(open),
+            _lock: lock,
+        })
+    }
+
+    fn path(&self, folder: &str, group: GroupId) -> PathBuf {
+        self.root.join(folder).join(group.get().to_string())
+    }
+
+    /// The groups that have an item in `folder`. A crash may leave other names.
+    fn groups_in(&self, folder: &str) -> Result<Vec<GroupId>, StoreError> {
+        let names = names(&self.root.join(folder))?;
+        let ids = names.iter().filter_map(|name| name.parse().ok());
+        Ok(ids.map(GroupId::new).collect())
+    }
+
+    fn record(&self, group: GroupId) -> Result<Bytes, StoreError> {
+        let path = self.path(CATALOG, group);
+        let place = path.display().to_string();
+        let stored = fs::read(&path).map_err(StoreError::reading(&place))?;
+        match stored.split_last_chunk() {
+            Some((record, sum)) if !record.is_empty() && *sum == checksum(group, record) => {
+                Ok(Bytes::copy_from_slice(record))
+            }
+            Some(_) | None => Err(StoreError::damaged(
+                place,
+                format!("the record of group {group}"),
+                &"its checksum fails",
+            )),
+        }
+    }
+}
+
+impl HostStore for DirectoryPerGroup {
+    fn catalog(&self) -> Result<Vec<(GroupId, Bytes)>, StoreError> {
+        let mut catalog = Vec::new();
+        for group in self.groups_in(CATALOG)? {
+            catalog.push((group, self.record(group)?));
+        }
+        let mut adopted = self.groups_in(GROUPS)?;
+        adopted.retain(|group| !self.path(CATALOG, *group).exists());
+        catalog.extend(adopted.into_iter().map(|group| (group, Bytes::new())));
+        Ok(catalog)
+    }
+
+    fn put(&mut self, group: GroupId, record: &[u8]) -> Result<(), StoreError> {
+        let name = self.path(CATALOG, group);
+        let aside = name.with_extension("new");
+        let written = fs::write(&aside, [record, &checksum(group, record)].concat());
+        written.map_err(StoreError::io(aside.display().to_string(), "write"))?;
+        publish(&aside, &name)
+    }
+
+    fn open(&mut self, group: GroupId) -> Result<Stores, StoreError> {
+        let directory = self.path(GROUPS, group);
+        create_directory(&directory)?;
+        (self.open)(&directory)
+    }
+
+    fn erase(&mut self, group: GroupId) -> Result<(), StoreError> {
+        let directory = self.path(GROUPS, group);
+        match fs::remove_dir_all(&directory) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            done => done.map_err(StoreError::io(directory.display().to_string(), "remove"))?,
+        }
+        sync_directory(&self.root.join(GROUPS))
+    }
+
+    /// Every call was durable when it returned.
+    fn commit(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn directory(&self) -> Option<PathBuf> {
+        Some(self.root.clone())
+    }
+}
+
+impl fmt::Debug for DirectoryPerGroup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DirectoryPerGroup")
+            .field("directory", &self.root)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Covers the id, so that the record of a different group is noticed.
+fn checksum(group: GroupId, record: &[u8]) -> [u8; 4] {
+    crc32c::crc32c_append(crc32c::crc32c(&group.get().to_le_bytes()), record).to_le_bytes()
+}
+
+fn names(directory: &Path) -> Result<Vec<String>, StoreError> {
+    let name = |item: io::Result<fs::DirEntry>| Ok(item?.file_name().to_string_lossy().into());
+    let listed = fs::read_dir(directory).and_then(|items| items.map(name).collect());
+    listed.map_err(StoreError::io(directory.display().to_string(), "list"))
+}

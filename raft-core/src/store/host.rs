@@ -1,0 +1,86 @@
+//! The contract of the store that holds all groups of a host.
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+
+use super::error::StoreError;
+use super::stores::Stores;
+use crate::id::GroupId;
+
+/// Stores every group of a [`Host`](crate::host::Host), and makes the writes of all of them durable together (group
+/// commit).
+///
+/// **Thread.** One thread owns the store and makes every call. Every call may block, unless
+/// [`HostStore::may_block`] says otherwise. The [`Stores`] of a group keep their own contracts: the calls that are
+/// durable on return stay so, also on other threads.
+///
+/// **Durability.** When [`HostStore::commit`] returns, every earlier `put` and `erase` is durable, and so is everything
+/// that a group has [staged](super::LogStore::stage). Nothing is promised before.
+///
+/// **Order.** After a crash, each group has the effect of some prefix of its calls: `put`, `erase`, and the calls on its
+/// log and its stable store, in the order in which they were made. Groups are independent of each other.
+///
+/// **Errors.** An error of `open` or of a group's stores stops that replica. Any other error stops the host.
+pub trait HostStore: Send + 'static {
+    /// The newest record of every group, in any order. A group with data and without a record, such as one that a lone
+    /// node has written, is listed with an empty record. Called once, before any other method.
+    ///
+    /// # Errors
+    /// [`StoreError::Damaged`] for a corrupt record; its group is never left out.
+    fn catalog(&self) -> Result<Vec<(GroupId, Bytes)>, StoreError>;
+
+    /// Replaces the record of a group. To the store it is opaque bytes: at least one, usually about a hundred, and at
+    /// most 1 MiB.
+    ///
+    /// # Errors
+    /// [`StoreError`] of the medium.
+    fn put(&mut self, group: GroupId, record: &[u8]) -> Result<(), StoreError>;
+
+    /// Opens the stores of a group that has a record. They are empty if the group is new or was erased. For many groups
+    /// to be cheap, this should need no fsync, directory or file descriptor.
+    ///
+    /// The caller has dropped the group's earlier stores and readers, and has staged all their writes. A snapshot's reader
+    /// or sink may still exist; it is only dropped.
+    ///
+    /// # Errors
+    /// [`StoreError`] if this group cannot be opened.
+    fn open(&mut self, group: GroupId) -> Result<Stores, StoreError>;
+
+    /// Removes the log, the stable records and the snapshots of a group. Its record stays. Does nothing if there are
+    /// none. The caller has dropped the group's stores, as for [`HostStore::open`].
+    ///
+    /// A crash may leave a part of the data, but only if every earlier `put` of the group is durable. The caller then
+    /// erases the group again before it opens it.
+    ///
+    /// # Errors
+    /// [`StoreError`] of the medium.
+    fn erase(&mut self, group: GroupId) -> Result<(), StoreError>;
+
+    /// Makes every earlier `put`, `erase` and staged write durable. Readers see the staged entries from then on.
+    ///
+    /// # Errors
+    /// [`StoreError::Io`]. A failed commit is never repeated (rule 4).
+    #[doc(alias = "fsync")]
+    fn commit(&mut self) -> Result<(), StoreError>;
+
+    /// The groups whose entries keep the store from shrinking, if the logs of all groups take more than `log_bytes_max`
+    /// bytes. The host takes snapshots of them, and purges their logs. Called after a commit, once for every few MiB that
+    /// were written. By default there are none, and each group's own settings bound its log.
+    fn oldest_groups(&mut self, log_bytes_max: u64) -> Vec<GroupId> {
+        let _ = log_bytes_max;
+        Vec::new()
+    }
+
+    /// The directory that holds the data, whose disk the host watches
+    /// ([`disk_reserve`](crate::config::Config::disk_reserve)). `None` if the data is not on a disk.
+    fn directory(&self) -> Option<PathBuf> {
+        None
+    }
+
+    /// Whether any call may block on a device, including those on a group's log and stable store. If not, the host makes
+    /// them on its event loop.
+    fn may_block(&self) -> bool {
+        true
+    }
+}
