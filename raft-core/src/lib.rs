@@ -119,6 +119,7 @@ mod deprecated;
 mod first_release;
 mod former_incarnations;
 mod hard_state;
+mod node_map;
 mod queue;
 
 pub use change::MembershipChange;

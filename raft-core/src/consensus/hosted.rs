@@ -192,6 +192,16 @@ impl Raft {
         self.hosting().unapplied_bytes_max = Some(bytes_max);
     }
 
+    /// Frees the memory that an idle core does not need.
+    pub(crate) fn shrink(&mut self) {
+        let state = &mut self.state;
+        if state.apply.applied == state.log.last().id.index {
+            state.pending.shrink();
+            // No truncation brings back a membership from before the committed one.
+            state.memberships.forget_before(state.committed);
+        }
+    }
+
     /// Removes all entries from memory that are on disk.
     pub(crate) fn clear_cache(&mut self) {
         self.state.log.evict_through(LogIndex::new(u64::MAX));
@@ -268,7 +278,11 @@ impl Raft {
                 && state.has_heard(progress)
                 && (has_all || state.log.is_cached(progress.next))
         };
-        let peers = self.role.as_leader().into_iter().flat_map(|it| &it.peers);
+        let peers = self
+            .role
+            .as_leader()
+            .into_iter()
+            .flat_map(|it| it.peers.iter());
         let members = peers.filter(|(_, progress)| progress.removed_at.is_none());
         members
             .filter(move |(peer, progress)| state.is_down(**peer) || !keeps_up(progress))

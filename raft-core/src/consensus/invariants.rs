@@ -147,7 +147,7 @@ impl Raft {
                     leader.first <= last.index,
                     "a leader begins with an entry of its term"
                 );
-                for (peer, progress) in &leader.peers {
+                for (peer, progress) in leader.peers.iter() {
                     assert!(
                         progress.matched < progress.next,
                         "peer {peer}: {progress:?}"

@@ -131,7 +131,7 @@ impl Raft {
     pub fn status(&self) -> RaftStatus {
         let state = &self.state;
         let leader = self.role.as_leader();
-        let peers = leader.iter().flat_map(|leader| &leader.peers);
+        let peers = leader.iter().flat_map(|leader| leader.peers.iter());
         let peers = peers.map(|(id, progress)| {
             let (in_flight_messages, in_flight_bytes) = progress.in_flight();
             PeerStatus {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{LogIndex, NodeId};
 use crate::membership::Membership;
 use crate::message::Round;
+use crate::node_map::NodeMap;
 use crate::queue::pop_front_if;
 use crate::time::Timestamp;
 
@@ -103,7 +104,7 @@ pub(super) struct LatencyMeter {
     uncommitted: VecDeque<Batch>,
     unapplied: VecDeque<Batch>,
     /// The heartbeat to each member whose answer is awaited.
-    heartbeats: BTreeMap<NodeId, (Round, Timestamp)>,
+    heartbeats: NodeMap<(Round, Timestamp)>,
     snapshot_since: Option<Timestamp>,
 }
 
@@ -134,7 +135,7 @@ impl LatencyMeter {
     /// The appended entries may be replaced.
     pub(super) fn leadership_lost(&mut self) {
         self.uncommitted.clear();
-        self.heartbeats.clear();
+        self.heartbeats = NodeMap::default();
     }
 
     /// The state machine gets `count` entries.
@@ -150,9 +151,9 @@ impl LatencyMeter {
     }
 
     pub(super) fn heartbeat_sent(&mut self, to: NodeId, round: Round, now: Timestamp) {
-        let awaited = self.heartbeats.entry(to).or_insert((round, now));
-        if now.since(awaited.1) >= LOST_AFTER {
-            *awaited = (round, now);
+        let awaited = self.heartbeats.get(&to);
+        if awaited.is_none_or(|(_, since)| now.since(*since) >= LOST_AFTER) {
+            self.heartbeats.insert(to, (round, now));
         }
     }
 
@@ -163,7 +164,7 @@ impl LatencyMeter {
             let mut measured = self.measured.lock();
             let round_trip = measured.round_trips.entry(from).or_default();
             round_trip.record(now.since(*since), 1);
-            self.heartbeats.remove(&from);
+            self.heartbeats.retain(|node, _| *node != from);
         }
     }
 

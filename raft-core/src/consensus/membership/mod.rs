@@ -213,7 +213,7 @@ impl Leader {
             }
             self.forget_incarnation(state, peer, before);
         }
-        for (peer, progress) in &mut self.peers {
+        for (peer, progress) in self.peers.iter_mut() {
             if !state.membership().contains(*peer) {
                 progress.removed_at = progress.removed_at.or(Some(state.now));
             }

@@ -67,7 +67,7 @@ impl Memberships {
         self.history.len() != before
     }
 
-    /// The log was purged through `index`. Forgets the memberships before the one that was in force there.
+    /// The log was purged through `index`, or is committed through it. Forgets the memberships before the one that was in force there.
     pub(crate) fn forget_before(&mut self, index: LogIndex) {
         let in_force = self.history.partition_point(|(at, _)| at.index <= index);
         self.history.drain(..in_force.saturating_sub(1));

@@ -194,6 +194,13 @@ impl Pending {
         released
     }
 
+    /// Frees the buffers if nothing waits.
+    pub(crate) fn shrink(&mut self) {
+        if self.writes.is_empty() && self.deferred.is_empty() {
+            (self.writes, self.deferred) = Default::default();
+        }
+    }
+
     /// The time since which the oldest write has been waiting.
     pub(crate) fn waiting_since(&self) -> Option<Timestamp> {
         self.writes.front().map(|write| write.at)

@@ -8,6 +8,7 @@ use super::snapshot_attempts::SnapshotAttempts;
 use crate::consensus::effect::RoleName;
 use crate::id::{Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::message::{ReadId, Round};
+use crate::node_map::NodeMap;
 use crate::time::{ClusterTime, Timestamp};
 
 /// A node's role. Its data is dropped when the node leaves the role.
@@ -67,7 +68,7 @@ pub(crate) struct Leader {
     pub(crate) first: LogIndex,
     /// The state of each other member, and for a while of removed ones, as far as this leader knows
     /// (`progress`).
-    pub(crate) peers: BTreeMap<NodeId, Progress>,
+    pub(crate) peers: NodeMap<Progress>,
     /// The peers that the host watches, in place of heartbeats (`hosted`).
     pub(crate) delegated: Vec<NodeId>,
     /// The snapshots that the leader is sending.

@@ -261,6 +261,9 @@ impl<D: Driver> Groups<D> {
         self.driver.end_turn(&mut hosted.workers, &hosted.replica);
         let due = [hosted.replica.deadline(), hosted.pace.invites_at];
         self.set_deadline(hosted, due.into_iter().flatten().min());
+        if hosted.due.is_none() && self.lone.is_none() {
+            hosted.replica.raft_mut().shrink();
+        }
     }
 
     pub(super) fn set_deadline(&mut self, hosted: &mut Hosted<D::Workers>, due: Option<Timestamp>) {

@@ -1,21 +1,22 @@
 //! The addresses of the other nodes.
 
-use std::collections::BTreeMap;
-
 use crate::id::NodeId;
 use crate::membership::{Membership, Peer};
+use crate::node_map::NodeMap;
 
 /// Every node that is or was a member since this node started. Removed nodes are kept, because they may
 /// have to be told that they were removed.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
-    known: BTreeMap<NodeId, Peer>,
+    known: NodeMap<Peer>,
 }
 
 impl Peers {
     /// Takes the addresses of the members.
     pub(super) fn learn(&mut self, members: &[Peer]) {
-        (self.known).extend(members.iter().map(|peer| (peer.id, peer.clone())));
+        for peer in members {
+            self.known.insert(peer.id, peer.clone());
+        }
     }
 
     /// Calls `with` with the peer. A node that was never a member, such as one that asks and does not know

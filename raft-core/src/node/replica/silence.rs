@@ -1,15 +1,15 @@
 //! Notices on a leader when a member stops and resumes answering heartbeats.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::id::NodeId;
 use crate::membership::Membership;
+use crate::node_map::NodeMap;
 use crate::time::Timestamp;
 
 /// The state of each member in the current leadership.
 pub(super) struct Silence {
-    members: BTreeMap<NodeId, Contact>,
+    members: NodeMap<Contact>,
     /// A member is silent after this time without an answer.
     limit: Duration,
 }
@@ -24,7 +24,7 @@ enum Contact {
 impl Silence {
     pub(super) fn new(membership: &Membership, election_timeout: Duration) -> Self {
         let mut silence = Self {
-            members: BTreeMap::new(),
+            members: NodeMap::default(),
             limit: Duration::ZERO,
         };
         silence.learn(membership);
@@ -40,7 +40,9 @@ impl Silence {
     pub(super) fn learn(&mut self, membership: &Membership) {
         self.members.retain(|node, _| membership.contains(*node));
         for node in membership.members().keys() {
-            self.members.entry(*node).or_insert(Contact::Answered);
+            let known = self.members.get(node).copied();
+            self.members
+                .insert(*node, known.unwrap_or(Contact::Answered));
         }
     }
 
@@ -75,7 +77,7 @@ impl Silence {
     /// Returns the members that have become silent since the last heartbeat.
     pub(super) fn leadership_lost(&mut self, now: Timestamp) -> Vec<NodeId> {
         let mut silent = Vec::new();
-        for (node, contact) in &mut self.members {
+        for (node, contact) in self.members.iter_mut() {
             if let Contact::AwaitedSince(since) = std::mem::replace(contact, Contact::Answered)
                 && now.since(since) >= self.limit
             {

@@ -7,6 +7,7 @@ use crate::address::AddressForm;
 use crate::change::MembershipChange;
 use crate::id::{LogIndex, NodeId};
 use crate::membership::Membership;
+use crate::node_map::NodeMap;
 use crate::time::Timestamp;
 
 /// The addresses that members state, compared with those in the membership.
@@ -17,7 +18,7 @@ use crate::time::Timestamp;
 pub(super) struct StatedAddresses {
     stated: BTreeMap<NodeId, Stated>,
     /// The addresses in the membership in force, and the index of its entry.
-    members: BTreeMap<NodeId, String>,
+    members: NodeMap<String>,
     at: LogIndex,
     /// Whether a member has another address than the membership says.
     is_owed: bool,
@@ -51,7 +52,7 @@ impl StatedAddresses {
     pub(super) fn new(membership: &Membership, pause: Duration) -> Self {
         let mut new = Self {
             stated: BTreeMap::new(),
-            members: BTreeMap::new(),
+            members: NodeMap::default(),
             at: LogIndex::ZERO,
             is_owed: false,
             next: Timestamp::ZERO,

@@ -19,6 +19,7 @@ const WORDS: Ring = &[
     "id",
     "membership",
     "message",
+    "node_map",
     "queue",
     "restoration",
     "snapshot",
