@@ -47,10 +47,10 @@ pub struct TransportConfig {
     /// the node's `entry_bytes_max` and `append_bytes_max`, or such entries cannot be replicated.
     pub frame_max: ByteSize,
     /// The largest number of messages that wait for one peer on one lane. Default 4,096. Further ones are
-    /// dropped.
+    /// dropped. A host allows 64 times as many, because all its groups share the lane.
     pub queue_messages_max: usize,
     /// The largest size of messages that wait for one peer on one lane. Default 32 MiB. A larger message
-    /// waits alone.
+    /// waits alone. A host allows 4 times as much.
     pub queue_max: ByteSize,
     /// The size of the chunks in which snapshots are sent. Default 256 KiB, at most 16 MiB: large enough to
     /// be cheap, and small enough not to delay heartbeats on the same thread.

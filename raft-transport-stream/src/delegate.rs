@@ -11,11 +11,21 @@ macro_rules! delegate_transport {
             use raft_core::address::AddressForm;
             use raft_core::membership::Peer;
             use raft_core::message::Message;
-            use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
+            use raft_core::transport::{
+                Envelope, HostIdentity, Inbox, OutboundSnapshot, Transport,
+            };
 
             impl Transport for $transport {
                 fn start(&self, local: Identity, inbox: Inbox) -> std::io::Result<()> {
                     self.shared.start(local, inbox)
+                }
+
+                fn start_host(&self, local: HostIdentity, inbox: Inbox) -> std::io::Result<()> {
+                    self.shared.start_host(local, inbox)
+                }
+
+                fn send_envelope(&self, to: &Peer, envelope: Envelope) {
+                    self.shared.send_envelope(to, envelope);
                 }
 
                 fn send(&self, to: &Peer, message: Message) {

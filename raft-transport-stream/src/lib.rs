@@ -12,6 +12,10 @@
 //! or speaks a different protocol. The other end is told the reason, and both ends log it through `tracing` and
 //! count it ([`TransportStats`]).
 //!
+//! **Hosts.** Two [hosts](raft_core::host::Host) use the same two streams for all their groups. Host messages are written
+//! before the waiting control messages. A stream between a host and a lone node belongs to that node's group, and so does
+//! the stream of a snapshot. A host keeps its streams by node and address, and forgets those that it no longer uses.
+//!
 //! **Authentication.** TCP and QUIC use mutual TLS (mTLS) in the same way: see `tls` (the feature of that name).
 //! Certificates can be replaced while a node runs. Streams that were made with the old ones are then
 //! [replaced](CredentialExpiry), without losing messages.

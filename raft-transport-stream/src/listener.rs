@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use raft_core::id::NodeId;
 use raft_core::message::Message;
+use raft_core::transport::HOST_MESSAGE_BYTES_MAX;
 use raft_core::wire::{
     Frame, FrameError, FrameKind, FrameLimits, Hello, Lane, Refusal, RefusalReason,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::task::unconstrained;
 use tokio::time::{sleep, timeout};
 
 use crate::auth_failure::HandshakeFailed;
@@ -17,6 +18,7 @@ use crate::config::SNAPSHOT_CHUNK_BYTES_LIMIT;
 use crate::connection::handshake;
 use crate::connection::{Connection, LinkError};
 use crate::context::Context;
+use crate::context::contacts::Caller;
 use crate::snapshot;
 use crate::streams::connection_limit::{ConnectionLimit, ConnectionPermit, LimitReached};
 use crate::streams::renewal::PATIENCE;
@@ -30,7 +32,7 @@ pub(crate) struct IncomingStreams {
     /// Connections over the limit that are being told so.
     waiting_room: Arc<Semaphore>,
     /// The newest connection of each peer and lane. Dropping the sender ends the older one.
-    current: Mutex<BTreeMap<(NodeId, Lane), oneshot::Sender<()>>>,
+    current: Mutex<BTreeMap<(Caller, Lane), oneshot::Sender<()>>>,
 }
 
 /// Further connections over the limit are closed without a reason.
@@ -127,13 +129,7 @@ impl IncomingStreams {
             }
         };
         context.counters.accepted.add(1);
-        context
-            .contacts
-            .called(hello.from.node, &hello.address, hello.is_stated);
-        if hello.is_stated {
-            let (caller, address) = (hello.from.node, hello.address.clone());
-            context.inbox.address_stated(caller, address);
-        }
+        self.note_call(&link, &hello);
         tracing::debug!(
             node = %context.local.node, peer = %hello.from.node, %from, lane = ?hello.lane,
             "accepted"
@@ -142,7 +138,9 @@ impl IncomingStreams {
         {
             let mut current = self.current();
             current.retain(|_, replaces| !replaces.is_closed());
-            current.insert((hello.from.node, hello.lane), newest);
+            let is_of_group = !link.joins_hosts || hello.lane == Lane::Snapshot;
+            let group = is_of_group.then_some(link.local.group);
+            current.insert(((hello.from.node, group), hello.lane), newest);
         }
         let ended = tokio::select! {
             // Checked first, so that no message of the older connection is read after one of the newer.
@@ -159,12 +157,29 @@ impl IncomingStreams {
         }
     }
 
+    /// Records the dialer's address, and tells the node or host what the hello has shown.
+    fn note_call(&self, link: &Connection<'_>, hello: &Hello) {
+        let (context, node, group) = (&*self.context, hello.from.node, link.lone_group());
+        (context.contacts).called((node, group), &hello.address, hello.is_stated);
+        let inbox = match group {
+            // The address of a lone node is valid only in its group.
+            Some(group) => {
+                context.inbox.lone_node(node);
+                context.replica(group).map(|(_, inbox)| inbox)
+            }
+            None => Some(context.inbox.clone()),
+        };
+        if let Some(inbox) = inbox.filter(|_| hello.is_stated) {
+            inbox.address_stated(node, hello.address.clone());
+        }
+    }
+
     /// The hello of a dialer that may send messages. `None` if it was a probe.
     async fn greet(&self, link: &mut Connection<'_>) -> Result<Option<Hello>, LinkError> {
         let hello = handshake::accept(link, &self.context).await?;
         // Checked after the answer, because a probe may take as long as the dialer waits for it.
         if let Some(hello) = &hello {
-            self.context.check_claim(hello).await?;
+            self.context.check_claim(link, hello).await?;
         }
         Ok(hello)
     }
@@ -176,6 +191,7 @@ impl IncomingStreams {
         let tail_bytes_max = match hello.lane {
             Lane::Bulk => config.frame_bytes_max(),
             Lane::Snapshot => SNAPSHOT_CHUNK_BYTES_LIMIT,
+            _ if link.joins_hosts => u32::try_from(HOST_MESSAGE_BYTES_MAX).unwrap_or(u32::MAX),
             _ => 0,
         };
         link.set_limits(FrameLimits::of_tail(tail_bytes_max));
@@ -185,7 +201,10 @@ impl IncomingStreams {
                 () = &mut due => Err(LinkError::Refused(renewed())),
             };
         }
-        let contact = self.context.contacts.find(hello.from.node);
+        let contact = self
+            .context
+            .contacts
+            .find((hello.from.node, link.lone_group()));
         let contact = contact.filter(|_| hello.lane == Lane::Control);
         loop {
             let frame = tokio::select! {
@@ -197,6 +216,17 @@ impl IncomingStreams {
                 contact.heard().note(frame.kind());
             }
             self.take(link, hello, &frame).await?;
+            while link.joins_hosts
+                && let Some(frame) = link.buffered_frame()?
+            {
+                if let Some(contact) = contact.as_ref().filter(|_| frame.kind() == FrameKind::Ping)
+                {
+                    contact.heard().note(frame.kind());
+                }
+                // The runtime would let the task deliver about 100 messages for each turn of the host, which sends
+                // thousands. The size of one read bounds this loop.
+                unconstrained(self.take(link, hello, &frame)).await?;
+            }
         }
     }
 
@@ -206,34 +236,58 @@ impl IncomingStreams {
         hello: &Hello,
         frame: &Frame,
     ) -> Result<(), LinkError> {
-        match frame.kind() {
-            FrameKind::Message => {
-                let message = match frame.message() {
-                    Err(FrameError::Control(error)) => {
-                        tracing::debug!(from = %hello.from.node, %error, "ignored a message from a newer version");
-                        self.context.counters.unknown.add(1);
-                        return Ok(());
-                    }
-                    read => self.checked(read?, hello)?,
+        let inbox = &self.context.inbox;
+        let delivered = match frame.kind() {
+            FrameKind::Message if !link.joins_hosts => {
+                let Some(message) = self.known(frame.message(), hello)? else {
+                    return Ok(());
                 };
+                self.check_group(&message, link, hello)?;
+                self.check_route(&message, hello)?;
                 let _busy = link.progress.busy();
-                let delivered = self.context.inbox.deliver(message).await;
-                delivered.map_err(|_| LinkError::Stopped)?;
-                self.context.counters.messages_received.add(1);
-                Ok(())
+                inbox.deliver(message).await
+            }
+            FrameKind::Envelope => {
+                let Some((epoch, message)) = self.known(frame.envelope(), hello)? else {
+                    return Ok(());
+                };
+                self.check_route(&message, hello)?;
+                let _busy = link.progress.busy();
+                inbox.deliver_envelope(epoch, message).await
+            }
+            FrameKind::HostMessage if hello.lane == Lane::Control => {
+                let _busy = link.progress.busy();
+                inbox
+                    .host_message(hello.from.node, frame.host_message()?)
+                    .await
             }
             FrameKind::Ping => {
-                link.out.put_ping(self.context.local.group);
-                link.flush().await
+                link.out.put_ping(link.local.group);
+                return link.flush().await;
             }
-            FrameKind::Refusal => Err(LinkError::RefusedByPeer(frame.refusal()?)),
-            kind => Err(LinkError::unexpected(kind)),
+            FrameKind::Refusal => return Err(LinkError::RefusedByPeer(frame.refusal()?)),
+            kind => return Err(LinkError::unexpected(kind)),
+        };
+        delivered.map_err(|_| LinkError::Stopped)?;
+        self.context.counters.messages_received.add(1);
+        Ok(())
+    }
+
+    /// The decoded message, or `None` if a later build has added its kind.
+    fn known<T>(&self, read: Result<T, FrameError>, hello: &Hello) -> Result<Option<T>, LinkError> {
+        match read {
+            Err(FrameError::Control(error)) => {
+                tracing::debug!(from = %hello.from.node, %error, "ignored a message from a newer version");
+                self.context.counters.unknown.add(1);
+                Ok(None)
+            }
+            read => Ok(Some(read?)),
         }
     }
 
     /// Asks the dialer to dial again, and reads everything that it has sent before it knew.
     async fn see_off(&self, link: &mut Connection<'_>, hello: &Hello) -> Result<(), LinkError> {
-        link.out.put_refusal(self.context.local.group, &renewed());
+        link.out.put_refusal(link.local.group, &renewed());
         link.flush().await?;
         let rest = async {
             loop {
@@ -246,14 +300,28 @@ impl IncomingStreams {
             .unwrap_or(Err(LinkError::TimedOut("a new connection")))
     }
 
-    /// Checks that a message comes from the peer that has introduced itself, is for this node, and uses its
-    /// own lane.
-    fn checked(&self, message: Message, hello: &Hello) -> Result<Message, LinkError> {
-        let local = self.context.local;
-        if message.group != local.group {
+    /// Checks that a message belongs to the group and the recovery epoch of its connection.
+    fn check_group(
+        &self,
+        message: &Message,
+        link: &Connection<'_>,
+        hello: &Hello,
+    ) -> Result<(), LinkError> {
+        if message.group != link.local.group {
             let text = format!("a message for group {}", message.group);
             return Err(LinkError::refused(RefusalReason::WrongGroup, &text));
         }
+        if self.context.is_host {
+            // The replica may have been removed or replaced since the handshake.
+            handshake::answer_in_group(&self.context, hello)?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a message comes from the peer that has introduced itself, is for this node, and uses its
+    /// own lane.
+    fn check_route(&self, message: &Message, hello: &Hello) -> Result<(), LinkError> {
+        let local = self.context.local;
         if (message.from, message.to) != (hello.from.node, local.node) {
             let text = format!("a message of {} to {}", message.from, message.to);
             return Err(LinkError::refused(RefusalReason::WrongNode, &text));
@@ -262,7 +330,7 @@ impl IncomingStreams {
             let text = format!("{} on the wrong lane", message.body.name());
             return Err(LinkError::refused(RefusalReason::Malformed, &text));
         }
-        Ok(message)
+        Ok(())
     }
 
     fn log(&self, from: &str, hello: Option<&Hello>, error: &LinkError) {
@@ -273,18 +341,21 @@ impl IncomingStreams {
             matches!(error, LinkError::Io(error) if HandshakeFailed::within(error).is_some());
         let refused = error.refusal().is_some()
             || (matches!(error, LinkError::RefusedByPeer(_)) && !error.is_stop());
-        // The context logs a different recovery epoch once, and the node logs a duplicate.
-        let is_duplicate = error
-            .refusal()
-            .is_some_and(|refusal| refusal.reason == RefusalReason::DuplicateNode);
-        if (refused && error.other_epoch().is_none() && !is_duplicate) || auth_failure {
+        // The context logs a different recovery epoch once, and the node logs a duplicate. A host lacks a group while it
+        // starts and after a removal, and the dialer logs that.
+        let is_expected = error.refusal().is_some_and(|refusal| match refusal.reason {
+            RefusalReason::DuplicateNode => true,
+            RefusalReason::WrongGroup => self.context.is_host,
+            _ => false,
+        });
+        if (refused && error.other_epoch().is_none() && !is_expected) || auth_failure {
             tracing::warn!(%node, peer, %from, ?lane, "refused an incoming connection: {error}");
         } else {
             tracing::debug!(%node, peer, %from, ?lane, "an incoming connection closed: {error}");
         }
     }
 
-    fn current(&self) -> MutexGuard<'_, BTreeMap<(NodeId, Lane), oneshot::Sender<()>>> {
+    fn current(&self) -> MutexGuard<'_, BTreeMap<(Caller, Lane), oneshot::Sender<()>>> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,11 +5,14 @@ use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
 use raft_core::Identity;
-use raft_core::id::NodeId;
+use raft_core::id::{GroupId, Incarnation, NodeId, RecoveryEpoch};
 use raft_core::membership::Peer;
 use raft_core::message::Message;
-use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
+use raft_core::transport::{
+    Envelope, HOST_MESSAGE_BYTES_MAX, HostIdentity, Inbox, OutboundSnapshot, Transport,
+};
 use raft_core::wire::Lane;
 use tokio::runtime::Handle;
 
@@ -21,6 +24,7 @@ use crate::context::snapshot_rate::SnapshotStreams;
 use crate::listener::IncomingStreams;
 use crate::sender::Sender;
 use crate::sender::queue::Queue;
+use crate::sender::routes::Routes;
 use crate::snapshot;
 use crate::stats::{Counters, TransportStats};
 use crate::streams::Streams;
@@ -44,7 +48,10 @@ enum State {
 
 struct Running {
     context: Arc<Context>,
+    /// The lanes of a lone node.
     queues: BTreeMap<(NodeId, Lane), Arc<Queue>>,
+    /// The lanes of a host.
+    routes: Routes,
 }
 
 impl StreamTransport {
@@ -87,12 +94,8 @@ impl StreamTransport {
         // No code panics while it holds the lock and has changed half of the state.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-impl Transport for StreamTransport {
-    /// # Errors
-    /// `InvalidInput` outside a tokio runtime, or if it was started before.
-    fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
+    fn begin(&self, local: Identity, is_host: bool, inbox: Inbox) -> io::Result<()> {
         let misuse = |text: String| io::Error::new(io::ErrorKind::InvalidInput, text);
         let runtime = Handle::try_current().map_err(|error| misuse(error.to_string()))?;
         let mut state = self.state();
@@ -111,6 +114,7 @@ impl Transport for StreamTransport {
             epoch_warnings: EpochWarnings::default(),
             config: self.config.clone(),
             local,
+            is_host,
             streams: Arc::clone(&self.streams),
             contacts: Contacts::default(),
             inbox,
@@ -123,21 +127,60 @@ impl Transport for StreamTransport {
         *state = State::Running(Running {
             context,
             queues: BTreeMap::new(),
+            routes: Routes::default(),
         });
         Ok(())
+    }
+}
+
+impl Transport for StreamTransport {
+    /// # Errors
+    /// `InvalidInput` outside a tokio runtime, or if it was started before.
+    fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
+        self.begin(local, false, inbox)
+    }
+
+    /// # Errors
+    /// As [`Self::start`].
+    fn start_host(&self, local: HostIdentity, inbox: Inbox) -> io::Result<()> {
+        let local = Identity {
+            cluster: local.cluster,
+            group: GroupId::default(),
+            node: local.node,
+            incarnation: Incarnation::default(),
+            epoch: RecoveryEpoch::default(),
+        };
+        self.begin(local, true, inbox)
+    }
+
+    fn send_envelope(&self, to: &Peer, envelope: Envelope) {
+        if let State::Running(running) = &mut *self.state()
+            && running.context.is_host
+        {
+            match envelope {
+                Envelope::Message { epoch, message } => running.send(to, epoch, message),
+                Envelope::Host(data) => running.send_host_message(to, data),
+                Envelope::Snapshot {
+                    identity,
+                    inbox,
+                    snapshot,
+                } => {
+                    running.send_snapshot((identity, inbox), to, *snapshot);
+                }
+                _ => running.context.counters.unknown.add(1),
+            }
+        }
     }
 
     fn send(&self, to: &Peer, message: Message) {
         if let State::Running(running) = &mut *self.state() {
-            running.send(to, message);
+            running.send(to, running.context.local.epoch, message);
         }
     }
 
     fn connect(&self, to: &Peer) {
-        if let State::Running(running) = &mut *self.state()
-            && let Some((queue, address)) = running.queue(to, Lane::Control)
-        {
-            queue.connect(&address);
+        if let State::Running(running) = &mut *self.state() {
+            running.with_queue((to, None), Lane::Control, Queue::connect);
         }
     }
 
@@ -155,9 +198,8 @@ impl Transport for StreamTransport {
 
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
         if let State::Running(running) = &*self.state() {
-            let context = Arc::clone(&running.context);
-            let sending = snapshot::send(context, to.clone(), snapshot);
-            running.context.tasks.spawn(sending);
+            let replica = (running.context.local, running.context.inbox.clone());
+            running.send_snapshot(replica, to, snapshot);
         }
     }
 
@@ -199,7 +241,7 @@ impl Transport for StreamTransport {
 }
 
 impl Running {
-    fn send(&mut self, to: &Peer, message: Message) {
+    fn send(&mut self, to: &Peer, epoch: RecoveryEpoch, message: Message) {
         let (context, config) = (&self.context, &self.context.config);
         let lane = if message.body.is_control() {
             Lane::Control
@@ -215,19 +257,55 @@ impl Running {
             );
             return;
         }
-        let Some((queue, address)) = self.queue(to, lane) else {
-            self.context.counters.dropped_unreachable.add(1);
-            tracing::debug!(peer = %to.id, "dropped a message: the peer has no known address");
+        let group = Some(message.group);
+        let push = |queue: &Queue, address: &str| queue.push(address, epoch, message);
+        let is_queued = self.with_queue((to, group), lane, push);
+        self.count_loss(to, is_queued);
+    }
+
+    fn send_host_message(&mut self, to: &Peer, data: Bytes) {
+        if data.len() > HOST_MESSAGE_BYTES_MAX {
+            self.context.counters.dropped_too_large.add(1);
+            tracing::error!(peer = %to.id, bytes = data.len(), "dropped a host message: it is too large");
             return;
-        };
-        if !queue.push(&address, message) {
-            self.context.counters.dropped_full.add(1);
+        }
+        let push = |queue: &Queue, _: &str| queue.push_host_message(data);
+        let is_queued = self.with_queue((to, None), Lane::Control, push);
+        self.count_loss(to, is_queued);
+    }
+
+    fn send_snapshot(&self, replica: (Identity, Inbox), to: &Peer, snapshot: OutboundSnapshot) {
+        let sending = snapshot::send(Arc::clone(&self.context), replica, to.clone(), snapshot);
+        self.context.tasks.spawn(sending);
+    }
+
+    /// `is_queued` is `None` if there was no queue.
+    fn count_loss(&self, to: &Peer, is_queued: Option<bool>) {
+        match is_queued {
+            Some(true) => {}
+            Some(false) => self.context.counters.dropped_full.add(1),
+            None => {
+                self.context.counters.dropped_unreachable.add(1);
+                tracing::debug!(peer = %to.id, "dropped a message: the peer has no known address");
+            }
         }
     }
 
-    /// The queue for `to` on this lane, and the address of that node. `None` if no address is known.
-    fn queue(&mut self, to: &Peer, lane: Lane) -> Option<(&Queue, String)> {
-        let Self { context, queues } = self;
+    /// Calls `put` with the queue for `to` on this lane, and the address of that node. `None` if no address is known.
+    fn with_queue<T>(
+        &mut self,
+        (to, group): (&Peer, Option<GroupId>),
+        lane: Lane,
+        put: impl FnOnce(&Queue, &str) -> T,
+    ) -> Option<T> {
+        let Self {
+            context,
+            queues,
+            routes,
+        } = self;
+        if context.is_host {
+            return routes.with_queue(context, (to, group), lane, put);
+        }
         let address = context.address_of(to)?;
         let queue = queues.entry((to.id, lane)).or_insert_with(|| {
             let config = &context.config;
@@ -238,7 +316,7 @@ impl Running {
             context.tasks.spawn(sender.run());
             queue
         });
-        Some((queue, address))
+        Some(put(queue, &address))
     }
 }
 

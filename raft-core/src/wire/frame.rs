@@ -56,6 +56,10 @@ pub enum FrameKind {
     /// The part of the snapshot that the receiver has ([`crate::snapshot::ContentDigest`]). It answers the
     /// offer, and is repeated from time to time to show progress.
     SnapshotKept = 9,
+    /// Between hosts: a message with the recovery epoch of its sender ([`Frame::envelope`]).
+    Envelope = 10,
+    /// Between hosts: a message that concerns no single group ([`Frame::host_message`]).
+    HostMessage = 11,
 }
 
 /// The largest frame that is accepted.
@@ -287,6 +291,8 @@ impl FrameKind {
             Self::SnapshotEnd,
             Self::SnapshotOutcome,
             Self::SnapshotKept,
+            Self::Envelope,
+            Self::HostMessage,
         ];
         let found = known.into_iter().find(|kind| *kind as u8 == number);
         found.unwrap_or(Self::Unknown)

@@ -12,8 +12,10 @@ use crate::id::{ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch};
 
 /// The oldest protocol that this build speaks.
 pub const PROTOCOL_MIN: u16 = 3;
-/// The newest protocol that this build speaks.
+/// The newest protocol that a lone node of this build speaks.
 pub const PROTOCOL_MAX: u16 = 3;
+/// The protocol between two hosts, in which one connection serves all groups.
+pub const PROTOCOL_HOSTS: u16 = 4;
 
 /// The largest frame before the handshake is complete, so that an unauthenticated peer cannot allocate much memory.
 pub const HANDSHAKE_LIMITS: FrameLimits = FrameLimits {
@@ -137,6 +139,20 @@ impl Hello {
         }
     }
 
+    /// As [`Hello::new`], for a host: it also offers [`PROTOCOL_HOSTS`]. If the other end is a lone node, the connection
+    /// belongs to the group of `local`.
+    pub fn of_host(local: Identity, to: NodeId, lane: Lane) -> Self {
+        Self {
+            protocol_max: PROTOCOL_HOSTS,
+            ..Self::new(local, to, lane)
+        }
+    }
+
+    /// Whether the sender offers [`PROTOCOL_HOSTS`].
+    pub fn is_of_host(&self) -> bool {
+        (self.protocol_min..=self.protocol_max).contains(&PROTOCOL_HOSTS)
+    }
+
     /// Adds a guessed address of the sender. An address that is too long is omitted.
     #[must_use]
     pub fn reached_at(self, address: &str) -> Self {
@@ -164,7 +180,21 @@ impl Hello {
     /// # Errors
     /// The [`Refusal`] to send instead.
     pub fn answer(&self, local: Identity) -> Result<Self, Refusal> {
-        self.check(local)?;
+        self.answer_with(Self::new(local, self.from.node, self.lane))
+    }
+
+    /// As [`Hello::answer`], for a host. If the connection is to serve all groups, give `local` the dialer's group and
+    /// epoch; otherwise `local` is the host's replica of that group.
+    ///
+    /// # Errors
+    /// The [`Refusal`] to send instead.
+    pub fn answer_as_host(&self, local: Identity) -> Result<Self, Refusal> {
+        self.answer_with(Self::of_host(local, self.from.node, self.lane))
+    }
+
+    fn answer_with(&self, answer: Self) -> Result<Self, Refusal> {
+        self.check(&answer)?;
+        let local = answer.from;
         if self.from.node == local.node {
             let text = format!(
                 "the dialer claims to be node {}, which is this node's id",
@@ -172,7 +202,7 @@ impl Hello {
             );
             return Err(Refusal::new(RefusalReason::SameNode, &text));
         }
-        Ok(Self::new(local, self.from.node, self.lane))
+        Ok(answer)
     }
 
     /// Checks the answer to the dialer's own hello, and returns the protocol to speak.
@@ -180,7 +210,7 @@ impl Hello {
     /// # Errors
     /// The [`Refusal`] to send before closing.
     pub fn confirm(&self, answer: &Self) -> Result<u16, Refusal> {
-        answer.check(self.from)?;
+        answer.check(self)?;
         if answer.from.node != self.to {
             let (meant, found) = (self.to, answer.from.node);
             let text = format!("node {meant} was called, node {found} answered");
@@ -193,13 +223,14 @@ impl Hello {
         Ok(self.protocol_max.min(answer.protocol_max))
     }
 
-    /// The checks that both sides make of a hello that `local` has received.
-    fn check(&self, local: Identity) -> Result<(), Refusal> {
+    /// The checks that both sides make of a hello that the sender of `own` has received.
+    fn check(&self, own: &Self) -> Result<(), Refusal> {
         let refuse = |reason, text: String| Err(Refusal::new(reason, &text));
-        let theirs = self.from;
-        if self.protocol_min > PROTOCOL_MAX || self.protocol_max < PROTOCOL_MIN {
+        let (local, theirs) = (own.from, self.from);
+        let newest = own.protocol_max.clamp(PROTOCOL_MAX, PROTOCOL_HOSTS);
+        if self.protocol_min > newest || self.protocol_max < PROTOCOL_MIN {
             let text = format!(
-                "node {} speaks protocols {} to {}, node {} speaks {PROTOCOL_MIN} to {PROTOCOL_MAX}",
+                "node {} speaks protocols {} to {}, node {} speaks {PROTOCOL_MIN} to {newest}",
                 theirs.node, self.protocol_min, self.protocol_max, local.node
             );
             return refuse(RefusalReason::UnsupportedProtocol, text);

@@ -113,6 +113,16 @@ impl OutBuffer {
     /// # Errors
     /// [`FrameError::TooLarge`] if the entries take 4 GiB or more. The buffer is then unchanged.
     pub fn put_message(&mut self, message: &Message) -> Result<(), FrameError> {
+        self.put_message_after(FrameKind::Message, &[], message)
+    }
+
+    /// Appends a frame whose control part is `prefix`, followed by that of the message.
+    pub(super) fn put_message_after(
+        &mut self,
+        kind: FrameKind,
+        prefix: &[u8],
+        message: &Message,
+    ) -> Result<(), FrameError> {
         let control = Control {
             from: message.from,
             incarnation: message.incarnation,
@@ -126,8 +136,10 @@ impl OutBuffer {
             Body::Propose { commands, .. } => Tail::Commands(commands),
             _ => Tail::Nothing,
         };
-        let kind = (FrameKind::Message, message.group);
-        self.put_value(kind, "message", &control, &tail)
+        self.put(kind, message.group, &tail, |open| {
+            open.extend_from_slice(prefix);
+            Ok(codec::encode_into("message", &control, open)?)
+        })
     }
 }
 
@@ -142,7 +154,12 @@ impl Frame {
     /// connection.
     pub fn message(&self) -> Result<Message, FrameError> {
         self.expect_kind(FrameKind::Message)?;
-        let control: Control = codec::decode_grown("message", self.control())?;
+        self.message_in(self.control())
+    }
+
+    /// The message that `control` describes, with the entries in this frame's tail.
+    pub(super) fn message_in(&self, control: &[u8]) -> Result<Message, FrameError> {
+        let control: Control = codec::decode_grown("message", control)?;
         let body = body_of(&control.body, self)?;
         Ok(Message {
             group: self.group(),

@@ -30,9 +30,14 @@
 //! them. If an earlier build lacks a field, zeros are read. Any other change needs a new protocol number:
 //! the hello announces the range of protocols that a build speaks, and two builds without a common one
 //! refuse each other.
+//!
+//! **Hosts.** A lone node speaks protocol 3, in which a connection belongs to the group in the hello. A host also speaks
+//! [protocol 4](PROTOCOL_HOSTS): between two hosts, the lanes for messages serve all groups, and carry
+//! [`FrameKind::Envelope`] and [`FrameKind::HostMessage`] in place of [`FrameKind::Message`].
 
 mod frame;
 mod handshake;
+mod host;
 mod message;
 mod out;
 mod snapshot;
@@ -41,7 +46,8 @@ pub use frame::{
     FRAME_HEADER_BYTES, FRAME_VERSION, Frame, FrameError, FrameKind, FrameLimits, MAGIC,
 };
 pub use handshake::{
-    HANDSHAKE_LIMITS, Hello, Lane, PROTOCOL_MAX, PROTOCOL_MIN, Refusal, RefusalReason,
+    HANDSHAKE_LIMITS, Hello, Lane, PROTOCOL_HOSTS, PROTOCOL_MAX, PROTOCOL_MIN, Refusal,
+    RefusalReason,
 };
 pub use out::OutBuffer;
 pub use snapshot::{SnapshotChunk, SnapshotOffer, SnapshotOutcome};

@@ -2,8 +2,9 @@
 
 use std::io;
 
-use raft_core::id::NodeId;
-use raft_core::wire::{Hello, Lane};
+use raft_core::Identity;
+use raft_core::id::{GroupId, NodeId};
+use raft_core::wire::{Hello, Lane, RefusalReason};
 use tokio::time::{sleep, timeout};
 
 use crate::connection::handshake;
@@ -16,7 +17,24 @@ use crate::streams::retry::HEDGE_AFTER;
 /// A stream, and the address at which it was made.
 type Reached = (Established, String);
 
+/// The one who dials.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Origin {
+    /// The identity in the hello.
+    pub(crate) local: Identity,
+    /// In a host: the group whose lone node may be looked for at the address in its own hello.
+    pub(crate) seeks: Option<GroupId>,
+}
+
 impl Context {
+    /// The hello with which this node or host dials, without an address.
+    pub(crate) fn hello(&self, local: Identity, to: NodeId, lane: Lane) -> Hello {
+        match self.is_host {
+            true => Hello::of_host(local, to, lane),
+            false => Hello::new(local, to, lane),
+        }
+    }
+
     /// Connects to `peer` and completes the handshake. The outcome is counted and logged.
     ///
     /// The peer is dialed at `address`, which comes from the membership. If that fails, it is dialed at the
@@ -24,12 +42,16 @@ impl Context {
     /// last received a membership. The handshake proves that it is the right node at either address.
     pub(crate) async fn dial(
         &self,
+        Origin { local, seeks }: Origin,
         (peer, address): (NodeId, &str),
         lane: Lane,
     ) -> Result<Connection<'_>, LinkError> {
-        let contact = self.contacts.of(peer);
+        let contact = self.contacts.locating(peer, seeks);
         let (established, at) = self.reach((peer, address), &contact, lane).await?;
-        let answer = self.introduce(peer, established, lane).await;
+        let hello = self.hello(local, peer, lane);
+        let answer = self
+            .introduce(hello.clone(), established, at != address)
+            .await;
         let other = match at == address {
             true => contact.other_than(address),
             false => Some(address.to_owned()),
@@ -39,7 +61,9 @@ impl Context {
             (Err(error), Some(other)) if error.is_of_other_node() => {
                 let dialed = self.streams.dial(peer, &other, lane);
                 match timeout(self.config.connect_timeout.0, dialed).await {
-                    Ok(Ok(established)) => self.introduce(peer, established, lane).await,
+                    Ok(Ok(established)) => {
+                        self.introduce(hello, established, other != address).await
+                    }
                     // The first error tells more than the failure of the second attempt.
                     Ok(Err(_)) | Err(_) => Err(error),
                 }
@@ -106,19 +130,20 @@ impl Context {
         }
     }
 
-    /// Introduces this node, and checks that the other end is `peer`.
+    /// Introduces this node, and checks that the other end is the expected one.
     async fn introduce(
         &self,
-        peer: NodeId,
+        hello: Hello,
         established: Established,
-        lane: Lane,
+        is_detour: bool,
     ) -> Result<Connection<'_>, LinkError> {
-        let hello = Hello::new(self.local, peer, lane);
+        let (peer, lane) = (hello.to, hello.lane);
         let hello = match self.config.stated_address() {
             Some(address) => hello.stated_at(address),
             None => hello.reached_at(&self.streams.advertised(established.local)),
         };
         let mut link = Connection::new(self, established);
+        link.is_detour = is_detour;
         // A running node answers within the time that connecting may take.
         let (connect, shake) = (self.config.connect_timeout, self.config.handshake_timeout);
         match handshake::dial(&mut link, &hello, connect.0.min(shake.0)).await {
@@ -127,6 +152,11 @@ impl Context {
                 tracing::debug!(node = %self.local.node, %peer, ?lane, "connected");
                 Ok(link)
             }
+            // The group at a different address tells nothing about the address that was asked for.
+            Err(error @ LinkError::OtherGroup(_)) if is_detour => Err(LinkError::refused(
+                RefusalReason::WrongGroup,
+                &error.to_string(),
+            )),
             Err(error) => {
                 link.conclude(&error).await;
                 Err(error)

@@ -4,6 +4,7 @@
 //! acknowledged write could exist only on the copy, and be lost with it. So a process that states a new address
 //! is heard only if no different process answers at the member's known address.
 
+use raft_core::Identity;
 use raft_core::id::NodeId;
 use raft_core::wire::{Hello, Lane, RefusalReason};
 use tokio::time::{Instant, timeout};
@@ -19,9 +20,17 @@ impl Context {
     /// # Errors
     /// The refusal if the member answers at its known address. The dialer stays rejected until the member has
     /// been silent for `idle_timeout`, so that a copy does not take the place of a member that restarts.
-    pub(crate) async fn check_claim(&self, hello: &Hello) -> Result<(), LinkError> {
+    pub(crate) async fn check_claim(
+        &self,
+        link: &mut Connection<'_>,
+        hello: &Hello,
+    ) -> Result<(), LinkError> {
         let (node, claimed) = (hello.from.node, hello.address.as_str());
-        let contact = self.contacts.find(node).filter(|_| hello.is_stated);
+        let (local, group) = (link.local, link.lone_group());
+        let contact = self
+            .contacts
+            .find((node, group))
+            .filter(|_| hello.is_stated);
         // The member's own connections never wait for the lock.
         let Some(contact) = contact.filter(|contact| !contact.rivals_of(claimed).is_empty()) else {
             return Ok(());
@@ -29,7 +38,7 @@ impl Context {
         let mut dispute = contact.dispute.lock().await;
         let (rivals, lasts) = (contact.rivals_of(claimed), self.config.idle_timeout.0);
         for address in &rivals {
-            match self.answer_at(node, address).await {
+            match self.answer_at(local, node, address).await {
                 None => continue,
                 // One process can have both addresses, for example behind a NAT.
                 Some(answer) if answer.is_stated && answer.address == claimed => return Ok(()),
@@ -64,10 +73,10 @@ impl Context {
     }
 
     /// The answer to a probe, if `node` answers at `address`.
-    async fn answer_at(&self, node: NodeId, address: &str) -> Option<Hello> {
+    async fn answer_at(&self, local: Identity, node: NodeId, address: &str) -> Option<Hello> {
         let probe = async {
             // A release without probes replaces its connection of this lane, which disturbs it least.
-            let hello = Hello::new(self.local, node, Lane::Snapshot);
+            let hello = self.hello(local, node, Lane::Snapshot);
             let established = self.streams.dial(node, address, hello.lane).await?;
             handshake::probe(&mut Connection::new(self, established), &hello).await
         };

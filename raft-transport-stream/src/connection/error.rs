@@ -2,6 +2,7 @@
 
 use std::io;
 
+use raft_core::id::GroupId;
 use raft_core::wire::{FrameError, FrameKind, Refusal, RefusalReason};
 
 use crate::auth_failure::{HandshakeFailed, PeerStopped};
@@ -18,6 +19,13 @@ pub(crate) enum LinkError {
     /// The refusal to tell the other end.
     #[error("refused ({0})")]
     Refused(Refusal),
+    /// A host has dialed a lone node, and has named a different group.
+    #[error("the peer is a lone node of group {0}")]
+    OtherGroup(GroupId),
+    #[error(
+        "the connection belongs to a different group or recovery epoch than the messages for it"
+    )]
+    Misbound,
     #[error("{0} timed out")]
     TimedOut(&'static str),
     #[error("replaced by a newer connection")]
@@ -43,6 +51,8 @@ impl LinkError {
             Self::Io(_)
             | Self::Closed
             | Self::RefusedByPeer(_)
+            | Self::OtherGroup(_)
+            | Self::Misbound
             | Self::TimedOut(_)
             | Self::Replaced
             | Self::Stale

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use raft_core::Identity;
-use raft_core::wire::{Frame, FrameKind, Hello, RefusalReason};
+use raft_core::id::GroupId;
+use raft_core::wire::{Frame, FrameKind, Hello, Lane, RefusalReason};
 use tokio::time::timeout;
 
 use crate::connection::{Connection, LinkError};
@@ -16,8 +17,11 @@ pub(crate) async fn dial(
     within: Duration,
 ) -> Result<(), LinkError> {
     let exchange = async {
+        link.local = hello.from;
         link.out.put_hello(hello);
-        read_answer(link, hello).await.map(drop)
+        let answer = read_answer(link, hello).await?;
+        link.joins_hosts = hello.is_of_host() && answer.is_of_host();
+        Ok(())
     };
     timeout(within, exchange)
         .await
@@ -32,7 +36,18 @@ pub(crate) async fn probe(link: &mut Connection<'_>, hello: &Hello) -> Result<He
 
 async fn read_answer(link: &mut Connection<'_>, hello: &Hello) -> Result<Hello, LinkError> {
     link.flush().await?;
-    let answer = read_hello(&link.next_frame().await?)?;
+    let frame = link.next_frame().await?;
+    let answer = read_hello(&frame).map_err(|error| match error {
+        // On these lanes, a host accepts a different host whatever group it names.
+        LinkError::RefusedByPeer(refusal)
+            if refusal.reason == RefusalReason::WrongGroup
+                && hello.is_of_host()
+                && hello.lane != Lane::Snapshot =>
+        {
+            LinkError::OtherGroup(frame.group())
+        }
+        other => other,
+    })?;
     hello.confirm(&answer).map_err(LinkError::Refused)?;
     check_proof(link, answer.from)?;
     Ok(answer)
@@ -43,20 +58,19 @@ pub(crate) async fn accept(
     link: &mut Connection<'_>,
     context: &Context,
 ) -> Result<Option<Hello>, LinkError> {
-    let (local, within) = (context.local, context.config.handshake_timeout.0);
+    let within = context.config.handshake_timeout.0;
     let exchange = async {
         let frame = link.next_frame().await?;
         let hello = read_hello(&frame)?;
         check_proof(link, hello.from)?;
-        let answer = hello.answer(local).map_err(|refusal| {
-            let is_later =
-                refusal.reason == RefusalReason::WrongEpoch && hello.from.epoch > local.epoch;
-            if is_later && hello.to == local.node {
-                context.inbox.later_epoch(hello.from.epoch);
-            }
-            LinkError::Refused(refusal)
-        })?;
         let is_probe = frame.is_probe();
+        let joins_hosts = context.is_host && hello.is_of_host();
+        let is_of_group = !joins_hosts || (hello.lane == Lane::Snapshot && !is_probe);
+        let answer = match is_of_group {
+            true => answer_in_group(context, &hello)?,
+            false => answer_for_all_groups(context, &hello)?,
+        };
+        (link.local, link.joins_hosts) = (answer.from, joins_hosts);
         link.out.put_hello(&match context.config.stated_address() {
             _ if !is_probe => answer,
             Some(address) => answer.stated_at(address),
@@ -68,6 +82,41 @@ pub(crate) async fn accept(
     timeout(within, exchange)
         .await
         .unwrap_or_else(|_| Err(timed_out(within)))
+}
+
+/// The answer of the replica whose group the dialer names.
+pub(crate) fn answer_in_group(context: &Context, hello: &Hello) -> Result<Hello, LinkError> {
+    let Some((local, inbox)) = context.replica(hello.from.group) else {
+        // A wrong cluster or node is the more useful reason.
+        answer_for_all_groups(context, hello)?;
+        return Err(no_replica(context, hello.from.group));
+    };
+    let answer = match context.is_host {
+        true => hello.answer_as_host(local),
+        false => hello.answer(local),
+    };
+    answer.map_err(|refusal| {
+        let is_later =
+            refusal.reason == RefusalReason::WrongEpoch && hello.from.epoch > local.epoch;
+        if is_later && hello.to == local.node {
+            inbox.later_epoch(hello.from.epoch);
+        }
+        LinkError::Refused(refusal)
+    })
+}
+
+fn answer_for_all_groups(context: &Context, hello: &Hello) -> Result<Hello, LinkError> {
+    let local = context.identity_in(hello.from.group, hello.from.epoch);
+    hello.answer_as_host(local).map_err(LinkError::Refused)
+}
+
+/// The refusal of a connection that belongs to a group which this host lacks.
+pub(crate) fn no_replica(context: &Context, group: GroupId) -> LinkError {
+    let text = format!(
+        "host {} runs no replica of group {group}",
+        context.local.node
+    );
+    LinkError::refused(RefusalReason::WrongGroup, &text)
 }
 
 /// Checks that the other end claims only the identity that it has proved.

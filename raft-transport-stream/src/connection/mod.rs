@@ -13,6 +13,7 @@ use std::task::{self, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use raft_core::Identity;
 use raft_core::id::GroupId;
 use raft_core::wire::{
     Frame, FrameKind, FrameLimits, HANDSHAKE_LIMITS, OutBuffer, Refusal, RefusalReason,
@@ -20,6 +21,7 @@ use raft_core::wire::{
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
+pub(crate) use self::dial::Origin;
 pub(crate) use self::error::LinkError;
 use crate::context::Context;
 use crate::streams::renewal::CredentialExpiry;
@@ -32,6 +34,12 @@ pub(crate) struct Connection<'a> {
     pub(crate) proof: PeerIdentity,
     /// Tells when the connection has to be replaced.
     pub(crate) renewals: CredentialExpiry,
+    /// The identity of this end in the handshake.
+    pub(crate) local: Identity,
+    /// Whether both ends are hosts. Otherwise the connection serves only the group of `local`.
+    pub(crate) joins_hosts: bool,
+    /// Whether it was made at a different address than the one that was asked for.
+    pub(crate) is_detour: bool,
     read: BytesMut,
     limits: FrameLimits,
     context: &'a Context,
@@ -70,12 +78,20 @@ impl<'a> Connection<'a> {
             stream: established.stream,
             proof: established.proof,
             renewals: established.renewals,
+            local: context.local,
+            joins_hosts: false,
+            is_detour: false,
             read: BytesMut::new(),
             limits: HANDSHAKE_LIMITS,
             context,
             out: OutBuffer::new(),
             progress: Progress::default(),
         }
+    }
+
+    /// On a connection between a host and a lone node: the group of that node.
+    pub(crate) fn lone_group(&self) -> Option<GroupId> {
+        (self.context.is_host && !self.joins_hosts).then_some(self.local.group)
     }
 
     /// Accepts frames up to these limits from now on.
@@ -86,11 +102,7 @@ impl<'a> Connection<'a> {
     /// Reads the next frame. The future may be dropped while it waits, and the function called again.
     pub(crate) async fn next_frame(&mut self) -> Result<Frame, LinkError> {
         loop {
-            if let Some(frame) = Frame::take(&mut self.read, self.limits)? {
-                if frame.kind() == FrameKind::Unknown {
-                    self.context.counters.unknown.add(1);
-                    continue;
-                }
+            if let Some(frame) = self.buffered_frame()? {
                 return Ok(frame);
             }
             if self.read.capacity() - self.read.len() < READ_BYTES_MIN {
@@ -107,6 +119,19 @@ impl<'a> Connection<'a> {
             self.context.counters.bytes_received.add(read);
             self.progress.0.reads.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    /// The next frame, if it was read from the stream already.
+    pub(crate) fn buffered_frame(&mut self) -> Result<Option<Frame>, LinkError> {
+        while let Some(frame) = Frame::take(&mut self.read, self.limits)? {
+            match frame.kind() {
+                FrameKind::Envelope | FrameKind::HostMessage if !self.joins_hosts => {}
+                FrameKind::Unknown => {}
+                _ => return Ok(Some(frame)),
+            }
+            self.context.counters.unknown.add(1);
+        }
+        Ok(None)
     }
 
     /// A frame that has already arrived, if there is one.
@@ -181,7 +206,7 @@ impl<'a> Connection<'a> {
             context.counters.auth_failure(error);
         }
         if let Some(refusal) = error.refusal() {
-            self.refuse(context.local.group, refusal).await;
+            self.refuse(self.local.group, refusal).await;
         }
     }
 
@@ -250,7 +275,7 @@ impl Drop for Connection<'_> {
         }
         let text = "the node has stopped";
         let refusal = Refusal::new(RefusalReason::Stopped, text);
-        self.out.put_refusal(self.context.local.group, &refusal);
+        self.out.put_refusal(self.local.group, &refusal);
         let mut nobody = task::Context::from_waker(Waker::noop());
         let mut stream = Pin::new(&mut self.stream);
         while self.out.has_remaining() {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use raft_core::id::NodeId;
+use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Peer;
 use raft_core::wire::FrameKind;
 use tokio::sync::watch;
@@ -13,8 +13,11 @@ use tokio::time::Instant;
 /// One [`Contact`] for each peer that was dialed, or has dialed. Bounded.
 #[derive(Debug, Default)]
 pub(crate) struct Contacts {
-    peers: Mutex<BTreeMap<NodeId, Arc<Contact>>>,
+    peers: Mutex<BTreeMap<Caller, Arc<Contact>>>,
 }
+
+/// A peer. For a host, each lone node is a peer of its own, and is told apart by its group.
+pub(crate) type Caller = (NodeId, Option<GroupId>);
 
 /// The state that all lanes to one peer share.
 #[derive(Debug, Default)]
@@ -71,7 +74,7 @@ const TOLD_MAX: usize = 4;
 impl Contacts {
     /// The contact with a peer that this node dials.
     pub(crate) fn of(&self, peer: NodeId) -> Arc<Contact> {
-        Arc::clone(self.lock().entry(peer).or_default())
+        Arc::clone(self.lock().entry((peer, None)).or_default())
     }
 
     /// Records the addresses in the membership.
@@ -82,9 +85,9 @@ impl Contacts {
             .collect();
         let mut peers = self.lock();
         for id in members.keys() {
-            peers.entry(*id).or_default();
+            peers.entry((*id, None)).or_default();
         }
-        for (id, contact) in peers.iter() {
+        for ((id, _), contact) in peers.iter() {
             let address = members.get(id).copied().unwrap_or_default();
             contact.known.send_modify(|known| {
                 known.is_accepted &= known.recorded == address;
@@ -102,13 +105,25 @@ impl Contacts {
     }
 
     /// Records a peer's hello, with its address. `is_stated` tells whether that is from the peer's settings.
-    pub(crate) fn called(&self, caller: NodeId, address: &str, is_stated: bool) {
+    pub(crate) fn called(&self, caller: Caller, address: &str, is_stated: bool) {
+        if let (node, Some(_)) = caller {
+            // The lanes of a host wait for any call under the node's id.
+            self.called((node, None), "", false);
+        }
         let contact = {
             let mut peers = self.lock();
             if peers.len() >= CALLERS_MAX && !peers.contains_key(&caller) {
                 return;
             }
-            Arc::clone(peers.entry(caller).or_default())
+            let of_node = peers.get(&(caller.0, None));
+            let recorded = of_node.map(|it| it.known.borrow().recorded.clone());
+            let contact = peers.entry(caller).or_insert_with(|| {
+                let contact = Contact::default();
+                let recorded = recorded.unwrap_or_default();
+                contact.known.send_modify(|known| known.recorded = recorded);
+                Arc::new(contact)
+            });
+            Arc::clone(contact)
         };
         contact.known.send_modify(|known| {
             known.calls += 1;
@@ -119,17 +134,28 @@ impl Contacts {
         });
     }
 
-    /// The contact with `peer`, if there is one already.
-    pub(crate) fn find(&self, peer: NodeId) -> Option<Arc<Contact>> {
-        self.lock().get(&peer).map(Arc::clone)
+    /// The contact with `caller`, or else the one with its node, if there is one already.
+    pub(crate) fn find(&self, caller: Caller) -> Option<Arc<Contact>> {
+        let peers = self.lock();
+        let found = peers.get(&caller).or_else(|| peers.get(&(caller.0, None)));
+        found.map(Arc::clone)
+    }
+
+    /// The contact that knows where the replica of `group` at `peer` is: that of a host, or else of a lone node.
+    pub(crate) fn locating(&self, peer: NodeId, group: Option<GroupId>) -> Arc<Contact> {
+        let of_node = self.of(peer);
+        if group.is_none() || !of_node.known.borrow().address.is_empty() {
+            return of_node;
+        }
+        self.find((peer, group)).unwrap_or(of_node)
     }
 
     /// The address that `peer` has stated, or else its configured one, if any.
     pub(crate) fn address(&self, peer: NodeId) -> Option<String> {
-        self.find(peer)?.other_than("")
+        self.find((peer, None))?.other_than("")
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Arc<Contact>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Caller, Arc<Contact>>> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -138,6 +164,11 @@ impl Contact {
     /// The address to try if `address` fails, if there is one.
     pub(crate) fn other_than(&self, address: &str) -> Option<String> {
         self.known.borrow().other_than(address).map(str::to_owned)
+    }
+
+    /// Calls `with` with the address to try if none is given, and does not copy it. `with` must not change the contact.
+    pub(crate) fn with_address<T>(&self, with: impl FnOnce(&str) -> T) -> Option<T> {
+        self.known.borrow().other_than("").map(with)
     }
 
     /// Waits until there is an address to try if `address` fails.
@@ -226,7 +257,10 @@ impl Known {
 impl Heard {
     /// A frame of this kind has arrived now.
     pub(crate) fn note(&mut self, kind: FrameKind) {
-        if kind == FrameKind::Message {
+        if matches!(
+            kind,
+            FrameKind::Message | FrameKind::Envelope | FrameKind::HostMessage
+        ) {
             self.message = Some(Instant::now());
         } else if kind == FrameKind::Ping {
             self.question = Some(Instant::now());
@@ -244,7 +278,7 @@ mod tests {
         let caller = NodeId::new(1);
         assert_eq!(contacts.address(caller), None);
         for said in ["a:1", "b:1", ""] {
-            contacts.called(caller, said, true);
+            contacts.called((caller, None), said, true);
         }
         assert_eq!(contacts.address(caller).as_deref(), Some("b:1"));
         let contact = contacts.of(caller);
@@ -255,7 +289,7 @@ mod tests {
     fn callers_without_end_take_no_memory_without_end() {
         let contacts = Contacts::default();
         for caller in 0..2_000 {
-            contacts.called(NodeId::new(caller), "a:1", true);
+            contacts.called((NodeId::new(caller), None), "a:1", true);
         }
         assert_eq!(contacts.lock().len(), CALLERS_MAX);
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use raft_core::Identity;
+use raft_core::id::{GroupId, RecoveryEpoch};
 use raft_core::membership::Peer;
 use raft_core::transport::Inbox;
 
@@ -21,7 +22,9 @@ use crate::streams::tasks::Tasks;
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) config: TransportConfig,
+    /// Of a host, only cluster and node have a meaning.
     pub(crate) local: Identity,
+    pub(crate) is_host: bool,
     /// The source of connections.
     pub(crate) streams: Arc<dyn Streams>,
     pub(crate) contacts: Contacts,
@@ -39,6 +42,23 @@ impl Context {
             self.contacts.address(peer.id)
         } else {
             Some(peer.address.clone())
+        }
+    }
+
+    /// The identity and the inbox of the running replica of `group`. A lone node gives its own for any group.
+    pub(crate) fn replica(&self, group: GroupId) -> Option<(Identity, Inbox)> {
+        match self.is_host {
+            true => self.inbox.of_group(group),
+            false => Some((self.local, self.inbox.clone())),
+        }
+    }
+
+    /// The identity that this host would have in a group. It need not have a replica of it.
+    pub(crate) fn identity_in(&self, group: GroupId, epoch: RecoveryEpoch) -> Identity {
+        Identity {
+            group,
+            epoch,
+            ..self.local
         }
     }
 }

@@ -1,7 +1,9 @@
 //! One lane to one peer: connects when there is something to send, writes the waiting messages, and
 //! reconnects.
 
+mod host;
 pub(crate) mod queue;
+pub(crate) mod routes;
 mod silence;
 
 use std::future::pending;
@@ -9,14 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::id::NodeId;
-use raft_core::message::Message;
-use raft_core::wire::{Frame, FrameKind, Lane, RefusalReason};
+use raft_core::wire::{Frame, FrameError, FrameKind, Lane, RefusalReason};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout, timeout_at};
 
-use crate::connection::{Connection, LinkError};
+use crate::connection::{Connection, LinkError, Origin};
 use crate::context::Context;
 use crate::context::contacts::Contact;
-use crate::sender::queue::{Address, Queue};
+use crate::sender::queue::{Address, Batch, Queue};
 use crate::sender::silence::{Dial, Silence, Successor};
 use crate::streams::retry::jittered;
 
@@ -51,9 +52,32 @@ impl Sender {
     pub(crate) async fn run(mut self) {
         loop {
             self.queue.ready().await;
-            let (began, calls) = (Instant::now(), self.contact.calls());
-            let address = self.queue.address();
-            if let Err(error) = self.serve(&address).await {
+            self.attempt().await;
+        }
+    }
+
+    /// Serves the lane until it has had neither a connection nor a message for `idle_timeout`.
+    pub(crate) async fn run_while_used(&mut self) {
+        let unused = self.context.config.idle_timeout.0;
+        while timeout(unused, self.queue.ready()).await.is_ok() {
+            self.attempt().await;
+        }
+    }
+
+    /// Makes one connection and serves it. After a failure, waits until the next one may be made.
+    async fn attempt(&mut self) {
+        let (began, calls) = (Instant::now(), self.contact.calls());
+        let address = self.queue.address();
+        match self.serve(&address).await {
+            Ok(()) => {}
+            Err(LinkError::OtherGroup(group)) => {
+                let rest = host::rest(&self.context, &self.queue, (self.peer, group));
+                tokio::select! {
+                    () = rest => {}
+                    () = self.contact.called_since(calls) => {}
+                }
+            }
+            Err(error) => {
                 if began.elapsed() > self.context.config.backoff_max.0 {
                     // The next dial after a connection that lasted is not delayed, and a dial that timed
                     // out has taken long enough.
@@ -106,7 +130,14 @@ impl Sender {
 
     async fn dial(&self, address: &Address) -> Result<Connection<'_>, LinkError> {
         let to = (self.peer, address.text.as_str());
-        let dialed = self.context.dial(to, self.lane).await;
+        let dialed = if self.context.is_host {
+            host::dial(&self.context, &self.queue, to, self.lane).await
+        } else {
+            let (local, seeks) = (self.context.local, None);
+            self.context
+                .dial(Origin { local, seeks }, to, self.lane)
+                .await
+        };
         dialed.inspect_err(|_| self.context.counters.dials_failed.add(1))
     }
 
@@ -134,7 +165,8 @@ impl Sender {
         tokio::pin!(idle, due, stale);
         let mut silence = Silence::new(&self.contact, config.answer_timeout.0);
         let mut unused_ticks = 0;
-        let mut batch = Vec::new();
+        let mut batch = Batch::default();
+        let group = link.local.group;
         loop {
             tokio::select! {
                 // Input comes first, because under load there is always something to write.
@@ -153,7 +185,7 @@ impl Sender {
                     if let Some(successor) = step? {
                         return Ok(Some(successor));
                     }
-                    silence.ask(link, self.context.local.group);
+                    silence.ask(link, group);
                     link.flush().await?;
                 }
                 // Waiting messages go over the connection that is answered first.
@@ -163,9 +195,10 @@ impl Sender {
                         return Ok(None);
                     }
                     unused_ticks = 0;
+                    let is_misbound = host::keep_deliverable(&self.context, link, self.peer, &mut batch);
                     let count = self.encode(link, &mut batch);
                     if self.lane == Lane::Control {
-                        silence.ask(link, self.context.local.group);
+                        silence.ask(link, group);
                     }
                     tokio::select! {
                         written = self.flush(link, count) => written?,
@@ -174,13 +207,17 @@ impl Sender {
                             return Err(LinkError::Stale);
                         }
                     }
+                    if is_misbound {
+                        return Err(LinkError::Misbound);
+                    }
                 }
                 _ = ticks.tick() => {
+                    self.queue.shrink();
                     unused_ticks += 1;
                     if unused_ticks > UNUSED_TICKS_MAX {
                         return Ok(None);
                     }
-                    link.out.put_ping(self.context.local.group);
+                    link.out.put_ping(group);
                     link.flush().await?;
                 }
                 () = &mut idle => return Err(LinkError::TimedOut("a keepalive")),
@@ -206,13 +243,22 @@ impl Sender {
     }
 
     /// Encodes messages, and returns their number.
-    fn encode(&self, link: &mut Connection<'_>, batch: &mut Vec<Message>) -> usize {
-        let count = batch.len();
-        for message in batch.drain(..) {
-            if let Err(error) = link.out.put_message(&message) {
+    fn encode(&self, link: &mut Connection<'_>, batch: &mut Batch) -> usize {
+        let count = batch.of_host.len() + batch.of_groups.len();
+        let check = |encoded: Result<(), FrameError>| {
+            if let Err(error) = encoded {
                 self.context.counters.dropped_too_large.add(1);
                 tracing::error!(peer = %self.peer, %error, "dropped a message");
             }
+        };
+        for data in batch.of_host.drain(..) {
+            check(link.out.put_host_message(data));
+        }
+        for (epoch, message) in batch.of_groups.drain(..) {
+            check(match link.joins_hosts {
+                true => link.out.put_envelope(epoch, &message),
+                false => link.out.put_message(&message),
+            });
         }
         count
     }

@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
+use raft_core::id::{GroupId, RecoveryEpoch};
 use raft_core::message::Message;
 use tokio::sync::Notify;
 
@@ -22,9 +24,32 @@ pub(crate) struct Address {
     pub(crate) version: u64,
 }
 
+/// The messages for one write.
+#[derive(Debug, Default)]
+pub(crate) struct Batch {
+    pub(crate) of_host: Vec<Bytes>,
+    pub(crate) of_groups: Vec<(RecoveryEpoch, Message)>,
+}
+
+/// The other end, as the last handshake of a host has shown it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Found {
+    Nothing,
+    Host,
+    LoneNode(GroupId),
+}
+
+/// The largest number of host messages that wait for one peer.
+const HOST_MESSAGES_MAX: usize = 64;
+/// The number of messages for which an empty queue keeps its memory.
+const KEPT_MESSAGES: usize = 4_096;
+
 #[derive(Debug)]
 struct State {
-    messages: VecDeque<Message>,
+    /// Each with the recovery epoch of its sender.
+    messages: VecDeque<(RecoveryEpoch, Message)>,
+    host_messages: VecDeque<Bytes>,
+    found: Found,
     bytes: usize,
     address: Address,
     /// Whether a connection is wanted even if no message waits.
@@ -40,6 +65,8 @@ impl Queue {
         Self {
             state: Mutex::new(State {
                 messages: VecDeque::new(),
+                host_messages: VecDeque::new(),
+                found: Found::Nothing,
                 bytes: 0,
                 address,
                 is_connection_wanted: false,
@@ -51,7 +78,7 @@ impl Queue {
     }
 
     /// Appends a message for the peer at `address`. Returns whether there was room.
-    pub(crate) fn push(&self, address: &str, message: Message) -> bool {
+    pub(crate) fn push(&self, address: &str, epoch: RecoveryEpoch, message: Message) -> bool {
         let bytes = message.bytes();
         let mut state = self.state();
         if state.readdress(address) {
@@ -65,12 +92,51 @@ impl Queue {
         }
         let was_empty = state.messages.is_empty();
         state.bytes += bytes;
-        state.messages.push_back(message);
+        state.messages.push_back((epoch, message));
         drop(state);
         if was_empty {
             self.changed.notify_one();
         }
         true
+    }
+
+    /// Appends a host message, which is taken before the messages of groups. Returns whether there was room.
+    pub(crate) fn push_host_message(&self, data: Bytes) -> bool {
+        let mut state = self.state();
+        if state.host_messages.len() >= HOST_MESSAGES_MAX {
+            return false;
+        }
+        state.host_messages.push_back(data);
+        drop(state);
+        self.changed.notify_one();
+        true
+    }
+
+    /// The group and the epoch of the first waiting message.
+    pub(crate) fn first(&self) -> Option<(GroupId, RecoveryEpoch)> {
+        let state = self.state();
+        state
+            .messages
+            .front()
+            .map(|(epoch, message)| (message.group, *epoch))
+    }
+
+    pub(crate) fn found(&self) -> Found {
+        self.state().found
+    }
+
+    pub(crate) fn set_found(&self, found: Found) {
+        self.state().found = found;
+    }
+
+    /// Frees the memory that a burst of messages has taken.
+    pub(crate) fn shrink(&self) {
+        self.state().messages.shrink_to(KEPT_MESSAGES);
+    }
+
+    /// Whether no message waits, and no connection is wanted.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        self.state().is_at_rest()
     }
 
     /// Asks for a connection to the peer at `address`, even if no message waits.
@@ -84,18 +150,19 @@ impl Queue {
 
     /// Moves messages of about `bytes_max` bytes into `batch`, at least one if any waits. If the address
     /// has changed since `version`, takes none and returns false.
-    pub(crate) fn take(&self, version: u64, batch: &mut Vec<Message>, bytes_max: usize) -> bool {
+    pub(crate) fn take(&self, version: u64, batch: &mut Batch, bytes_max: usize) -> bool {
         let mut state = self.state();
         if state.address.version != version {
             return false;
         }
         state.is_connection_wanted = false;
+        batch.of_host.extend(state.host_messages.drain(..));
         let mut taken = 0;
         while taken < bytes_max
-            && let Some(message) = state.messages.pop_front()
+            && let Some((epoch, message)) = state.messages.pop_front()
         {
             taken += message.bytes();
-            batch.push(message);
+            batch.of_groups.push((epoch, message));
         }
         state.bytes -= taken;
         true
@@ -104,7 +171,8 @@ impl Queue {
     /// Drops all waiting messages, and returns their number.
     pub(crate) fn clear(&self) -> usize {
         let mut state = self.state();
-        let dropped = state.messages.len();
+        let dropped = state.messages.len() + state.host_messages.len();
+        state.host_messages.clear();
         state.is_connection_wanted = false;
         state.messages.clear();
         state.bytes = 0;
@@ -113,7 +181,7 @@ impl Queue {
 
     /// Waits until there is a message, or a connection is wanted.
     pub(crate) async fn ready(&self) {
-        while self.state().is_at_rest() {
+        while self.is_at_rest() {
             self.changed.notified().await;
         }
     }
@@ -148,7 +216,7 @@ impl Queue {
 
 impl State {
     fn is_at_rest(&self) -> bool {
-        self.messages.is_empty() && !self.is_connection_wanted
+        self.messages.is_empty() && self.host_messages.is_empty() && !self.is_connection_wanted
     }
 
     /// Records the peer's address. Returns whether it has changed.
@@ -164,10 +232,12 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::id::{GroupId, Incarnation, NodeId, Term};
+    use raft_core::id::{Incarnation, NodeId, Term};
     use raft_core::message::Body;
 
     use super::*;
+
+    const EPOCH: RecoveryEpoch = RecoveryEpoch::new(0);
 
     fn message(term: u64) -> Message {
         Message {
@@ -184,45 +254,58 @@ mod tests {
     #[test]
     fn a_full_queue_refuses_and_keeps_what_it_has() {
         let queue = Queue::new("a", 2, usize::MAX);
-        assert!(queue.push("a", message(1)) && queue.push("a", message(2)));
-        assert!(!queue.push("a", message(3)));
-        let mut batch = Vec::new();
+        assert!(queue.push("a", EPOCH, message(1)) && queue.push("a", EPOCH, message(2)));
+        assert!(!queue.push("a", EPOCH, message(3)));
+        let mut batch = Batch::default();
         assert!(queue.take(0, &mut batch, usize::MAX));
-        assert_eq!(batch, [message(1), message(2)]);
-        assert!(queue.push("a", message(3)));
+        assert_eq!(batch.of_groups, [(EPOCH, message(1)), (EPOCH, message(2))]);
+        assert!(queue.push("a", EPOCH, message(3)));
     }
 
     #[test]
     fn a_message_over_the_bound_passes_alone() {
         let queue = Queue::new("a", 10, 1);
-        assert!(queue.push("a", message(1)));
-        assert!(!queue.push("a", message(2)));
+        assert!(queue.push("a", EPOCH, message(1)));
+        assert!(!queue.push("a", EPOCH, message(2)));
         assert_eq!(queue.clear(), 1);
-        assert!(queue.push("a", message(3)));
+        assert!(queue.push("a", EPOCH, message(3)));
     }
 
     #[test]
     fn a_batch_ends_at_its_bound_and_has_at_least_one() {
         let queue = Queue::new("a", 10, usize::MAX);
         for term in 1..=3 {
-            assert!(queue.push("a", message(term)));
+            assert!(queue.push("a", EPOCH, message(term)));
         }
-        let mut batch = Vec::new();
+        let mut batch = Batch::default();
         assert!(queue.take(0, &mut batch, 1));
-        assert_eq!(batch, [message(1)]);
+        assert_eq!(batch.of_groups, [(EPOCH, message(1))]);
+    }
+
+    #[test]
+    fn host_messages_have_room_of_their_own_and_leave_with_the_next_batch() {
+        let queue = Queue::new("a", 2, usize::MAX);
+        assert!(queue.push("a", EPOCH, message(1)) && queue.push("a", EPOCH, message(2)));
+        let data = |number: usize| Bytes::from(number.to_string());
+        let taken = (0..100).filter(|number| queue.push_host_message(data(*number)));
+        let taken: Vec<Bytes> = taken.map(data).collect();
+        assert_eq!(taken.len(), HOST_MESSAGES_MAX);
+        let mut batch = Batch::default();
+        assert!(queue.take(0, &mut batch, 1));
+        assert_eq!((batch.of_host, batch.of_groups.len()), (taken, 1));
     }
 
     #[test]
     fn a_changed_address_has_another_version() {
         let queue = Queue::new("a", 10, usize::MAX);
         let before = queue.address();
-        assert!(queue.push("b", message(1)));
+        assert!(queue.push("b", EPOCH, message(1)));
         let after = queue.address();
         assert_eq!(
             (after.text.as_str(), after.version),
             ("b", before.version + 1)
         );
-        let mut batch = Vec::new();
-        assert!(!queue.take(before.version, &mut batch, 1) && batch.is_empty());
+        let mut batch = Batch::default();
+        assert!(!queue.take(before.version, &mut batch, 1) && batch.of_groups.is_empty());
     }
 }

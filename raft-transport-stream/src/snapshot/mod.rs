@@ -1,5 +1,15 @@
 //! Snapshot transfer. Each snapshot has a connection of its own, and is sent in chunks with offset and checksum.
 
+/// Logs at `$level` for a lone node. A host logs the events of single groups at debug level, because they can be many.
+macro_rules! log_transfer {
+    ($level:ident, $context:expr, $group:expr, $($event:tt)*) => {
+        match $context.is_host {
+            true => tracing::debug!(group = %$group, $($event)*),
+            false => tracing::$level!($($event)*),
+        }
+    };
+}
+
 mod receive;
 mod send;
 

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
+use crate::connection::handshake::no_replica;
 use crate::connection::{Connection, LinkError};
 use crate::context::Context;
 
@@ -57,7 +58,16 @@ pub(crate) async fn receive(
         return Err(LinkError::refused(RefusalReason::TimedOut, &text));
     };
     let offer = frame?.snapshot_offer()?;
-    let Ok(_turn) = context.snapshots.incoming.try_acquire() else {
+    let turns = &context.snapshots.incoming;
+    let turn = match context.is_host {
+        // Several hosts may have thousands of snapshots for this one, so it is normal that all turns are taken.
+        true => timeout(within, turns.acquire())
+            .await
+            .ok()
+            .and_then(Result::ok),
+        false => turns.try_acquire().ok(),
+    };
+    let Some(_turn) = turn else {
         let most = context.config.snapshot_streams_max;
         let text = format!("{most} snapshots are being received here, snapshot_streams_max");
         let reason = RefusalReason::TooManyConnections;
@@ -71,14 +81,18 @@ pub(crate) async fn receive(
         told: 0,
     };
     let outcome = receiving.run(peer, offer).await?;
-    let (node, group) = (context.local.node, context.local.group);
+    let (node, group) = (link.local.node, link.local.group);
     match &outcome {
         Ok(Received::Durable) => {
             context.counters.snapshots_received.add(1);
-            tracing::info!(%node, %peer, "received {description}");
+            log_transfer!(info, context, group, %node, %peer, "received {description}");
         }
-        Ok(Received::Unneeded) => tracing::info!(%node, %peer, "{description} is not needed"),
-        Err(reason) => tracing::warn!(%node, %peer, "failed to receive {description}: {reason}"),
+        Ok(Received::Unneeded) => {
+            log_transfer!(info, context, group, %node, %peer, "{description} is not needed")
+        }
+        Err(reason) => {
+            log_transfer!(warn, context, group, %node, %peer, "failed to receive {description}: {reason}")
+        }
     }
     link.out.put_snapshot_outcome(group, &outcome.map(|_| ()))?;
     link.finish().await;
@@ -87,7 +101,11 @@ pub(crate) async fn receive(
 
 impl Receiving<'_, '_> {
     async fn run(&mut self, peer: NodeId, offer: SnapshotOffer) -> Result<Outcome, LinkError> {
-        let inbox = self.context.inbox.clone();
+        let local = self.link.local;
+        let replica = self.context.replica(local.group);
+        let Some((_, inbox)) = replica.filter(|(now, _)| now.epoch == local.epoch) else {
+            return Err(no_replica(self.context, local.group));
+        };
         let mark = offer.mark();
         // This verifies the bytes that were kept, which may take a while.
         let opening = tokio::task::spawn_blocking(move || {
@@ -118,7 +136,7 @@ impl Receiving<'_, '_> {
     }
 
     async fn tell(&mut self, kept: ContentDigest) -> Result<(), LinkError> {
-        let group = self.context.local.group;
+        let group = self.link.local.group;
         self.link.out.put_snapshot_kept(group, kept)?;
         self.link.flush().await
     }
@@ -170,7 +188,7 @@ impl Receiving<'_, '_> {
                     Err(error) => Err(error.to_string()),
                 }),
                 _ = ticks.tick() => {
-                    self.link.out.put_ping(self.context.local.group);
+                    self.link.out.put_ping(self.link.local.group);
                     self.link.flush().await?;
                 }
             }

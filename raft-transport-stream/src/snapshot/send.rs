@@ -4,15 +4,16 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use raft_core::Identity;
 use raft_core::id::Term;
 use raft_core::membership::Peer;
 use raft_core::snapshot::ContentDigest;
-use raft_core::transport::{OutboundSnapshot, SnapshotPart};
+use raft_core::transport::{Inbox, OutboundSnapshot, SnapshotPart};
 use raft_core::wire::{Frame, FrameKind, FrameLimits, Lane, SnapshotChunk, SnapshotOffer};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::connection::{Connection, LinkError};
+use crate::connection::{Connection, LinkError, Origin};
 use crate::context::Context;
 
 /// The number of parts that are read ahead of the connection.
@@ -29,6 +30,8 @@ enum Answer {
 /// One snapshot being sent.
 struct Sending<'a, 'b> {
     context: &'a Context,
+    /// The inbox of the sending replica.
+    inbox: &'a Inbox,
     to: &'a Peer,
     link: &'a mut Connection<'b>,
     term: Term,
@@ -36,35 +39,55 @@ struct Sending<'a, 'b> {
     confirmed: Arc<AtomicU64>,
 }
 
-/// Sends a snapshot and tells the node the outcome.
-pub(crate) async fn send(context: Arc<Context>, to: Peer, snapshot: OutboundSnapshot) {
+/// Sends a snapshot of the replica `local`, and tells its inbox the outcome.
+pub(crate) async fn send(
+    context: Arc<Context>,
+    (local, inbox): (Identity, Inbox),
+    to: Peer,
+    snapshot: OutboundSnapshot,
+) {
     let (term, last) = (snapshot.term, snapshot.meta.id());
-    let outcome = match stream(&context, &to, snapshot).await {
+    let outcome = match stream(&context, (local, &inbox), &to, snapshot).await {
         Ok(()) => {
             context.counters.snapshots_sent.add(1);
             Ok(())
         }
         Err(error) => {
             let (node, peer) = (context.local.node, to.id);
-            tracing::warn!(%node, %peer, address = to.address, "failed to send snapshot {last}: {error}");
+            log_transfer!(warn, context, local.group, %node, %peer, address = to.address, "failed to send snapshot {last}: {error}");
             Err(error.to_string())
         }
     };
     // A node that has stopped needs no outcome.
-    let inbox = &context.inbox;
     let _ = inbox.snapshot_sent(to.id, term, last, outcome).await;
 }
 
-async fn stream(context: &Context, to: &Peer, snapshot: OutboundSnapshot) -> Result<(), LinkError> {
+async fn stream(
+    context: &Context,
+    (local, inbox): (Identity, &Inbox),
+    to: &Peer,
+    snapshot: OutboundSnapshot,
+) -> Result<(), LinkError> {
     let turn = context.snapshots.outgoing.acquire().await;
     let _turn = turn.map_err(|_| LinkError::Stopped)?;
-    let address = context.address_of(to).unwrap_or_default();
+    let seeks = context.is_host.then_some(local.group);
+    let address = match to.address.is_empty() {
+        true => context
+            .contacts
+            .locating(to.id, seeks)
+            .other_than("")
+            .unwrap_or_default(),
+        false => to.address.clone(),
+    };
     let peer = (to.id, address.as_str());
-    let mut link = context.dial(peer, Lane::Snapshot).await?;
+    let mut link = context
+        .dial(Origin { local, seeks }, peer, Lane::Snapshot)
+        .await?;
     link.set_limits(FrameLimits::of_tail(0));
     let _open = context.counters.outbound_open.raise();
     let mut sending = Sending {
         context,
+        inbox,
         to,
         link: &mut link,
         term: snapshot.term,
@@ -94,7 +117,7 @@ async fn stream(context: &Context, to: &Peer, snapshot: OutboundSnapshot) -> Res
 
 impl Sending<'_, '_> {
     async fn run(&mut self, snapshot: OutboundSnapshot) -> Result<(), LinkError> {
-        let group = self.context.local.group;
+        let group = self.link.local.group;
         let offer = SnapshotOffer {
             term: snapshot.term,
             meta: snapshot.meta.clone(),
@@ -157,15 +180,15 @@ impl Sending<'_, '_> {
         if kept.size > 0 {
             self.context.counters.snapshots_resumed.add(1);
             let (node, peer) = (self.context.local.node, self.to.id);
-            tracing::info!(%node, %peer, "resuming {} at byte {}", offer.meta, kept.size);
+            log_transfer!(info, self.context, self.link.local.group, %node, %peer, "resuming {} at byte {}", offer.meta, kept.size);
         }
     }
 
     /// Records that the receiver has more than before, and so is alive.
     fn confirm(&mut self, kept: ContentDigest) {
         if kept.size > self.confirmed.fetch_max(kept.size, Ordering::Relaxed) {
-            let inbox = &self.context.inbox;
-            inbox.snapshot_progressed(self.to.id, self.term, kept.size);
+            self.inbox
+                .snapshot_progressed(self.to.id, self.term, kept.size);
         }
     }
 

@@ -28,7 +28,8 @@ use crate::streams::tasks::Tasks;
 ///
 /// **Thread.** `start` is called once, on the node's runtime. The futures may be dropped at any time.
 pub trait Streams: fmt::Debug + Send + Sync + 'static {
-    /// Begins to listen, as the node `local`. Tasks that are spawned in `tasks` end with the transport.
+    /// Begins to listen, as the node `local`. Tasks that are spawned in `tasks` end with the transport. For a host,
+    /// only the cluster and the node of `local` have a meaning.
     ///
     /// # Errors
     /// Those of the system, and an error if the streams cannot belong to this node.
