@@ -31,6 +31,9 @@
 //! # }
 //! ```
 //!
+//! A transport that also serves hosts is tested by [`host_transport_conformance!`](crate::host_transport_conformance),
+//! with the same backend.
+//!
 //! **The backend.** [`TransportBackend::open`] creates a transport without starting it. The suite starts it
 //! with its own inboxes and snapshot stores. All other functions have defaults, such as the time limit, the
 //! size of the largest snapshot, and the number of bytes that a transport may hold for a blocked peer.
@@ -56,6 +59,7 @@ mod blocking_reader;
 pub mod delivery;
 pub mod disturbed;
 mod endpoint;
+pub mod hosts;
 pub mod lanes;
 pub mod links;
 mod make;
@@ -66,6 +70,7 @@ pub mod resuming;
 mod running;
 mod sending;
 pub mod snapshots;
+mod station;
 pub mod stopping;
 pub mod strangers;
 
@@ -159,6 +164,28 @@ macro_rules! transport_conformance {
             a_snapshot_of_an_earlier_term_is_refused,
             a_snapshot_that_is_not_needed_is_not_sent,
             a_snapshot_that_becomes_stale_on_its_way_ends,
+        ] }
+    };
+}
+
+/// Makes a test for each property of a transport that serves a [`raft_core::host::Host`]. `$backend` makes a new
+/// [`TransportBackend`] for each of them; the suite starts some of its transports for hosts, and some for lone nodes.
+/// Run [`transport_conformance!`](crate::transport_conformance) too.
+#[macro_export]
+macro_rules! host_transport_conformance {
+    ($backend:expr $(,)?) => {
+        $crate::transport_conformance_tests! { hosts, $backend, [
+            messages_of_any_group_and_epoch_arrive,
+            a_burst_of_small_messages_arrives_whole,
+            each_host_message_arrives,
+            host_messages_pass_a_receiver_that_takes_no_entries,
+            each_snapshot_reaches_its_own_group,
+            a_snapshot_without_a_matching_replica_fails,
+            a_host_that_restarts_is_reported_and_reached_again,
+            a_host_of_a_different_cluster_is_not_heard,
+            a_host_and_a_lone_node_serve_one_group,
+            a_lone_node_hears_only_its_group_and_epoch,
+            a_host_message_finds_a_lone_node,
         ] }
     };
 }

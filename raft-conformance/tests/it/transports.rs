@@ -50,3 +50,7 @@ impl TransportBackend for Memory {
 mod memory {
     raft_conformance::transport_conformance!(super::Memory::default());
 }
+
+mod memory_of_hosts {
+    raft_conformance::host_transport_conformance!(super::Memory::default());
+}

@@ -4,6 +4,7 @@
 mod broken;
 mod copying;
 mod fault;
+mod hosts;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};

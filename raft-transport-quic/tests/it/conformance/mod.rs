@@ -19,6 +19,7 @@ use self::router::route;
 use crate::quic::kind::{Carrier, TransportConfig, bind};
 
 raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind_impatient, route));
+raft_conformance::host_transport_conformance!(Carried(bind));
 
 /// Detects lost datagrams quickly, because silence is the only sign of them.
 fn bind_impatient(at: &str, mut config: TransportConfig, local: Identity) -> io::Result<Carrier> {

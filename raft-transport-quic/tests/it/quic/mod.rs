@@ -23,6 +23,8 @@ mod end;
 mod faults;
 mod flood;
 mod goodbyes;
+#[path = "../../../../raft-transport-tcp/tests/it/loopback/hosts.rs"]
+mod hosts;
 #[path = "../../../../raft-transport-tcp/tests/it/secure/identity.rs"]
 mod identity;
 #[path = "../../../../raft-transport-tcp/tests/it/loopback/joining.rs"]

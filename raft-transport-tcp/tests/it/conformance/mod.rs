@@ -15,6 +15,7 @@ mod plaintext {
     use crate::loopback::kind::bind;
 
     raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind, relay));
+    raft_conformance::host_transport_conformance!(Carried(bind));
 }
 
 #[cfg(feature = "tls")]
@@ -23,4 +24,5 @@ mod tls {
     use crate::secure::kind::bind;
 
     raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind, relay));
+    raft_conformance::host_transport_conformance!(Carried(bind));
 }

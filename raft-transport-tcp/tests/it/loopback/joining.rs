@@ -63,7 +63,7 @@ async fn a_message_for_nobody_knows_whom_is_dropped_and_counted() {
 
 /// Counts the commands that it applies.
 #[derive(Debug, Default)]
-struct Counter(u64);
+pub(crate) struct Counter(u64);
 
 impl StateMachine for Counter {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
@@ -86,7 +86,7 @@ impl StateMachine for Counter {
     }
 }
 
-fn bind(id: u64, listen: &str) -> Carrier {
+pub(crate) fn bind(id: u64, listen: &str) -> Carrier {
     kind::bind(listen, TransportConfig::default(), identity(id, "test", 0)).unwrap()
 }
 

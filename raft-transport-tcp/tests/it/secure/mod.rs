@@ -14,6 +14,8 @@ mod chains;
 mod end;
 #[path = "../loopback/faults.rs"]
 mod faults;
+#[path = "../loopback/hosts.rs"]
+mod hosts;
 mod identity;
 #[path = "../loopback/joining.rs"]
 mod joining;

@@ -1,0 +1,267 @@
+//! Properties of a transport that serves a [`Host`](raft_core::host::Host). They are the tests of
+//! [`host_transport_conformance!`](crate::host_transport_conformance).
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use raft_core::Identity;
+use raft_core::id::{ClusterId, RecoveryEpoch};
+use raft_core::message::Message;
+use raft_core::transport::{HOST_MESSAGE_BYTES_MAX, Inbound};
+
+use super::backend::{TransportBackend, Verdict};
+use super::make::{append, bodies, heartbeat, identity, payload};
+use super::running::run;
+use super::sending::State;
+use super::station::{INBOX_BYTES, Station, of_group};
+
+const GREETING: Bytes = Bytes::from_static(b"greeting");
+
+/// The receiver gets the messages of groups that it lacks, and of different epochs, because it answers them itself.
+pub fn messages_of_any_group_and_epoch_arrive(backend: &mut dyn TransportBackend) -> Verdict {
+    run(backend, async |net| {
+        let (one, mut two) = (net.host(1), net.host(2));
+        two.add(identity(2));
+        for (number, body) in (0..).zip(bodies()) {
+            let from = in_epoch(one.mouth.in_group(6 + number % 3), number % 4);
+            two.hear((&one.mouth, from), body).await;
+        }
+        Verdict::Held
+    })
+}
+
+/// A host sends thousands of small messages in one turn. A working connection with an idle receiver loses none.
+pub fn a_burst_of_small_messages_arrives_whole(backend: &mut dyn TransportBackend) -> Verdict {
+    run(backend, async |net| {
+        let (one, mut two) = (net.host(1), net.host(2));
+        let peer = two.peer();
+        for (body, count) in [(heartbeat(), 10_000), (append(10), 4_000)] {
+            two.hear((&one.mouth, one.mouth.local), body.clone()).await;
+            let groups = 100..100 + count;
+            for group in groups.clone() {
+                one.mouth
+                    .say(one.mouth.in_group(group), &peer, body.clone());
+            }
+            let mut missing: BTreeSet<u64> = groups.collect();
+            let is_last = |next: &Inbound| {
+                if let Inbound::Envelope { message, .. } = next
+                    && message.body == body
+                {
+                    missing.remove(&message.group.get());
+                }
+                missing.is_empty()
+            };
+            two.expect("the whole burst arrives", || {}, is_last).await;
+        }
+        Verdict::Held
+    })
+}
+
+/// Host messages of every size arrive, and a later one does not replace an earlier one that waits.
+pub fn each_host_message_arrives(backend: &mut dyn TransportBackend) -> Verdict {
+    run(backend, async |net| {
+        let (one, mut two) = (net.host(1), net.host(2));
+        for bytes in [0, HOST_MESSAGE_BYTES_MAX, 1] {
+            two.hear_host(&one.mouth, &payload(bytes)).await;
+        }
+        let mut missing: BTreeSet<Bytes> = (10..26).map(payload).collect();
+        for data in &missing {
+            one.mouth.tell_host(&two.peer(), data.clone());
+        }
+        let is_last = |next: &Inbound| {
+            if let Inbound::HostMessage { data, .. } = next {
+                missing.remove(data);
+            }
+            missing.is_empty()
+        };
+        two.expect("16 host messages in a row arrive", || {}, is_last)
+            .await;
+        Verdict::Held
+    })
+}
+
+/// Host messages show that a host is alive, so they pass while entries wait.
+pub fn host_messages_pass_a_receiver_that_takes_no_entries(
+    backend: &mut dyn TransportBackend,
+) -> Verdict {
+    run(backend, async |net| {
+        let (one, mut two) = (net.host(1), net.host(2));
+        let (from, entries) = (one.mouth.local, append(INBOX_BYTES as usize / 4));
+        two.hear((&one.mouth, from), append(1)).await;
+        two.takes_entries = false;
+        for round in 0..16 {
+            one.mouth.say(from, &two.peer(), entries.clone());
+            two.hear_host(&one.mouth, &payload(round)).await;
+        }
+        Verdict::Held
+    })
+}
+
+/// The groups are added after the start, and send at the same time.
+pub fn each_snapshot_reaches_its_own_group(backend: &mut dyn TransportBackend) -> Verdict {
+    run(backend, async |net| {
+        let (mut one, mut two) = (net.host(1), net.host(2));
+        two.hear_host(&one.mouth, &GREETING).await;
+        let groups = [(1, 0), (2, 1_000), (3, 1 << 20)].map(|(group, size)| {
+            let [from, to] = [&one, &two].map(|host| host.add(host.mouth.in_group(group)));
+            (from, to, State::of(size))
+        });
+        let snapshots = groups.each_ref().map(|(from, _, state)| (from, *state));
+        let outcomes = one.transfer(&two.peer(), &snapshots).await;
+        assert_eq!(outcomes, [Ok(()), Ok(()), Ok(())], "a snapshot failed");
+        let mut untold = BTreeSet::from(groups.each_ref().map(|(_, to, _)| to.identity.group));
+        let is_last = |next: &Inbound| {
+            untold.retain(|it| {
+                !matches!(of_group(next, *it), Some(Inbound::SnapshotReceived { .. }))
+            });
+            untold.is_empty()
+        };
+        two.expect("each group is told of its snapshot", || {}, is_last)
+            .await;
+        for (_, to, state) in groups {
+            to.shelf.assert_holds(state);
+        }
+        Verdict::Held
+    })
+}
+
+/// The receiver lacks the group, or has a different epoch of it.
+pub fn a_snapshot_without_a_matching_replica_fails(backend: &mut dyn TransportBackend) -> Verdict {
+    run(backend, async |net| {
+        let (mut one, two) = (net.host(1), net.host(2));
+        let receiver = two.add(in_epoch(identity(2), 1));
+        let [usual, unknown] = [7, 8].map(|group| one.add(one.mouth.in_group(group)));
+        let snapshots = [(&usual, State::of(1_000)), (&unknown, State::of(1_000))];
+        let outcomes = one.transfer(&two.peer(), &snapshots).await;
+        assert!(
+            outcomes.iter().all(Result::is_err),
+            "a snapshot without a replica was accepted"
+        );
+        receiver
+            .shelf
+            .assert_empty("a snapshot of a different epoch arrived");
+        Verdict::Held
+    })
+}
+
+/// The notice goes to the inbox of the host, not to that of a group.
+pub fn a_host_that_restarts_is_reported_and_reached_again(
+    backend: &mut dyn TransportBackend,
+) -> Verdict {
+    run(backend, async |net| {
+        let (mut one, mut two) = (net.host(1), net.host(2));
+        let (mouth, peer) = (one.mouth.clone(), two.peer());
+        two.hear_host(&mouth, &GREETING).await;
+        two.stop().await;
+        let is_it = |next: &Inbound| matches!(next, Inbound::Unreachable(id) if *id == peer.id);
+        let send = || mouth.tell_host(&peer, GREETING);
+        one.expect("the host is told that its peer is unreachable", send, is_it)
+            .await;
+        let mut two = net.host_at(identity(2), Some(&peer.address));
+        two.hear_host(&mouth, &GREETING).await;
+        Verdict::Held
+    })
+}
+
+/// Two clusters have each other's addresses. The friend's messages take as long as the stranger's would.
+pub fn a_host_of_a_different_cluster_is_not_heard(backend: &mut dyn TransportBackend) -> Verdict {
+    run(backend, async |net| {
+        let (mut one, friend) = (net.host(1), net.host(3));
+        let cluster = ClusterId::from_name("another");
+        let stranger = net
+            .host_at(
+                Identity {
+                    cluster,
+                    ..identity(2)
+                },
+                None,
+            )
+            .mouth;
+        for round in 0..ROUNDS {
+            stranger.tell_host(&one.peer(), GREETING);
+            stranger.say(stranger.local, &one.peer(), heartbeat());
+            one.hear_host(&friend.mouth, &payload(round)).await;
+        }
+        let is_foreign = |seen: &Inbound| matches!(seen, Inbound::HostMessage { from, .. } if *from == stranger.local.node);
+        let is_heard = one.seen.iter().any(is_foreign) || one.messages().next().is_some();
+        assert!(!is_heard, "a foreign host was heard");
+        Verdict::Held
+    })
+}
+
+/// Messages and snapshots pass in both directions, although the host first sends for a different group.
+pub fn a_host_and_a_lone_node_serve_one_group(backend: &mut dyn TransportBackend) -> Verdict {
+    run(backend, async |net| {
+        let (mut host, (mut lone, alone)) = (net.host(1), net.lone(2, None));
+        let (other, hosted) = (host.add(host.mouth.in_group(8)), host.add(identity(1)));
+        for body in [heartbeat(), append(100_000)] {
+            host.mouth.say(other.identity, &lone.peer(), body.clone());
+            lone.hear((&host.mouth, hosted.identity), body.clone())
+                .await;
+            host.hear((&lone.mouth, alone.identity), body).await;
+        }
+        let state = State::of(300_000);
+        let down = host.transfer(&lone.peer(), &[(&hosted, state)]).await;
+        let up = lone.transfer(&host.peer(), &[(&alone, state)]).await;
+        assert_eq!([down, up], [[Ok(())], [Ok(())]], "a snapshot failed");
+        alone.shelf.assert_holds(state);
+        hosted.shelf.assert_holds(state);
+        Verdict::Held
+    })
+}
+
+/// A lone node cannot check the epoch of a message itself.
+pub fn a_lone_node_hears_only_its_group_and_epoch(backend: &mut dyn TransportBackend) -> Verdict {
+    run(backend, async |net| {
+        let (host, (mut lone, _)) = (net.host(1), net.lone(2, None));
+        let own = host.add(identity(1)).identity;
+        for round in 0..ROUNDS {
+            for foreign in [host.mouth.in_group(8), in_epoch(own, 1)] {
+                host.mouth.say(foreign, &lone.peer(), append(round));
+            }
+            lone.hear((&host.mouth, own), append(round)).await;
+        }
+        let is_own = |it: &Message| (it.group, it.term.get()) == (own.group, own.epoch.get());
+        assert!(
+            lone.messages().all(is_own),
+            "a lone node heard a different group or epoch"
+        );
+        Verdict::Held
+    })
+}
+
+/// The host is told each time that the node has started, also while it lacks the node's group. At last the node is a host.
+pub fn a_host_message_finds_a_lone_node(backend: &mut dyn TransportBackend) -> Verdict {
+    run(backend, async |net| {
+        let (mut host, (lone, _)) = (net.host(1), net.lone(2, None));
+        let address = lone.peer().address;
+        finds(&mut host, &lone).await;
+        host.add(identity(1));
+        lone.stop().await;
+        let (mut lone, _) = net.lone(2, Some(&address));
+        lone.hear((&host.mouth, identity(1)), heartbeat()).await;
+        // This reads the earlier notices, which are ahead of it in the lane.
+        host.hear((&lone.mouth, identity(2)), heartbeat()).await;
+        finds(&mut host, &lone).await;
+        lone.stop().await;
+        let mut upgraded = net.host_at(identity(2), Some(&address));
+        upgraded.hear_host(&host.mouth, &GREETING).await;
+        Verdict::Held
+    })
+}
+
+/// How often a stranger tries to be heard.
+const ROUNDS: usize = 30;
+
+async fn finds(host: &mut Station, lone: &Station) {
+    let (mouth, peer) = (host.mouth.clone(), lone.peer());
+    let is_it = |next: &Inbound| matches!(next, Inbound::LoneNode(id) if *id == peer.id);
+    let send = || mouth.tell_host(&peer, GREETING);
+    host.expect("the host is told of the lone node", send, is_it)
+        .await;
+}
+
+fn in_epoch(identity: Identity, epoch: u64) -> Identity {
+    let epoch = RecoveryEpoch::new(epoch);
+    Identity { epoch, ..identity }
+}

@@ -1,0 +1,317 @@
+//! Simulates a host, or a lone node that a host talks to: its transport, and the receiving end of its inbox.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::Identity;
+use raft_core::id::{GroupId, NodeId, Term};
+use raft_core::membership::Peer;
+use raft_core::message::{Body, Message};
+use raft_core::transport::{Envelope, HostIdentity, Inbound, Inbox, InboxReceiver};
+use tokio::time::timeout;
+
+use super::backend::Endpoint;
+use super::endpoint::Patience;
+use super::make;
+use super::receiving::Shelf;
+use super::running::Net;
+use super::sending::{Source, State};
+
+/// A host or a lone node that was started.
+pub(super) struct Station {
+    pub(super) mouth: Mouth,
+    inbox: Inbox,
+    receiver: InboxReceiver,
+    /// Whether the lane for entries is read.
+    pub(super) takes_entries: bool,
+    /// Everything that has arrived.
+    pub(super) seen: Vec<Inbound>,
+    patience: Patience,
+}
+
+/// The sending part of a station.
+#[derive(Clone)]
+pub(super) struct Mouth {
+    /// Of a host: its replica of the usual group, which it need not run.
+    pub(super) local: Identity,
+    is_host: bool,
+    endpoint: Endpoint,
+}
+
+/// A replica of a station.
+pub(super) struct Replica {
+    pub(super) identity: Identity,
+    pub(super) shelf: Shelf,
+    inbox: Inbox,
+}
+
+pub(super) const INBOX_BYTES: u32 = 4 << 20;
+/// The first and the longest pause before something that may be lost is sent again.
+const AGAIN: Duration = Duration::from_millis(5);
+const AGAIN_MAX: Duration = Duration::from_secs(1);
+
+impl Net<'_> {
+    /// Starts a host of the usual cluster, without groups.
+    pub(super) fn host(&mut self, node: u64) -> Station {
+        self.host_at(make::identity(node), None)
+    }
+
+    pub(super) fn host_at(&mut self, local: Identity, listen: Option<&str>) -> Station {
+        let host = self.station(local, true, listen, Inbox::for_host(INBOX_BYTES));
+        let (identity, inbox) = (
+            HostIdentity::new(local.cluster, local.node),
+            host.inbox.clone(),
+        );
+        let started = host.mouth.endpoint.transport().start_host(identity, inbox);
+        started.expect("a transport that starts for a host");
+        host
+    }
+
+    /// Starts a lone node of the usual group.
+    pub(super) fn lone(&mut self, node: u64, listen: Option<&str>) -> (Station, Replica) {
+        let (identity, (shelf, _)) = (make::identity(node), Shelf::keeping(u64::MAX));
+        let inbox = Inbox::new(INBOX_BYTES, Arc::new(shelf.clone()));
+        let lone = self.station(identity, false, listen, inbox);
+        let inbox = lone.inbox.clone();
+        let started = lone
+            .mouth
+            .endpoint
+            .transport()
+            .start(identity, inbox.clone());
+        started.expect("a transport that starts");
+        (
+            lone,
+            Replica {
+                identity,
+                shelf,
+                inbox,
+            },
+        )
+    }
+
+    fn station(
+        &mut self,
+        local: Identity,
+        is_host: bool,
+        listen: Option<&str>,
+        (inbox, receiver): (Inbox, InboxReceiver),
+    ) -> Station {
+        let endpoint = self.backend.open(local, listen);
+        Station {
+            mouth: Mouth {
+                local,
+                is_host,
+                endpoint,
+            },
+            inbox,
+            receiver,
+            takes_entries: true,
+            seen: Vec::new(),
+            patience: self.patience(),
+        }
+    }
+}
+
+impl Station {
+    pub(super) fn peer(&self) -> Peer {
+        Peer {
+            id: self.mouth.local.node,
+            address: self.mouth.endpoint.address(),
+        }
+    }
+
+    /// Starts a replica in a host.
+    pub(super) fn add(&self, identity: Identity) -> Replica {
+        let (shelf, _) = Shelf::keeping(u64::MAX);
+        let inbox = self.inbox.add_group(identity, 1, Arc::new(shelf.clone()));
+        Replica {
+            identity,
+            shelf,
+            inbox,
+        }
+    }
+
+    /// Stops the transport, and waits for its last task if the backend supports this.
+    pub(super) async fn stop(&self) {
+        self.mouth.endpoint.transport().stop();
+        if let Some(ended) = self.mouth.endpoint.end() {
+            self.patience
+                .wait(ended, "the last task ends after a stop")
+                .await;
+        }
+    }
+
+    /// Calls `send` repeatedly, until something arrives for which `is_it` is true.
+    pub(super) async fn expect(
+        &mut self,
+        what: &str,
+        send: impl Fn(),
+        mut is_it: impl FnMut(&Inbound) -> bool,
+    ) {
+        let patience = self.patience;
+        let arrives = async {
+            let mut pause = AGAIN;
+            loop {
+                send();
+                if timeout(pause, self.seek(&mut is_it)).await.is_ok() {
+                    return;
+                }
+                pause = (pause * 2).min(AGAIN_MAX);
+            }
+        };
+        patience.wait(arrives, what).await;
+    }
+
+    async fn seek(&mut self, mut is_it: impl FnMut(&Inbound) -> bool) {
+        loop {
+            let next = tokio::select! {
+                biased;
+                next = self.receiver.control.recv() => next,
+                next = self.receiver.bulk.recv(), if self.takes_entries => next,
+            };
+            let mut next = next.expect("the property holds the inbox");
+            if let Inbound::Message(_, share) | Inbound::Envelope { share, .. } = &mut next {
+                *share = None;
+            }
+            let is_found = is_it(&next);
+            self.seen.push(next);
+            if is_found {
+                return;
+            }
+        }
+    }
+
+    /// Waits until a message of the replica `from` has arrived unchanged: in an envelope between hosts, otherwise without.
+    pub(super) async fn hear(&mut self, (mouth, from): (&Mouth, Identity), body: Body) {
+        let (peer, joins_hosts) = (self.peer(), mouth.is_host && self.mouth.is_host);
+        let sent = message(from, peer.id, body);
+        let (kind, group, to) = (sent.body.name(), from.group, peer.id);
+        let what = format!(
+            "{kind} of group {group} in epoch {} arrives at node {to}",
+            from.epoch
+        );
+        let is_it = |next: &Inbound| match next {
+            Inbound::Envelope { epoch, message, .. } => {
+                joins_hosts && *epoch == from.epoch && *message == sent
+            }
+            Inbound::Message(message, _) => !joins_hosts && *message == sent,
+            _ => false,
+        };
+        self.expect(&what, || mouth.say(from, &peer, sent.body.clone()), is_it)
+            .await;
+    }
+
+    /// Waits until a host message from `mouth` has arrived unchanged.
+    pub(super) async fn hear_host(&mut self, mouth: &Mouth, sent: &Bytes) {
+        let (peer, sender) = (self.peer(), mouth.local.node);
+        let what = format!("a host message of {} bytes arrives", sent.len());
+        let is_it = |next: &Inbound| matches!(next, Inbound::HostMessage { from, data } if *from == sender && data == sent);
+        self.expect(&what, || mouth.tell_host(&peer, sent.clone()), is_it)
+            .await;
+    }
+
+    /// Sends a snapshot of each replica at the same time, and waits for their outcomes.
+    pub(super) async fn transfer(
+        &mut self,
+        to: &Peer,
+        snapshots: &[(&Replica, State)],
+    ) -> Vec<Result<(), String>> {
+        let transport = self.mouth.endpoint.transport();
+        for (replica, state) in snapshots {
+            let snapshot = Source::from(*state).outbound();
+            if self.mouth.is_host {
+                let (identity, inbox) = (replica.identity, replica.inbox.clone());
+                let snapshot = Box::new(snapshot);
+                transport.send_envelope(
+                    to,
+                    Envelope::Snapshot {
+                        identity,
+                        inbox,
+                        snapshot,
+                    },
+                );
+            } else {
+                transport.send_snapshot(to, snapshot);
+            }
+        }
+        let (mut outcomes, is_host) = (Vec::new(), self.mouth.is_host);
+        let is_last = |next: &Inbound| {
+            for (replica, _) in snapshots {
+                let notice = match is_host {
+                    true => of_group(next, replica.identity.group),
+                    false => Some(next),
+                };
+                if let Some(Inbound::SnapshotSent { outcome, .. }) = notice {
+                    outcomes.push(outcome.clone());
+                }
+            }
+            outcomes.len() == snapshots.len()
+        };
+        self.expect(
+            "each replica is told the outcome of its snapshot",
+            || {},
+            is_last,
+        )
+        .await;
+        outcomes
+    }
+
+    /// The messages of groups that have arrived.
+    pub(super) fn messages(&self) -> impl Iterator<Item = &Message> {
+        self.seen.iter().filter_map(|seen| match seen {
+            Inbound::Message(message, _) | Inbound::Envelope { message, .. } => Some(message),
+            _ => None,
+        })
+    }
+}
+
+impl Mouth {
+    /// Sends a message of the replica `from`.
+    pub(super) fn say(&self, from: Identity, to: &Peer, body: Body) {
+        let (transport, epoch) = (self.endpoint.transport(), from.epoch);
+        let message = message(from, to.id, body);
+        match self.is_host {
+            true => transport.send_envelope(to, Envelope::Message { epoch, message }),
+            false => transport.send(to, message),
+        }
+    }
+
+    pub(super) fn tell_host(&self, to: &Peer, data: Bytes) {
+        self.endpoint
+            .transport()
+            .send_envelope(to, Envelope::Host(data));
+    }
+
+    /// The identity of a host's replica in a different group.
+    pub(super) fn in_group(&self, group: u64) -> Identity {
+        let group = GroupId::new(group);
+        Identity {
+            group,
+            ..self.local
+        }
+    }
+}
+
+/// The notice in `inbound`, if it was given to the inbox of `group`.
+pub(super) fn of_group(inbound: &Inbound, group: GroupId) -> Option<&Inbound> {
+    match inbound {
+        Inbound::OfGroup {
+            group: own, notice, ..
+        } if *own == group => Some(notice),
+        _ => None,
+    }
+}
+
+/// A message whose term is the sender's recovery epoch, so that a receiver can tell it without an envelope.
+fn message(from: Identity, to: NodeId, body: Body) -> Message {
+    Message {
+        group: from.group,
+        from: from.node,
+        incarnation: from.incarnation,
+        founding: None,
+        to,
+        term: Term::new(from.epoch.get()),
+        body,
+    }
+}
