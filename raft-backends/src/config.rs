@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft_core::config::Config;
-use raft_core::store::Stores;
+use raft_core::store::{HostStore, Stores};
 use raft_core::transport::Transport;
 use raft_transport_stream::TransportConfig;
 #[cfg(any(feature = "tls", feature = "quic"))]
@@ -97,6 +97,15 @@ impl BackendConfig {
     /// [`OpenError`] if they are in use, corrupt or of a different kind.
     pub fn open_stores(&self) -> Result<Stores, OpenError> {
         self.store_config().open()
+    }
+
+    /// Opens the store of a [`Host`](raft_core::host::Host), and creates it if the directory is empty. To repair corrupt
+    /// groups, use [`StoreConfig::open_or_rebuild_host`].
+    ///
+    /// # Errors
+    /// As [`Self::open_stores`].
+    pub fn open_host(&self) -> Result<Box<dyn HostStore>, OpenError> {
+        self.store_config().open_host()
     }
 
     /// Binds the address where the node listens for the others. Call it within a tokio runtime.

@@ -48,6 +48,9 @@
 //! }
 //! ```
 //!
+//! For many groups in one process, pass [`BackendConfig::open_host`] to
+//! [`Host::builder_boxed`](raft_core::host::Host::builder_boxed).
+//!
 //! # Features
 //!
 //! Each backend is compiled by the feature of its name: `wal`, `redb` and `rocksdb`; `tls`, `quic` and

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use raft_core::id::GroupId;
-use raft_core::memory::MemoryStores;
-use raft_core::store::{ReadOnlyStores, StoreError, Stores};
+use raft_core::memory::{MemoryHostStores, MemoryStores};
+use raft_core::store::{DirectoryPerGroup, HostStore, ReadOnlyStores, StoreError, Stores};
 
 use crate::kinds::{NotCompiled, StoreKind};
 use crate::sections::{RedbSection, RocksdbSection, WalSection};
@@ -128,6 +128,51 @@ impl StoreConfig {
         rebuilt.map_err(|source| OpenError::of(directory, source))
     }
 
+    /// Opens the store of a [`Host`](raft_core::host::Host), and creates it if the directory is empty. A store in memory
+    /// is new each time, and uses no directory.
+    ///
+    /// # Errors
+    /// [`OpenError`].
+    pub fn open_host(&self) -> Result<Box<dyn HostStore>, OpenError> {
+        self.host(false)
+    }
+
+    /// As [`Self::open_host`], but [rebuilds](Self::rebuild) the stores of each corrupt group, if this kind of store can.
+    /// Only for a host whose groups all have a quorum without it.
+    ///
+    /// # Errors
+    /// [`OpenError`], also for corruption that this kind of store cannot repair.
+    pub fn open_or_rebuild_host(&self) -> Result<Box<dyn HostStore>, OpenError> {
+        self.host(true)
+    }
+
+    fn host(&self, rebuilds: bool) -> Result<Box<dyn HostStore>, OpenError> {
+        self.refuse_other_kind()?;
+        self.kind.compiled()?;
+        if !self.kind.is_durable() {
+            return Ok(Box::new(MemoryHostStores::new().open()));
+        }
+        let mut group = self.clone();
+        let open = move |directory: &Path| {
+            directory.clone_into(&mut group.directory);
+            let opened = match group.open() {
+                Err(error) if rebuilds && error.is_damage() => group.rebuild(&error.to_string()),
+                opened => opened,
+            };
+            opened.map_err(|error| match error {
+                OpenError::Store { source, .. } => source,
+                other => StoreError::Misuse {
+                    place: directory.display().to_string(),
+                    detail: other.to_string(),
+                },
+            })
+        };
+        match DirectoryPerGroup::new(&self.directory, open) {
+            Ok(store) => Ok(Box::new(store)),
+            Err(source) => Err(OpenError::of(&self.directory, source)),
+        }
+    }
+
     /// Opens the store without writing or creating anything.
     ///
     /// # Errors
@@ -227,6 +272,22 @@ mod tests {
             let memory = StoreConfig::new(StoreKind::Memory, place.path());
             let error = memory.open().unwrap_err().to_string();
             assert!(error.contains(&format!("store = \"{kind}\"")), "{error}");
+        }
+    }
+
+    #[test]
+    fn every_store_keeps_the_groups_of_a_host() {
+        let group = GroupId::new(7);
+        for kind in StoreKind::all_compiled() {
+            let place = tempfile::tempdir().unwrap();
+            let config = StoreConfig::new(kind, place.path());
+            let mut store = config.open_host().unwrap();
+            store.put(group, b"orders").unwrap();
+            drop(store.open(group).unwrap());
+            store.commit().unwrap();
+            drop(store);
+            let catalog = config.open_or_rebuild_host().unwrap().catalog().unwrap();
+            assert_eq!(catalog.len(), usize::from(kind.is_durable()), "{kind}");
         }
     }
 
