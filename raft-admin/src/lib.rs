@@ -72,3 +72,5 @@ pub use cli::offline::{DescribeCommand, OfflineCommand, inspect, migrate, recove
 #[cfg(feature = "client")]
 pub use cli::online;
 pub use cli::{failure, terminal};
+#[cfg(feature = "server")]
+pub use server::host_router;

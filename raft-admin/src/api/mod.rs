@@ -1,6 +1,7 @@
 //! The requests and responses of the admin API. The server and the command line share them.
 
 mod about;
+mod host;
 mod members;
 mod node;
 mod problem;
@@ -9,6 +10,8 @@ pub(crate) mod samples;
 mod settings;
 
 pub(crate) use about::{About, Clock, Extended};
+pub(crate) use host::{Drained, Rebalanced, link_name, state_name};
+pub use host::{GroupList, GroupReport, HostReport, HostView, NewGroup, PeerReport};
 pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferred};
 pub(crate) use node::now;
 pub use node::{EventReport, MemberReport, NodeReport, NodeView, ProgressReport};

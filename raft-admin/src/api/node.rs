@@ -242,6 +242,6 @@ fn progress(raft: &RaftStatus, id: NodeId) -> Option<ProgressReport> {
     raft.peers.iter().find(|peer| peer.id == id).map(of_peer)
 }
 
-fn millis(time: std::time::Duration) -> u64 {
+pub(super) fn millis(time: std::time::Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -8,6 +8,7 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTI
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use raft_core::consensus::{ChangeRefusal, TransferError};
+use raft_core::host::GroupError;
 use raft_core::id::NodeId;
 use raft_core::node::{
     ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
@@ -27,7 +28,7 @@ const BODY_TOO_LARGE: &str =
 #[error("{message}")]
 pub struct Problem {
     /// The kind of the error for programs: `not_leader`, `refused`, `unavailable` (nothing was done, and a later
-    /// attempt may succeed), `unknown`, `stopped`, `not_local`,
+    /// attempt may succeed), `unknown`, `stopped`, `no_replica` (the host has no replica of the group), `not_local`,
     /// `no_token`, `no_certificate`, `no_right` or `other_site`.
     pub code: String,
     /// The error and how to fix it, for people.
@@ -163,6 +164,20 @@ impl From<TransferLeadershipError> for Problem {
             TransferLeadershipError::Failed(
                 TransferError::OtherLeader(_) | TransferError::Unknown(_),
             ) => Self::unknown(&error),
+            other => Self::refused(&other),
+        }
+    }
+}
+
+impl From<GroupError> for Problem {
+    fn from(error: GroupError) -> Self {
+        match error {
+            GroupError::Stopped(reason) => reason.into(),
+            GroupError::Unknown(_) => Self::new(StatusCode::NOT_FOUND, "no_replica", &error),
+            GroupError::InvalidLabel | GroupError::InvalidMembership(_) => {
+                Self::new(StatusCode::BAD_REQUEST, "refused", &error)
+            }
+            GroupError::NoLeader(_) | GroupError::NotDeleted { .. } => Self::unknown(&error),
             other => Self::refused(&other),
         }
     }

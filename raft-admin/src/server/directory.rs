@@ -39,6 +39,31 @@ pub(super) struct Entry {
     pub(super) url: String,
     /// The start of the node's API, by the clock of its machine. A later announcement replaces an earlier one.
     since: u64,
+    /// Whether the URL is that of a host, which serves each group below it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_host: bool,
+}
+
+impl Entry {
+    /// The entry as a lone node of `group` needs it.
+    pub(super) fn for_group(&self, group: u64) -> Self {
+        Self {
+            url: match self.is_host {
+                true => format!("{}/groups/{group}", self.url),
+                false => self.url.clone(),
+            },
+            since: self.since,
+            is_host: false,
+        }
+    }
+
+    /// Reverses [`Entry::for_group`].
+    pub(super) fn for_host(mut self, group: u64) -> Self {
+        if let Some(url) = self.url.strip_suffix(&format!("/groups/{group}")) {
+            (self.url, self.is_host) = (url.to_owned(), true);
+        }
+        self
+    }
 }
 
 /// The number of URLs that a node remembers. No group is as large.
@@ -52,7 +77,15 @@ impl Directory {
         let trimmed = |url: String| url.trim_end_matches('/').to_owned();
         let own = url.map(|url| {
             let (url, since) = (trimmed(url), now());
-            (own.get(), Entry { url, since })
+            let is_host = false;
+            (
+                own.get(),
+                Entry {
+                    url,
+                    since,
+                    is_host,
+                },
+            )
         });
         Self {
             own: own.as_ref().map(|(own, _)| *own),
@@ -65,6 +98,26 @@ impl Directory {
 
     pub(super) fn url(&self, node: u64) -> Option<String> {
         self.known().get(&node).map(|entry| entry.url.clone())
+    }
+
+    /// The URL at which a host or a lone node serves a group.
+    pub(super) fn url_of_group(&self, node: u64, group: u64) -> Option<String> {
+        Some(self.known().get(&node)?.for_group(group).url)
+    }
+
+    /// The hosts whose URLs are known.
+    pub(super) fn hosts(&self) -> Vec<u64> {
+        let known = self.known();
+        let hosts = known.iter().filter(|(_, entry)| entry.is_host);
+        hosts.map(|(node, _)| *node).collect()
+    }
+
+    /// Announces this process as a host from now on.
+    pub(super) fn mark_as_host(&self) {
+        let mut known = self.known();
+        if let Some(own) = self.own.and_then(|own| known.get_mut(&own)) {
+            own.is_host = true;
+        }
     }
 
     /// The nodes whose URLs are known.
@@ -200,6 +253,7 @@ mod tests {
         Entry {
             url: url.into(),
             since,
+            is_host: false,
         }
     }
 

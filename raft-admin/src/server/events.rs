@@ -8,12 +8,13 @@ use std::time::Duration;
 use axum::body::Bytes;
 use raft_core::config::SettingChange;
 use raft_core::consensus::Leadership;
+use raft_core::host::{Host, HostEvent};
 use raft_core::id::{LogIndex, NodeId};
-use raft_core::node::{Node, NodeEvent};
+use raft_core::node::{EventStream, Node, NodeEvent, StopReason};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use crate::api::{EventReport, now};
+use crate::api::{EventReport, link_name, now};
 use crate::http::OpenStream;
 
 /// The last events of a node.
@@ -27,20 +28,37 @@ pub(super) struct RecentEvents {
 impl RecentEvents {
     /// Collects the events of `node` until it stops or nobody needs them any more.
     pub(super) fn of(node: &Node) -> Arc<Self> {
+        let mut lost = LostPeers::default();
+        let tell = move |event: &NodeEvent| (!lost.is_repeated(event)).then(|| told(event));
+        Self::collect(node.id(), node.events(), tell)
+    }
+
+    /// As [`RecentEvents::of`], for the events of a host that need attention.
+    pub(super) fn of_host(host: &Host) -> Arc<Self> {
+        Self::collect(host.id(), host.events(), told_of_host)
+    }
+
+    /// Takes no handle, because that would keep the node running.
+    fn collect<E: Clone + Send + 'static>(
+        id: NodeId,
+        mut events: EventStream<E>,
+        mut tell: impl FnMut(&E) -> Option<(&'static str, String)> + Send + 'static,
+    ) -> Arc<Self> {
         let recent = Arc::new(Self::default());
-        let keeper = Arc::downgrade(&recent);
-        // A handle would keep the node running.
-        let (id, mut events) = (node.id().get(), node.events());
+        let (keeper, mut added) = (Arc::downgrade(&recent), recent.added.subscribe());
         tokio::spawn(async move {
-            let mut lost = LostPeers::default();
-            while let Some(event) = events.next().await {
-                let Some(recent) = keeper.upgrade() else {
-                    return;
-                };
-                if !lost.is_repeated(&event) {
-                    let (kind, text) = told(&event);
-                    recent.add(id, kind, text);
+            let collects = async {
+                while let Some(event) = events.next().await {
+                    if let (Some((kind, text)), Some(recent)) = (tell(&event), keeper.upgrade()) {
+                        recent.add(id.get(), kind, text);
+                    }
                 }
+            };
+            // An idle group has no further event that could end the task.
+            let is_dropped = async { while added.changed().await.is_ok() {} };
+            tokio::select! {
+                () = collects => {}
+                () = is_dropped => {}
             }
         });
         recent
@@ -206,6 +224,25 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
         Stopped(reason) => (STOPPED, reason.to_string()),
         // An event of a later version of the library.
         other => ("other", format!("{other:?}")),
+    }
+}
+
+/// `None` for routine events, of which a host has too many.
+fn told_of_host(event: &HostEvent) -> Option<(&'static str, String)> {
+    match event {
+        HostEvent::Stopped {
+            reason: StopReason::Shutdown,
+            ..
+        } => None,
+        HostEvent::Stopped { group, reason } => {
+            Some(("group_stopped", format!("group {group}: {reason}")))
+        }
+        HostEvent::Failed { error, .. } => Some(("group_failed", error.to_string())),
+        HostEvent::LinkChanged { peer, link } => {
+            let text = format!("the link with host {peer} is {}", link_name(*link));
+            Some(("link_changed", text))
+        }
+        _ => None,
     }
 }
 

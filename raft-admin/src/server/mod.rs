@@ -1,4 +1,5 @@
-//! The admin API of a node, to be mounted in the HTTP server of a service.
+//! The admin API of a node, to be mounted in the HTTP server of a service. [`router`] serves these routes;
+//! [`host_router`] serves them for each group of a host.
 //!
 //! | request | response | permission |
 //! |---|---|---|
@@ -30,9 +31,11 @@
 
 mod access;
 mod directory;
+mod endpoint;
 mod events;
 mod fence;
 mod history;
+mod host_state;
 mod metrics;
 mod options;
 mod routes;
@@ -41,9 +44,9 @@ mod survey;
 mod tasks;
 
 pub use crate::api::{
-    ChangeRequest, Changed, EventReport, MemberReport, NewMember, NodeReport, NodeView, Problem,
-    ProgressReport, SettingReport, SettingValues, SettingsChanged, SettingsReport, TransferRequest,
-    Transferred,
+    ChangeRequest, Changed, EventReport, GroupList, GroupReport, HostReport, HostView,
+    MemberReport, NewGroup, NewMember, NodeReport, NodeView, PeerReport, Problem, ProgressReport,
+    SettingReport, SettingValues, SettingsChanged, SettingsReport, TransferRequest, Transferred,
 };
 pub use crate::health::cluster::ClusterReport;
 pub use access::{Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens};
@@ -51,9 +54,13 @@ pub use fence::Fence;
 pub use options::AdminOptions;
 pub use routes::OPENAPI;
 
+use std::sync::Arc;
+
 use axum::Router;
+use raft_core::host::Host;
 use raft_core::node::Node;
 
+use host_state::HostShared;
 use state::Api;
 use tasks::{announce, autopilot, backup, join};
 
@@ -99,5 +106,46 @@ pub fn router(node: Node, options: impl Into<AdminOptions>) -> Router {
     if let Some(every) = publish_every {
         tokio::spawn(metrics::facade::publish(api.downgrade(), every));
     }
-    routes::all(api, &access)
+    routes::of_node(api, &access)
+}
+
+/// The admin API of `host`, with the same access control and options as that of a [node](router). Nest it at a path of your
+/// choice, and call this within a Tokio runtime.
+///
+/// | request | response | permission |
+/// |---|---|---|
+/// | `GET /host` | [`HostReport`] | read |
+/// | `GET /hosts` | a [`HostView`] of every known host | read |
+/// | `GET /groups` | [`GroupList`]: a page of this host's replicas. Parameters: `after`, `limit`, `state`, `behind`, `label`, `member`, `leader` | read |
+/// | `GET /metrics` | the host's metrics, whose number does not grow with the groups | read |
+/// | `GET /healthz` | 200 while the host runs | none |
+/// | `GET /readyz` | 200 unless the host has stopped, its disk is stalled, or none of its running replicas knows a leader | none |
+/// | `POST /drain`, `/resume`, `/rebalance` | calls that method of [`Host`] | operate |
+/// | `POST /groups` | creates a [`NewGroup`] | operate |
+/// | `POST /groups/7/restart`, `/destroy`, `/discard` | calls that method of [`Host`] | operate |
+/// | `/groups/7/...` | every [route of a node](self), for group 7 | as there |
+///
+/// A group has no task or memory in the API, so it has no history and no past events. [`AdminOptions::join`] and
+/// [`AdminOptions::fence`] concern one group, and have no effect here.
+///
+/// ```no_run
+/// # fn serve(host: raft_core::host::Host) {
+/// use raft_admin::host_router;
+/// use raft_admin::server::{Access, AdminOptions};
+///
+/// let options = AdminOptions::new(Access::Loopback)
+///     .url("http://127.0.0.1:9001/raft")
+///     .others(["http://127.0.0.1:9002/raft"]);
+/// let api = axum::Router::new().nest("/raft", host_router(host, options));
+/// # }
+/// ```
+pub fn host_router(host: Host, options: impl Into<AdminOptions>) -> Router {
+    let options = options.into();
+    let api = HostShared::new(host, &options);
+    tokio::spawn(announce::run_on_host(Arc::downgrade(&api)));
+    #[cfg(feature = "metrics")]
+    if let Some(every) = options.publish_every {
+        tokio::spawn(metrics::facade::publish_host(Arc::downgrade(&api), every));
+    }
+    routes::of_host(api, &options.access)
 }

@@ -25,7 +25,7 @@ pub(super) async fn own_view(api: &Shared) -> NodeView {
     NodeView {
         id,
         address: api.node.local_address().unwrap_or_default().to_owned(),
-        url: api.directory.url(id),
+        url: api.url(id),
         report,
         error,
         events: api.recent.all(),
@@ -37,7 +37,10 @@ pub(super) async fn survey(api: &Shared) -> ClusterReport {
     let own = own_view(api).await;
     let members = own.report.iter().flat_map(|report| &report.members);
     let mut ids: BTreeSet<u64> = members.map(|member| member.id).collect();
-    ids.extend(api.directory.nodes());
+    // The other nodes of a lone node's directory wait to be added. Most hosts have nothing to do with this group.
+    if api.hosted.is_none() {
+        ids.extend(api.directory.nodes());
+    }
     ids.remove(&own.id);
     let others = join_all(ids.into_iter().map(|id| view_of(api, id))).await;
     let last = Some((Instant::now(), others.clone()));
@@ -58,7 +61,7 @@ pub(super) async fn recent_survey(api: &Shared) -> ClusterReport {
 }
 
 async fn view_of(api: &Shared, id: u64) -> NodeView {
-    let url = api.directory.url(id);
+    let url = api.url(id);
     let asked = match &url {
         Some(url) => {
             let node = Location::from(url.clone());

@@ -12,6 +12,8 @@ mod backups;
 mod certificates;
 mod common;
 mod group;
+mod host_api;
+mod hosts;
 mod http;
 mod in_a_browser;
 mod metrics_facade;

@@ -1,4 +1,5 @@
-//! The metrics of a node. This is the only list of them: [`prometheus`](super::prometheus) and the facade publish it.
+//! The metrics of a node. This is the only list of them, apart from those that only a [host](super::host) has:
+//! [`prometheus`](super::prometheus) and the facade publish it.
 
 use std::time::Duration;
 
@@ -6,7 +7,8 @@ use raft_core::node::{Histogram, Latencies, Status, StopReason};
 
 use crate::api::{NodeReport, ProgressReport};
 use crate::health::{ClusterReport, Fault, Verdict, days_of_old_certificate};
-use crate::server::state::{BackupMeter, Shared};
+use crate::server::endpoint::{BackupMeter, Endpoint};
+use crate::server::state::Shared;
 use crate::server::survey::recent_survey;
 
 /// A metric of a node.
@@ -43,8 +45,13 @@ pub(super) async fn measure(api: &Shared) -> Result<Vec<Metric>, StopReason> {
         of_leadership(&status, &report),
         of_log(&status, &report),
         of_waiting(&status, &report),
+        vec![gauge(
+            "raft_is_rebuilding",
+            "Whether the node is repairing corrupt data from its peers.",
+            flag(report.rebuilding.is_some()),
+        )],
         of_machine(&report, api.stored_bytes().await),
-        of_connections(&status, api.clients()),
+        of_connections(status.peer_connections, api.clients()),
         of_sessions(&status),
         of_counters(&status),
         of_latencies(&status.latencies),
@@ -142,14 +149,9 @@ fn of_waiting(status: &Status, report: &NodeReport) -> Vec<Metric> {
 }
 
 /// The state of the machine that the node runs on, and of its files.
-fn of_machine(report: &NodeReport, stored_bytes: Option<u64>) -> Vec<Metric> {
+pub(super) fn of_machine(report: &NodeReport, stored_bytes: Option<u64>) -> Vec<Metric> {
     let certificate = report.certificate;
     vec![
-        gauge(
-            "raft_is_rebuilding",
-            "Whether the node is repairing corrupt data from its peers.",
-            flag(report.rebuilding.is_some()),
-        ),
         gauge(
             "raft_disk_is_full",
             "Whether the free space on the disk of the node is below its reserve.",
@@ -178,7 +180,7 @@ fn of_machine(report: &NodeReport, stored_bytes: Option<u64>) -> Vec<Metric> {
     ]
 }
 
-fn of_connections(status: &Status, clients: Option<u64>) -> Vec<Metric> {
+pub(super) fn of_connections(peers: Option<u64>, clients: Option<u64>) -> Vec<Metric> {
     vec![
         gauge(
             "raft_client_connections",
@@ -188,7 +190,7 @@ fn of_connections(status: &Status, clients: Option<u64>) -> Vec<Metric> {
         gauge(
             "raft_peer_connections",
             "Open connections between this node and the others, in both directions.",
-            status.peer_connections.map(number),
+            peers.map(number),
         ),
     ]
 }
@@ -317,8 +319,8 @@ fn of_verdict(group: &ClusterReport) -> Vec<Metric> {
 }
 
 /// Texts are labels of one constant sample, so that an upgrade interrupts no other series.
-fn info(api: &Shared) -> Metric {
-    let id = || api.node.identity().cluster.to_string();
+pub(super) fn info(api: &Endpoint) -> Metric {
+    let id = || api.cluster.to_string();
     let labels = vec![
         ("cluster_name", api.cluster_name.clone().unwrap_or_else(id)),
         ("version", api.version.clone()),
@@ -330,7 +332,7 @@ fn info(api: &Shared) -> Metric {
     )
 }
 
-fn of_backups(meter: &BackupMeter) -> Vec<Metric> {
+pub(super) fn of_backups(meter: &BackupMeter) -> Vec<Metric> {
     let Some(every) = meter.every else {
         return Vec::new();
     };
@@ -353,7 +355,7 @@ fn of_backups(meter: &BackupMeter) -> Vec<Metric> {
     ]
 }
 
-fn of_latencies(latencies: &Latencies) -> Vec<Metric> {
+pub(super) fn of_latencies(latencies: &Latencies) -> Vec<Metric> {
     let own = |name, help, it: &Histogram| of_node(name, help, Some(Value::Histogram(*it)));
     let round_trips = latencies.round_trips.iter();
     vec![
@@ -400,15 +402,23 @@ fn of_node(name: &'static str, help: &'static str, value: Option<Value>) -> Metr
     metric(name, help, sample.into_iter().collect())
 }
 
-fn gauge(name: &'static str, help: &'static str, value: impl Into<Option<f64>>) -> Metric {
+pub(super) fn gauge(
+    name: &'static str,
+    help: &'static str,
+    value: impl Into<Option<f64>>,
+) -> Metric {
     of_node(name, help, value.into().map(Value::Gauge))
 }
 
-fn counter(name: &'static str, help: &'static str, count: u64) -> Metric {
+pub(super) fn counter(name: &'static str, help: &'static str, count: u64) -> Metric {
     of_node(name, help, Some(Value::Counter(count)))
 }
 
-fn metric(name: &'static str, help: &'static str, samples: Vec<(Labels, Value)>) -> Metric {
+pub(super) fn metric(
+    name: &'static str,
+    help: &'static str,
+    samples: Vec<(Labels, Value)>,
+) -> Metric {
     Metric {
         name,
         help,
@@ -416,12 +426,12 @@ fn metric(name: &'static str, help: &'static str, samples: Vec<(Labels, Value)>)
     }
 }
 
-fn flag(is_set: bool) -> f64 {
+pub(super) fn flag(is_set: bool) -> f64 {
     f64::from(u8::from(is_set))
 }
 
 /// Exact up to 2^53.
-fn number(number: u64) -> f64 {
+pub(super) fn number(number: u64) -> f64 {
     number as f64
 }
 

@@ -11,15 +11,18 @@ use raft_core::node::Histogram;
 use tokio::time::sleep;
 
 use super::catalog::{Labels, Metric, Value, measure};
+use super::host;
+use crate::server::host_state::HostShared;
 use crate::server::state::Shared;
 
 /// A metric with the labels of one sample.
 type Name = (&'static str, Labels);
 
 /// The metrics that the recorder has got.
+#[derive(Default)]
 struct Published {
-    /// The node and its group.
-    labels: [Label; 2],
+    /// The node, and the group of a lone node.
+    labels: Vec<Label>,
     gauges: BTreeSet<Name>,
     histograms: BTreeMap<Name, Histogram>,
 }
@@ -34,13 +37,26 @@ pub(crate) async fn publish(api: Weak<Shared>, every: Duration) {
         let identity = api.node.identity();
         drop(api);
         let published = published.get_or_insert_with(|| Published {
-            labels: [
+            labels: vec![
                 Label::new("node", identity.node.to_string()),
                 Label::new("group", identity.group.to_string()),
             ],
-            gauges: BTreeSet::new(),
-            histograms: BTreeMap::new(),
+            ..Published::default()
         });
+        published.update(metrics);
+        sleep(every).await;
+    }
+}
+
+/// As [`publish`], for a host.
+pub(crate) async fn publish_host(api: Weak<HostShared>, every: Duration) {
+    let mut published = Published::default();
+    while let Some(api) = api.upgrade() {
+        let Ok(metrics) = host::measure(&api).await else {
+            return;
+        };
+        published.labels = vec![Label::new("node", api.id.to_string())];
+        drop(api);
         published.update(metrics);
         sleep(every).await;
     }

@@ -3,4 +3,5 @@
 mod catalog;
 #[cfg(feature = "metrics")]
 pub(super) mod facade;
+mod host;
 pub(super) mod prometheus;

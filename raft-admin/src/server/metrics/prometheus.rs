@@ -8,15 +8,26 @@ use axum::response::IntoResponse;
 use raft_core::node::Histogram;
 
 use super::catalog::{Metric, Value, measure};
+use super::host;
 use crate::api::Problem;
+use crate::server::host_state::HostApi;
 use crate::server::state::Api;
 
-pub(crate) async fn metrics(State(api): State<Api>) -> Result<impl IntoResponse, Problem> {
+pub(crate) async fn metrics(api: Api) -> Result<impl IntoResponse, Problem> {
     let identity = api.node.identity();
     let labels = format!("node=\"{}\",group=\"{}\"", identity.node, identity.group);
     let text = text(&measure(&api).await?, &labels);
-    Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4")], text))
+    Ok(([(CONTENT_TYPE, FORMAT)], text))
 }
+
+pub(crate) async fn metrics_of_host(
+    State(api): State<HostApi>,
+) -> Result<impl IntoResponse, Problem> {
+    let text = text(&host::measure(&api).await?, &format!("node=\"{}\"", api.id));
+    Ok(([(CONTENT_TYPE, FORMAT)], text))
+}
+
+const FORMAT: &str = "text/plain; version=0.0.4";
 
 /// All samples. Each has these labels.
 fn text(metrics: &[Metric], labels: &str) -> String {

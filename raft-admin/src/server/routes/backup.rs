@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::body::{Body, Bytes};
-use axum::extract::State;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::IntoResponse;
@@ -13,7 +12,7 @@ use futures_util::future::join_all;
 use futures_util::stream::poll_fn;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use raft_core::id::NodeId;
-use raft_core::node::{BackupDescription, BackupRejection, Node, RestoreError};
+use raft_core::node::{BackupDescription, BackupRejection, RestoreError};
 use raft_core::units::ByteSize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -28,7 +27,8 @@ use crate::server::state::Api;
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::tasks::backup::take;
 
-pub(super) async fn snapshot(State(node): State<Node>) -> Result<Json<Value>, Problem> {
+pub(super) async fn snapshot(api: Api) -> Result<Json<Value>, Problem> {
+    let node = &api.node;
     let meta = node.snapshot().await?;
     Ok(Json(
         json!({ "last": meta.id().index.get(), "bytes": meta.size }),
@@ -36,7 +36,7 @@ pub(super) async fn snapshot(State(node): State<Node>) -> Result<Json<Value>, Pr
 }
 
 /// Sends the state with every write that was answered before the request.
-pub(super) async fn backup(State(api): State<Api>) -> Result<impl IntoResponse, Problem> {
+pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
     let (header, state) = take(&api).await?;
     let file = BackupStream::new(&header, state)
         .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "refused", &error))?;
@@ -51,7 +51,7 @@ pub(super) async fn backup(State(api): State<Api>) -> Result<impl IntoResponse, 
     Ok((headers, Body::from_stream(file.pieces)))
 }
 
-pub(super) async fn restore(State(api): State<Api>, body: Body) -> Result<Json<Value>, Problem> {
+pub(super) async fn restore(api: Api, body: Body) -> Result<Json<Value>, Problem> {
     let (sender, mut parts) = mpsc::channel(PARTS_AHEAD);
     tokio::spawn(receive_parts(body, sender));
     let parts = poll_fn(move |context| parts.poll_recv(context));
@@ -108,7 +108,7 @@ async fn check_space_of_peers(api: &Api, backup: &BackupDescription) -> Result<(
 
 /// The free space and the `disk_reserve` of a member, in bytes. `None` if it does not tell them.
 async fn disk(api: &Api, member: NodeId) -> Option<(u64, u64)> {
-    let node = Location::from(api.directory.url(member.get())?);
+    let node = Location::from(api.url(member.get())?);
     let get = |path| (Method::GET, path);
     let (report, settings) = tokio::join!(
         api.ask::<NodeReport>(&node, get("/status"), &(), ANSWER_WITHIN),

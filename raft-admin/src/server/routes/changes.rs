@@ -1,12 +1,11 @@
 //! Changes the membership, the leader and the settings.
 
 use axum::Json;
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use raft_core::consensus::{TransferError, TransferTarget};
 use raft_core::id::NodeId;
-use raft_core::node::{Node, TransferLeadershipError};
+use raft_core::node::TransferLeadershipError;
 
 use super::forward::Hops;
 use crate::api::{
@@ -17,7 +16,7 @@ use crate::join::unmark_promoted;
 use crate::server::state::Api;
 
 pub(super) async fn members(
-    State(api): State<Api>,
+    api: Api,
     hops: Hops,
     Json(mut request): Json<ChangeRequest>,
 ) -> Result<Response, Problem> {
@@ -50,9 +49,10 @@ pub(super) async fn members(
 }
 
 pub(super) async fn transfer(
-    State(node): State<Node>,
+    api: Api,
     Json(request): Json<TransferRequest>,
 ) -> Result<Json<Transferred>, Problem> {
+    let node = &api.node;
     let to = request.to.map(NodeId::new);
     let to = to.map_or(TransferTarget::Best, TransferTarget::Node);
     let leader = match node.transfer_leadership(to).await {
@@ -65,15 +65,17 @@ pub(super) async fn transfer(
 }
 
 /// Bootstraps a group of one node. A larger group bootstraps itself.
-pub(super) async fn found(State(node): State<Node>) -> Result<Json<()>, Problem> {
+pub(super) async fn found(api: Api) -> Result<Json<()>, Problem> {
+    let node = &api.node;
     node.found().await?;
     Ok(Json(()))
 }
 
 pub(super) async fn settings(
-    State(node): State<Node>,
+    api: Api,
     Json(values): Json<SettingValues>,
 ) -> Result<Json<SettingsChanged>, Problem> {
+    let node = &api.node;
     let config = with_values(&node.config(), values);
     let config =
         config.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, "refused", &error))?;

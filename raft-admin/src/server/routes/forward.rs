@@ -1,6 +1,7 @@
 //! Passes requests on to the leader, or to the node that a request names, and retries them through an election.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
@@ -16,6 +17,7 @@ use serde::Serialize;
 
 use crate::api::Problem;
 use crate::http::Retry;
+use crate::server::endpoint::Endpoint;
 use crate::server::state::Api;
 
 /// How many nodes have passed a request on, in a header.
@@ -28,7 +30,7 @@ const HOPS_MAX: u8 = 2;
 const PROBLEM_BYTES_MAX: usize = 1 << 20;
 
 /// Repeats a request for as long as it has no effect for lack of a leader that is ready.
-pub(super) async fn retry(State(api): State<Api>, request: Request, next: Next) -> Response {
+pub(super) async fn retry(api: Api, request: Request, next: Next) -> Response {
     let retry = Hops::of(request.headers()).retry();
     let (head, body) = request.into_parts();
     let body = match Bytes::from_request(Request::from_parts(head.clone(), body), &()).await {
@@ -55,7 +57,7 @@ pub(super) async fn retry(State(api): State<Api>, request: Request, next: Next) 
 
 /// Holds a request back until a leader confirms a read. This takes the place of [`retry`] for an upload, which can be
 /// sent only once.
-pub(super) async fn await_leader(State(api): State<Api>, request: Request, next: Next) -> Response {
+pub(super) async fn await_leader(api: Api, request: Request, next: Next) -> Response {
     let retry = Hops::of(request.headers()).retry();
     while !retry.left().is_zero()
         && let Err(ReadError::NotLeader { .. } | ReadError::TimedOut) =
@@ -68,7 +70,7 @@ pub(super) async fn await_leader(State(api): State<Api>, request: Request, next:
 /// Whether nothing was done, and the same request to this node may succeed soon.
 fn may_succeed_later(api: &Api, problem: &Problem) -> bool {
     // Only the client can go to a leader whose URL is not known here.
-    let reaches = |leader| leader == api.node.id().get() || api.directory.url(leader).is_some();
+    let reaches = |leader| leader == api.node.id().get() || api.url(leader).is_some();
     match problem.code.as_str() {
         "not_leader" => problem.leader.is_none_or(reaches),
         code => code == "unavailable",
@@ -76,7 +78,7 @@ fn may_succeed_later(api: &Api, problem: &Problem) -> bool {
 }
 
 /// Passes the request on if another node leads.
-pub(super) async fn to_leader(State(api): State<Api>, request: Request, next: Next) -> Response {
+pub(super) async fn to_leader(api: Api, request: Request, next: Next) -> Response {
     let leader = api.node.watch().borrow().leader;
     let hops = Hops::of(request.headers());
     match leader.and_then(|leader| hops.url(&api, leader, request.uri().path())) {
@@ -87,19 +89,46 @@ pub(super) async fn to_leader(State(api): State<Api>, request: Request, next: Ne
 }
 
 /// Passes the request on if its query names another node: `?node=3`.
-pub(super) async fn to_named(State(api): State<Api>, request: Request, next: Next) -> Response {
+pub(super) async fn to_named(api: Api, request: Request, next: Next) -> Response {
+    let path = request.uri().path().to_owned();
+    to_node(&api, |node| url_at(&api, node, &path), request, next).await
+}
+
+/// As [`to_named`], for the routes of a host.
+pub(super) async fn to_named_host(
+    State(endpoint): State<Arc<Endpoint>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let path = request.uri().path_and_query().map(ToString::to_string);
+    let url = |node: NodeId| Some(endpoint.directory.url(node.get())? + &path?);
+    to_node(&endpoint, url, request, next).await
+}
+
+async fn to_node(
+    endpoint: &Endpoint,
+    url: impl FnOnce(NodeId) -> Option<String>,
+    request: Request,
+    next: Next,
+) -> Response {
     let named = match named_node(request.uri()) {
-        Ok(Some(named)) if named != api.node.id() => named,
+        Ok(Some(named)) if named != endpoint.id => named,
         Ok(_) => return next.run(request).await,
         Err(problem) => return problem.into_response(),
     };
-    match Hops::of(request.headers()).url(&api, named, request.uri().path()) {
-        Some(url) => pass_on(&api, request, None, &url).await,
+    match url(named).filter(|_| Hops::of(request.headers()).0 < HOPS_MAX) {
+        Some(url) => pass_on(endpoint, request, None, &url).await,
         None => {
             let text = "the URL of that node's admin API is not known here";
             Problem::new(StatusCode::NOT_FOUND, "refused", &text).into_response()
         }
     }
+}
+
+/// The URL of the group's route `path` at `node`, if it is known.
+fn url_at(api: &Api, node: NodeId, path: &str) -> Option<String> {
+    let (url, path) = (api.url(node.get())?, path.rsplit('/').next()?);
+    Some(format!("{url}/{path}"))
 }
 
 /// The node that the query names. `None` if it names none.
@@ -116,7 +145,12 @@ pub(super) fn named_node(uri: &Uri) -> Result<Option<NodeId>, Problem> {
     })
 }
 
-async fn pass_on(api: &Api, mut request: Request, leader: Option<NodeId>, url: &str) -> Response {
+async fn pass_on(
+    api: &Endpoint,
+    mut request: Request,
+    leader: Option<NodeId>,
+    url: &str,
+) -> Response {
     let next = Hops::of(request.headers()).next();
     match url.parse() {
         Ok(url) => *request.uri_mut() = url,
@@ -153,9 +187,7 @@ impl Hops {
     /// passed on too often.
     fn url(self, api: &Api, node: NodeId, path: &str) -> Option<String> {
         let may_pass = self.0 < HOPS_MAX && node != api.node.id();
-        let url = api.directory.url(node.get()).filter(|_| may_pass)?;
-        let path = path.rsplit('/').next()?;
-        Some(format!("{url}/{path}"))
+        url_at(api, node, path).filter(|_| may_pass)
     }
 
     /// Passes a request on that was read already. `None` if it cannot be.

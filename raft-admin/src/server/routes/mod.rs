@@ -3,18 +3,24 @@
 mod backup;
 mod changes;
 mod forward;
+mod groups;
+mod host;
 mod page;
 mod probes;
 mod reports;
 
-use axum::Router;
+use std::sync::Arc;
+
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
-use axum::routing::{get, post};
+use axum::routing::{MethodRouter, get, post};
+use axum::{Extension, Router};
 
 use super::access::{Access, Right};
+use super::endpoint::learn_server;
+use super::host_state::HostApi;
 use super::metrics::prometheus;
-use super::state::{Api, learn_server};
+use super::state::{Addressed, Api};
 use super::tasks::announce;
 use crate::api::Problem;
 use crate::http::{Retry, without_entity_tags};
@@ -22,7 +28,46 @@ use crate::http::{Retry, without_entity_tags};
 /// The OpenAPI 3.1 document of the admin API, as JSON. Its paths are relative to the place where the API is mounted.
 pub const OPENAPI: &str = include_str!("openapi.json");
 
-pub(super) fn all(api: Api, access: &Access) -> Router {
+pub(super) fn of_node(api: Api, access: &Access) -> Router {
+    let endpoint = Arc::clone(&api.endpoint);
+    of_group(access, post(announce::answer))
+        .layer(Extension::<Addressed>(Ok(api)))
+        .layer(from_fn_with_state(endpoint, learn_server))
+}
+
+pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
+    let endpoint = Arc::clone(&api.endpoint);
+    let to_named = || from_fn_with_state(Arc::clone(&endpoint), forward::to_named_host);
+    let read = Router::new()
+        .route("/host", get(host::status))
+        .route("/groups", get(groups::list))
+        .route_layer(to_named())
+        .route("/hosts", get(host::all))
+        .route("/metrics", get(prometheus::metrics_of_host));
+    let operate = Router::new()
+        .route("/drain", post(host::drain))
+        .route("/resume", post(host::resume))
+        .route("/rebalance", post(host::rebalance))
+        .route("/groups", post(groups::create))
+        .route("/groups/{group}/restart", post(groups::restart))
+        .route("/groups/{group}/destroy", post(groups::destroy))
+        .route("/groups/{group}/discard", post(groups::discard))
+        .route_layer(to_named())
+        .route("/nodes", post(announce::answer_as_host));
+    let open = Router::new()
+        .route("/healthz", get(host::is_running))
+        .route("/readyz", get(host::is_ready));
+    let announced = post(announce::answer_as_host).with_state(Arc::clone(&api));
+    let of_group = of_group(access, announced)
+        .layer(from_fn_with_state(Arc::clone(&api), groups::find_replica));
+    (guarded(access, read, operate).merge(open))
+        .with_state(api)
+        .nest("/groups/{group}", of_group)
+        .layer(from_fn_with_state(endpoint, learn_server))
+}
+
+/// The routes of one group, for requests that are [`Addressed`] to a replica. `announced` answers an announcement.
+fn of_group(access: &Access, announced: MethodRouter) -> Router {
     let read = Router::new()
         .route("/status", get(reports::status))
         .route("/cluster", get(reports::cluster))
@@ -30,22 +75,22 @@ pub(super) fn all(api: Api, access: &Access) -> Router {
         .route("/node", get(reports::own))
         .route("/events", get(reports::events))
         .route("/metrics", get(prometheus::metrics));
-    let to_named = || from_fn_with_state(api.clone(), forward::to_named);
+    let to_named = || from_fn(forward::to_named);
     let read_any = Router::new()
         .route("/history", get(reports::history))
         .route("/settings", get(reports::settings))
         .route_layer(to_named());
-    let to_leader = || from_fn_with_state(api.clone(), forward::to_leader);
+    let to_leader = || from_fn(forward::to_leader);
     let retried = Router::new()
         .route("/members", post(changes::members))
         .route("/transfer", post(changes::transfer))
         .route_layer(to_leader())
         .route("/backup", get(backup::backup))
-        .route_layer(from_fn_with_state(api.clone(), forward::retry));
+        .route_layer(from_fn(forward::retry));
     let uploads = Router::new()
         .route("/restore", post(backup::restore))
         .route_layer(to_leader())
-        .route_layer(from_fn_with_state(api.clone(), forward::await_leader));
+        .route_layer(from_fn(forward::await_leader));
     let of_leader = retried
         .merge(uploads)
         .route_layer(from_fn(Retry::as_preferred));
@@ -55,17 +100,22 @@ pub(super) fn all(api: Api, access: &Access) -> Router {
         .route_layer(to_named());
     let operate = Router::new()
         .route("/found", post(changes::found))
-        .route("/nodes", post(announce::answer));
+        .route("/nodes", announced);
     let openapi = ([(CONTENT_TYPE, "application/json")], OPENAPI);
     let open = Router::new()
         .route("/openapi.json", get(openapi))
         .route("/healthz", get(probes::is_running))
         .route("/readyz", get(probes::is_ready));
+    let operate = operate.merge(of_any).merge(of_leader);
+    let guarded = guarded(access, read.merge(read_any), operate);
+    guarded.merge(open).merge(page::routes())
+}
+
+fn guarded<S>(access: &Access, read: Router<S>, operate: Router<S>) -> Router<S>
+where
+    S: Clone + Send + Sync + 'static,
+{
     let guard = |routes, right| access.guard(without_entity_tags(routes), right);
-    let read = guard(read.merge(read_any), Right::Read);
-    let operate = guard(operate.merge(of_any).merge(of_leader), Right::Operate);
-    let guarded = read.merge(operate).layer(map_response(Problem::complete));
-    let all = guarded.merge(open).merge(page::routes());
-    all.layer(from_fn_with_state(api.clone(), learn_server))
-        .with_state(api)
+    let both = guard(read, Right::Read).merge(guard(operate, Right::Operate));
+    both.layer(map_response(Problem::complete))
 }

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use axum::extract::State;
 use axum::http::StatusCode;
-use raft_core::node::{Node, ReadMode};
+use raft_core::node::ReadMode;
 use tokio::time::timeout;
 
 use crate::api::NodeReport;
@@ -13,7 +12,8 @@ use crate::server::state::{Api, Shared};
 
 type Answer = (StatusCode, String);
 
-pub(super) async fn is_running(State(node): State<Node>) -> Answer {
+pub(super) async fn is_running(api: Api) -> Answer {
+    let node = &api.node;
     match node.status().await {
         Ok(_) => (StatusCode::OK, "ok".into()),
         Err(reason) => unavailable(format!("the node has stopped: {reason}")),
@@ -21,7 +21,7 @@ pub(super) async fn is_running(State(node): State<Node>) -> Answer {
 }
 
 /// A node is ready if it serves a linearizable read now, and its vote counts if it is a voter.
-pub(super) async fn is_ready(State(api): State<Api>) -> Answer {
+pub(super) async fn is_ready(api: Api) -> Answer {
     let checked = async {
         check(&api).await?;
         let read = timeout(READ_WITHIN, api.node.read_barrier(ReadMode::Linearizable)).await;

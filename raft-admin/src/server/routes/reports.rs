@@ -1,13 +1,13 @@
 //! Reports the state, the events and the settings of this node, and the state of the whole group.
 
+use std::sync::Arc;
+
 use axum::Json;
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::Uri;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use futures_util::stream::poll_fn;
-use raft_core::node::Node;
 
 use super::forward::named_node;
 use crate::api::{
@@ -16,20 +16,22 @@ use crate::api::{
 use crate::health::StopVerdict;
 use crate::health::overview::Overview;
 use crate::http::Streams;
+use crate::server::events::RecentEvents;
 use crate::server::history::HistoryReport;
 use crate::server::state::Api;
 use crate::server::survey::{own_view, survey};
 
-pub(super) async fn status(State(api): State<Api>) -> Result<Json<Extended<NodeReport>>, Problem> {
+pub(super) async fn status(api: Api) -> Result<Json<Extended<NodeReport>>, Problem> {
     let (base, more) = (api.report().await?, api.about());
     Ok(Json(Extended { base, more }))
 }
 
-pub(super) async fn history(State(api): State<Api>) -> Json<HistoryReport> {
+pub(super) async fn history(api: Api) -> Json<HistoryReport> {
     Json(api.history.report())
 }
 
-pub(super) async fn settings(State(node): State<Node>) -> Json<SettingsReport> {
+pub(super) async fn settings(api: Api) -> Json<SettingsReport> {
+    let node = &api.node;
     let config = node.config();
     let values = serde_json::to_value(&config).unwrap_or_default();
     let settings = config.settings().into_iter().map(|setting| SettingReport {
@@ -43,22 +45,21 @@ pub(super) async fn settings(State(node): State<Node>) -> Json<SettingsReport> {
     })
 }
 
-pub(super) async fn events(
-    State(api): State<Api>,
-    streams: Streams,
-) -> Result<impl IntoResponse, Problem> {
+pub(super) async fn events(api: Api, streams: Streams) -> Result<impl IntoResponse, Problem> {
     let stream = streams.begin();
     let stream = stream.map_err(|error| Problem::unavailable(&error))?;
-    let mut lines = api.recent.follow(stream);
+    let recent = match api.hosted {
+        Some(_) => RecentEvents::of(&api.node),
+        None => Arc::clone(&api.recent),
+    };
+    let mut lines = recent.follow(stream);
     let lines = poll_fn(move |context| lines.poll_recv(context));
     let headers = [(CONTENT_TYPE, "application/x-ndjson")];
     Ok((headers, Body::from_stream(lines)))
 }
 
 /// Reports this node alone.
-pub(super) async fn own(
-    State(api): State<Api>,
-) -> Json<Extended<NodeView, Extended<About, Clock>>> {
+pub(super) async fn own(api: Api) -> Json<Extended<NodeView, Extended<About, Clock>>> {
     let base = own_view(&api).await;
     let more = Extended {
         base: api.about(),
@@ -67,16 +68,13 @@ pub(super) async fn own(
     Json(Extended { base, more })
 }
 
-pub(super) async fn cluster(State(api): State<Api>) -> Json<Overview> {
+pub(super) async fn cluster(api: Api) -> Json<Overview> {
     let report = survey(&api).await;
     Json(Overview::new(report, &api.abouts()))
 }
 
 /// Tells whether the node that the query names is safe to stop, or else this one.
-pub(super) async fn can_stop(
-    State(api): State<Api>,
-    uri: Uri,
-) -> Result<Json<StopVerdict>, Problem> {
+pub(super) async fn can_stop(api: Api, uri: Uri) -> Result<Json<StopVerdict>, Problem> {
     let node = named_node(&uri)?.unwrap_or(api.node.id());
     Ok(Json(survey(&api).await.can_stop(node.get())))
 }

@@ -2,6 +2,7 @@
 //! a node that joins later is soon known to all.
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -9,11 +10,15 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{Method, StatusCode};
 use futures_util::future::{join, join_all};
+use raft_core::host::PeerHost;
+use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::api::Problem;
 use crate::server::directory::{Entry, Location};
+use crate::server::endpoint::Endpoint;
+use crate::server::host_state::{HostApi, HostShared};
 use crate::server::state::{Api, Shared};
 
 /// The message with which nodes tell each other what they know.
@@ -22,7 +27,9 @@ pub(crate) struct Announcement {
     /// The node that says this.
     from: u64,
     cluster: String,
-    group: u64,
+    /// The group of a lone node. Absent between hosts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    group: Option<u64>,
     known: BTreeMap<u64, Entry>,
     /// The sender's recovery epoch. Absent if its group was never recovered, or if the sender is too old to tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -36,49 +43,141 @@ const SEARCH_EVERY: Duration = Duration::from_secs(1);
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(30);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-impl Announcement {
-    async fn of(api: &Shared) -> Self {
-        let identity = api.node.identity();
-        let mut known = api.directory.known().clone();
+/// A lone node or a host.
+pub(super) trait Announcer: Deref<Target = Endpoint> + Sync {
+    fn announcement(&self) -> impl Future<Output = Announcement> + Send;
+    fn record(&self, news: Announcement) -> impl Future<Output = ()> + Send;
+}
+
+impl Announcer for Shared {
+    async fn announcement(&self) -> Announcement {
+        let identity = self.node.identity();
+        let mut known = self.directory.known().clone();
         // While this node asks to join, a member may have its id. The URL of that member counts.
-        if api.joins && api.is_new().await {
-            known.remove(&api.node.id().get());
+        if self.joins && self.is_new().await {
+            known.remove(&self.id.get());
         }
-        Self {
-            from: api.node.id().get(),
+        Announcement {
+            from: self.id.get(),
             cluster: identity.cluster.to_string(),
-            group: identity.group.get(),
+            group: Some(identity.group.get()),
             known,
             recovery_epoch: Some(identity.epoch.get()).filter(|epoch| *epoch > 0),
         }
     }
 
-    async fn record(self, api: &Shared) {
-        let Ok(own) = api.report().await else {
+    async fn record(&self, news: Announcement) {
+        let Ok(own) = self.report().await else {
             return;
         };
-        let epoch = self.recovery_epoch.unwrap_or(0);
-        if api.directory.learn_epoch(self.from, epoch, &own) {
-            api.directory.learn(self.known);
+        let epoch = news.recovery_epoch.unwrap_or(0);
+        if self.directory.learn_epoch(news.from, epoch, &own) {
+            self.directory.learn(news.known);
         }
+    }
+}
+
+impl Announcer for HostShared {
+    async fn announcement(&self) -> Announcement {
+        Announcement {
+            from: self.id.get(),
+            cluster: self.cluster.to_string(),
+            group: None,
+            known: self.directory.known().clone(),
+            recovery_epoch: None,
+        }
+    }
+
+    async fn record(&self, news: Announcement) {
+        self.directory.learn(news.known);
+    }
+}
+
+impl Announcement {
+    /// Fails unless `news` is of the same cluster and group.
+    fn check(&self, news: &Self) -> Result<(), Problem> {
+        if (&news.cluster, news.group) == (&self.cluster, self.group) {
+            return Ok(());
+        }
+        let [own, other] = [self, news].map(|it| match it.group {
+            Some(group) => format!("group {group} of cluster {}", it.cluster),
+            None => format!("a host of cluster {}", it.cluster),
+        });
+        let text = format!("this is {own}, and not {other}");
+        Err(Problem::new(StatusCode::CONFLICT, "refused", &text))
     }
 }
 
 /// Answers an announcement with everything that this node knows.
 pub(crate) async fn answer(
-    State(api): State<Api>,
+    api: Api,
     Json(news): Json<Announcement>,
 ) -> Result<Json<Announcement>, Problem> {
-    let own = Announcement::of(&api).await;
-    if (&news.cluster, news.group) != (&own.cluster, own.group) {
-        let text = format!(
-            "this is group {} of cluster {}, and not group {} of cluster {}",
-            own.group, own.cluster, news.group, news.cluster
-        );
-        return Err(Problem::new(StatusCode::CONFLICT, "refused", &text));
+    api.announcement().await.check(&news)?;
+    api.record(news).await;
+    Ok(Json(api.announcement().await))
+}
+
+/// As [`answer`]. To a lone node, as during a rolling upgrade, the host answers as its replica of that node's group.
+pub(crate) async fn answer_as_host(
+    State(api): State<HostApi>,
+    Json(news): Json<Announcement>,
+) -> Result<Json<Announcement>, Problem> {
+    let Some(group) = news.group else {
+        api.announcement().await.check(&news)?;
+        api.record(news).await;
+        return Ok(Json(api.announcement().await));
+    };
+    let replica = api.replica(GroupId::new(group)).await?;
+    let mut own = replica.announcement().await;
+    own.check(&news)?;
+    // The URLs of a recovered copy would replace those of the members.
+    if news.recovery_epoch == own.recovery_epoch {
+        let known = news.known.into_iter();
+        let known = known.map(|(node, entry)| (node, entry.for_host(group)));
+        api.directory.learn(known.collect());
     }
-    news.record(&api).await;
-    Ok(Json(Announcement::of(&api).await))
+    own.known = api.directory.known().clone();
+    for entry in own.known.values_mut() {
+        *entry = entry.for_group(group);
+    }
+    Ok(Json(own))
+}
+
+/// As [`run`], once for all groups of a host.
+pub(crate) async fn run_on_host(api: Weak<HostShared>) {
+    let mut last = String::new();
+    while let Some(api) = api.upgrade() {
+        let before = api.directory.nodes();
+        let Some((_, errors)) = api.while_running(announce_once(&*api)).await else {
+            return;
+        };
+        warn_once(&api, &errors, &mut last);
+        let Ok(status) = api.host.status().await else {
+            return;
+        };
+        let has_url = |peer: &PeerHost| api.directory.url(peer.id.get()).is_some();
+        // Without a group, no peer shows that a configured host is still missing.
+        let is_complete =
+            status.peers.iter().all(has_url) && (errors.is_empty() || !status.peers.is_empty());
+        let is_settled = is_complete && api.directory.nodes() == before;
+        drop(api);
+        sleep(if is_settled {
+            ANNOUNCE_EVERY
+        } else {
+            SEARCH_EVERY
+        })
+        .await;
+    }
+}
+
+/// Logs the errors of a round, unless they are the `last` ones.
+fn warn_once(api: &Endpoint, errors: &[String], last: &mut String) {
+    let error = errors.join("; ");
+    if !error.is_empty() && error != *last {
+        tracing::warn!(node = %api.id, %error, "some admin APIs do not answer");
+    }
+    *last = error;
 }
 
 /// Tells the other nodes the URL of this one, and learns theirs, until the API is dropped.
@@ -86,14 +185,10 @@ pub(crate) async fn run(api: Weak<Shared>) {
     let (mut last, mut was_current) = (String::new(), true);
     while let Some(api) = api.upgrade() {
         let (before, was_new) = (api.directory.nodes(), api.is_new().await);
-        let Some((_, errors)) = api.while_running(announce_once(&api)).await else {
+        let Some((_, errors)) = api.while_running(announce_once(&*api)).await else {
             return;
         };
-        let error = errors.join("; ");
-        if !error.is_empty() && error != last {
-            tracing::warn!(node = %api.node.id(), %error, "some admin APIs do not answer");
-        }
-        last = error;
+        warn_once(&api, &errors, &mut last);
         let Ok(own) = api.report().await else {
             return;
         };
@@ -114,9 +209,11 @@ pub(crate) async fn run(api: Weak<Shared>) {
 }
 
 /// Announces this node once. Returns the other nodes that have answered, and the reasons why some have not.
-pub(super) async fn announce_once(api: &Shared) -> (Vec<Location>, Vec<String>) {
-    let own = &Announcement::of(api).await;
-    let known = own.known.iter().filter(|(node, _)| **node != own.from);
+pub(super) async fn announce_once(api: &impl Announcer) -> (Vec<Location>, Vec<String>) {
+    let own = &api.announcement().await;
+    // A lone node does not understand a host's announcement. It learns from the answers to its own.
+    let known = (own.known.iter())
+        .filter(|(node, entry)| **node != own.from && entry.is_host == own.group.is_none());
     let known = known.map(|(_, entry)| tell(api, own, Location::from(entry.url.clone())));
     let is_new = |url: &&String| own.known.values().all(|entry| entry.url != **url);
     let others = api.directory.others.iter().filter(is_new);
@@ -135,7 +232,7 @@ pub(super) async fn announce_once(api: &Shared) -> (Vec<Location>, Vec<String>) 
 
 /// Returns the node that has answered. `None` if that is this one.
 async fn tell(
-    api: &Shared,
+    api: &impl Announcer,
     own: &Announcement,
     node: Location,
 ) -> Result<Option<Location>, String> {
@@ -143,12 +240,16 @@ async fn tell(
     let answer = api.ask::<Announcement>(&node, request, own, ANSWER_WITHIN);
     let answer = answer.await?;
     let is_other = answer.from != own.from;
-    answer.record(api).await;
+    api.record(answer).await;
     Ok(is_other.then_some(node))
 }
 
 /// Tells all nodes behind a configured URL. Fails if none of them answers.
-async fn tell_all_at(api: &Shared, own: &Announcement, url: &str) -> Result<Vec<Location>, String> {
+async fn tell_all_at(
+    api: &impl Announcer,
+    own: &Announcement,
+    url: &str,
+) -> Result<Vec<Location>, String> {
     let nodes = Location::all_of(url).await?;
     let told = join_all(nodes.into_iter().map(|node| tell(api, own, node))).await;
     if told.iter().any(Result::is_ok) {

@@ -2,11 +2,11 @@
 //! elsewhere.
 
 use axum::Router;
-use axum::extract::{OriginalUri, Path};
-use axum::http::StatusCode;
+use axum::extract::OriginalUri;
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS,
 };
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
 
@@ -29,8 +29,9 @@ pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
 }
 
 /// The modules that `page.js` imports.
-async fn module(Path(file): Path<String>) -> Result<impl IntoResponse, StatusCode> {
-    let text = match file.as_str() {
+async fn module(uri: Uri) -> Result<impl IntoResponse, StatusCode> {
+    // `Path` would also have the parameters of the path at which the API is mounted.
+    let text = match uri.path().rsplit('/').next().unwrap_or_default() {
         "actions.js" => include_str!("ui/actions.js"),
         "api.js" => include_str!("ui/api.js"),
         "charts.js" => include_str!("ui/charts.js"),

@@ -1,0 +1,214 @@
+//! The part of the admin API that exists once in a process, whether that runs a lone node or a host.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, REFERER};
+use axum::http::{HeaderValue, Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::Response;
+use raft_core::id::{ClusterId, NodeId};
+use raft_core::store::StoreError;
+use raft_transport_stream::tls::Credentials;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::Mutex;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::timeout;
+
+use super::access::Access;
+use super::directory::{Directory, Location};
+use super::options::AdminOptions;
+use crate::api::{About, Problem};
+use crate::backup::BackupConfig;
+use crate::http::watchdog::while_alive;
+use crate::http::{ConnectTo, HttpClient, OpenConnections};
+
+/// Describes this process, and reaches the admin APIs of the other ones.
+pub(crate) struct Endpoint {
+    pub(super) id: NodeId,
+    pub(super) cluster: ClusterId,
+    /// The name of the cluster, if the service has given it.
+    pub(super) cluster_name: Option<String>,
+    /// The version of this program.
+    pub(super) version: String,
+    /// The URLs of the other nodes' APIs.
+    pub(super) directory: Directory,
+    /// Held while the files are measured, so that a stalled disk blocks only one thread.
+    measuring: Arc<Mutex<()>>,
+    /// The HTTP server, as soon as it has passed a request on.
+    connections: OnceLock<OpenConnections>,
+    client: HttpClient,
+    credentials: Option<Arc<Credentials>>,
+    /// Reads the certificates again when they change, until the API is dropped.
+    _follows_files: JoinSet<()>,
+    /// It has the token for requests to other nodes.
+    access: Access,
+}
+
+/// The state of the backup schedule, for the metrics.
+#[derive(Default)]
+pub(super) struct BackupMeter {
+    /// The interval between backups. `None` if there is no schedule.
+    pub(super) every: Option<Duration>,
+    /// The time of the newest known backup, in seconds since 1970.
+    pub(super) newest: Option<u64>,
+    pub(super) failures: u64,
+}
+
+impl BackupMeter {
+    pub(super) fn of(backups: &BackupConfig) -> Self {
+        Self {
+            every: (!backups.is_default()).then_some(backups.every.0),
+            ..Self::default()
+        }
+    }
+}
+
+/// Learns from the first request which server serves this API.
+pub(super) async fn learn_server(
+    State(endpoint): State<Arc<Endpoint>>,
+    connections: OpenConnections,
+    request: Request,
+    next: Next,
+) -> Response {
+    endpoint.connections.get_or_init(|| connections);
+    next.run(request).await
+}
+
+/// The longest answer of another node.
+const ANSWER_BYTES_MAX: usize = 16 << 20;
+/// The other metrics are more important than the size of the files.
+const MEASURED_WITHIN: Duration = Duration::from_secs(1);
+
+impl Endpoint {
+    pub(super) fn new(id: NodeId, cluster: ClusterId, options: &AdminOptions) -> Self {
+        let client = match &options.credentials {
+            Some(credentials) => HttpClient::of_node(Arc::clone(credentials), cluster),
+            None => HttpClient::new(),
+        };
+        let mut follows_files = JoinSet::new();
+        if let Some(credentials) = &options.credentials {
+            follows_files.spawn(Arc::clone(credentials).follow_files());
+        }
+        Self {
+            id,
+            cluster,
+            cluster_name: options.cluster_name.clone(),
+            version: options.version.clone(),
+            directory: Directory::new(id, options.url.clone(), options.others.clone()),
+            measuring: Arc::default(),
+            connections: OnceLock::new(),
+            client,
+            credentials: options.credentials.clone(),
+            _follows_files: follows_files,
+            access: options.access.clone(),
+        }
+    }
+
+    pub(super) fn about(&self) -> About {
+        About {
+            cluster_name: self.cluster_name.clone(),
+            version: Some(self.version.clone()),
+            clock_ahead: None,
+        }
+    }
+
+    /// The beginning and the end of the time for which the API's certificate is valid, in seconds since 1970.
+    pub(super) fn certificate(&self) -> Option<(u64, u64)> {
+        let time = self.credentials.as_ref()?.validity()?;
+        Some((time.start, time.end))
+    }
+
+    /// The size of some files in bytes. `None` if it is not known, or if the disk does not answer.
+    pub(super) async fn measure_files(
+        &self,
+        measure: impl FnOnce() -> Result<Option<u64>, StoreError> + Send + 'static,
+    ) -> Option<u64> {
+        let turn = Arc::clone(&self.measuring).try_lock_owned().ok()?;
+        let measured = spawn_blocking(move || {
+            let _turn = turn;
+            measure()
+        });
+        let measured = timeout(MEASURED_WITHIN, measured).await;
+        measured.ok()?.ok()?.ok()?
+    }
+
+    /// The number of open connections to the HTTP server, if that is known.
+    pub(super) fn clients(&self) -> Option<u64> {
+        self.connections.get().and_then(OpenConnections::count)
+    }
+
+    /// Passes a request on to another node, and waits as long as that node is not frozen.
+    pub(super) async fn pass_on(&self, request: Request) -> Result<Response, Problem> {
+        let url = request.uri().to_string();
+        let api = url.rsplit_once('/').map_or(url.as_str(), |(api, _)| api);
+        let answer = while_alive(&self.client, api, self.send(request)).await;
+        answer.map_err(|frozen| {
+            let text = format!("{frozen}. The request may still be carried out: see `status`");
+            Problem::new(StatusCode::GATEWAY_TIMEOUT, "unknown", &text)
+        })?
+    }
+
+    /// Sends a request to another node, in the name of this one.
+    async fn send(&self, mut request: Request) -> Result<Response, Problem> {
+        // This node has checked the rights of the client, and answers for it.
+        request.headers_mut().remove(AUTHORIZATION);
+        request.headers_mut().remove(ORIGIN);
+        request.headers_mut().remove(REFERER);
+        let token = self.access.own_token();
+        let token = token.and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok());
+        if let Some(token) = token {
+            request.headers_mut().insert(AUTHORIZATION, token);
+        }
+        self.client.send(request).await.map_err(|error| {
+            let code = match error.is_unsent {
+                true => "not_leader",
+                false => "unknown",
+            };
+            Problem::new(StatusCode::BAD_GATEWAY, code, &error)
+        })
+    }
+
+    /// Asks another node for a path of its API, and waits for the whole answer.
+    ///
+    /// The error is a text for people.
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &self,
+        node: &Location,
+        (method, path): (Method, &str),
+        body: &impl Serialize,
+        within: Duration,
+    ) -> Result<T, String> {
+        let url = format!("{node}{path}");
+        let exchange = async {
+            let body = serde_json::to_vec(body).map_err(|error| error.to_string())?;
+            let request = Request::builder().method(method).uri(&url);
+            let request = request.header(CONTENT_TYPE, "application/json");
+            let request = request.body(Body::from(body));
+            let mut request = request.map_err(|error| format!("{url}: {error}"))?;
+            if let Some(address) = node.address {
+                request.extensions_mut().insert(ConnectTo(address));
+            }
+            let answer = self
+                .send(request)
+                .await
+                .map_err(|problem| problem.message)?;
+            let is_good = answer.status().is_success();
+            let body = to_bytes(answer.into_body(), ANSWER_BYTES_MAX).await;
+            let body = body.map_err(|error| format!("{url}: {error}"))?;
+            if !is_good {
+                let problem = serde_json::from_slice::<Problem>(&body);
+                return Err(match problem {
+                    Ok(problem) => format!("{url}: {problem}"),
+                    Err(_) => format!("{url} is not an admin API"),
+                });
+            }
+            serde_json::from_slice(&body).map_err(|error| format!("{url}: {error}"))
+        };
+        let limited = timeout(within, exchange).await;
+        limited.unwrap_or_else(|_| Err(format!("{url} has not answered within {within:?}")))
+    }
+}

@@ -1,0 +1,94 @@
+//! Reports the state of a host and of the other hosts, and moves its leaderships.
+
+use std::collections::BTreeSet;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{Method, StatusCode};
+use futures_util::future::join_all;
+
+use crate::api::{Drained, HostReport, HostView, Problem, Rebalanced};
+use crate::server::directory::Location;
+use crate::server::host_state::{HostApi, HostShared};
+use crate::server::survey::ANSWER_WITHIN;
+
+pub(super) async fn status(State(api): State<HostApi>) -> Result<Json<HostReport>, Problem> {
+    Ok(Json(api.report().await?))
+}
+
+/// Asks all known hosts at the same time.
+pub(super) async fn all(State(api): State<HostApi>) -> Result<Json<Vec<HostView>>, Problem> {
+    let own = api.report().await?;
+    let mut ids: BTreeSet<u64> = own.peers.iter().map(|peer| peer.id).collect();
+    ids.extend(api.directory.hosts());
+    ids.insert(own.id);
+    let views = ids.into_iter().map(|id| view_of(&api, &own, id));
+    Ok(Json(join_all(views).await))
+}
+
+async fn view_of(api: &HostShared, own: &HostReport, id: u64) -> HostView {
+    let url = api.directory.url(id);
+    let asked = match url.clone().map(Location::from) {
+        _ if id == own.id => Ok(own.clone()),
+        Some(_) if !api.directory.hosts().contains(&id) => Err("it is a lone node".into()),
+        Some(host) => (api.ask(&host, (Method::GET, "/host"), &(), ANSWER_WITHIN)).await,
+        None => Err("it has not announced the URL of its admin API".into()),
+    };
+    let (report, error) = match asked {
+        Ok(report) if (report.id, &report.cluster) == (id, &own.cluster) => (Some(report), None),
+        Ok(HostReport { id, cluster, .. }) => {
+            let text = format!("host {id} of cluster {cluster} answers at its URL");
+            (None, Some(text))
+        }
+        Err(error) => (None, Some(error)),
+    };
+    HostView {
+        id,
+        url,
+        report,
+        error,
+    }
+}
+
+pub(super) async fn drain(State(api): State<HostApi>) -> Result<Json<Drained>, Problem> {
+    let (node, leading) = (api.id.get(), api.host.drain().await?);
+    Ok(Json(Drained { node, leading }))
+}
+
+pub(super) async fn resume(State(api): State<HostApi>) -> Result<Json<Drained>, Problem> {
+    api.host.resume().await?;
+    let (node, leading) = (api.id.get(), api.host.status().await?.groups.leader);
+    Ok(Json(Drained { node, leading }))
+}
+
+pub(super) async fn rebalance(State(api): State<HostApi>) -> Result<Json<Rebalanced>, Problem> {
+    let (node, transfers) = (api.id.get(), api.host.rebalance().await?);
+    Ok(Json(Rebalanced { node, transfers }))
+}
+
+pub(super) async fn is_running(State(api): State<HostApi>) -> (StatusCode, String) {
+    match api.host.status().await {
+        Ok(_) => (StatusCode::OK, "ok".into()),
+        Err(reason) => unavailable(format!("the host has stopped: {reason}")),
+    }
+}
+
+/// A running host has opened its stored groups. One group without a leader must not take it out of service for all others.
+pub(super) async fn is_ready(State(api): State<HostApi>) -> (StatusCode, String) {
+    let status = match api.host.status().await {
+        Ok(status) => status,
+        Err(reason) => return unavailable(format!("the host has stopped: {reason}")),
+    };
+    let groups = status.groups;
+    if status.disk_is_stalled {
+        unavailable("the disk of this host is stalled".into())
+    } else if groups.leaderless > 0 && groups.leader + groups.follower == 0 {
+        unavailable("no replica on this host knows a leader: check its links".into())
+    } else {
+        (StatusCode::OK, "ready".into())
+    }
+}
+
+fn unavailable(why: String) -> (StatusCode, String) {
+    (StatusCode::SERVICE_UNAVAILABLE, why)
+}

@@ -1,0 +1,125 @@
+//! Hosts in this process, each with its admin API.
+
+use axum::Router;
+use futures_util::future::join_all;
+use raft_admin::host_router;
+use raft_admin::http::{HttpClient, HttpServer};
+use raft_admin::server::{Access, AdminOptions};
+use raft_core::host::{GroupInfo, Host};
+use raft_core::id::{ClusterId, GroupId};
+use raft_core::membership::Membership;
+use raft_core::memory::{MemoryHostStores, Network};
+use serde_json::Value;
+use tokio::net::TcpListener;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::common::{Last, PATIENCE, fetch, listen, post_json, text_of, unhurried, until, voters};
+
+/// Hosts of the cluster `orders`, with ids from 1. Host 2 has the address `b:1`.
+pub(crate) struct Hosts {
+    pub(crate) network: Network,
+    hosts: Vec<Host>,
+    /// The URLs of the admin APIs.
+    pub(crate) urls: Vec<String>,
+    servers: Vec<DropGuard>,
+    http: HttpClient,
+}
+
+impl Hosts {
+    pub(crate) async fn start(count: usize) -> Self {
+        let hosts = Self::with_access(count, &Access::Loopback).await;
+        for id in 1..=count {
+            let knows_all = |all: &Value| all.as_array().unwrap().len() == count;
+            until(async || hosts.get(id, "/hosts").await.1, knows_all).await;
+        }
+        hosts
+    }
+
+    pub(crate) async fn with_access(count: usize, access: &Access) -> Self {
+        let listening = (0..count).map(|_| listen("http", "/raft"));
+        let (listeners, urls): (Vec<_>, Vec<_>) = join_all(listening).await.into_iter().unzip();
+        let (network, mut hosts, mut servers) = (Network::new(), Vec::new(), Vec::new());
+        for ((id, listener), url) in (1..).zip(listeners).zip(&urls) {
+            let machines = |_: &GroupInfo| Ok(Last::default());
+            let store = MemoryHostStores::new().open();
+            let builder = Host::builder(id, store, network.transport(id), machines);
+            let builder = builder.cluster(ClusterId::from_name("orders"));
+            let host = builder.config(unhurried()).start().await.unwrap();
+            let options = AdminOptions::new(access.clone()).cluster_name("orders");
+            let api = host_router(host.clone(), options.url(url).others(&urls));
+            servers.push(serve(listener, api));
+            hosts.push(host);
+        }
+        Self {
+            network,
+            hosts,
+            urls,
+            servers,
+            http: HttpClient::new(),
+        }
+    }
+
+    pub(crate) fn host(&self, id: usize) -> &Host {
+        &self.hosts[id - 1]
+    }
+
+    /// Creates groups on host 1, with the first `count` hosts as voters. Group 7 has the label `shard 7`.
+    pub(crate) async fn create(&self, groups: impl IntoIterator<Item = u64>, count: u64) {
+        self.create_on(1, groups, &voters(count)).await;
+    }
+
+    pub(crate) async fn create_on(
+        &self,
+        id: usize,
+        groups: impl IntoIterator<Item = u64>,
+        members: &Membership,
+    ) {
+        let each = groups.into_iter().map(async |group| {
+            let create = self.host(id).create(GroupId::new(group), members.clone());
+            create
+                .label(format!("shard {group}"))
+                .within(PATIENCE)
+                .await
+        });
+        for created in join_all(each).await {
+            created.unwrap();
+        }
+    }
+
+    /// Stops a host and its API.
+    pub(crate) async fn stop(&mut self, id: usize) {
+        self.servers[id - 1] = CancellationToken::new().drop_guard();
+        self.host(id).shutdown().await.unwrap();
+    }
+
+    /// The status and the body of a response. Plain text becomes a JSON string.
+    pub(crate) async fn get(&self, id: usize, path: &str) -> (u16, Value) {
+        let (status, text) = fetch(&self.http, &format!("{}{path}", self.urls[id - 1])).await;
+        (status, serde_json::from_str(&text).unwrap_or(text.into()))
+    }
+
+    pub(crate) async fn post(&self, id: usize, path: &str, body: &str) -> (u16, Value) {
+        let request = post_json(&format!("{}{path}", self.urls[id - 1]), body);
+        let answer = self.http.send(request).await.unwrap();
+        let (status, text) = (answer.status().as_u16(), text_of(answer).await);
+        (status, serde_json::from_str(&text).unwrap_or(text.into()))
+    }
+
+    /// The ids of the groups that a query selects on a host.
+    pub(crate) async fn ids(&self, id: usize, query: &str) -> Vec<u64> {
+        let (_, page) = self.get(id, &format!("/groups?{query}")).await;
+        let groups = page["groups"].as_array().unwrap().iter();
+        groups.map(|group| group["id"].as_u64().unwrap()).collect()
+    }
+
+    pub(crate) async fn await_ids(&self, id: usize, query: &str, wanted: &[u64]) {
+        until(async || self.ids(id, query).await, |ids| ids == wanted).await;
+    }
+}
+
+/// Serves an admin API at `/raft` until the guard is dropped.
+pub(crate) fn serve(listener: TcpListener, api: Router) -> DropGuard {
+    let (api, closed) = (Router::new().nest("/raft", api), CancellationToken::new());
+    tokio::spawn(HttpServer::new(listener).serve(api, closed.clone().cancelled_owned()));
+    closed.drop_guard()
+}
