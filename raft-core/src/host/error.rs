@@ -51,6 +51,12 @@ pub enum GroupError {
          and have room for the group. It goes on trying until you destroy it"
     )]
     NoLeader(GroupId),
+    /// The replica did not start, so it cannot tell the other members which group they are to delete. Nothing has changed.
+    #[error(
+        "group {0} was not destroyed, because its replica on this host did not start: destroy it on a host where it \
+         runs, or discard the replica on every member"
+    )]
+    NotDestroyed(GroupId),
     /// The replica's stores are erased, and its state machine could not be deleted.
     #[error(
         "the state machine of group {group} was not deleted: {source}; fix that, and delete the replica again"

@@ -96,8 +96,18 @@ impl<D: Driver> Groups<D> {
     /// Begins to delete a group on all its members.
     ///
     /// # Errors
-    /// If the host has no replica of it.
+    /// If the host has no replica of it, or only one that cannot know the group's bootstrap id.
     pub fn destroy(&mut self, group: GroupId) -> Result<(), GroupError> {
+        // The members would ignore a tombstone without that id, and create the replica again.
+        let is_unread = |key: ReplicaKey| {
+            let slot = self.slots.get(key).filter(|it| it.tombstone.is_none());
+            let tombstone = self.tombstone_of(key, Cause::Destroyed);
+            matches!(slot.map(|it| &it.stage), Some(Stage::Stopped(it)) if it.1.is_none())
+                && tombstone.is_some_and(|it| it.founding.is_none())
+        };
+        if self.slots.key_of(group).is_some_and(is_unread) {
+            return Err(GroupError::NotDestroyed(group));
+        }
         self.delete_for(group, Cause::Destroyed)
     }
 
