@@ -2,8 +2,8 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Condvar, Mutex};
 
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogId, LogIndex};
@@ -12,6 +12,27 @@ use raft_core::store::{
     LogBounds, LogReader, LogStore, SnapshotRead, SnapshotSink, SnapshotStore, StableKey,
     StableStore, StoreError, Stores,
 };
+
+/// Blocks threads while it is closed.
+#[derive(Clone, Default)]
+pub(crate) struct Gate(Arc<(Mutex<bool>, Condvar)>);
+
+impl Gate {
+    pub(crate) fn close(&self) {
+        *self.0.0.lock().unwrap() = true;
+    }
+
+    pub(crate) fn open(&self) {
+        *self.0.0.lock().unwrap() = false;
+        self.0.1.notify_all();
+    }
+
+    pub(crate) fn pass(&self) {
+        let (is_closed, opened) = &*self.0;
+        let guard = is_closed.lock().unwrap();
+        drop(opened.wait_while(guard, |is_closed| *is_closed).unwrap());
+    }
+}
 
 /// A call that changes a log.
 #[derive(Clone, Copy)]

@@ -9,6 +9,7 @@ mod fixtures;
 mod fuzzing;
 mod golden;
 mod hooks;
+mod host;
 mod memory_network;
 mod migration;
 mod node;

@@ -2,10 +2,10 @@
 //! tasks and threads wait, except in tests of threads that block.
 
 mod addresses;
-mod altered;
+pub(crate) mod altered;
 mod backups;
 mod checked_backups;
-mod clock;
+pub(crate) mod clock;
 mod cluster;
 mod corrupt_snapshots;
 mod damage;

@@ -1,7 +1,7 @@
 //! A disk or a state machine that stops responding: which node notices, and which node continues.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use raft_core::config::Config;
@@ -11,30 +11,9 @@ use raft_core::node::{Node, ProposeError, ProposeOptions, ReadMode, StopReason};
 use raft_core::store::StoreError;
 
 use crate::assertions::{assert_matches, assert_says};
-use crate::hooks::{LogWrite, before_log_write, count_down};
+use crate::hooks::{Gate, LogWrite, before_log_write, count_down};
 use crate::node::altered::Altered;
 use crate::node::support::{self, Book, Cluster, members, soon, succeeds};
-
-/// Blocks threads while it is closed.
-#[derive(Clone, Default)]
-struct Gate(Arc<(Mutex<bool>, Condvar)>);
-
-impl Gate {
-    fn close(&self) {
-        *self.0.0.lock().unwrap() = true;
-    }
-
-    fn open(&self) {
-        *self.0.0.lock().unwrap() = false;
-        self.0.1.notify_all();
-    }
-
-    fn pass(&self) {
-        let (is_closed, opened) = &*self.0;
-        let guard = is_closed.lock().unwrap();
-        drop(opened.wait_while(guard, |is_closed| *is_closed).unwrap());
-    }
-}
 
 /// The disk of a log. Syncs wait at the gate, and the next `failures` of them fail.
 #[derive(Default)]

@@ -491,7 +491,7 @@ pub(crate) fn fails<T: Debug, E>(
     clippy::disallowed_methods,
     reason = "threads know no other time, and nothing but the patience depends on it"
 )]
-async fn patiently<T>(what: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn patiently<T>(what: impl Future<Output = T>) -> Option<T> {
     clock::wait_for_threads();
     let began = Instant::now();
     let mut what = std::pin::pin!(what);

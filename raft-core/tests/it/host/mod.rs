@@ -1,0 +1,15 @@
+//! Tests of whole hosts, with stores in memory and a network within the process. Time passes only when all tasks and threads
+//! wait, except in `threads`.
+
+mod creation;
+mod failures;
+mod handover;
+mod idle;
+mod limits;
+mod pacing;
+mod parts;
+mod queries;
+mod removal;
+mod start;
+mod support;
+mod threads;

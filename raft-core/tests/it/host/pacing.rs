@@ -1,0 +1,127 @@
+//! Events that concern many groups at once.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use raft_core::consensus::RoleName;
+use raft_core::host::HostEvent;
+use tokio::time::{Instant, sleep};
+
+use super::support::{Hosts, TIMEOUT};
+use crate::node::support::soon;
+
+#[tokio::test(start_paused = true)]
+async fn a_cut_between_the_leader_and_one_follower_costs_only_the_rate_of_retries() {
+    for groups in [20, 60] {
+        let mut hosts = Hosts::unstarted(3);
+        hosts.limits.retries_per_second = 10;
+        let hosts = hosts.and_groups(groups).await;
+        hosts.network.cut(1, 2);
+        sleep(10 * TIMEOUT).await;
+        // Each retry is a pre-vote and its rejection.
+        let messages = hosts.messages_during(Duration::from_secs(3)).await;
+        assert!((1..=2 * 31).contains(&messages), "{messages}");
+        assert_eq!(hosts.counts(1).await.leader as u64, groups);
+        assert_eq!(hosts.status(3).await.counters.leader_changes, groups);
+        hosts.network.heal();
+        hosts.become_idle().await;
+        assert_eq!(hosts.counts(2).await.follower as u64, groups);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_reaches_nobody_stops_campaigning() {
+    let hosts = Hosts::with_groups(3, 10).await;
+    hosts.network.isolate(3);
+    sleep(15 * TIMEOUT).await;
+    let before = hosts.status(3).await.counters.election_timeouts;
+    assert_eq!(hosts.messages_during(10 * TIMEOUT).await, 0);
+    assert_eq!(hosts.status(3).await.counters.election_timeouts, before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_link_of_many_groups_that_breaks_for_a_moment_breaks_only_once() {
+    let mut hosts = Hosts::unstarted(3);
+    hosts.limits.campaigns_max = 8;
+    let hosts = hosts.and_groups(300).await;
+    let before = hosts.total(|it| it.messages_sent).await;
+    hosts.network.cut(1, 2);
+    hosts
+        .until(async || hosts.total(|it| it.links_ended).await == 2)
+        .await;
+    hosts.network.heal();
+    hosts.become_idle().await;
+    assert_eq!(hosts.total(|it| it.links_ended).await, 2);
+    assert_eq!(hosts.counts(1).await.leader, 300);
+    assert_eq!(hosts.counts(2).await.follower, 300);
+    let messages = hosts.total(|it| it.messages_sent).await - before;
+    assert!(messages <= 300 * 20, "{messages}");
+}
+
+/// Three hosts that have crashed with this number of groups.
+async fn crashed(groups: u64) -> Hosts {
+    let mut hosts = Hosts::with_groups(3, groups).await;
+    for id in [3, 2, 1] {
+        hosts.crash(id).await;
+    }
+    hosts
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cold_start_has_a_bounded_number_of_elections_under_way() {
+    let mut hosts = crashed(40).await;
+    hosts.limits.campaigns_max = 4;
+    hosts.start_all().await;
+    // No election ends, so each keeps its permit for an election timeout.
+    hosts.network.lose_when(|_| true);
+    sleep(3 * TIMEOUT).await;
+    let status = hosts.status(1).await;
+    assert_eq!(status.campaigns, 4);
+    assert!(status.campaigns_waiting >= 30 && status.counters.election_timeouts <= 3 * 4);
+    hosts.network.heal();
+    hosts.lead(1..=3, 40).await;
+    hosts.become_idle().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn groups_that_start_together_have_their_election_timeouts_at_different_times() {
+    let mut hosts = crashed(30).await;
+    hosts.start(1).await;
+    let (mut events, mut groups, mut times) =
+        (hosts.host(1).events(), BTreeSet::new(), BTreeSet::new());
+    while groups.len() < 30 {
+        if let HostEvent::LeadershipChanged { group, leadership } =
+            soon(events.next()).await.unwrap()
+            && leadership.role == RoleName::PreCandidate
+            && groups.insert(group)
+        {
+            times.insert(Instant::now());
+        }
+    }
+    assert!(times.len() >= 15, "{}", times.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_returns_with_every_group_behind_catches_up_while_writes_go_on() {
+    let mut hosts = Hosts::unstarted(3);
+    (hosts.limits.catch_ups_max, hosts.limits.in_flight_bytes_max) = (1, 1);
+    (
+        hosts.config.trailing_entries,
+        hosts.config.snapshots_retained,
+    ) = (0, 1);
+    let mut hosts = hosts.and_groups(12).await;
+    hosts.crash(3).await;
+    hosts.write(1..=12, 0..4).await;
+    hosts.become_idle().await;
+    for number in 1..=6 {
+        soon(hosts.node(1, number).snapshot()).await.unwrap();
+    }
+    hosts.start(3).await;
+    hosts.write(1..=12, 4..5).await;
+    for number in 1..=12 {
+        hosts.holds(3, number, 0..5).await;
+    }
+    hosts.become_idle().await;
+    let counts = hosts.counts(1).await;
+    assert_eq!((counts.leader, counts.behind), (12, 0));
+}
