@@ -70,7 +70,7 @@ pub(crate) fn snapshots_of(directory: &Path, group: GroupId) -> PathBuf {
 ///
 /// The last commit may be only in the system's cache, because its process was killed before the sync, or the sync has
 /// failed. It cannot be written again to be sure: it may as well be acknowledged, and a torn write would destroy it.
-fn settle_newest_segment(log: &Path) -> Result<(), StoreError> {
+pub(crate) fn settle_newest_segment(log: &Path) -> Result<(), StoreError> {
     let Some(newest) = segment::list(log)?.pop() else {
         return Ok(()); // The replay reports it.
     };

@@ -6,7 +6,8 @@
 //! # Ok::<(), raft_core::store::StoreError>(())
 //! ```
 //!
-//! Several groups can share one log, with group commit ([`open_groups`]). Every opening verifies the whole log; if it is corrupt,
+//! [`open_host`] opens the store of a [`Host`](raft_core::host::Host): one log for many groups, with group commit. A few lone
+//! nodes can share a log too ([`open_groups`]). Every opening verifies the whole log; if it is corrupt,
 //! [`rebuild`] puts new stores in its place. On Linux even a new log takes 33 MiB of disk space, so that it can go on when the
 //! disk is full.
 //!
@@ -18,6 +19,7 @@ mod directory;
 mod format;
 mod group;
 mod groups;
+mod host;
 mod open;
 mod read_only;
 mod reader;
@@ -27,5 +29,7 @@ mod writer;
 
 pub use config::WalConfig;
 pub use groups::{WalGroups, open_groups};
+pub use host::open::{open_host, open_host_or_rebuild};
+pub use host::store::WalHostStore;
 pub use open::{open, open_or_rebuild, open_with, rebuild};
 pub use read_only::{open_group_read_only, open_read_only};

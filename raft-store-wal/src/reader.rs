@@ -214,7 +214,7 @@ impl Frames {
 }
 
 /// The positions of the entries' records in the body of a frame, by index.
-fn entries_in(body: &[u8], group: GroupId) -> Vec<(LogIndex, Range<usize>)> {
+pub(crate) fn entries_in(body: &[u8], group: GroupId) -> Vec<(LogIndex, Range<usize>)> {
     let mut places = Vec::new();
     for record in frame::records(body).unwrap_or_default() {
         if record.kind != Kind::Entries || record.group != group {

@@ -16,8 +16,8 @@ use crate::config::WalConfig;
 use crate::reader::{self, SpanReader};
 use crate::state::replay::Replayed;
 use crate::state::{FIRST_GROUP, GroupLog, GroupState, State};
-use crate::writer::Writer;
 use crate::writer::draft::Draft;
+use crate::writer::{Tail, Writer};
 
 /// An open, verified log.
 pub(crate) struct Wal {
@@ -81,7 +81,8 @@ impl Wal {
         let mark = mark_of(&found);
         watermark.mark().check(&place, mark)?;
         // The watermark counts the commits that were found, so they must be durable first.
-        let writer = Writer::open(&directory, &found, config)?;
+        let (head, end, check) = (found.head, found.end, found.check);
+        let writer = Writer::open(&directory, Tail { head, end, check }, config)?;
         found.state.groups().for_each(|(_, group)| group.publish());
         let groups = found.state.groups();
         let index_bytes: usize = groups

@@ -5,14 +5,14 @@
 
 mod directory_per_group;
 pub(crate) mod error;
-mod file_snapshot;
+pub(crate) mod file_snapshot;
 mod host;
 mod log;
 mod migration_marker;
 mod new_incarnation;
 mod protective_stop;
 mod read_only;
-mod rebuild;
+pub(crate) mod rebuild;
 pub(crate) mod rng;
 mod snapshot;
 mod stable;

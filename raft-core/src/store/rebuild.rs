@@ -119,7 +119,7 @@ impl<'a> Rebuild<'a> {
     }
 
     fn announce(&self, former: FormerIncarnations) -> Result<(), StoreError> {
-        let aside = self.free_name()?;
+        let aside = name_for_damaged(self.directory)?;
         self.publish_marker(&Marker {
             former,
             aside,
@@ -182,27 +182,7 @@ impl<'a> Rebuild<'a> {
         if !exists(&path)? {
             return Ok(false);
         }
-        // If the owner is unknown, the snapshots might belong to another group.
-        let is_known = marker.former.identity.is_some();
-        let mut moved = false;
-        for file in FileSnapshotStore::open(&path)?.unsound(is_known)? {
-            move_to(&file, &aside)?;
-            moved = true;
-        }
-        Ok(moved)
-    }
-
-    fn free_name(&self) -> Result<String, StoreError> {
-        for number in 1..=TIMES_MAX {
-            let name = format!("damaged-{number}");
-            if !exists(&self.path(&name))? {
-                return Ok(name);
-            }
-        }
-        Err(StoreError::KeepsFailing {
-            place: self.directory.display().to_string(),
-            times: TIMES_MAX,
-        })
+        move_unsound_snapshots(&FileSnapshotStore::open(&path)?, &marker.former, &aside)
     }
 
     fn marker(&self) -> Result<Option<Marker>, StoreError> {
@@ -246,6 +226,23 @@ impl<'a> Rebuild<'a> {
     }
 }
 
+/// The first name `damaged-N` that is free in `directory`.
+///
+/// # Errors
+/// [`StoreError::KeepsFailing`] if the directory was rebuilt too often, [`StoreError::Io`].
+pub fn name_for_damaged(directory: &Path) -> Result<String, StoreError> {
+    for number in 1..=TIMES_MAX {
+        let name = format!("damaged-{number}");
+        if !exists(&directory.join(&name))? {
+            return Ok(name);
+        }
+    }
+    Err(StoreError::KeepsFailing {
+        place: directory.display().to_string(),
+        times: TIMES_MAX,
+    })
+}
+
 /// Decodes a marker of the first release, which lacks [`FormerIncarnations::stores_were_empty`].
 fn first_marker(encoded: &[u8]) -> Result<Marker, CodecError> {
     let ((identity, earlier, unknown, reason, is_repaired), aside, is_moved) =
@@ -266,7 +263,10 @@ fn first_marker(encoded: &[u8]) -> Result<Marker, CodecError> {
 }
 
 /// Makes the record of the former incarnations from the stable records of the damaged stores.
-fn former_incarnations(
+///
+/// # Errors
+/// Those of `records` that are not corruption, and those of a [`MigrationMarker`] in them.
+pub fn former_incarnations(
     records: Result<StableRecords, StoreError>,
     reason: &str,
 ) -> Result<FormerIncarnations, StoreError> {
@@ -293,6 +293,24 @@ fn former_incarnations(
         None => FormerIncarnations::new(identity, None, reason),
         Some(Ok(before)) => FormerIncarnations::new(identity, Some(before), reason),
     })
+}
+
+/// Moves the snapshots that rebuilt stores must not contain into the directory `aside`. Returns whether there were any.
+///
+/// # Errors
+/// [`StoreError::Io`], and [`StoreError::Format`] for a snapshot of a later build.
+pub fn move_unsound_snapshots(
+    store: &FileSnapshotStore,
+    former: &FormerIncarnations,
+    aside: &Path,
+) -> Result<bool, StoreError> {
+    // If the owner is unknown, the snapshots might belong to another group.
+    let unsound = store.unsound(former.identity.is_some())?;
+    for file in &unsound {
+        create_directory(aside)?;
+        move_to(file, aside)?;
+    }
+    Ok(!unsound.is_empty())
 }
 
 impl FileSnapshotStore {

@@ -64,6 +64,16 @@ pub(crate) enum Kind {
     Stable = 3,
     /// The group was removed. Has no bytes.
     Removal = 4,
+    /// In a host's log: the frame has the group's whole state. The bytes name its snapshots in the log.
+    State = 5,
+    /// In a host's log: the group's record in the catalog.
+    Catalog = 6,
+    /// In a host's log: a small snapshot.
+    Snapshot = 7,
+    /// In a host's log: the named snapshot was removed.
+    SnapshotRemoval = 8,
+    /// In a host's log: begins a commit. Names the first needed segment, and the groups of the previous commit.
+    Commit = 9,
 }
 
 /// A record of a frame's body.
@@ -95,6 +105,11 @@ impl Header {
             body_check: fields.u32()?,
             check: expected,
         })
+    }
+
+    /// The size of the body of a frame that [`put`] has made, whether it is sealed or not.
+    pub(crate) fn unsealed_length(frame: &[u8]) -> Option<usize> {
+        Some(Fields(frame.get(LENGTH_AT..)?).u32()? as usize)
     }
 
     /// The body, if the whole frame is there and intact. `bytes` begins with the frame.
@@ -193,7 +208,17 @@ pub(crate) fn records(body: &[u8]) -> Option<Vec<Record<'_>>> {
 
 impl Kind {
     fn from_number(number: u32) -> Option<Self> {
-        let all = [Self::Log, Self::Entries, Self::Stable, Self::Removal];
+        let all = [
+            Self::Log,
+            Self::Entries,
+            Self::Stable,
+            Self::Removal,
+            Self::State,
+            Self::Catalog,
+            Self::Snapshot,
+            Self::SnapshotRemoval,
+            Self::Commit,
+        ];
         all.into_iter().find(|kind| *kind as u32 == number)
     }
 }

@@ -22,11 +22,14 @@ use crate::format::frame::{ALIGNMENT, Fields, Header};
 
 /// The first bytes of a segment's file. The last character is the version.
 const MAGIC: &[u8; 8] = b"raftwal3";
+/// The first bytes of a segment in a host's log, which does not begin with the state.
+const HOST_MAGIC: &[u8; 8] = b"raftwal4";
 /// The first bytes of each version that this build reads, and the alignment of its commits.
-const VERSIONS: [(&[u8; 8], usize); 3] = [
+const VERSIONS: [(&[u8; 8], usize); 4] = [
     (b"raftwal1", ALIGNMENT),
     (b"raftwal2", 512),
     (MAGIC, BLOCK_BYTES),
+    (HOST_MAGIC, BLOCK_BYTES),
 ];
 /// The size of a segment's own header.
 pub(crate) const HEAD_BYTES: usize = 40;
@@ -42,11 +45,13 @@ pub(crate) struct Head {
     pub(crate) salt: u64,
     /// Each commit begins at a multiple of this.
     pub(crate) alignment: u64,
+    /// Whether the segment belongs to a host's log.
+    pub(crate) is_host: bool,
 }
 
 impl Head {
     pub(crate) fn encode(self) -> Vec<u8> {
-        let mut bytes = MAGIC.to_vec();
+        let mut bytes = if self.is_host { HOST_MAGIC } else { MAGIC }.to_vec();
         for field in [self.store, self.number, self.salt] {
             bytes.extend_from_slice(&field.to_le_bytes());
         }
@@ -80,8 +85,8 @@ impl Head {
         (crc32c::crc32c(checked) == expected).then_some(checked)
     }
 
-    /// The version in the header of a later build.
-    fn unknown_version(bytes: &[u8]) -> Option<String> {
+    /// The version in the header of a later build, or in that of a host's log unless `is_host`.
+    fn unknown_version(bytes: &[u8], is_host: bool) -> Option<String> {
         let (version, rest) = bytes.strip_prefix(b"raftwal")?.split_first()?;
         let rest = rest.get(..HEAD_BYTES - MAGIC.len()).unwrap_or(rest);
         // A later head may have any layout. But one that is intact with a known version is corrupt, and so
@@ -89,7 +94,10 @@ impl Head {
         let is_ours = |(magic, _): &(&[u8; 8], usize)| {
             magic.ends_with(&[*version]) || Self::checked(&[&magic[..], rest].concat()).is_some()
         };
-        let is_later = *version != 0 && !VERSIONS.iter().any(is_ours);
+        let mut known = VERSIONS
+            .iter()
+            .filter(|(magic, _)| is_host || *magic != HOST_MAGIC);
+        let is_later = *version != 0 && !known.any(is_ours);
         is_later.then(|| version.escape_ascii().to_string())
     }
 
@@ -104,6 +112,7 @@ impl Head {
             number: fields.u64()?,
             salt: fields.u64()?,
             alignment: alignment as u64,
+            is_host: checked.starts_with(HOST_MAGIC),
         })
     }
 }
@@ -122,7 +131,17 @@ impl Segment {
     pub(crate) fn read(
         directory: &Path,
         number: u64,
+        bytes: Vec<u8>,
+    ) -> Result<Option<Self>, StoreError> {
+        Self::read_for(directory, number, bytes, false)
+    }
+
+    /// As [`Segment::read`]. With `is_host`, a segment of a host's log is not an unknown format.
+    pub(crate) fn read_for(
+        directory: &Path,
+        number: u64,
         mut bytes: Vec<u8>,
+        is_host: bool,
     ) -> Result<Option<Self>, StoreError> {
         let path = path_of(directory, number);
         let place = path.display().to_string();
@@ -130,11 +149,11 @@ impl Segment {
         File::open(&path)
             .and_then(|mut file| file.read_to_end(&mut bytes))
             .map_err(StoreError::reading(&place))?;
-        if let Some(found) = Head::unknown_version(&bytes) {
+        if let Some(found) = Head::unknown_version(&bytes, is_host) {
             return Err(StoreError::Format {
                 place,
                 found,
-                known: "1, 2, 3".to_owned(),
+                known: if is_host { "1 to 4" } else { "1, 2, 3" }.to_owned(),
             });
         }
         let head = Head::decode(&bytes).filter(|head| head.number == number);
@@ -208,6 +227,7 @@ mod tests {
             number: 8,
             salt: 9,
             alignment: BLOCK_BYTES as u64,
+            is_host: false,
         };
         let bytes = head.encode();
         assert_eq!(Head::decode(&bytes), Some(head));
@@ -225,14 +245,18 @@ mod tests {
         bytes.resize(HEAD_BYTES - 8, 0);
         bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
         bytes.resize(HEAD_BYTES, 0);
-        assert_eq!(Head::unknown_version(&bytes).as_deref(), Some("4"));
+        assert_eq!(Head::unknown_version(&bytes, false).as_deref(), Some("4"));
         bytes[20] = 1;
-        let later = Head::unknown_version(&bytes);
+        let later = Head::unknown_version(&bytes, false);
         assert_eq!(later.as_deref(), Some("4"), "its checksum may be elsewhere");
         bytes[7] = b'2';
         let check = crc32c::crc32c(&bytes[..HEAD_BYTES - 8]);
         bytes[HEAD_BYTES - 8..][..4].copy_from_slice(&check.to_le_bytes());
         bytes[7] ^= 4;
-        assert_eq!(Head::unknown_version(&bytes), None, "a bit has flipped");
+        assert_eq!(
+            Head::unknown_version(&bytes, false),
+            None,
+            "a bit has flipped"
+        );
     }
 }

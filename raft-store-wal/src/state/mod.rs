@@ -47,7 +47,7 @@ pub(crate) struct GroupLog {
 }
 
 /// The place of a frame.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) segment: u64,
     pub(crate) offset: u64,
@@ -163,6 +163,11 @@ impl State {
                         return Err(StoreError::damaged(file, frame, &"it removes group zero"));
                     }
                     Kind::Removal => is_removed = true,
+                    Kind::State
+                    | Kind::Catalog
+                    | Kind::Snapshot
+                    | Kind::SnapshotRemoval
+                    | Kind::Commit => return Err(unknown()),
                 }
             }
             match records.first() {

@@ -137,12 +137,12 @@ impl Draft {
     }
 }
 
-fn put_log(out: &mut Vec<u8>, group: GroupId, bounds: LogBounds) {
+pub(crate) fn put_log(out: &mut Vec<u8>, group: GroupId, bounds: LogBounds) {
     let log = records::encode_log(group, bounds);
     frame::put_record(out, Kind::Log, group, |out| out.extend(log));
 }
 
-fn put_entries(out: &mut Vec<u8>, group: GroupId, entries: &[&Entry]) {
+pub(crate) fn put_entries(out: &mut Vec<u8>, group: GroupId, entries: &[&Entry]) {
     let Some(first) = entries.first() else { return };
     frame::put_record(out, Kind::Entries, group, |out| {
         out.extend_from_slice(&first.index().get().to_le_bytes());
@@ -153,7 +153,7 @@ fn put_entries(out: &mut Vec<u8>, group: GroupId, entries: &[&Entry]) {
 }
 
 /// The number of these entries that fit into one frame. At least one if there are any.
-fn count_that_fits(entries: &[&Entry]) -> usize {
+pub(crate) fn count_that_fits(entries: &[&Entry]) -> usize {
     let mut bytes = 0;
     let fit = entries.iter().take_while(|entry| {
         let has_room = bytes < FRAME_BYTES;

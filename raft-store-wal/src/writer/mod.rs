@@ -17,7 +17,6 @@ use crate::config::WalConfig;
 use crate::format::blocks::{BLOCK_BYTES, Blocks};
 use crate::format::frame::{self, Mark};
 use crate::format::segment::{self, Head};
-use crate::state::replay::Replayed;
 use crate::state::{Place, State};
 use crate::writer::draft::{Draft, Part};
 use crate::writer::spares::data_directory;
@@ -43,6 +42,17 @@ pub(crate) struct Writer {
     has_begun: bool,
 }
 
+/// The end of a log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tail {
+    /// The newest segment.
+    pub(crate) head: Head,
+    /// The position of the next commit in it.
+    pub(crate) end: u64,
+    /// The [`frame::Header::check`] of the last frame.
+    pub(crate) check: u32,
+}
+
 /// A frame that was written, for the index.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Written {
@@ -59,13 +69,12 @@ const RESERVE_BYTES: u64 = 512 << 10;
 const SMALL_COMMIT_BYTES: usize = 64 << 10;
 
 impl Writer {
-    /// Continues at the end of the log that was `found`. The names of its segments are durable when this returns.
+    /// Continues at the end of the log. The names of its segments are durable when this returns.
     pub(crate) fn open(
         directory: &Path,
-        found: &Replayed,
+        Tail { head, end, check }: Tail,
         config: &WalConfig,
     ) -> Result<Self, StoreError> {
-        let (head, end) = (found.head, found.end);
         let path = segment::path_of(directory, head.number);
         let place = path.display().to_string();
         spares::trim(directory, config)?;
@@ -78,7 +87,7 @@ impl Writer {
             head,
             file,
             end,
-            previous: found.check,
+            previous: check,
             // The file may be cut short in the padding of its last commit, which must not be written again.
             room: room.max(end),
             limit: config.segment.0,
@@ -118,7 +127,23 @@ impl Writer {
             .iter()
             .flat_map(|draft| draft.parts.iter().map(|part| (draft.group, *part)))
             .collect();
+        let lengths: Vec<usize> = parts.iter().map(|(_, part)| part.length).collect();
         let mut frames = joined(drafts);
+        let places = self.write_frames(commit, &mut frames, &lengths, has_entries, Some(state))?;
+        let written = |((group, part), place)| Written { group, part, place };
+        Ok(parts.into_iter().zip(places).map(written).collect())
+    }
+
+    /// Writes frames of these lengths as one commit, durably, and returns their places. `frames` is whole blocks. A new
+    /// segment begins with `state`, if there is one.
+    pub(crate) fn write_frames(
+        &mut self,
+        commit: u64,
+        frames: &mut Blocks,
+        lengths: &[usize],
+        has_entries: bool,
+        state: Option<&State>,
+    ) -> Result<Vec<Place>, StoreError> {
         let end = self.end + frames.len() as u64;
         let uses_reserve = !has_entries && end <= self.room;
         let is_full = end > self.limit && !uses_reserve;
@@ -138,18 +163,26 @@ impl Writer {
                 salt: head.salt,
                 previous: self.previous,
             };
-            let mut content = self.beginning(head, known, state)?;
-            let start = content.len();
-            content.reserve(frames.len());
-            content.end().extend_from_slice(&frames);
+            let beginning = match state {
+                Some(state) => self.beginning(head, known, state)?.to_vec(),
+                None => head.encode(),
+            };
+            let (start, used) = (beginning.len(), lengths.iter().sum());
+            let mut content = Blocks::default();
+            content.reserve(start + used);
+            content.end().extend_from_slice(&beginning);
+            content
+                .end()
+                .extend_from_slice(frames.get(..used).unwrap_or_default());
+            content.fill_block();
             (self.head, self.end) = (head, 0);
-            let written = self.seal(commit, &parts, &mut content, start);
+            let written = self.seal(commit, lengths, &mut content, start);
             self.begin_segment(&mut content)?;
             return Ok(written);
         }
-        let written = self.seal(commit, &parts, &mut frames, 0);
+        let written = self.seal(commit, lengths, frames, 0);
         let reserve = if uses_reserve { 0 } else { self.reserve() };
-        self.append(&mut frames, reserve)?;
+        self.append(frames, reserve)?;
         Ok(written)
     }
 
@@ -173,34 +206,35 @@ impl Writer {
     fn seal(
         &mut self,
         commit: u64,
-        parts: &[(GroupId, Part)],
+        lengths: &[usize],
         content: &mut [u8],
         start: usize,
-    ) -> Vec<Written> {
-        let mut written = Vec::with_capacity(parts.len());
+    ) -> Vec<Place> {
+        let mut written = Vec::with_capacity(lengths.len());
         let mut at = start;
-        for (position, (group, part)) in parts.iter().enumerate() {
+        for (position, length) in lengths.iter().enumerate() {
             let mark = Mark {
                 commit,
-                is_last: position + 1 == parts.len(),
+                is_last: position + 1 == lengths.len(),
                 salt: self.head.salt,
                 previous: self.previous,
             };
-            let frame = content.get_mut(at..at + part.length).unwrap_or_default();
+            let frame = content.get_mut(at..at + length).unwrap_or_default();
             self.previous = frame::seal(frame, mark);
-            let place = Place {
+            written.push(Place {
                 segment: self.head.number,
                 offset: self.end + at as u64,
-                length: part.length as u64,
-            };
-            written.push(Written {
-                group: *group,
-                part: *part,
-                place,
+                length: *length as u64,
             });
-            at += part.length;
+            at += length;
         }
         written
+    }
+
+    /// The end of the log.
+    pub(crate) fn tail(&self) -> Tail {
+        let (head, end, check) = (self.head, self.end, self.previous);
+        Tail { head, end, check }
     }
 
     /// The number of the newest segment.
@@ -383,6 +417,18 @@ pub(crate) fn create(
     store: u64,
     stable: &StableRecords,
 ) -> Result<(), StoreError> {
+    let records = State::new(stable.clone()).encode(&directory.display().to_string())?;
+    create_with(directory, store, None, records).map(drop)
+}
+
+/// Creates a log whose only frame has these records. For a host's log, `host_commit` is the number of that commit. The
+/// caller syncs the files.
+pub(crate) fn create_with(
+    directory: &Path,
+    store: u64,
+    host_commit: Option<u64>,
+    records: Vec<u8>,
+) -> Result<Tail, StoreError> {
     let place = directory.display().to_string();
     if directory.exists() {
         fs::remove_dir_all(directory).map_err(StoreError::io(&place, "remove"))?;
@@ -393,19 +439,22 @@ pub(crate) fn create(
         number: 1,
         salt: next_salt(store),
         alignment: BLOCK_BYTES as u64,
+        is_host: host_commit.is_some(),
     };
     let mut bytes = head.encode();
     let known = Mark {
-        commit: 0,
+        commit: host_commit.unwrap_or(0),
         is_last: true,
         salt: head.salt,
         previous: 0,
     };
-    let records = State::new(stable.clone()).encode(&place)?;
     let start = bytes.len();
     frame::put(&mut bytes, |out| out.extend(records));
-    frame::seal(bytes.get_mut(start..).unwrap_or_default(), known);
+    let check = frame::seal(bytes.get_mut(start..).unwrap_or_default(), known);
     let path = segment::path_of(directory, head.number);
     let place = path.display().to_string();
-    fs::write(&path, &*Blocks::from(bytes)).map_err(StoreError::io(place, "write"))
+    let blocks = Blocks::from(bytes);
+    fs::write(&path, &*blocks).map_err(StoreError::io(place, "write"))?;
+    let end = blocks.len() as u64;
+    Ok(Tail { head, end, check })
 }

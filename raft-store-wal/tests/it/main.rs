@@ -8,6 +8,7 @@ mod damage;
 mod fuzzing;
 mod groups;
 mod growth;
+mod host;
 #[cfg(target_os = "linux")]
 mod io;
 mod nodes;

@@ -14,22 +14,18 @@ use crate::store::support::directory::DirectoryLock;
 #[derive(Debug)]
 pub(super) struct Files {
     pub(super) path: PathBuf,
-    unfinished: AtomicU64,
     _lock: DirectoryLock,
 }
 
 impl Files {
     pub(super) fn new(path: PathBuf, lock: DirectoryLock) -> Self {
-        Self {
-            path,
-            unfinished: AtomicU64::new(0),
-            _lock: lock,
-        }
+        Self { path, _lock: lock }
     }
 
-    /// A number that no other unfinished snapshot has.
+    /// A number that no other unfinished snapshot has, including one that has outlasted an earlier store in this directory.
     pub(super) fn next_number(&self) -> u64 {
-        self.unfinished.fetch_add(1, Ordering::Relaxed)
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        NEXT.fetch_add(1, Ordering::Relaxed)
     }
 
     pub(super) fn place(&self) -> String {

@@ -70,7 +70,10 @@ impl FileSnapshotStore {
         let path = directory.into();
         create_directory(&path)?;
         let lock = DirectoryLock::acquire(&path)?;
-        let files = Files::new(path, lock);
+        Self::tidied(Files::new(path, lock))
+    }
+
+    fn tidied(files: Files) -> Result<Self, StoreError> {
         files.remove_unfinished()?;
         partial::remove_all_but_newest(&files)?;
         // A killed process may have left a name that is not durable yet. From now on the node relies on the
@@ -113,6 +116,24 @@ impl FileSnapshotStore {
         }
         Ok(damaged)
     }
+}
+
+/// As [`FileSnapshotStore::open`], for a directory within one that the caller has locked. Holds no file descriptor.
+///
+/// # Errors
+/// [`StoreError::Io`].
+pub fn open_inner_snapshots(path: PathBuf) -> Result<FileSnapshotStore, StoreError> {
+    create_directory(&path)?;
+    FileSnapshotStore::tidied(Files::new(path, DirectoryLock::inherited()))
+}
+
+/// Removes a finished snapshot durably, even if it is the only one.
+///
+/// # Errors
+/// [`StoreError::Io`].
+pub fn remove_snapshot(store: &FileSnapshotStore, meta: &SnapshotMeta) -> Result<(), StoreError> {
+    remove(&store.file_of(meta))?;
+    sync_directory(&store.directory.files.path)
 }
 
 impl SnapshotStore for FileSnapshotStore {

@@ -146,7 +146,16 @@ impl DirectoryLock {
     /// [`StoreError::Format`] if a later build has recorded a format that this one cannot read; nothing is
     /// written then.
     pub fn acquire(directory: &Path) -> Result<Self, StoreError> {
-        directory_format::check(directory)?;
+        directory_format::check(directory, false)?;
+        Self::take(directory)
+    }
+
+    /// A lock of nothing, for a directory within one that is locked.
+    pub(crate) fn inherited() -> Self {
+        Self { file: None }
+    }
+
+    fn take(directory: &Path) -> Result<Self, StoreError> {
         let path = directory.join("lock");
         let place = path.display().to_string();
         let mut options = File::options();
@@ -171,7 +180,7 @@ impl DirectoryLock {
     /// # Errors
     /// As [`DirectoryLock::acquire`].
     pub fn share(directory: &Path) -> Result<Self, StoreError> {
-        directory_format::check(directory)?;
+        directory_format::check(directory, false)?;
         let path = directory.join("lock");
         let place = path.display().to_string();
         let file = match File::open(&path) {
@@ -188,6 +197,15 @@ impl DirectoryLock {
             Err(TryLockError::Error(error)) => Err(StoreError::io(place, "lock")(error)),
         }
     }
+}
+
+/// As [`DirectoryLock::acquire`], and also accepts the directory of a host.
+///
+/// # Errors
+/// As [`DirectoryLock::acquire`].
+pub fn lock_host_directory(directory: &Path) -> Result<DirectoryLock, StoreError> {
+    directory_format::check(directory, true)?;
+    DirectoryLock::take(directory)
 }
 
 impl Drop for DirectoryLock {

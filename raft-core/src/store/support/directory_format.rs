@@ -4,18 +4,21 @@
 //! build's checksums, and never rebuilt. A name needs no checksum, and a crash cannot leave half of it. A
 //! directory without such a file is new, or has format 1 or 2, which this build reads. A build that stores
 //! anything else must make its own file durable first.
+//!
+//! Format 3 is the write-ahead log of a host. Only its own store opens it.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::store::error::{StoreError, is_lack_of_space};
 
 const PREFIX: &str = "raft-format-";
 const VERSION: &str = "2";
+const HOST_VERSION: &str = "3";
 
-/// Rejects a directory whose format this build does not know. Writes nothing.
-pub(crate) fn check(directory: &Path) -> Result<(), StoreError> {
+/// Rejects a directory whose format this build does not know, and that of a host unless `is_host`. Writes nothing.
+pub(crate) fn check(directory: &Path, is_host: bool) -> Result<(), StoreError> {
     let place = directory.display().to_string();
     let listed = match fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -25,11 +28,18 @@ pub(crate) fn check(directory: &Path) -> Result<(), StoreError> {
         let name = item.map_err(StoreError::io(&place, "list"))?.file_name();
         if let Some(found) = name.to_string_lossy().strip_prefix(PREFIX)
             && found != VERSION
+            && !(is_host && found == HOST_VERSION)
         {
+            let known = match found {
+                HOST_VERSION => {
+                    "1 and 2 for a lone node; format 3 is the directory of a host, which `open_host` opens"
+                }
+                _ => "1 to 3",
+            };
             return Err(StoreError::Format {
                 place,
                 found: found.escape_debug().to_string(),
-                known: format!("1 and {VERSION}"),
+                known: known.to_owned(),
             });
         }
     }
@@ -48,4 +58,9 @@ pub fn record_format(directory: &Path) -> Result<(), StoreError> {
         }
         Ok(_) | Err(_) => Ok(()),
     }
+}
+
+/// The file that marks `directory` as that of a host, and the file that it replaces.
+pub fn host_format_files(directory: &Path) -> [PathBuf; 2] {
+    [HOST_VERSION, VERSION].map(|version| directory.join(format!("{PREFIX}{version}")))
 }

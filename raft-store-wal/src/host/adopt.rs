@@ -1,0 +1,136 @@
+//! Turns the directory of lone nodes into that of a host. A new directory begins as one without groups.
+//!
+//! Nothing changes until the old log is verified and copied. Then the directory gets its new format, the snapshots move,
+//! and the new log replaces the old one. After a crash before that, the next start repeats the adoption.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use raft_core::Identity;
+use raft_core::id::GroupId;
+use raft_core::internal::host_format_files;
+use raft_core::store::{
+    DirectoryLock, LogBounds, ReadOnlySnapshots, SnapshotStore, StableKey, StableRecord,
+    StoreError, records, sync_directory,
+};
+use raft_storage_common::{Paths, exists};
+
+use super::frames::Restatement;
+use super::rewrite::{Rewrite, remove_directory, rename, replace};
+use super::snapshot_files::directory_of;
+use crate::config::WalConfig;
+use crate::directory::snapshots_of;
+use crate::reader::{SpanReader, read_range};
+use crate::state::State;
+use crate::state::replay::replay;
+use crate::wal::{check, mark_of};
+
+/// The old log, from its replacement until it is removed.
+pub(super) fn replaced(paths: &Paths) -> PathBuf {
+    paths.main.with_extension("wal.old")
+}
+
+pub(super) fn adopt(
+    directory: &Path,
+    paths: &Paths,
+    config: &WalConfig,
+    lock: &DirectoryLock,
+) -> Result<(), StoreError> {
+    let (found, place) = (replay(&paths.main)?, paths.place());
+    check(&paths.main, &found.state)?;
+    paths
+        .open_watermark(found.commits, lock)?
+        .mark()
+        .check(&place, mark_of(&found))?;
+    let keys = keys_by_group(&place, &found.state)?;
+    if !keys.is_empty() {
+        tracing::info!(
+            place,
+            groups = keys.len(),
+            "copying the log of lone nodes into the log of a host"
+        );
+    }
+    let mut new = Rewrite::begin(&paths.main, found.commits, config)?;
+    for (group, key) in &keys {
+        let (log, stable) = found
+            .state
+            .of(*key, |it| (it.log.clone(), it.stable.clone()));
+        let state = Restatement {
+            bounds: log.bounds,
+            stable: &records::encode_stable(&place, *group, &stable)?,
+            ..Restatement::default()
+        };
+        new.add(|frames| frames.restate(*group, &state))?;
+        let mut spans = SpanReader::new(*key);
+        new.copy(*group, log.bounds.range(), |range, bytes_max| {
+            read_range(&paths.main, &mut spans, &log, range, bytes_max)
+        })?;
+    }
+    let main = new.finish()?;
+    let groups: BTreeMap<GroupId, GroupId> =
+        keys.into_iter().map(|(group, key)| (key, group)).collect();
+    let mut moves = Vec::new();
+    for (key, _) in found.state.groups() {
+        // A handle to a stopped node may still use its snapshots. Then this fails.
+        let from = snapshots_of(directory, key);
+        let snapshots = ReadOnlySnapshots::open(&from)?;
+        let is_empty = snapshots.list()?.is_empty() && snapshots.damaged()?.is_empty();
+        let group = groups.get(&key).unwrap_or(&key);
+        moves.push((from, (!is_empty).then(|| directory_of(directory, *group))));
+    }
+    record_host_format(directory)?;
+    for (from, to) in moves {
+        match to {
+            Some(to) => rename(&from, &to)?,
+            None => remove_directory(&from)?,
+        }
+    }
+    remove_directory(&replaced(paths))?;
+    replace(&main, &replaced(paths))
+}
+
+/// The key under which each group with data is in the old log. [`crate::open`] uses key zero for any group, so the identity
+/// decides.
+fn keys_by_group(place: &str, state: &State) -> Result<BTreeMap<GroupId, GroupId>, StoreError> {
+    let mut keys = BTreeMap::new();
+    for (key, found) in state.groups() {
+        if found.stable.is_empty() && found.log.bounds == LogBounds::default() {
+            continue;
+        }
+        let identity = found.stable.get(StableKey::Identity.name());
+        let identity = identity.and_then(|bytes| Identity::from_record(bytes).ok());
+        // Rebuilt stores have no identity until their node has started.
+        let former = found.stable.get(StableKey::FormerIncarnations.name());
+        let former =
+            former.and_then(|bytes| raft_core::FormerIncarnations::from_record(bytes).ok());
+        let group = identity
+            .or(former.and_then(|it| it.identity))
+            .map_or(key, |it| it.group);
+        if let Some(other) = keys.insert(group, key) {
+            return Err(StoreError::Misuse {
+                place: place.to_owned(),
+                detail: format!(
+                    "the stores {other} and {key} both belong to group {group}, and a host has one replica of a group. \
+                     Remove one of them with `WalGroups::remove`, or keep using `open_groups`; the data is unchanged"
+                ),
+            });
+        }
+    }
+    Ok(keys)
+}
+
+/// From now on, only a host opens the directory.
+fn record_host_format(directory: &Path) -> Result<(), StoreError> {
+    let [new, old] = host_format_files(directory);
+    if !exists(&new)? {
+        let created = File::create(&new).and_then(|file| file.sync_all());
+        created.map_err(StoreError::io(new.display().to_string(), "create"))?;
+    }
+    sync_directory(directory)?;
+    match fs::remove_file(&old) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(StoreError::io(old.display().to_string(), "remove")),
+    }
+}

@@ -1,0 +1,209 @@
+//! Reads the durable data of a host's log. No read waits for an fsync, and no reader owns a file.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use bytes::Bytes;
+use raft_core::entry::Entry;
+use raft_core::id::{GroupId, LogId, LogIndex};
+use raft_core::store::{StoreError, StoredRange};
+
+use super::state::{GroupState, State};
+use crate::format::frame::{self, HEADER_BYTES, Kind};
+use crate::format::segment;
+use crate::reader::entries_in;
+use crate::state::Place;
+
+/// The segments, and the state that tells what is in them.
+#[derive(Debug)]
+pub(super) struct Files {
+    pub(super) directory: PathBuf,
+    /// The log's name in errors.
+    pub(super) place: String,
+    state: RwLock<State>,
+    open: Mutex<BTreeMap<u64, Arc<File>>>,
+}
+
+const OPEN_FILES_MAX: usize = 32;
+
+/// A panic inside a commit leaves the log marked as failed, so a poisoned lock says nothing more.
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Files {
+    pub(super) fn new(directory: &Path, state: State) -> Self {
+        Self {
+            directory: directory.to_path_buf(),
+            place: directory.display().to_string(),
+            state: RwLock::new(state),
+            open: Mutex::default(),
+        }
+    }
+
+    pub(super) fn state(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Looks at the state of a group. That of an unknown one is empty.
+    pub(super) fn look<T>(&self, group: GroupId, with: impl FnOnce(&GroupState) -> T) -> T {
+        match self.state().get(group) {
+            Some(state) => with(state),
+            None => with(&GroupState::default()),
+        }
+    }
+
+    /// Forgets the segments before `first`.
+    pub(super) fn release_before(&self, first: u64) {
+        self.state_mut()
+            .segments
+            .retain(|number, _| *number >= first);
+        lock(&self.open).retain(|number, _| *number >= first);
+    }
+
+    /// As [`raft_core::store::LogReader::read`].
+    pub(super) fn entries(
+        &self,
+        group: GroupId,
+        range: Range<LogIndex>,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, StoreError> {
+        loop {
+            let (bounds, changes) = self.look(group, |it| (it.bounds, it.changes));
+            let read = StoredRange::new(&self.place, bounds, range.clone(), bytes_max)?;
+            let read = self.collect(group, range.start, read);
+            // If entries were purged, replaced or copied meanwhile, their file may be gone. That is no corruption.
+            if self.look(group, |it| it.changes) == changes {
+                return read;
+            }
+        }
+    }
+
+    fn collect(
+        &self,
+        group: GroupId,
+        mut next: LogIndex,
+        mut read: StoredRange<'_>,
+    ) -> Result<Vec<Entry>, StoreError> {
+        while read.wants_more()? {
+            let extent = self.look(group, |it| it.extents.find(next));
+            let (body, end) = match extent {
+                Some(extent) => (self.body(extent.place)?, extent.end),
+                None => (Bytes::new(), next),
+            };
+            let mut found = entries_in(&body, group);
+            found.retain(|(index, _)| (next..end).contains(index));
+            if found.is_empty() {
+                read.take(None)?; // Returns the error that names the missing entry.
+                break;
+            }
+            for (index, record) in found {
+                if !read.wants_more()? || !read.take(body.get(record).map(|it| (index, it)))? {
+                    return Ok(read.into_entries());
+                }
+                next = index.next();
+            }
+        }
+        Ok(read.into_entries())
+    }
+
+    /// The record of a group in the catalog; empty if it has none.
+    pub(super) fn catalog_record(&self, group: GroupId) -> Result<Bytes, StoreError> {
+        let found = self.record(group, Kind::Catalog, |it| it.record)?;
+        // A part of the frame would keep all of it in memory.
+        Ok(Bytes::copy_from_slice(&found.unwrap_or_default()))
+    }
+
+    /// The record of a snapshot in the log.
+    pub(super) fn snapshot(&self, group: GroupId, id: LogId) -> Result<Option<Bytes>, StoreError> {
+        self.record(group, Kind::Snapshot, |it| it.snapshot(id))
+    }
+
+    /// The record of this kind in the frame that `locate` names.
+    fn record(
+        &self,
+        group: GroupId,
+        kind: Kind,
+        locate: impl Fn(&GroupState) -> Option<Place>,
+    ) -> Result<Option<Bytes>, StoreError> {
+        while let Some(place) = self.look(group, &locate) {
+            let body = match self.body(place) {
+                Err(_) if self.look(group, &locate) != Some(place) => continue,
+                read => read?,
+            };
+            let records = frame::records(&body).unwrap_or_default();
+            let found = records.iter().find(|record| record.kind == kind);
+            return Ok(found.map(|record| body.slice_ref(record.bytes)));
+        }
+        Ok(None)
+    }
+
+    /// The verified body of a frame.
+    fn body(&self, place: Place) -> Result<Bytes, StoreError> {
+        let path = || {
+            segment::path_of(&self.directory, place.segment)
+                .display()
+                .to_string()
+        };
+        let damaged = |detail: &str| {
+            StoreError::damaged(
+                path(),
+                format!("the frame at byte {}", place.offset),
+                &detail,
+            )
+        };
+        let mut bytes = vec![0; usize::try_from(place.length).unwrap_or_default()];
+        match self
+            .file(place.segment)
+            .and_then(|file| read_at(&file, place.offset, &mut bytes))
+        {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                return Err(damaged("the file is truncated"));
+            }
+            Err(error) => return Err(StoreError::reading(path())(error)),
+            Ok(()) => {}
+        }
+        // The open file may have become a later segment, which has a different salt.
+        let head = self.state().segments.get(&place.segment).map(|it| it.0);
+        let length = head
+            .and_then(|head| head.frame(&bytes))
+            .map(|it| it.1.len());
+        let length = length.ok_or_else(|| damaged("it fails its integrity check"))?;
+        Ok(Bytes::from(bytes).slice(HEADER_BYTES..HEADER_BYTES + length))
+    }
+
+    fn file(&self, number: u64) -> io::Result<Arc<File>> {
+        if let Some(file) = lock(&self.open).get(&number) {
+            return Ok(Arc::clone(file));
+        }
+        let file = Arc::new(File::open(segment::path_of(&self.directory, number))?);
+        // Elsewhere a read moves the position of its file.
+        if cfg!(unix) {
+            let mut open = lock(&self.open);
+            if open.len() >= OPEN_FILES_MAX {
+                open.pop_first();
+            }
+            open.insert(number, Arc::clone(&file));
+        }
+        Ok(file)
+    }
+}
+
+#[cfg(unix)]
+fn read_at(file: &File, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+    std::os::unix::fs::FileExt::read_exact_at(file, bytes, offset)
+}
+
+#[cfg(not(unix))]
+fn read_at(mut file: &File, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+    io::Seek::seek(&mut file, io::SeekFrom::Start(offset))?;
+    io::Read::read_exact(&mut file, bytes)
+}

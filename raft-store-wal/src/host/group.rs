@@ -1,0 +1,193 @@
+//! The log store and the stable store of one group of a host. They keep nothing in memory while the group is idle.
+
+use std::ops::Range;
+use std::sync::{Arc, Mutex, Weak};
+
+use raft_core::entry::{Entries, Entry};
+use raft_core::id::{ChainLink, GroupId, LogIndex};
+use raft_core::store::records::{self, StableRecords};
+use raft_core::store::{
+    LogBounds, LogReader, LogStore, SnapshotStore, StableKey, StableStore, StoreError, Stores,
+    WriteBuffer,
+};
+use raft_storage_common::upgrade;
+
+use super::files::lock;
+use super::log::Log;
+use crate::format::frame::Kind;
+
+#[derive(Debug)]
+struct Group {
+    log: Arc<Log>,
+    id: GroupId,
+    unstaged: Mutex<Option<Box<Unstaged>>>,
+}
+
+/// The calls since the last stage. They are staged together, which keeps their order.
+#[derive(Debug)]
+struct Unstaged {
+    log: WriteBuffer,
+    /// The encoded stable records, if they change.
+    stable: Option<Arc<[u8]>>,
+}
+
+/// Either of the two stores.
+struct Handle(Arc<Group>);
+
+struct Reader {
+    log: Weak<Log>,
+    group: GroupId,
+}
+
+pub(super) fn stores(log: Arc<Log>, id: GroupId, snapshots: Arc<dyn SnapshotStore>) -> Stores {
+    let unstaged = Mutex::default();
+    let group = Arc::new(Group { log, id, unstaged });
+    Stores {
+        log: Box::new(Handle(Arc::clone(&group))),
+        stable: Box::new(Handle(group)),
+        snapshots,
+    }
+}
+
+/// Decodes the stable records of a group, which are empty if there are none.
+pub(super) fn decode_stable(
+    place: &str,
+    group: GroupId,
+    encoded: &[u8],
+) -> Result<StableRecords, StoreError> {
+    match encoded.is_empty() {
+        true => Ok(StableRecords::new()),
+        false => records::decode_stable(place, group, encoded),
+    }
+}
+
+impl Group {
+    fn place(&self) -> &str {
+        &self.log.files.place
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Unstaged) -> T) -> T {
+        change(lock(&self.unstaged).get_or_insert_with(|| {
+            let log = WriteBuffer::new(self.log.view(self.id).bounds);
+            Box::new(Unstaged { log, stable: None })
+        }))
+    }
+
+    fn stable(&self) -> Result<StableRecords, StoreError> {
+        let unstaged = lock(&self.unstaged)
+            .as_ref()
+            .and_then(|it| it.stable.clone());
+        let encoded = unstaged.unwrap_or_else(|| self.log.view(self.id).stable);
+        decode_stable(self.place(), self.id, &encoded)
+    }
+
+    /// The link of a staged or durable entry.
+    fn link(&self, index: LogIndex) -> Result<ChainLink, StoreError> {
+        // Only durable entries can be read. A host stages each group once for a commit, so it seldom has to wait here.
+        let files = &self.log.files;
+        let staged = self.log.view(self.id).bounds;
+        if files.look(self.id, |it| it.bounds) != staged {
+            self.log.commit_group(self.id)?;
+        }
+        let read = files.entries(self.id, index..index.next(), 1)?;
+        read.first()
+            .map(Entry::link)
+            .ok_or_else(|| staged.missing(index, self.place()))
+    }
+
+    fn stage(&self) -> Result<(), StoreError> {
+        let mut unstaged = lock(&self.unstaged);
+        let Some(changes) = unstaged
+            .take()
+            .filter(|it| it.stable.is_some() || !it.log.is_empty())
+        else {
+            return Ok(());
+        };
+        self.log.stage(self.id, |frames, view| {
+            if let Some(stable) = changes.stable {
+                frames.record(self.id, Kind::Stable, &stable)?;
+                view.stable = stable;
+            }
+            if !changes.log.is_empty() {
+                view.bounds = changes.log.bounds();
+                frames.log(
+                    self.id,
+                    view.bounds,
+                    &changes.log.entries().collect::<Vec<_>>(),
+                )?;
+            }
+            Ok(())
+        })
+    }
+
+    fn sync(&self) -> Result<(), StoreError> {
+        self.stage()?;
+        self.log.commit_group(self.id)
+    }
+}
+
+impl LogStore for Handle {
+    fn bounds(&self) -> Result<LogBounds, StoreError> {
+        let unstaged = lock(&self.0.unstaged).as_ref().map(|it| it.log.bounds());
+        Ok(unstaged.unwrap_or_else(|| self.0.log.view(self.0.id).bounds))
+    }
+
+    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
+        self.0.change(|it| it.log.append(entries, self.0.place()))
+    }
+
+    fn append_shared(&mut self, entries: &Entries) -> Result<(), StoreError> {
+        self.0
+            .change(|it| it.log.append_shared(entries, self.0.place()))
+    }
+
+    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
+        self.0
+            .change(|it| it.log.truncate(from, |index| self.0.link(index)))
+    }
+
+    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
+        self.0
+            .change(|it| it.log.purge(through, |index| self.0.link(index)))
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        self.0.sync()
+    }
+
+    fn stage(&mut self) -> Result<(), StoreError> {
+        self.0.stage()
+    }
+
+    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
+        let (log, group) = (Arc::downgrade(&self.0.log), self.0.id);
+        Ok(Box::new(Reader { log, group }))
+    }
+}
+
+impl StableStore for Handle {
+    fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.0.stable()?.remove(key.name()))
+    }
+
+    fn set(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
+        self.set_with_log(key, value)?;
+        self.0.sync()
+    }
+
+    fn set_with_log(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
+        let mut stable = self.0.stable()?;
+        stable.insert(key.name().to_owned(), value.to_vec());
+        let encoded = records::encode_stable(self.0.place(), self.0.id, &stable)?;
+        self.0.change(|it| it.stable = Some(encoded.into()));
+        Ok(())
+    }
+}
+
+impl LogReader for Reader {
+    fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
+        upgrade(&self.log)?
+            .files
+            .entries(self.group, range, bytes_max)
+    }
+}

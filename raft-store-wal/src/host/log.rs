@@ -1,0 +1,225 @@
+//! The open log of a host: collects the staged changes of all groups, and commits them together.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::{Arc, Mutex};
+
+use raft_core::id::GroupId;
+use raft_core::internal::is_reserve_in_use;
+use raft_core::store::{DirectoryLock, LogBounds, StoreError, SyncCounter, SyncMark};
+
+use super::files::{Files, lock};
+use super::frames::{CommitStart, Frames, Restatement};
+use super::upkeep::Upkeep;
+use crate::format::frame::{HEADER_BYTES, Header};
+use crate::writer::Writer;
+
+/// An open, verified log. Its locks are taken in the order of its fields.
+#[derive(Debug)]
+pub(super) struct Log {
+    /// Held during a commit. The threads that wait for it share the next one.
+    committer: Mutex<Committer>,
+    staged: Mutex<Staged>,
+    pub(super) files: Files,
+    _lock: DirectoryLock,
+}
+
+#[derive(Debug)]
+struct Committer {
+    commits: SyncCounter,
+    writer: Writer,
+    /// The first frame of the next commit.
+    start: CommitStart,
+    upkeep: Upkeep,
+    /// The number of batches that are durable.
+    durable: u64,
+}
+
+/// The changes that are not durable yet.
+#[derive(Debug, Default)]
+struct Staged {
+    /// The next batch.
+    frames: Frames,
+    /// The number of batches that commits have taken.
+    taken: u64,
+    /// The groups that have such changes, and the last batch with any.
+    views: BTreeMap<GroupId, (u64, View)>,
+}
+
+/// The state of a group, including its staged changes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct View {
+    pub(super) bounds: LogBounds,
+    /// The encoded stable records; empty if there are none.
+    pub(super) stable: Arc<[u8]>,
+}
+
+impl Log {
+    /// `start` describes the last commit in `files`.
+    pub(super) fn new(
+        files: Files,
+        writer: Writer,
+        commits: SyncCounter,
+        start: CommitStart,
+        lock: DirectoryLock,
+    ) -> Self {
+        let upkeep = Upkeep::new(writer.segment_bytes(), writer.newest_segment());
+        let committer = Committer {
+            commits,
+            writer,
+            start,
+            upkeep,
+            durable: 0,
+        };
+        Self {
+            committer: Mutex::new(committer),
+            staged: Mutex::default(),
+            files,
+            _lock: lock,
+        }
+    }
+
+    pub(super) fn view(&self, group: GroupId) -> View {
+        self.view_in(&lock(&self.staged), group).unwrap_or_default()
+    }
+
+    /// `None` if the group was never in this log.
+    fn view_in(&self, staged: &Staged, group: GroupId) -> Option<View> {
+        if let Some((_, view)) = staged.views.get(&group) {
+            return Some(view.clone());
+        }
+        self.files.state().get(group).map(|it| View {
+            bounds: it.bounds,
+            stable: Arc::clone(&it.stable),
+        })
+    }
+
+    /// Adds frames of a group to the next commit. `change` keeps the view in step with them.
+    pub(super) fn stage(
+        &self,
+        group: GroupId,
+        change: impl FnOnce(&mut Frames, &mut View) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let staged = &mut *lock(&self.staged);
+        let known = self.view_in(staged, group);
+        if known.is_none() {
+            staged.frames.restate(group, &Restatement::default())?;
+        }
+        let mut view = known.unwrap_or_default();
+        let changed = change(&mut staged.frames, &mut view);
+        staged.views.insert(group, (staged.taken + 1, view));
+        changed
+    }
+
+    /// Makes the staged changes of a group durable, together with all others.
+    pub(super) fn commit_group(&self, group: GroupId) -> Result<(), StoreError> {
+        let batch = lock(&self.staged).views.get(&group).map(|it| it.0);
+        batch.map_or(Ok(()), |batch| self.commit_through(batch))
+    }
+
+    /// Makes everything durable that was staged.
+    pub(super) fn commit(&self) -> Result<(), StoreError> {
+        self.commit_through(u64::MAX)
+    }
+
+    fn commit_through(&self, batch: u64) -> Result<(), StoreError> {
+        let committer = &mut *lock(&self.committer);
+        if committer.durable >= batch {
+            return Ok(());
+        }
+        // A failed commit has taken its frames with it, so an empty batch does not show that all is durable.
+        committer.commits.tidy("fsync the log", || Ok(()))?;
+        let (frames, batch) = {
+            let staged = &mut *lock(&self.staged);
+            staged.taken += 1;
+            (mem::take(&mut staged.frames), staged.taken)
+        };
+        if !frames.is_empty() {
+            committer.write_and_tidy(&self.files, &frames)?;
+        }
+        committer.durable = batch;
+        lock(&self.staged)
+            .views
+            .retain(|_, (last, _)| *last > batch);
+        Ok(())
+    }
+
+    /// As [`raft_core::store::HostStore::oldest_groups`].
+    pub(super) fn oldest_groups(&self, log_bytes_max: u64) -> Vec<GroupId> {
+        lock(&self.committer)
+            .upkeep
+            .oldest_groups(&self.files, log_bytes_max)
+    }
+
+    /// The groups with a record or with data, or that are in `others`.
+    pub(super) fn listed(&self, mut others: BTreeSet<GroupId>) -> BTreeSet<GroupId> {
+        let state = self.files.state();
+        let used = state
+            .groups()
+            .filter(|(_, it)| it.record.is_some() || !it.is_empty());
+        others.extend(used.map(|(group, _)| group));
+        others
+    }
+}
+
+impl Committer {
+    fn write_and_tidy(&mut self, files: &Files, staged: &Frames) -> Result<(), StoreError> {
+        let is_full =
+            || !staged.has_data && files.directory.parent().is_some_and(is_reserve_in_use);
+        let repeated = match self.upkeep.has_work() && !is_full() {
+            true => self.upkeep.frames(files, staged.len()),
+            false => Frames::default(),
+        };
+        self.write(files, &[&repeated, staged])?;
+        let first = files
+            .state()
+            .first_needed()
+            .unwrap_or(self.start.first_segment);
+        let releases = first > self.start.first_segment;
+        if releases {
+            // The log must say that the segments are not needed before they are gone.
+            self.start.first_segment = first;
+            self.write(files, &[])?;
+            files.release_before(first);
+        }
+        if releases || self.writer.has_begun() {
+            self.commits.tidy("drop purged segments", || {
+                self.writer.drop_before(Some(first))
+            })?;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, files: &Files, frames: &[&Frames]) -> Result<(), StoreError> {
+        let Self {
+            commits,
+            writer,
+            start,
+            ..
+        } = self;
+        let newest = writer.newest_segment();
+        commits.commit("fsync the log", SyncMark::default(), |number| {
+            let (mut blocks, lengths) = start.join(frames)?;
+            let has_data = frames.iter().any(|it| it.has_data);
+            let places = writer.write_frames(number, &mut blocks, &lengths, has_data, None)?;
+            let (mut state, mut rest) = (files.state_mut(), &*blocks);
+            for (place, length) in places.into_iter().zip(lengths) {
+                let body = Header::unsealed_length(rest)
+                    .and_then(|it| rest.get(HEADER_BYTES..HEADER_BYTES + it));
+                state.apply(
+                    &files.place,
+                    writer.tail().head,
+                    place,
+                    body.unwrap_or_default(),
+                )?;
+                rest = rest.get(length..).unwrap_or_default();
+            }
+            Ok(())
+        })?;
+        if writer.newest_segment() != newest {
+            commits.watch(&writer.newest_path())?;
+            self.upkeep.begin_segment(writer.newest_segment(), files);
+        }
+        Ok(())
+    }
+}

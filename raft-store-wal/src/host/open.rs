@@ -1,0 +1,194 @@
+//! Opens the directory of a host.
+
+use std::path::Path;
+
+use raft_core::internal::{WriteSize, host_format_files, lock_host_directory, with_reserve};
+use raft_core::store::{DirectoryLock, StoreError, SyncCounter, Watermark, WatermarkRecord};
+use raft_storage_common::{Format, Paths, exists};
+
+use super::adopt::{adopt, replaced};
+use super::files::Files;
+use super::frames::CommitStart;
+use super::log::Log;
+use super::rebuild::rebuild;
+use super::replay::{Replayed, replay};
+use super::rewrite::{finish_replacing, remove_directory};
+use super::snapshot_files::SnapshotFiles;
+use super::store::WalHostStore;
+use crate::config::WalConfig;
+use crate::directory::{Segments, settle_newest_segment};
+use crate::format::segment::{self, Head};
+use crate::writer::Writer;
+
+/// Opens the store of a [`Host`](raft_core::host::Host) in `directory`; creates it if it is new.
+///
+/// ```no_run
+/// use raft_store_wal::{WalConfig, open_host};
+///
+/// let store = open_host("data/node-1", &WalConfig::default())?;
+/// # Ok::<(), raft_core::store::StoreError>(())
+/// ```
+///
+/// Reads and verifies the whole log. A directory of [`open`](crate::open) or [`open_groups`](crate::open_groups) is adopted
+/// with all its groups, which needs disk space for a copy of their entries. **That cannot be undone:** those functions and
+/// earlier releases reject the directory of a host.
+///
+/// # Errors
+/// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a file in it has changed or is
+/// missing, [`StoreError::Misuse`] if it holds a different kind of store, or two lone nodes of the same group,
+/// [`StoreError::Io`].
+pub fn open_host(
+    directory: impl AsRef<Path>,
+    config: &WalConfig,
+) -> Result<WalHostStore, StoreError> {
+    let directory = directory.as_ref();
+    with_reserve(directory, WriteSize::Small, || {
+        open(directory, config, false)
+    })
+}
+
+/// As [`open_host`], and rebuilds a corrupt log instead of failing.
+///
+/// Intact groups keep all their data. Each group that may have lost a vote or an entry gets an empty log and a new
+/// incarnation, and is repaired from its other members; without them it stays unavailable. The corrupt log moves to
+/// `damaged-N` in the directory. The rebuild needs disk space for a copy of the intact groups.
+///
+/// # Errors
+/// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. A corrupt directory of lone
+/// nodes is not adopted, and stays [`StoreError::Damaged`].
+pub fn open_host_or_rebuild(
+    directory: impl AsRef<Path>,
+    config: &WalConfig,
+) -> Result<WalHostStore, StoreError> {
+    let directory = directory.as_ref();
+    with_reserve(directory, WriteSize::Small, || {
+        open(directory, config, true)
+    })
+}
+
+fn open(
+    directory: &Path,
+    config: &WalConfig,
+    may_rebuild: bool,
+) -> Result<WalHostStore, StoreError> {
+    let (paths, lock) = prepare(directory, config)?;
+    let (mut found, mut damage) = verify(&paths)?;
+    if may_rebuild && let Some(error) = damage.take() {
+        rebuild(directory, &paths.main, found, &error.to_string(), config)?;
+        if read_watermark(&paths).is_err_and(|error| error.is_damage()) {
+            Watermark::create(&paths.watermark, &lock)?;
+        }
+        (found, damage) = verify(&paths)?;
+    }
+    let place = paths.place();
+    let (Some(tail), None) = (found.tail, &damage) else {
+        return Err(
+            damage.unwrap_or_else(|| StoreError::damaged(place, "the log", &"it has no commits"))
+        );
+    };
+    remove_directory(&replaced(&paths))?;
+    // The watermark counts the commits that were found, so they must be durable first.
+    let writer = Writer::open(&paths.main, tail, config)?;
+    let mut commits =
+        SyncCounter::open(&place, Watermark::open(&paths.watermark)?, mark_of(&found))?;
+    commits.watch(&writer.newest_path())?;
+    let groups = found.state.by_state.len();
+    tracing::info!(
+        place,
+        commits = found.commits,
+        groups,
+        "verified the write-ahead log"
+    );
+    let start = CommitStart {
+        first_segment: found.first_segment,
+        previous: found.previous,
+    };
+    let files = Files::new(&paths.main, found.state);
+    files.release_before(start.first_segment);
+    let log = Log::new(files, writer, commits, start, lock);
+    Ok(WalHostStore::new(log, SnapshotFiles::find(directory)?))
+}
+
+/// Locks the directory, and makes it that of a host.
+fn prepare(directory: &Path, config: &WalConfig) -> Result<(Paths, DirectoryLock), StoreError> {
+    let [format, _] = host_format_files(directory);
+    let paths = Paths::new::<Segments>(directory);
+    let lock = if exists(&format)? {
+        lock_host_directory(directory)?
+    } else if directory.join("catalog").is_dir() && directory.join("groups").is_dir() {
+        return Err(StoreError::Misuse {
+            place: directory.display().to_string(),
+            detail: "it has a directory for each group: open it with `DirectoryPerGroup`, or choose an empty directory".to_owned(),
+        });
+    } else {
+        Segments.prepare(directory)?.1
+    };
+    finish_replacing(&paths.main)?;
+    if newest_head(&paths.main)?.map_or(!exists(&format)?, |head| !head.is_host) {
+        settle_newest_segment(&paths.main)?;
+        adopt(directory, &paths, config, &lock)?;
+    }
+    Ok((paths, lock))
+}
+
+/// The newest intact header of a segment.
+fn newest_head(main: &Path) -> Result<Option<Head>, StoreError> {
+    let numbers = if main.is_dir() {
+        segment::list(main)?
+    } else {
+        Vec::new()
+    };
+    Ok(numbers
+        .into_iter()
+        .rev()
+        .find_map(|number| Head::at(main, number).ok().flatten()))
+}
+
+/// Reads the log, and compares it with the watermark. Returns what was found, and the corruption in it.
+fn verify(paths: &Paths) -> Result<(Replayed, Option<StoreError>), StoreError> {
+    let (place, mut found) = (paths.place(), Replayed::default());
+    if paths.main.is_dir() {
+        settle_newest_segment(&paths.main)?;
+        found = replay(&paths.main)?;
+    }
+    let checked = read_watermark(paths).and_then(|mark| {
+        let commits = found.commits;
+        found.commits = commits.max(mark.commits);
+        let detail = || {
+            format!(
+                "commit {} was made durable, and the log ends with commit {commits}",
+                mark.commits
+            )
+        };
+        match mark.commits > commits {
+            true => Err(StoreError::damaged(&place, "the latest commits", &detail())),
+            false => Ok(()),
+        }
+    });
+    match checked {
+        Err(error) if error.is_damage() => found.lose_end(error),
+        checked => checked?,
+    }
+    let damage = found.take_damage(&place);
+    Ok((found, damage))
+}
+
+fn read_watermark(paths: &Paths) -> Result<WatermarkRecord, StoreError> {
+    if exists(&paths.watermark)? {
+        return WatermarkRecord::read(&paths.watermark);
+    }
+    let place = paths.watermark.display().to_string();
+    Err(StoreError::damaged(
+        place,
+        "the watermark",
+        &"the file is missing",
+    ))
+}
+
+/// The watermark of a host names no entry.
+fn mark_of(found: &Replayed) -> WatermarkRecord {
+    WatermarkRecord {
+        commits: found.commits,
+        ..WatermarkRecord::default()
+    }
+}

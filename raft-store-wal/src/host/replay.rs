@@ -1,0 +1,258 @@
+//! Computes the state of a host's log from its segments. It continues after corruption, and finds the groups that may have
+//! lost something.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::path::Path;
+
+use bytes::Bytes;
+use raft_core::id::GroupId;
+use raft_core::store::StoreError;
+
+use super::frames::CommitStart;
+use super::state::State;
+use crate::format::blocks::BLOCK_BYTES;
+use crate::format::frame::{ALIGNMENT, Header};
+use crate::format::segment::{self, HEAD_BYTES, Head, Segment};
+use crate::state::Place;
+use crate::writer::Tail;
+
+/// The log as it was found.
+#[derive(Debug, Default)]
+pub(super) struct Replayed {
+    pub(super) state: State,
+    /// The number of the last commit that was applied or is lost.
+    pub(super) commits: u64,
+    /// The end of the last complete commit.
+    pub(super) tail: Option<Tail>,
+    /// The first needed segment, according to that commit.
+    pub(super) first_segment: u64,
+    /// The group of each frame of that commit.
+    pub(super) previous: Vec<GroupId>,
+    /// The groups that a lost frame may have belonged to, and whether each was restated after it.
+    pub(super) doubted: BTreeMap<GroupId, bool>,
+    /// The last corruption, and the newest segment that it may be in.
+    damage: Option<(u64, StoreError)>,
+}
+
+struct Replay<'a> {
+    directory: &'a Path,
+    place: String,
+    found: Replayed,
+    /// The intact frames of an incomplete commit.
+    open: Vec<(Head, Place, Header, Bytes)>,
+    /// The first frame of that commit, while no frame after it is missing.
+    start: Option<CommitStart>,
+    /// The checksum that the next commit must name. `None` at the beginning, and after a loss.
+    check: Option<u32>,
+}
+
+/// Reads and verifies every frame in `directory`, and changes nothing.
+///
+/// A commit counts if all its frames are there. An incomplete commit is the end of the log if no later one had become
+/// durable: a crash has cut it off, and it was never acknowledged.
+pub(super) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
+    let mut replay = Replay {
+        directory,
+        place: directory.display().to_string(),
+        found: Replayed::default(),
+        open: Vec::new(),
+        start: None,
+        check: None,
+    };
+    let numbers = segment::list(directory)?;
+    let mut heads = numbers
+        .iter()
+        .rev()
+        .filter_map(|it| Head::at(directory, *it).ok().flatten());
+    let store = heads.next().map(|head| head.store);
+    for number in &numbers {
+        let read = match Segment::read_for(directory, *number, Vec::new(), true) {
+            Err(error) if error.is_damage() => None,
+            read => read?,
+        };
+        // The commits of an unreadable segment are missed when the next one is read.
+        if let Some(segment) = read.filter(|it| it.head.is_host && Some(it.head.store) == store) {
+            replay.segment(segment)?;
+        }
+    }
+    // A segment gets its name when its first commit is durable.
+    let newest = numbers.last().copied();
+    if newest.is_none() || replay.found.tail.map(|tail| tail.head.number) != newest {
+        replay.apply_open()?;
+        let error = StoreError::damaged(
+            &replay.place,
+            "the newest segment",
+            &"it is missing, or has no intact commit",
+        );
+        replay.found.lose_end(error);
+    }
+    Ok(replay.found)
+}
+
+impl Replay<'_> {
+    fn segment(&mut self, segment: Segment) -> Result<(), StoreError> {
+        let (head, bytes, mut offset) = (segment.head, Bytes::from(segment.bytes), HEAD_BYTES);
+        while let Some(rest) = bytes.get(offset..) {
+            // The rest of a torn commit has the number of the commit that was written over it.
+            let frame = head
+                .frame(rest)
+                .filter(|(it, _)| it.commit > self.found.commits);
+            let Some((header, body)) = frame else {
+                offset += ALIGNMENT;
+                continue;
+            };
+            let place = Place {
+                segment: head.number,
+                offset: offset as u64,
+                length: header.frame_bytes() as u64,
+            };
+            offset += header.frame_bytes();
+            if header.is_last {
+                offset = offset.next_multiple_of(BLOCK_BYTES);
+            }
+            self.frame(head, place, header, bytes.slice_ref(body))?;
+        }
+        Ok(())
+    }
+
+    fn frame(
+        &mut self,
+        head: Head,
+        place: Place,
+        header: Header,
+        body: Bytes,
+    ) -> Result<(), StoreError> {
+        let start = CommitStart::decode(&body);
+        if header.commit - 1 > self.found.commits {
+            self.lose_commits(place, header.commit, start.as_ref())?;
+        }
+        // A commit is in one segment, and the frames before its start are those of a torn attempt.
+        if start.is_some() || self.open.last().is_some_and(|it| it.0 != head) {
+            self.open.clear();
+        }
+        match self.open.last() {
+            Some((_, _, last, _)) if last.check == header.previous => {}
+            Some(_) => self.start = None,
+            None => {
+                self.start = start.filter(|_| self.check.is_none_or(|it| it == header.previous))
+            }
+        }
+        self.open.push((head, place, header, body));
+        if header.is_last
+            && let Some(start) = self.start.take()
+        {
+            self.found.previous = self.apply_open()?;
+            let (end, check) = (
+                (place.offset + place.length).next_multiple_of(head.alignment),
+                header.check,
+            );
+            self.found.tail = Some(Tail { head, end, check });
+            (self.found.commits, self.found.first_segment) = (header.commit, start.first_segment);
+            self.check = Some(check);
+        }
+        Ok(())
+    }
+
+    /// Applies the frames of the open commit, and returns the group of each.
+    fn apply_open(&mut self) -> Result<Vec<GroupId>, StoreError> {
+        let Replayed { state, doubted, .. } = &mut self.found;
+        let mut groups = Vec::with_capacity(self.open.len());
+        for (head, place, _, body) in self.open.drain(..) {
+            let Some(group) = state.apply(&self.place, head, place, &body)? else {
+                continue;
+            };
+            groups.push(group);
+            if let Some(is_restated) = doubted.get_mut(&group) {
+                *is_restated |= state
+                    .get(group)
+                    .is_some_and(|it| it.restated == Some(place));
+            }
+        }
+        Ok(groups)
+    }
+
+    /// The frame at `place` belongs to `commit`, so the commits before it were durable. They are not all here.
+    fn lose_commits(
+        &mut self,
+        place: Place,
+        commit: u64,
+        start: Option<&CommitStart>,
+    ) -> Result<(), StoreError> {
+        let first = mem::replace(&mut self.found.commits, commit - 1) + 1;
+        let mut intact = self.apply_open()?;
+        self.check = None;
+        let is_first_frame = place.offset == HEAD_BYTES as u64;
+        if first == 1 && is_first_frame && intact.is_empty() {
+            return Ok(()); // The log begins here. The last commit tells whether it may.
+        }
+        match start.filter(|_| first == commit - 1) {
+            Some(start) => {
+                // The intact frames are some of the listed ones, in the same order.
+                intact.reverse();
+                let is_lost = |group: &&GroupId| intact.pop_if(|next| next == *group).is_none();
+                let lost = start.previous.iter().filter(is_lost);
+                self.found.doubted.extend(lost.map(|group| (*group, false)));
+                if !intact.is_empty() {
+                    self.found.doubt_all();
+                }
+            }
+            None => self.found.doubt_all(),
+        }
+        let path = segment::path_of(self.directory, place.segment);
+        let what = format!(
+            "the frames before byte {} (they may be in an earlier segment)",
+            place.offset
+        );
+        let detail = match first == commit - 1 {
+            true => format!("commit {first} is corrupt or missing, and later frames are intact"),
+            false => format!(
+                "the commits {first} to {} are corrupt or missing, and later frames are intact",
+                commit - 1
+            ),
+        };
+        let error = StoreError::damaged(path.display().to_string(), what, &detail);
+        self.found.damage = Some((
+            place.segment.saturating_sub(u64::from(is_first_frame)),
+            error,
+        ));
+        Ok(())
+    }
+}
+
+impl Replayed {
+    /// Notes that commits may be missing at the end of the log.
+    pub(super) fn lose_end(&mut self, error: StoreError) {
+        self.doubt_all();
+        self.damage = Some((u64::MAX, error));
+    }
+
+    fn doubt_all(&mut self) {
+        self.doubted = self
+            .state
+            .groups()
+            .map(|(group, _)| (group, false))
+            .collect();
+    }
+
+    /// The corruption that was found. `place` names the log.
+    pub(super) fn take_damage(&mut self, place: &str) -> Option<StoreError> {
+        // A crash may bring back the names of released segments, whose files have been used again.
+        let first = self.first_segment;
+        if let Some((_, error)) = self.damage.take().filter(|(segment, _)| *segment >= first) {
+            return Some(error);
+        }
+        if !self.state.segments.contains_key(&first) {
+            let detail = format!("segment {first:016x} is missing, or its header is corrupt");
+            return Some(StoreError::damaged(place, "the segments", &detail));
+        }
+        let (group, _) = self.state.groups().find(|(_, it)| {
+            !it.has_whole_log() || it.snapshots.iter().any(|(_, place)| place.is_none())
+        })?;
+        Some(StoreError::damaged(
+            place,
+            format!("group {group}"),
+            &"a part of its data is missing",
+        ))
+    }
+}

@@ -1,0 +1,139 @@
+//! Writes a new log beside the current one, and puts it in its place. Adoption and rebuilding do that.
+//!
+//! | crash | files found | the next start |
+//! |---|---|---|
+//! | before the current log is moved away | `raft.wal`, and `raft.wal.new` in any state | begins again |
+//! | between the two renames | only `raft.wal.new`, which is complete | renames it |
+
+use std::collections::hash_map::RandomState;
+use std::hash::BuildHasher;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::{fs, io, mem};
+
+use raft_core::entry::Entry;
+use raft_core::id::{GroupId, LogIndex};
+use raft_core::store::{StoreError, create_directory, publish, sync_directory};
+use raft_storage_common::exists;
+
+use super::frames::{CommitStart, Frames};
+use crate::config::WalConfig;
+use crate::writer::{Writer, create_with};
+
+/// The new log.
+pub(super) struct Rewrite {
+    main: PathBuf,
+    writer: Writer,
+    start: CommitStart,
+    commits: u64,
+    /// The frames of the next commit.
+    frames: Frames,
+}
+
+const COMMIT_BYTES: usize = 1 << 20;
+
+impl Rewrite {
+    /// Begins a log that will replace `main`. Its commits are numbered after `commits`, so the watermark stays valid.
+    pub(super) fn begin(main: &Path, commits: u64, config: &WalConfig) -> Result<Self, StoreError> {
+        let path = main.with_extension("wal.tmp");
+        remove_directory(&complete(main))?;
+        let start = CommitStart {
+            first_segment: 1,
+            previous: Vec::new(),
+        };
+        let (store, commits) = (
+            RandomState::new().hash_one(&path),
+            commits.saturating_add(1),
+        );
+        let tail = create_with(&path, store, Some(commits), start.encode())?;
+        Ok(Self {
+            main: main.to_path_buf(),
+            writer: Writer::open(&path, tail, config)?,
+            start,
+            commits,
+            frames: Frames::default(),
+        })
+    }
+
+    pub(super) fn add(
+        &mut self,
+        add: impl FnOnce(&mut Frames) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        add(&mut self.frames)?;
+        match self.frames.len() >= COMMIT_BYTES {
+            true => self.commit(),
+            false => Ok(()),
+        }
+    }
+
+    /// Copies the entries in `range`. `read` is a reader of the current log.
+    pub(super) fn copy(
+        &mut self,
+        group: GroupId,
+        mut range: Range<LogIndex>,
+        mut read: impl FnMut(Range<LogIndex>, usize) -> Result<Vec<Entry>, StoreError>,
+    ) -> Result<(), StoreError> {
+        while !range.is_empty() {
+            let entries = read(range.clone(), COMMIT_BYTES)?;
+            range.start = entries.last().map_or(range.end, |last| last.index().next());
+            self.add(|frames| frames.entries(group, None, &entries.iter().collect::<Vec<_>>()))?;
+        }
+        Ok(())
+    }
+
+    fn commit(&mut self) -> Result<(), StoreError> {
+        let (mut blocks, lengths) = self.start.join(&[&mem::take(&mut self.frames)])?;
+        self.commits = self.commits.saturating_add(1);
+        self.writer
+            .write_frames(self.commits, &mut blocks, &lengths, true, None)
+            .map(drop)
+    }
+
+    /// Makes the new log durable, and returns the path of the current one.
+    pub(super) fn finish(mut self) -> Result<PathBuf, StoreError> {
+        self.commit()?;
+        // Corruption of the last commit would pass for a torn write, so that commit is an empty one.
+        self.commit()?;
+        drop(self.writer);
+        publish(&self.main.with_extension("wal.tmp"), &complete(&self.main))?;
+        Ok(self.main)
+    }
+}
+
+fn complete(main: &Path) -> PathBuf {
+    main.with_extension("wal.new")
+}
+
+/// Moves the log `main` to `aside`, and the finished new log into its place.
+pub(super) fn replace(main: &Path, aside: &Path) -> Result<(), StoreError> {
+    if exists(main)? {
+        rename(main, aside)?;
+    }
+    finish_replacing(main)
+}
+
+/// Completes a [`replace`] that was interrupted, if there is one.
+pub(super) fn finish_replacing(main: &Path) -> Result<(), StoreError> {
+    match !exists(main)? && exists(&complete(main))? {
+        true => rename(&complete(main), main),
+        false => Ok(()),
+    }
+}
+
+/// Renames durably, and creates the directory around `to`.
+pub(super) fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
+    to.parent().map_or(Ok(()), create_directory)?;
+    fs::rename(from, to).map_err(StoreError::io(from.display().to_string(), "move"))?;
+    [to, from]
+        .into_iter()
+        .filter_map(Path::parent)
+        .try_for_each(sync_directory)
+}
+
+/// Removes a directory with its files, if it exists. A crash may bring it back.
+pub(super) fn remove_directory(path: &Path) -> Result<(), StoreError> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(StoreError::io(path.display().to_string(), "remove")),
+    }
+}

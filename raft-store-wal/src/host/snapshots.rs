@@ -1,0 +1,244 @@
+//! The snapshot store of one group of a host. Small snapshots are records of the log, and larger ones are files.
+
+use std::cmp::Reverse;
+use std::io::{self, Cursor, Write};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_core::id::{GroupId, LogId, LogIndex};
+use raft_core::internal::remove_snapshot;
+use raft_core::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
+use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, free_bytes};
+
+use super::frames::{decode_snapshot, encode_id, encode_snapshot};
+use super::log::Log;
+use super::snapshot_files::SnapshotFiles;
+use crate::format::frame::Kind;
+
+#[derive(Clone, Debug)]
+pub(super) struct Snapshots {
+    pub(super) log: Arc<Log>,
+    pub(super) files: Arc<SnapshotFiles>,
+    pub(super) group: GroupId,
+}
+
+struct Sink {
+    store: Snapshots,
+    header: SnapshotHeader,
+    /// The data, until there is a file.
+    small: Vec<u8>,
+    file: Option<Box<dyn SnapshotSink>>,
+    /// Whether the data could not be moved to a file.
+    has_failed: bool,
+}
+
+/// A snapshot with more data is a file.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+
+impl Snapshots {
+    /// A snapshot in the log.
+    fn small(&self, id: LogId) -> Result<Option<(SnapshotMeta, Bytes)>, StoreError> {
+        let Some(record) = self.log.files.snapshot(self.group, id)? else {
+            return Ok(None);
+        };
+        let (meta, data) = decode_snapshot(&record).ok_or_else(|| {
+            let what = format!("snapshot {id} of group {}", self.group);
+            StoreError::damaged(
+                &self.log.files.place,
+                what,
+                &"its description does not fit its data",
+            )
+        })?;
+        Ok(Some((meta, record.slice_ref(data))))
+    }
+
+    /// The descriptions of the intact snapshots in the log, and the errors of the corrupt ones.
+    fn describe_small(&self) -> Result<(Vec<SnapshotMeta>, Vec<StoreError>), StoreError> {
+        let (mut intact, mut damaged) = (Vec::new(), Vec::new());
+        let mut ids: Vec<LogId> = self.log.files.look(self.group, |it| {
+            it.snapshots.iter().map(|(id, _)| *id).collect()
+        });
+        ids.sort_by_key(|id| Reverse((id.index, id.term)));
+        for id in ids {
+            match self.small(id) {
+                Err(error) if error.is_damage() => damaged.push(error),
+                read => intact.extend(read?.map(|(meta, _)| meta)),
+            }
+        }
+        Ok((intact, damaged))
+    }
+
+    /// Writes a record of this group durably. Other groups that wait share the fsync.
+    fn commit(&self, kind: Kind, record: &[u8]) -> Result<(), StoreError> {
+        let group = self.group;
+        self.log
+            .stage(group, |frames, _| frames.record(group, kind, record))?;
+        self.log.commit_group(group)
+    }
+
+    fn remove_small(&self, id: LogId) -> Result<(), StoreError> {
+        match self.log.files.look(self.group, |it| it.snapshot(id)) {
+            Some(_) => self.commit(Kind::SnapshotRemoval, &encode_id(id)),
+            None => Ok(()),
+        }
+    }
+
+    fn remove_file(&self, id: LogId) -> Result<(), StoreError> {
+        let Some(files) = self.files.existing(self.group)? else {
+            return Ok(());
+        };
+        let found = files.list()?.into_iter().find(|meta| meta.id() == id);
+        found.map_or(Ok(()), |meta| remove_snapshot(&files, &meta))
+    }
+
+    fn sink(
+        &self,
+        header: &SnapshotHeader,
+        file: Option<Box<dyn SnapshotSink>>,
+    ) -> Box<dyn SnapshotSink> {
+        Box::new(Sink {
+            store: self.clone(),
+            header: header.clone(),
+            small: Vec::new(),
+            file,
+            has_failed: false,
+        })
+    }
+}
+
+impl SnapshotStore for Snapshots {
+    fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
+        let (mut found, _) = self.describe_small()?;
+        if let Some(files) = self.files.existing(self.group)? {
+            found.extend(files.list()?);
+        }
+        found.sort_by_key(|meta| Reverse((meta.id().index, meta.id().term)));
+        // A crash may leave both a snapshot and the one that replaces it. The one in the log counts.
+        found.dedup_by_key(|meta| meta.id());
+        Ok(found)
+    }
+
+    fn damaged(&self) -> Result<Vec<StoreError>, StoreError> {
+        let (_, mut found) = self.describe_small()?;
+        if let Some(files) = self.files.existing(self.group)? {
+            found.extend(files.damaged()?);
+        }
+        Ok(found)
+    }
+
+    fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
+        Ok(self.sink(header, None))
+    }
+
+    fn receive(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StoreError> {
+        let is_large = meta.size > SMALL_BYTES_MAX as u64;
+        let file = is_large.then(|| self.files.open(self.group)?.receive(meta));
+        Ok(self.sink(&meta.header, file.transpose()?))
+    }
+
+    fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
+        if let Some((meta, data)) = self.small(last)? {
+            return Ok((meta, Box::new(Cursor::new(data))));
+        }
+        match self.files.existing(self.group)? {
+            Some(files) => SnapshotStore::open(files.as_ref(), last),
+            None => Err(StoreError::Misuse {
+                place: self.log.files.place.clone(),
+                detail: format!("there is no snapshot {last} of group {}", self.group),
+            }),
+        }
+    }
+
+    fn free_bytes(&self) -> Result<Option<u64>, StoreError> {
+        free_bytes(&self.files.data)
+    }
+
+    fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
+        let ids = self.list()?.into_iter().map(|meta| meta.id());
+        for id in ids.filter(|id| id.index <= through).skip(keep.max(1)) {
+            self.remove_small(id)?;
+            self.remove_file(id)?;
+        }
+        Ok(())
+    }
+}
+
+impl Sink {
+    fn move_to_file(&mut self) -> io::Result<()> {
+        self.has_failed = true;
+        let files = self.store.files.open(self.store.group);
+        let mut file = files
+            .and_then(|it| it.create(&self.header))
+            .map_err(as_io)?;
+        file.write_all(&std::mem::take(&mut self.small))?;
+        (self.file, self.has_failed) = (Some(file), false);
+        Ok(())
+    }
+
+    fn check(&self) -> io::Result<()> {
+        match self.has_failed {
+            true => Err(io::Error::other("an earlier write failed")),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Keeps the kind by which callers recognize a full disk.
+fn as_io(error: StoreError) -> io::Error {
+    match error.is_disk_full() {
+        true => io::Error::new(io::ErrorKind::StorageFull, error),
+        false => io::Error::other(error),
+    }
+}
+
+impl Write for Sink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.check()?;
+        if self.file.is_none() && self.small.len() + bytes.len() > SMALL_BYTES_MAX {
+            self.move_to_file()?;
+        }
+        match &mut self.file {
+            Some(file) => file.write(bytes),
+            None => self.small.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.as_mut().map_or(Ok(()), Write::flush)
+    }
+}
+
+impl SnapshotSink for Sink {
+    fn kept(&self) -> ContentDigest {
+        self.file
+            .as_ref()
+            .map_or(ContentDigest::NOTHING, |file| file.kept())
+    }
+
+    fn finish(self: Box<Self>) -> Result<SnapshotMeta, StoreError> {
+        let place = &self.store.log.files.place;
+        self.check()
+            .map_err(StoreError::io(place, "finish a snapshot"))?;
+        let id = self.header.last.id;
+        if let Some(file) = self.file {
+            let meta = file.finish()?;
+            self.store.remove_small(id)?;
+            return Ok(meta);
+        }
+        let meta = SnapshotMeta {
+            header: self.header,
+            size: self.small.len() as u64,
+            checksum: crc32c::crc32c(&self.small),
+        };
+        let record = encode_snapshot(place, &meta, &self.small)?;
+        self.store.commit(Kind::Snapshot, &record)?;
+        self.store.remove_file(id)?;
+        Ok(meta)
+    }
+
+    fn discard(self: Box<Self>) {
+        if let Some(file) = self.file {
+            file.discard();
+        }
+    }
+}

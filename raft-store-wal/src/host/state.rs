@@ -1,0 +1,204 @@
+//! The state that results from the frames of a host's log. A commit and a replay compute it in the same way.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use raft_core::id::{GroupId, LogId};
+use raft_core::store::{LogBounds, StoreError, records};
+
+use super::extents::{Extent, Extents};
+use super::frames::ids;
+use crate::format::frame::{self, Kind, Record};
+use crate::format::segment::Head;
+use crate::reader::entries_in;
+use crate::state::Place;
+
+/// The durable state of all groups, and the places of their data.
+#[derive(Debug, Default)]
+pub(super) struct State {
+    /// Boxed, because the nodes of the map may be half empty.
+    groups: BTreeMap<GroupId, Box<GroupState>>,
+    /// The groups by the segment in which each was last restated.
+    pub(super) by_state: BTreeSet<(u64, GroupId)>,
+    /// The groups that have entries or snapshots, by the oldest segment with any of them.
+    pub(super) by_data: BTreeSet<(u64, GroupId)>,
+    /// The header of each segment, and the end of its last frame.
+    pub(super) segments: BTreeMap<u64, (Head, u64)>,
+    /// The size of the frames that are still needed, approximately.
+    pub(super) needed_bytes: u64,
+}
+
+/// The durable state of one group.
+#[derive(Debug, Default)]
+pub(super) struct GroupState {
+    pub(super) bounds: LogBounds,
+    /// The encoded stable records; empty if there are none.
+    pub(super) stable: Arc<[u8]>,
+    /// The frame with the record in the catalog.
+    pub(super) record: Option<Place>,
+    pub(super) extents: Extents,
+    /// The snapshots in the log. One that a restatement names has no place until a replay has reached its copy.
+    pub(super) snapshots: Vec<(LogId, Option<Place>)>,
+    /// The number of times that entries were removed or moved. Reads before and after do not fit together.
+    pub(super) changes: u64,
+    /// The frame that last restated the group. `None` until a replay has reached one.
+    pub(super) restated: Option<Place>,
+    oldest_data: Option<u64>,
+}
+
+impl State {
+    pub(super) fn get(&self, group: GroupId) -> Option<&GroupState> {
+        self.groups.get(&group).map(AsRef::as_ref)
+    }
+
+    pub(super) fn groups(&self) -> impl Iterator<Item = (GroupId, &GroupState)> {
+        self.groups.iter().map(|(id, group)| (*id, group.as_ref()))
+    }
+
+    /// The oldest segment that any group needs.
+    pub(super) fn first_needed(&self) -> Option<u64> {
+        let firsts = [self.by_state.first(), self.by_data.first()];
+        firsts
+            .into_iter()
+            .flatten()
+            .map(|(segment, _)| *segment)
+            .min()
+    }
+
+    /// The size of the written part of all segments.
+    pub(super) fn log_bytes(&self) -> u64 {
+        self.segments.values().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Applies a frame of the segment `head`, and returns its group. `log` names the log in errors.
+    pub(super) fn apply(
+        &mut self,
+        log: &str,
+        head: Head,
+        place: Place,
+        body: &[u8],
+    ) -> Result<Option<GroupId>, StoreError> {
+        self.segments
+            .insert(head.number, (head, place.offset + place.length));
+        let unknown = || StoreError::Format {
+            place: log.to_owned(),
+            found: format!(
+                "an unknown record at byte {} of segment {:x}",
+                place.offset, head.number
+            ),
+            known: "the records of `raftwal4`".to_owned(),
+        };
+        let found = frame::records(body).ok_or_else(unknown)?;
+        let Some(id) = found
+            .first()
+            .filter(|it| it.kind != Kind::Commit)
+            .map(|it| it.group)
+        else {
+            return Ok(None);
+        };
+        if found
+            .iter()
+            .any(|it| it.group != id || it.kind == Kind::Commit)
+        {
+            return Err(unknown());
+        }
+        let group = self.groups.entry(id).or_default();
+        let restated = |group: &GroupState| group.restated.map(|it| it.segment);
+        let before = (restated(group), group.oldest_data, group.needed_bytes());
+        let (changes, mut is_append) = (group.changes, true);
+        for record in &found {
+            group.apply(log, record, place, body)?;
+            is_append &= matches!(record.kind, Kind::Log | Kind::Entries | Kind::Stable);
+        }
+        // The cost of an append must not grow with the log.
+        if !is_append || group.changes != changes || group.oldest_data.is_none() {
+            group.oldest_data = group.data().map(|it| it.segment).min();
+        }
+        self.needed_bytes = self.needed_bytes - before.2 + group.needed_bytes();
+        relist(&mut self.by_state, id, before.0, restated(group));
+        relist(&mut self.by_data, id, before.1, group.oldest_data);
+        Ok(Some(id))
+    }
+}
+
+fn relist(list: &mut BTreeSet<(u64, GroupId)>, group: GroupId, old: Option<u64>, new: Option<u64>) {
+    if old != new {
+        if let Some(old) = old {
+            list.remove(&(old, group));
+        }
+        list.extend(new.map(|new| (new, group)));
+    }
+}
+
+impl GroupState {
+    /// Whether the group has neither a log, nor stable records, nor a snapshot in the log.
+    pub(super) fn is_empty(&self) -> bool {
+        self.bounds == LogBounds::default() && self.stable.is_empty() && self.snapshots.is_empty()
+    }
+
+    /// Whether its state is known, and every entry has a place.
+    pub(super) fn has_whole_log(&self) -> bool {
+        self.restated.is_some() && self.extents.cover(&self.bounds.range())
+    }
+
+    /// The frame of a snapshot in the log.
+    pub(super) fn snapshot(&self, id: LogId) -> Option<Place> {
+        self.snapshots.iter().find(|(other, _)| *other == id)?.1
+    }
+
+    fn data(&self) -> impl Iterator<Item = Place> {
+        let snapshots = self.snapshots.iter().filter_map(|(_, place)| *place);
+        self.extents.iter().map(|it| it.place).chain(snapshots)
+    }
+
+    fn needed_bytes(&self) -> u64 {
+        let places = self.snapshots.iter().map(|(_, place)| *place);
+        let places = places.chain([self.restated]).flatten();
+        self.extents.bytes() + places.map(|it| it.length).sum::<u64>()
+    }
+
+    fn apply(
+        &mut self,
+        log: &str,
+        record: &Record<'_>,
+        place: Place,
+        body: &[u8],
+    ) -> Result<(), StoreError> {
+        let Record { group, bytes, .. } = *record;
+        match record.kind {
+            Kind::Log => self.set_bounds(records::decode_log(log, group, bytes)?),
+            Kind::Entries => {
+                let entries = entries_in(body, group);
+                if let (Some((first, _)), Some((last, _))) = (entries.first(), entries.last()) {
+                    let (first, end) = (*first, last.next());
+                    self.changes += u64::from(self.extents.insert(Extent { first, end, place }));
+                }
+            }
+            Kind::Stable => self.stable = bytes.into(),
+            Kind::Removal => {
+                self.set_bounds(LogBounds::default());
+                (self.stable, self.snapshots) = Default::default();
+            }
+            Kind::State => {
+                self.snapshots = ids(bytes).map(|id| (id, self.snapshot(id))).collect();
+                self.snapshots.shrink_to_fit();
+                (self.stable, self.record, self.restated) = (Arc::default(), None, Some(place));
+            }
+            Kind::Catalog => self.record = Some(place),
+            Kind::Snapshot | Kind::SnapshotRemoval => {
+                let id = ids(bytes).next();
+                self.snapshots.retain(|(other, _)| Some(*other) != id);
+                let added = id.filter(|_| record.kind == Kind::Snapshot);
+                self.snapshots.extend(added.map(|id| (id, Some(place))));
+                self.snapshots.shrink_to_fit();
+            }
+            Kind::Commit => {}
+        }
+        Ok(())
+    }
+
+    fn set_bounds(&mut self, bounds: LogBounds) {
+        self.bounds = bounds;
+        self.changes += u64::from(self.extents.keep(&bounds.range()));
+    }
+}

@@ -1,0 +1,94 @@
+//! The [`HostStore`] on a write-ahead log.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_core::id::GroupId;
+use raft_core::store::{HostStore, StoreError, Stores};
+
+use super::group::stores;
+use super::log::{Log, View};
+use super::snapshot_files::SnapshotFiles;
+use super::snapshots::Snapshots;
+use crate::format::frame::Kind;
+
+/// The store of a [`Host`](raft_core::host::Host): one log for all its groups. [`open_host`](crate::open_host) opens it.
+///
+/// A commit is one fsync, however many groups have written, and idle groups add nothing to its cost. A group has no file
+/// of its own until it has a snapshot of more than 64 KiB.
+///
+/// The directory is in use as long as this value or any of its groups' stores exists.
+#[doc(alias = "multi-raft")]
+pub struct WalHostStore {
+    log: Arc<Log>,
+    snapshots: Arc<SnapshotFiles>,
+    /// The groups whose erasure waits for the next commit.
+    erased: BTreeSet<GroupId>,
+}
+
+impl WalHostStore {
+    pub(super) fn new(log: Log, snapshots: SnapshotFiles) -> Self {
+        Self {
+            log: Arc::new(log),
+            snapshots: Arc::new(snapshots),
+            erased: BTreeSet::new(),
+        }
+    }
+}
+
+impl HostStore for WalHostStore {
+    fn catalog(&self) -> Result<Vec<(GroupId, Bytes)>, StoreError> {
+        let groups = self.log.listed(self.snapshots.groups()).into_iter();
+        groups
+            .map(|group| Ok((group, self.log.files.catalog_record(group)?)))
+            .collect()
+    }
+
+    fn put(&mut self, group: GroupId, record: &[u8]) -> Result<(), StoreError> {
+        self.log.stage(group, |frames, _| {
+            frames.record(group, Kind::Catalog, record)
+        })
+    }
+
+    fn open(&mut self, group: GroupId) -> Result<Stores, StoreError> {
+        if self.erased.contains(&group) {
+            self.commit()?; // Its snapshots exist until then.
+        }
+        let (log, files) = (Arc::clone(&self.log), Arc::clone(&self.snapshots));
+        let snapshots = Arc::new(Snapshots { log, files, group });
+        Ok(stores(Arc::clone(&self.log), group, snapshots))
+    }
+
+    fn erase(&mut self, group: GroupId) -> Result<(), StoreError> {
+        self.erased.insert(group);
+        self.log.stage(group, |frames, view| {
+            *view = View::default();
+            frames.record(group, Kind::Removal, &[])
+        })
+    }
+
+    fn commit(&mut self) -> Result<(), StoreError> {
+        self.log.commit()?;
+        let mut erased = std::mem::take(&mut self.erased).into_iter();
+        erased.try_for_each(|group| self.snapshots.erase(group))
+    }
+
+    fn oldest_groups(&mut self, log_bytes_max: u64) -> Vec<GroupId> {
+        self.log.oldest_groups(log_bytes_max)
+    }
+
+    fn directory(&self) -> Option<PathBuf> {
+        Some(self.snapshots.data.clone())
+    }
+}
+
+impl fmt::Debug for WalHostStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WalHostStore")
+            .field("directory", &self.snapshots.data)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,228 @@
+//! Writes old state and old data again, so that their segments can be released. That work is part of ordinary commits,
+//! and in proportion to them.
+
+use std::collections::BTreeSet;
+
+use raft_core::entry::Entry;
+use raft_core::id::GroupId;
+use raft_core::store::StoreError;
+
+use super::files::Files;
+use super::frames::{Frames, Restatement};
+use super::state::GroupState;
+use crate::format::blocks::BLOCK_BYTES;
+use crate::format::frame::Kind;
+
+/// The budgets for that work.
+#[derive(Debug, Default)]
+pub(super) struct Upkeep {
+    segment_bytes: u64,
+    newest: u64,
+    /// The bytes that the newest segment may still spend on restating groups.
+    restating: usize,
+    /// The bytes that may be copied. Commits earn them.
+    credit: usize,
+    /// Whether the segments take much more space than their needed frames.
+    is_wasteful: bool,
+    /// While the log is above its limit: the segments before this one are emptied, even if little of them is waste.
+    due_before: u64,
+    /// The value of `due_before` once the host has had time for its snapshots.
+    named_before: u64,
+    /// The groups whose frames could not be read. They are tried again in the next segment.
+    unreadable: BTreeSet<GroupId>,
+}
+
+/// A commit restates and copies this much at most, and one entry or record more.
+const COMMIT_BYTES_MAX: usize = 1 << 20;
+/// The unit of that work. A log up to this size is copied whole.
+const SMALL_BYTES: usize = 64 << 10;
+/// Data in this many of the newest segments is not copied, because most of it is purged soon.
+const RECENT_SEGMENTS: u64 = 4;
+/// Data is copied if the segments take this many times the space of the needed frames.
+const WASTE_FACTOR: u64 = 2;
+
+impl Upkeep {
+    pub(super) fn new(segment_bytes: u64, newest: u64) -> Self {
+        Self {
+            segment_bytes,
+            newest,
+            ..Self::default()
+        }
+    }
+
+    /// Renews the budgets, because the segment `newest` was begun.
+    pub(super) fn begin_segment(&mut self, newest: u64, files: &Files) {
+        let state = files.state();
+        self.newest = newest;
+        self.restating = usize::try_from(self.segment_bytes / 8)
+            .unwrap_or(usize::MAX)
+            .max(1);
+        self.is_wasteful = state.log_bytes() / WASTE_FACTOR >= state.needed_bytes;
+        self.unreadable.clear();
+    }
+
+    /// Whether [`Upkeep::frames`] may have anything to write.
+    pub(super) fn has_work(&self) -> bool {
+        self.restating > 0 || self.is_wasteful || self.due_before > 0
+    }
+
+    /// The frames that precede a commit of `staged` bytes. They repeat the durable state, so the staged ones override them.
+    pub(super) fn frames(&mut self, files: &Files, staged: usize) -> Frames {
+        let staged = staged.next_multiple_of(BLOCK_BYTES);
+        self.credit = (self.credit + 2 * staged).min(COMMIT_BYTES_MAX);
+        let mut frames = Frames::default();
+        self.restate_oldest(
+            files,
+            staged.clamp(SMALL_BYTES, COMMIT_BYTES_MAX),
+            &mut frames,
+        );
+        self.copy_oldest(files, &mut frames);
+        frames
+    }
+
+    fn restate_oldest(&mut self, files: &Files, room: usize, frames: &mut Frames) {
+        let mut last = None;
+        while frames.len() < room {
+            last = self.next(&files.state().by_state, last);
+            let Some((segment, group)) = last.filter(|(segment, _)| *segment < self.newest) else {
+                self.restating = 0;
+                return;
+            };
+            let budget = match self.restating {
+                0 if segment < self.due_before && self.credit > 0 => &mut self.credit,
+                0 => return,
+                _ => &mut self.restating,
+            };
+            let before = frames.len();
+            let restated = restate(files, group, frames);
+            *budget = budget.saturating_sub(frames.len() - before);
+            self.note(files, group, restated);
+        }
+    }
+
+    fn copy_oldest(&mut self, files: &Files, frames: &mut Frames) {
+        let wasted_before = match self.is_wasteful {
+            true => self.newest.saturating_sub(RECENT_SEGMENTS),
+            false => 0,
+        };
+        // A copy is useless while the state of a group keeps an older segment.
+        let stated = self.next(&files.state().by_state, None);
+        let stated = stated.map_or(u64::MAX, |(segment, _)| segment + 1);
+        let before = wasted_before.max(self.due_before).min(stated);
+        let mut last = None;
+        while self.credit > 0 && frames.len() < COMMIT_BYTES_MAX {
+            last = self.next(&files.state().by_data, last);
+            let Some((segment, group)) = last.filter(|(segment, _)| *segment < before) else {
+                return;
+            };
+            let start = frames.len();
+            let room = self.credit.max(SMALL_BYTES).min(COMMIT_BYTES_MAX - start);
+            let copied = copy(files, group, segment, start + room, frames);
+            self.credit = self.credit.saturating_sub(frames.len() - start);
+            self.note(files, group, copied);
+        }
+    }
+
+    /// The next readable group in a list by segments.
+    fn next(
+        &self,
+        list: &BTreeSet<(u64, GroupId)>,
+        last: Option<(u64, GroupId)>,
+    ) -> Option<(u64, GroupId)> {
+        use std::ops::Bound::{Excluded, Unbounded};
+        let mut later = list.range((last.map_or(Unbounded, Excluded), Unbounded));
+        later
+            .find(|(_, group)| !self.unreadable.contains(group))
+            .copied()
+    }
+
+    /// The failure of one group's frame must not stop the others.
+    fn note(&mut self, files: &Files, group: GroupId, result: Result<(), StoreError>) {
+        if let Err(error) = result {
+            if self.unreadable.is_empty() {
+                let place = &files.place;
+                tracing::warn!(place, %group, %error, "cannot copy a group's data forward, so the log keeps growing: restart the host to verify its log");
+            }
+            self.unreadable.insert(group);
+        }
+    }
+
+    /// As [`raft_core::store::HostStore::oldest_groups`].
+    pub(super) fn oldest_groups(&mut self, files: &Files, log_bytes_max: u64) -> Vec<GroupId> {
+        let state = files.state();
+        let (mut bytes, mut before) = (state.log_bytes(), 0);
+        for (number, (_, size)) in state.segments.range(..self.newest) {
+            if bytes <= log_bytes_max {
+                break;
+            }
+            (bytes, before) = (bytes - size, number + 1);
+        }
+        self.due_before = std::mem::replace(&mut self.named_before, before).min(before);
+        let has_old_entries =
+            |it: &GroupState| it.extents.iter().any(|it| it.place.segment < before);
+        let oldest = state
+            .by_data
+            .iter()
+            .take_while(|(segment, _)| *segment < before);
+        let groups = oldest.map(|(_, group)| *group);
+        groups
+            .filter(|group| state.get(*group).is_some_and(has_old_entries))
+            .collect()
+    }
+}
+
+fn restate(files: &Files, group: GroupId, frames: &mut Frames) -> Result<(), StoreError> {
+    let record = files.catalog_record(group)?;
+    files.look(group, |it| {
+        let state = Restatement {
+            bounds: it.bounds,
+            stable: &it.stable,
+            record: &record,
+            snapshots: it.snapshots.iter().map(|(id, _)| *id).collect(),
+        };
+        frames.restate(group, &state)
+    })
+}
+
+/// Copies a group's data out of `segment`, until `frames` has the size `end`.
+fn copy(
+    files: &Files,
+    group: GroupId,
+    segment: u64,
+    end: usize,
+    frames: &mut Frames,
+) -> Result<(), StoreError> {
+    let (snapshots, range) = files.look(group, |it| {
+        let mut run = it
+            .extents
+            .iter()
+            .skip_while(|it| it.place.segment != segment);
+        let range = run
+            .next()
+            .map(|first| match it.extents.bytes() <= SMALL_BYTES as u64 {
+                true => it.bounds.range(),
+                false => {
+                    first.first
+                        ..run
+                            .take_while(|it| it.place.segment == segment)
+                            .last()
+                            .unwrap_or(first)
+                            .end
+                }
+            });
+        (it.snapshots.clone(), range)
+    });
+    for (id, place) in snapshots {
+        if frames.len() < end
+            && place.is_some_and(|it| it.segment == segment)
+            && let Some(record) = files.snapshot(group, id)?
+        {
+            frames.record(group, Kind::Snapshot, &record)?;
+        }
+    }
+    if let Some(range) = range.filter(|_| frames.len() < end) {
+        let entries = files.entries(group, range, end - frames.len())?;
+        frames.entries(group, None, &entries.iter().collect::<Vec<&Entry>>())?;
+    }
+    Ok(())
+}

@@ -1,0 +1,242 @@
+//! Corruption is an error. If the caller lets the log be rebuilt, it costs the groups that it may have touched.
+
+use std::fs;
+use std::path::PathBuf;
+
+use raft_conformance::files::{read_files, write_files};
+use raft_core::FormerIncarnations;
+use raft_core::id::GroupId;
+use raft_core::store::{HostStore, StableRecord, StoreError};
+use raft_store_wal::{open_host, open_host_or_rebuild};
+
+use super::adoption::identity;
+use super::model::{BUSY, Model, contents};
+use crate::used::{SMALL, change, frames, segments};
+
+/// The groups 1 to 4, each with an identity, a vote and entries.
+fn filled() -> Model {
+    let mut model = Model::new(SMALL);
+    for group in 1..=4 {
+        model.stage(group, |stores, _| {
+            identity(group)
+                .save_with_log(stores.stable.as_mut())
+                .expect("save")
+        });
+        model.vote(group, "first vote");
+        model.append(group, 1, 3, 100);
+    }
+    model.commit();
+    model
+}
+
+/// The newest segment with this text, and its position.
+fn find(model: &Model, text: &[u8]) -> (PathBuf, usize) {
+    let position = |path: PathBuf| {
+        let bytes = fs::read(&path).expect("read");
+        Some((path, bytes.windows(text.len()).rposition(|it| it == text)?))
+    };
+    segments(model.path())
+        .into_iter()
+        .rev()
+        .find_map(position)
+        .expect("it is stored")
+}
+
+fn flip(model: &Model, text: &[u8]) {
+    let (path, at) = find(model, text);
+    change(&path, |bytes| bytes[at] ^= 1);
+}
+
+/// Checks the error, rebuilds the log, and returns the groups that have a new incarnation or are gone. All others must be
+/// whole.
+#[track_caller]
+fn affected(model: &mut Model) -> Vec<u64> {
+    model.close();
+    let before = read_files(model.path()).expect("the files");
+    let error = open_host(model.path(), &model.config).expect_err("it is corrupt");
+    assert!(error.is_damage(), "{error}");
+    assert!(read_files(model.path()).expect("the files") == before);
+    let log = read_files(&model.path().join("raft.wal")).expect("the log");
+    drop(open_host_or_rebuild(model.path(), &model.config).expect("rebuild"));
+    assert!(read_files(&model.path().join("damaged-1/raft.wal")).expect("it is kept") == log);
+    let (found, mut affected) = (contents(model.store()), Vec::new());
+    for (group, expected) in model.groups.clone() {
+        let stores = model.store().open(GroupId::new(group)).expect("open");
+        let former = FormerIncarnations::load(stores.stable.as_ref()).expect("load");
+        match (found.get(&group), former) {
+            (Some(found), None) => assert!(*found == expected, "group {group}"),
+            (Some(found), Some(former)) => {
+                assert!(former.is_rebuilding() && former.include(identity(group).incarnation));
+                assert!(
+                    found.vote.is_none()
+                        && found.entries.is_empty()
+                        && found.record == expected.record
+                );
+                affected.push(group);
+            }
+            (None, _) => affected.push(group),
+        }
+    }
+    model.groups = found;
+    model.append(BUSY, 9, 1, 10);
+    model.verify();
+    affected
+}
+
+#[test]
+fn a_corrupt_frame_costs_its_own_group_even_in_a_shared_commit() {
+    let mut model = filled();
+    for group in 1..=4 {
+        model.vote(group, &format!("second vote of {group}"));
+    }
+    model.commit();
+    model.churn(1);
+    flip(&model, b"second vote of 2");
+    assert_eq!(affected(&mut model), [2]);
+    let stores = model.store().open(GroupId::new(2)).expect("open");
+    let former = FormerIncarnations::load(stores.stable.as_ref()).expect("load");
+    assert_eq!(former.and_then(|it| it.identity), Some(identity(2)));
+}
+
+#[test]
+fn a_lost_commit_costs_the_groups_in_it_also_across_a_restart() {
+    let mut model = filled();
+    model.vote(1, "second vote");
+    model.append(3, 1, 1, 10);
+    model.verify();
+    model.churn(1);
+    let (path, at) = find(&model, b"second vote");
+    change(&path, |bytes| bytes[at / 4096 * 4096..][..4096].fill(0));
+    assert_eq!(affected(&mut model), [1, 3]);
+}
+
+#[test]
+fn several_lost_commits_spare_the_groups_that_were_restated_and_have_their_entries() {
+    let mut model = filled();
+    model.vote(1, "second vote");
+    model.commit();
+    model.append(2, 1, 1, 10);
+    // The bounds of this log stay the same but for a checksum, and its old entries are still in the segment.
+    model.truncate(3, 1);
+    model.append(3, 2, 2, 100);
+    model.commit();
+    let (path, at) = find(&model, b"second vote");
+    model.churn(12);
+    change(&path, |bytes| bytes[at / 4096 * 4096..][..8192].fill(0));
+    assert_eq!(affected(&mut model), [2, 3]);
+}
+
+#[test]
+fn a_lost_end_or_watermark_costs_all_groups() {
+    let corruptions: [fn(&Model); 4] = [
+        |model| flip(model, b"last vote"),
+        |model| fs::remove_file(segments(model.path()).pop().expect("a segment")).expect("remove"),
+        |model| {
+            change(&segments(model.path()).pop().expect("a segment"), |bytes| {
+                bytes[9] ^= 1
+            })
+        },
+        |model| fs::remove_file(model.path().join("floor")).expect("remove"),
+    ];
+    for corrupt in corruptions {
+        let mut model = filled();
+        model.churn(10);
+        model.vote(1, "last vote");
+        model.commit();
+        model.close();
+        corrupt(&model);
+        assert_eq!(affected(&mut model), [1, 2, 3, 4, BUSY]);
+    }
+}
+
+#[test]
+fn a_missing_oldest_segment_costs_the_groups_with_data_in_it() {
+    let mut model = filled();
+    model.snapshot(2, 10);
+    model.purge(2, 0);
+    model.purge(4, 0);
+    model.churn(12);
+    model.close();
+    fs::remove_file(&segments(model.path())[0]).expect("remove");
+    assert_eq!(affected(&mut model), [1, 2, 3]);
+}
+
+#[test]
+fn no_corrupt_frame_goes_unnoticed() {
+    let mut model = filled();
+    model.snapshot(1, 10);
+    model.erase(4);
+    model.put(4, "group 4");
+    model.churn(8);
+    model.close();
+    for path in segments(model.path()) {
+        let whole = fs::read(&path).expect("read");
+        for frame in frames(&whole) {
+            change(&path, |bytes| bytes[frame.start + 44] ^= 1);
+            assert!(
+                open_host(model.path(), &model.config).is_err_and(|it| it.is_damage()),
+                "{frame:?}"
+            );
+            fs::write(&path, &whole).expect("write");
+        }
+    }
+    model.verify();
+}
+
+#[test]
+fn corruption_while_the_store_is_open_concerns_one_group() {
+    let mut model = filled();
+    model.stage(5, |stores, it| {
+        super::model::write_snapshot(stores, it.last(), b"a snapshot").expect("a snapshot");
+    });
+    flip(&model, b"a snapshot");
+    model.churn(60);
+    let stores = model.store().open(GroupId::new(5)).expect("open");
+    assert_eq!(stores.snapshots.list().expect("list"), []);
+    assert_eq!(stores.snapshots.damaged().expect("list").len(), 1);
+    drop(stores);
+    assert_eq!(affected(&mut model), [5]);
+}
+
+#[test]
+fn an_interrupted_rebuild_is_completed_and_the_fourth_is_rejected() {
+    let mut model = filled();
+    let path = model.path().to_path_buf();
+    for time in 1..=4 {
+        model.vote(1, "a corrupt vote");
+        model.commit();
+        model.churn(1);
+        model.close();
+        flip(&model, b"a corrupt vote");
+        let corrupt = read_files(&path.join("raft.wal")).expect("the log");
+        let rebuilt = open_host_or_rebuild(&path, &model.config).map(|mut it| contents(&mut it));
+        if time == 4 {
+            return assert!(matches!(rebuilt, Err(StoreError::KeepsFailing { .. })));
+        }
+        model.groups = rebuilt.expect("rebuild");
+        // A crash between the renames needs no permission to rebuild.
+        fs::rename(path.join("raft.wal"), path.join("raft.wal.new")).expect("rename");
+        model.verify();
+        assert!(
+            read_files(&path.join(format!("damaged-{time}/raft.wal"))).expect("it is kept")
+                == corrupt
+        );
+    }
+}
+
+#[test]
+fn a_crash_before_the_corrupt_log_is_moved_repeats_the_rebuild() {
+    let mut model = filled();
+    model.vote(1, "a corrupt vote");
+    model.commit();
+    model.churn(1);
+    model.close();
+    let left = read_files(&model.path().join("raft.wal")).expect("the log");
+    for name in ["raft.wal.new", "raft.wal.tmp"] {
+        fs::create_dir(model.path().join(name)).expect("create");
+        write_files(&model.path().join(name), &left).expect("write");
+    }
+    fs::create_dir(model.path().join("damaged-1")).expect("create");
+    flip(&model, b"a corrupt vote");
+    assert_eq!(affected(&mut model), [1]);
+}

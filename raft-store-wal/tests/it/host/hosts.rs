@@ -1,0 +1,113 @@
+//! Hosts that keep their groups in the log.
+
+use std::path::Path;
+use std::time::Duration;
+
+use raft_core::ReadMode;
+use raft_core::host::{GroupInfo, Host};
+use raft_core::id::GroupId;
+use raft_core::membership::Membership;
+use raft_core::memory::Network;
+use raft_core::node::{Node, ProposeOptions};
+use raft_store_wal::open_host_or_rebuild;
+
+use crate::shared::rejoin::Book;
+use crate::used::{open_small, small};
+
+async fn soon<T>(what: impl Future<Output = T>) -> T {
+    let ended = tokio::time::timeout(Duration::from_secs(120), what);
+    ended.await.expect("it ends")
+}
+
+async fn start(id: u64, directory: &Path, network: &Network) -> Host {
+    let store = open_host_or_rebuild(directory, &small()).expect("open");
+    let machines = |_: &GroupInfo| Ok(Book::default());
+    let host = Host::builder(id, store, network.transport(id), machines);
+    soon(host.start()).await.expect("it starts")
+}
+
+/// Proposes a command until it is applied, and returns all commands of the group. It may be applied more than once.
+async fn propose(host: &Host, group: u64, command: &'static str) -> String {
+    soon(async {
+        let (group, mut events) = (GroupId::new(group), host.events());
+        while host.node(group).is_none() {
+            events.next().await.expect("it runs");
+        }
+        let node = host.node(group).expect("it runs");
+        loop {
+            let mut leadership = node.watch();
+            let is_led = leadership.wait_for(|now| now.leader.is_some());
+            is_led.await.expect("it runs");
+            if let Ok(applied) = node
+                .propose_with(command, ProposeOptions::new().forward())
+                .await
+            {
+                let mut text = applied.response.to_vec();
+                text.dedup();
+                return String::from_utf8(text).expect("text");
+            }
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn hosts_keep_their_groups_through_a_restart_and_repair_a_corrupt_one() {
+    let directories = [(); 3].map(|()| raft_conformance::directory());
+    for (command, expected) in [("a", "a"), ("b", "ab"), ("c", "abc")] {
+        let (network, mut hosts) = (Network::new(), Vec::new());
+        for (id, directory) in (1..).zip(&directories) {
+            hosts.push(start(id, directory.path(), &network).await);
+        }
+        for group in 1..=4 {
+            if command == "a" {
+                let members =
+                    Membership::of_voters([(1, "a"), (2, "b"), (3, "c")]).expect("voters");
+                let created = hosts[0].create(GroupId::new(group), members);
+                soon(created.into_future()).await.expect("created");
+            }
+        }
+        for group in 1..=4 {
+            for host in &hosts {
+                assert_eq!(propose(host, group, command).await, expected);
+                let node = host.node(GroupId::new(group)).expect("it runs");
+                // The barrier ends when this replica has applied the command.
+                soon(async { while node.read_barrier(ReadMode::Linearizable).await.is_err() {} })
+                    .await;
+            }
+        }
+        let node = hosts[0].node(GroupId::new(1)).expect("it runs");
+        soon(node.snapshot()).await.expect("a snapshot");
+        for host in hosts {
+            soon(host.shutdown()).await.expect("an orderly end");
+        }
+        if command == "b" {
+            std::fs::remove_file(directories[2].path().join("floor")).expect("remove");
+        }
+    }
+    assert!(directories[2].path().join("damaged-1").exists());
+}
+
+#[tokio::test]
+async fn a_host_continues_the_group_of_a_lone_node() {
+    let directory = raft_conformance::directory();
+    let stores = open_small(directory.path()).expect("open");
+    let node = Node::builder(1, stores, Network::new().transport(1), Book::default())
+        .group(GroupId::new(7))
+        .initial_membership(Membership::of_voters([(1, "a")]).expect("a voter"));
+    let node = node.start().await.expect("it starts");
+    soon(node.found()).await.expect("founded");
+    let mut leadership = node.watch();
+    soon(leadership.wait_for(|now| now.role == raft_core::consensus::RoleName::Leader))
+        .await
+        .expect("it leads");
+    soon(node.propose("a").into_future())
+        .await
+        .expect("applied");
+    soon(node.snapshot()).await.expect("a snapshot");
+    node.shutdown().await.expect("an orderly end");
+    drop(node);
+    let host = start(1, directory.path(), &Network::new()).await;
+    assert_eq!(propose(&host, 7, "b").await, "ab");
+    soon(host.shutdown()).await.expect("an orderly end");
+}
