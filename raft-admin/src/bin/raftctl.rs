@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::{Shell, generate};
 use raft_admin::OfflineCommand;
-use raft_admin::online::{CanStop, DebugBundle, OnlineCommand, Wait};
+use raft_admin::online::{CanStop, DebugBundle, HostCommand, OnlineCommand, Wait};
 use raft_admin::terminal::complain;
 
 /// Tools for the nodes of a service that is built on raft-core.
@@ -32,6 +32,12 @@ Commands for running nodes ask the admin API of any of them, and find the leader
   raftctl debug bundle.json           everything for a bug report, without secrets
   raftctl events --follow             elections, changes and faults, as they happen
 
+On hosts with many groups, status, drain, can-stop, wait and replace apply to whole hosts:
+
+  raftctl groups --state leaderless   list groups
+  raftctl status --group 7            any command for one group
+  raftctl replace 2 4                 move all replicas of host 2 to host 4
+
 Commands for a stopped node take its directory:
 
   raftctl inspect /var/lib/kv --verify
@@ -41,6 +47,8 @@ Commands for a stopped node take its directory:
 enum Command {
     #[command(flatten)]
     Online(OnlineCommand),
+    #[command(flatten)]
+    Host(HostCommand),
     CanStop(CanStop),
     Wait(Wait),
     Debug(DebugBundle),
@@ -56,6 +64,7 @@ enum Command {
 fn main() -> ExitCode {
     let done = match Options::parse().command {
         Command::Online(command) => command.run(),
+        Command::Host(command) => command.run(),
         Command::CanStop(command) => command.run(),
         Command::Wait(command) => command.run(),
         Command::Debug(command) => command.run(),

@@ -2,6 +2,7 @@
 
 mod advice;
 pub(crate) mod cluster;
+pub(crate) mod hosts;
 pub(crate) mod overview;
 mod verdict;
 

@@ -121,8 +121,8 @@ async fn every_member_answers_for_a_group_and_a_host_is_drained() {
     )
     .await;
     let (_, all) = hosts.get(3, "/hosts").await;
-    assert_eq!(all[0]["report"]["is_draining"], true);
-    assert_eq!(all[1]["report"]["is_draining"], false);
+    assert_eq!(all["hosts"][0]["report"]["is_draining"], true);
+    assert_eq!(all["hosts"][1]["report"]["is_draining"], false);
     assert_eq!(hosts.post(1, "/resume", "").await.0, 200);
     assert_eq!(hosts.get(1, "/host").await.1["is_draining"], false);
     assert_eq!(hosts.post(2, "/rebalance", "").await.1["node"], 2);
@@ -190,6 +190,14 @@ async fn the_metrics_of_a_host_do_not_grow_with_its_groups() {
     for line in of_many.lines().filter_map(|it| it.strip_prefix("# TYPE ")) {
         let row = format!("| `{} |", line.replace(' ', "` | "));
         assert!(page.contains(&row), "docs/metrics.md lacks {row}");
+    }
+    for (_, rest) in include_str!("../../alerts.yml")
+        .lines()
+        .filter_map(|it| it.split_once("raft_host_"))
+    {
+        let name = rest.split(['{', '[', ' ']).next().unwrap();
+        // This host has no peer, so it has no sample of some metrics.
+        assert!(page.contains(&format!("| `raft_host_{name}` |")), "{name}");
     }
     let (_, own) = hosts.get(1, "/groups/7/metrics").await;
     assert!(

@@ -29,7 +29,7 @@ impl Hosts {
     pub(crate) async fn start(count: usize) -> Self {
         let hosts = Self::with_access(count, &Access::Loopback).await;
         for id in 1..=count {
-            let knows_all = |all: &Value| all.as_array().unwrap().len() == count;
+            let knows_all = |all: &Value| all["hosts"].as_array().unwrap().len() == count;
             until(async || hosts.get(id, "/hosts").await.1, knows_all).await;
         }
         hosts

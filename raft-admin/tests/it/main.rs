@@ -13,6 +13,7 @@ mod certificates;
 mod common;
 mod group;
 mod host_api;
+mod host_commands;
 mod hosts;
 mod http;
 mod in_a_browser;

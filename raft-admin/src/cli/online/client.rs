@@ -13,17 +13,21 @@ use axum::http::request::Builder;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use clap::Args;
+use futures_util::StreamExt as _;
 use futures_util::future::{join, join_all};
+use futures_util::stream::FuturesUnordered;
+use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::flags::ExtraFlags;
-use crate::api::{About, Extended, NodeReport, NodeView, Problem};
+use crate::api::{About, Extended, HostReport, HostView, NodeReport, NodeView, Problem};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::terminal::{say, say_text};
 use crate::health::ClusterReport;
+use crate::health::hosts::HostsReport;
 use crate::health::overview::Overview;
 use crate::http::watchdog::{SILENCE_MAX, while_alive};
 use crate::http::{HttpClient, TlsConfig};
@@ -34,6 +38,9 @@ pub struct AdminClient {
     /// The admin API of any nodes: http://HOST:PORT/PATH,... Several are tried one after the other.
     #[arg(long, env = "RAFT_NODES", value_delimiter = ',', required = true)]
     nodes: Vec<String>,
+    /// The group, if the nodes are hosts with many groups. Any host finds its members.
+    #[arg(long, value_name = "ID")]
+    group: Option<u64>,
     #[command(flatten)]
     proof: ClientProof,
     /// The timeout. By default the command waits 30s for a leader, and without limit for the operation to complete.
@@ -66,6 +73,8 @@ pub struct ClientProof {
 /// A client that is ready to send requests.
 pub(super) struct Session<'a> {
     options: &'a AdminClient,
+    /// The URLs to ask: those that were given, or those of the chosen group on its hosts.
+    nodes: Vec<String>,
     http: HttpClient,
     token: Option<HeaderValue>,
 }
@@ -99,7 +108,7 @@ struct Views {
 /// The result of one request to one node.
 type Answer<T> = Result<T, Miss>;
 
-enum Miss {
+pub(super) enum Miss {
     /// The request failed here, but another node may carry it out.
     Elsewhere(Failure),
     /// As `Elsewhere`, and nothing responds at this URL.
@@ -109,12 +118,14 @@ enum Miss {
 }
 
 impl Miss {
-    fn failure(self) -> Failure {
+    pub(super) fn failure(self) -> Failure {
         let (Self::Elsewhere(failure) | Self::Down(failure) | Self::Refused(failure)) = self;
         failure
     }
 }
 
+pub(super) const NEEDS_GROUP: &str =
+    "these nodes are hosts with many groups: choose one with --group ID. `groups` lists them";
 /// The time for looking at a node.
 const LOOK_WITHIN: Duration = Duration::from_secs(3);
 /// The time to find a leader.
@@ -128,6 +139,7 @@ impl AdminClient {
     pub fn new(nodes: Vec<String>, proof: ClientProof, within: Duration) -> Self {
         Self {
             nodes,
+            group: None,
             proof,
             within: Some(HumanDuration(within)),
             json: false,
@@ -142,7 +154,33 @@ impl AdminClient {
         self
     }
 
-    pub(super) fn open(&self) -> Result<Session<'_>, Failure> {
+    /// Addresses one group of the hosts, as `--group` does.
+    #[must_use]
+    pub fn group(mut self, group: GroupId) -> Self {
+        self.group = Some(group.get());
+        self
+    }
+
+    /// Opens a session with the given nodes, or with the chosen group on their hosts.
+    pub(super) async fn open(&self) -> Result<Session<'_>, Failure> {
+        let mut session = self.session()?;
+        if let Some(group) = self.group {
+            session.nodes = session.urls_of_group(group).await;
+        }
+        Ok(session)
+    }
+
+    /// Opens a session for a command that only hosts have.
+    pub(super) fn open_hosts(&self) -> Result<Session<'_>, Failure> {
+        match self.group {
+            Some(_) => Err(Failure::new(
+                "this command is for whole hosts: omit --group",
+            )),
+            None => self.session(),
+        }
+    }
+
+    fn session(&self) -> Result<Session<'_>, Failure> {
         // Errors quote the URLs.
         let has_password = |url: &String| url.split('/').take(3).any(|part| part.contains('@'));
         if self.nodes.iter().any(has_password) {
@@ -152,6 +190,7 @@ impl AdminClient {
         }
         Ok(Session {
             options: self,
+            nodes: self.nodes.clone(),
             http: self.proof.http()?,
             token: self.proof.authorization()?,
         })
@@ -220,7 +259,7 @@ impl Session<'_> {
     /// Fails if there is no report although something responds: the URL, the token or a certificate is wrong. That
     /// says nothing about the group.
     pub(super) async fn survey(&self) -> Result<Survey<'_>, Failure> {
-        let nodes = self.options.nodes.iter();
+        let nodes = self.nodes.iter();
         let asked = nodes.map(async |node| {
             let report = self.get::<Views>(node, "/cluster").await;
             (node.as_str(), report)
@@ -257,6 +296,72 @@ impl Session<'_> {
         Ok(survey)
     }
 
+    /// Whether the command is for whole hosts. The first node that responds decides, so a frozen one delays nothing.
+    pub(super) async fn is_for_hosts(&self) -> bool {
+        let asked = self.nodes.iter().filter(|_| self.options.group.is_none());
+        let asked = asked.map(|node| self.get::<HostReport>(node, "/host"));
+        let mut answers = FuturesUnordered::from_iter(asked);
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(host) => return !host.cluster.is_empty(),
+                Err(Miss::Down(_)) => {}
+                Err(_) => return false,
+            }
+        }
+        false
+    }
+
+    /// All hosts that the given ones know, by id. Fails if none of the given ones answers.
+    pub(super) async fn hosts(&self) -> Result<Vec<HostView>, Failure> {
+        let asked = self.nodes.iter().map(async |url| {
+            let own = self.look::<HostReport>(url, "/host");
+            let (own, all) = join(own, self.look::<HostsReport>(url, "/hosts")).await;
+            let (own, mut all) = (own?, all?.hosts);
+            // The caller may not reach the URLs that the hosts use among themselves.
+            for view in all.iter_mut().filter(|view| view.id == own.id) {
+                view.url = Some(url.trim_end_matches('/').to_owned());
+            }
+            Ok(all.into_iter().map(move |view| (view.id != own.id, view)))
+        });
+        let (mut views, mut failure) = (Vec::new(), Failure::new("name a host in --nodes"));
+        for answer in join_all(asked).await {
+            match answer {
+                Ok(all) => views.extend(all),
+                Err(error) => failure = error,
+            }
+        }
+        if views.is_empty() {
+            return Err(Failure::new(format!("no host answers: {failure}")));
+        }
+        views.sort_by_key(|(is_hearsay, _)| *is_hearsay);
+        Ok(HostsReport::new(views.into_iter().map(|(_, view)| view).collect()).hosts)
+    }
+
+    /// The URLs of a group on the given hosts that run it, or else on the other hosts that do. If none does, they are those
+    /// on all hosts, so that the command can wait for the group, or report their errors.
+    async fn urls_of_group(&self, group: u64) -> Vec<String> {
+        let below = |host: &String| format!("{}/groups/{group}", host.trim_end_matches('/'));
+        let running = async |urls: &[String]| {
+            let asked = urls.iter().map(async |url| {
+                let report = self.look::<NodeReport>(url, "/status").await;
+                report.is_ok().then(|| url.clone())
+            });
+            Vec::from_iter(join_all(asked).await.into_iter().flatten())
+        };
+        let given: Vec<String> = self.nodes.iter().map(below).collect();
+        let found = running(&given).await;
+        if !found.is_empty() {
+            return found;
+        }
+        let hosts = self.hosts().await.unwrap_or_default();
+        let urls = hosts.iter().filter_map(|host| host.url.as_ref()).map(below);
+        let others: Vec<String> = urls.filter(|url| !given.contains(url)).collect();
+        match running(&others).await {
+            found if found.is_empty() => [given, others].concat(),
+            found => found,
+        }
+    }
+
     /// The flags that only some commands have.
     pub(super) fn overrides(&self) -> ExtraFlags {
         self.options.flags
@@ -285,7 +390,7 @@ impl Session<'_> {
 
     /// The URLs of the nodes that were given.
     pub(super) fn nodes(&self) -> &[String] {
-        &self.options.nodes
+        &self.nodes
     }
 
     /// Lets the leader carry out `request`. Repeats it until there is a leader.
@@ -312,7 +417,7 @@ impl Session<'_> {
     }
 
     /// Sends JSON to one node, and waits for the whole answer.
-    async fn exchange<T: DeserializeOwned>(
+    pub(super) async fn exchange<T: DeserializeOwned>(
         &self,
         node: &str,
         path: &str,
@@ -415,7 +520,7 @@ impl Session<'_> {
     ///
     /// Fails if only such nodes were given.
     pub(super) async fn nodes_of_newest_epoch(&self) -> Result<Vec<&str>, Failure> {
-        let own = self.options.nodes.iter().map(async |node| {
+        let own = self.nodes.iter().map(async |node| {
             let report = self.look::<NodeReport>(node, "/status").await;
             (node.as_str(), report.ok().map(|it| it.recovery_epoch))
         });

@@ -6,10 +6,10 @@ use clap::{Args, Subcommand};
 use raft_core::id::{LogId, LogIndex, Term};
 use raft_core::membership::Priority;
 
-use super::client::{AdminClient, block_on};
+use super::client::{AdminClient, NEEDS_GROUP, Session, block_on};
 use super::flags::ExtraFlags;
 use super::settings::{self, Among, NewSetting};
-use super::{actions, backup, events, status};
+use super::{actions, backup, events, hosts, status};
 use crate::api::{ChangeRequest, NewMember};
 use crate::cli::failure::Failure;
 
@@ -28,7 +28,7 @@ pub struct ChangeClient {
 #[derive(Clone, Debug, Subcommand)]
 pub enum OnlineCommand {
     /// Show the members and the health of the group, and how to fix each problem. Fails if the group cannot commit
-    /// anything.
+    /// anything. On hosts, without --group: the same as `hosts`.
     #[command(visible_alias = "members", arg = ExtraFlags::of_status())]
     Status {
         /// The nodes to ask.
@@ -56,13 +56,16 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: ChangeClient,
     },
-    /// Replace a member with a new one, in one change.
+    /// Replace a member with a new one, in one change. On hosts, without --group: move all replicas of a host, which may
+    /// be dead. Repeat the command after an interruption.
+    #[command(arg = ExtraFlags::of_replace())]
     Replace {
         /// The member to remove.
         old: u64,
         /// The new member.
         new: u64,
-        /// The address where the other nodes reach the new member: HOST:PORT.
+        /// The address where the other nodes reach the new member: HOST:PORT. That of a host is looked up if it is omitted.
+        #[arg(default_value = "", hide_default_value = true)]
         address: String,
         /// The condition, and the nodes to ask.
         #[command(flatten)]
@@ -106,7 +109,8 @@ pub enum OnlineCommand {
         client: ChangeClient,
     },
     /// Prepare a node for maintenance: transfer the leadership away from it, and give it the lowest
-    /// priority. It still votes. Warns if the node is not safe to stop; scripts should use `can-stop`.
+    /// priority. It still votes. Warns if the node is not safe to stop; scripts should use `can-stop`. On hosts,
+    /// without --group: transfer all leaderships of a host, until `resume` or its restart.
     Drain {
         /// The node.
         id: u64,
@@ -201,8 +205,14 @@ impl OnlineCommand {
 
     async fn carry_out(&self) -> Result<(), Failure> {
         let (client, unchanged_since) = self.client();
-        let session = &client.open()?;
+        let session = &client.open().await?;
+        if session.is_for_hosts().await {
+            return self.carry_out_on_hosts(session, unchanged_since).await;
+        }
         match self {
+            Self::Replace { new, address, .. } if address.is_empty() => Err(Failure::new(format!(
+                "nothing was done: add the address of node {new}, HOST:PORT. It is optional only for a host that answers"
+            ))),
             Self::Status { .. } if session.overrides().watch => status::watch(session).await,
             Self::Status { .. } => status::show(session).await,
             Self::Drain { id, .. } => actions::drain(session, *id).await,
@@ -223,6 +233,22 @@ impl OnlineCommand {
                 let (change, done) = self.change(unchanged_since);
                 actions::change(session, &change, &done).await
             }
+        }
+    }
+
+    async fn carry_out_on_hosts(
+        &self,
+        session: &Session<'_>,
+        unchanged_since: Option<LogId>,
+    ) -> Result<(), Failure> {
+        match self {
+            Self::Status { .. } if session.overrides().watch => hosts::watch_status(session).await,
+            Self::Status { .. } => hosts::show_status(session).await,
+            Self::Drain { id, .. } => hosts::drain(session, *id).await,
+            Self::Replace {
+                old, new, address, ..
+            } if unchanged_since.is_none() => hosts::replace(session, (*old, *new), address).await,
+            _ => Err(Failure::new(NEEDS_GROUP)),
         }
     }
 

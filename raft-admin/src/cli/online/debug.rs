@@ -7,7 +7,7 @@ use clap::Args;
 use futures_util::future::{join_all, join3};
 use serde_json::{Value, json};
 
-use super::client::{AdminClient, Session, block_on};
+use super::client::{AdminClient, NEEDS_GROUP, Session, block_on};
 use crate::api::{NodeReport, now};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::private_file;
@@ -36,7 +36,10 @@ impl DebugBundle {
     }
 
     async fn write(&self) -> Result<(), Failure> {
-        let session = self.client.open()?;
+        let session = self.client.open().await?;
+        if session.is_for_hosts().await {
+            return Err(Failure::new(NEEDS_GROUP));
+        }
         let bundle = without_credentials(&format!("{:#}", collect(&session).await?));
         if self.file.as_os_str() == "-" {
             say_text(&bundle);

@@ -12,12 +12,14 @@ pub(super) struct ExtraFlags {
     /// The index above which a raw snapshot continues. `None` for a backup.
     pub(super) raw_above: Option<u64>,
     pub(super) watch: bool,
+    concurrency: Option<u16>,
 }
 
 const ANY_CLUSTER: &str = "any-cluster";
 const ANY_KIND: &str = "any-kind";
 const RAW: &str = "raw";
 const ABOVE: &str = "above";
+const CONCURRENCY: &str = "concurrency";
 const WATCH: &str = "watch";
 
 impl ExtraFlags {
@@ -50,6 +52,19 @@ impl ExtraFlags {
         )
     }
 
+    pub(super) fn of_replace() -> Arg {
+        Arg::new(CONCURRENCY)
+            .long(CONCURRENCY)
+            .value_name("GROUPS")
+            .value_parser(value_parser!(u16).range(1..=256))
+            .help("For a host: the number of groups that are changed at the same time. Default: 32")
+    }
+
+    /// The number of groups that `replace` changes at the same time.
+    pub(super) fn concurrency(self) -> usize {
+        self.concurrency.unwrap_or(32).into()
+    }
+
     /// Marks the checks that `restore` is to skip.
     pub(super) fn apply(self, mut backup: BackupDescription) -> BackupDescription {
         if self.any_cluster {
@@ -74,6 +89,7 @@ impl FromArgMatches for ExtraFlags {
             any_kind: is_set(ANY_KIND),
             raw_above: matches.try_get_one(ABOVE).ok().flatten().copied(),
             watch: is_set(WATCH),
+            concurrency: matches.try_get_one(CONCURRENCY).ok().flatten().copied(),
         })
     }
 

@@ -4,7 +4,7 @@ use std::io::{Write as _, stdout};
 use std::time::{Duration, UNIX_EPOCH};
 
 use humantime::format_rfc3339_seconds;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::client::{Session, Survey};
@@ -27,14 +27,26 @@ pub(super) async fn show(session: &Session<'_>) -> Result<(), Failure> {
 
 /// Shows the status again and again, also through an outage. Ends when the output is closed.
 pub(super) async fn watch(session: &Session<'_>) -> Result<(), Failure> {
+    let look = async || {
+        let survey = session.survey().await?;
+        Ok((json!(survey.overview()), text(&survey)))
+    };
+    watch_with(session, look).await
+}
+
+/// As [`watch`], for any status. `look` returns it as JSON and as text.
+pub(super) async fn watch_with(
+    session: &Session<'_>,
+    look: impl AsyncFn() -> Result<(Value, String), Failure>,
+) -> Result<(), Failure> {
     let screen = redrawn_text();
     loop {
-        let survey = session.survey().await;
+        let survey = look().await;
         let at = format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(now()));
         let shown = match (&survey, session.is_for_program()) {
-            (Ok(survey), true) => json!(survey.overview()).to_string(),
+            (Ok((json, _)), true) => json.to_string(),
             (Err(failure), true) => json!({ "error": failure.to_string() }).to_string(),
-            (Ok(survey), false) => printable::lines(&format!("{at}\n{}\n", text(survey))),
+            (Ok((_, text)), false) => printable::lines(&format!("{at}\n{text}\n")),
             (Err(failure), false) => printable::lines(&format!("{at}\n{failure}\n")),
         };
         if !screen.is_hidden() && !session.is_for_program() {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use tokio::time::{Instant, sleep};
 
-use super::client::{AdminClient, LEADER_WITHIN, PAUSE, Session, block_on};
+use super::client::{AdminClient, LEADER_WITHIN, NEEDS_GROUP, PAUSE, Session, block_on};
+use super::hosts;
 use crate::cli::failure::Failure;
 use crate::health::{ClusterReport, HealthState, StopVerdict, Verdict};
 
@@ -61,8 +62,11 @@ impl CanStop {
     /// [`Failure`] if the node is not known to be safe to stop, with the reason.
     pub fn run(&self) -> Result<(), Failure> {
         block_on(async || {
-            let session = self.client.open()?;
+            let session = self.client.open().await?;
             let within = session.within().unwrap_or_default();
+            if session.is_for_hosts().await {
+                return hosts::can_stop(&session, self.id, within).await;
+            }
             let verdict = stop_verdict(&session, self.id, within).await?;
             if verdict.safe || session.is_for_program() {
                 session.tell(&verdict, &verdict)?;
@@ -101,7 +105,7 @@ impl Wait {
     }
 
     async fn wait(&self) -> Result<(), Failure> {
-        let session = self.client.open()?;
+        let session = self.client.open().await?;
         let (began, within) = (Instant::now(), session.within().unwrap_or(LEADER_WITHIN));
         loop {
             // A proxy in front of a node that is starting answers with an error, so no failure is final.
@@ -110,6 +114,18 @@ impl Wait {
                     None => return session.tell(&cluster.health, &cluster.health),
                     Some(missing) => missing,
                 },
+                Err(_) if session.is_for_hosts().await => {
+                    if self.goal.node.is_some() || self.goal.tolerance > 0 {
+                        return Err(Failure::new(NEEDS_GROUP));
+                    }
+                    match hosts::health(&session).await {
+                        Ok(health) if self.goal.state.includes(health.state) => {
+                            return session.tell(&health, &health);
+                        }
+                        Ok(health) => health.to_string(),
+                        Err(failure) => failure.to_string(),
+                    }
+                }
                 Err(failure) => failure.to_string(),
             };
             if began.elapsed() >= within {
@@ -120,14 +136,20 @@ impl Wait {
     }
 }
 
+impl State {
+    fn includes(self, state: HealthState) -> bool {
+        match self {
+            Self::Healthy => state == HealthState::Healthy,
+            Self::Available => state != HealthState::Unavailable,
+        }
+    }
+}
+
 impl Goal {
     /// The reason why the group has not reached this goal. `None` if it has.
     fn missing(&self, cluster: &ClusterReport) -> Option<String> {
         let health = &cluster.health;
-        let has_state = match self.state {
-            State::Healthy => health.state == HealthState::Healthy,
-            State::Available => health.is_available(),
-        };
+        let has_state = self.state.includes(health.state);
         let verdict = Verdict::of(&cluster.nodes);
         let Some(verdict) = verdict.filter(|_| has_state && health.tolerance >= self.tolerance)
         else {

@@ -8,6 +8,7 @@ use axum::http::{Method, StatusCode};
 use futures_util::future::join_all;
 
 use crate::api::{Drained, HostReport, HostView, Problem, Rebalanced};
+use crate::health::hosts::HostsReport;
 use crate::server::directory::Location;
 use crate::server::host_state::{HostApi, HostShared};
 use crate::server::survey::ANSWER_WITHIN;
@@ -17,13 +18,13 @@ pub(super) async fn status(State(api): State<HostApi>) -> Result<Json<HostReport
 }
 
 /// Asks all known hosts at the same time.
-pub(super) async fn all(State(api): State<HostApi>) -> Result<Json<Vec<HostView>>, Problem> {
+pub(super) async fn all(State(api): State<HostApi>) -> Result<Json<HostsReport>, Problem> {
     let own = api.report().await?;
     let mut ids: BTreeSet<u64> = own.peers.iter().map(|peer| peer.id).collect();
     ids.extend(api.directory.hosts());
     ids.insert(own.id);
     let views = ids.into_iter().map(|id| view_of(&api, &own, id));
-    Ok(Json(join_all(views).await))
+    Ok(Json(HostsReport::new(join_all(views).await)))
 }
 
 async fn view_of(api: &HostShared, own: &HostReport, id: u64) -> HostView {

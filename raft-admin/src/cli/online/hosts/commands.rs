@@ -1,0 +1,75 @@
+//! The commands that exist only for hosts.
+
+use clap::Subcommand;
+
+use super::groups::{CreateGroup, DeleteGroup, ListGroups, RestartGroup};
+use super::{leaders, status};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{AdminClient, block_on};
+
+/// Commands for hosts with many groups. `status`, `drain` and `replace` of
+/// [`OnlineCommand`](crate::online::OnlineCommand) apply to whole hosts too, unless `--group` selects one group.
+#[derive(Clone, Debug, Subcommand)]
+#[non_exhaustive]
+pub enum HostCommand {
+    /// Show the hosts, their leaders and their links, and what is leaderless or behind. Fails if a replica knows no
+    /// leader.
+    #[command(visible_alias = "host")]
+    #[non_exhaustive]
+    Hosts {
+        /// The hosts to ask.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+    /// List the groups of all hosts. Each row is the view of the leader, or else of the best-informed matching replica.
+    Groups(ListGroups),
+    /// End the drain of a host. Run `rebalance` afterwards to give it leaderships.
+    #[non_exhaustive]
+    Resume {
+        /// The host.
+        id: u64,
+        /// The hosts to ask.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+    /// Spread the leaders evenly over the hosts.
+    #[non_exhaustive]
+    Rebalance {
+        /// The hosts to ask.
+        #[command(flatten)]
+        client: AdminClient,
+    },
+    /// Create a group. All its voters must run.
+    CreateGroup(CreateGroup),
+    /// Restart one replica of a group, for instance after its state machine has failed.
+    RestartGroup(RestartGroup),
+    /// Delete one replica without telling its group, so that the leader creates and repairs it. Without --yes, only
+    /// describe it.
+    #[command(mut_arg("host", |host| host.required(true)))]
+    DiscardGroup(DeleteGroup),
+    /// Delete a group with all its data on every host, permanently. Without --yes, only describe it.
+    DestroyGroup(DeleteGroup),
+}
+
+impl HostCommand {
+    /// Carries out the command.
+    ///
+    /// # Errors
+    /// [`Failure`] with what was not done, and the reason.
+    pub fn run(&self) -> Result<(), Failure> {
+        block_on(|| self.carry_out())?
+    }
+
+    async fn carry_out(&self) -> Result<(), Failure> {
+        match self {
+            Self::Hosts { client } => status::show(&client.open_hosts()?).await,
+            Self::Groups(command) => command.run().await,
+            Self::Resume { id, client } => leaders::resume(&client.open_hosts()?, *id).await,
+            Self::Rebalance { client } => leaders::rebalance(&client.open_hosts()?).await,
+            Self::CreateGroup(command) => command.run().await,
+            Self::RestartGroup(command) => command.run().await,
+            Self::DiscardGroup(command) => command.discard().await,
+            Self::DestroyGroup(command) => command.destroy().await,
+        }
+    }
+}

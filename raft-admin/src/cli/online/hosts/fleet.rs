@@ -1,0 +1,115 @@
+//! Finds all hosts of a cluster, and reads their lists of groups.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::{join_all, try_join_all};
+
+use crate::api::{GroupList, GroupReport, HostReport, HostView};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::Session;
+use crate::cli::terminal::progress;
+
+/// The hosts of a cluster, by id.
+pub(super) struct Fleet(pub(super) Vec<HostView>);
+
+/// A group as its replicas have listed it.
+pub(super) struct Listed {
+    /// The report of the replica that knows most.
+    pub(super) report: GroupReport,
+    /// The hosts that have listed it, beginning with that of the report.
+    pub(super) hosts: Vec<u64>,
+}
+
+impl Fleet {
+    pub(super) async fn survey(session: &Session<'_>) -> Result<Self, Failure> {
+        session.hosts().await.map(Self)
+    }
+
+    /// The hosts that answer, with their URLs.
+    pub(super) fn answering(&self) -> impl Iterator<Item = (&HostReport, &str)> {
+        (self.0.iter()).filter_map(|host| Some((host.report.as_ref()?, host.url.as_deref()?)))
+    }
+
+    /// The hosts that do not answer.
+    pub(super) fn silent(&self) -> impl Iterator<Item = &HostView> {
+        self.0.iter().filter(|host| host.report.is_none())
+    }
+
+    /// The report and the URL of a host. Fails if it does not answer.
+    pub(super) fn host(&self, id: u64) -> Result<(&HostReport, &str), Failure> {
+        let found = self.answering().find(|(host, _)| host.id == id);
+        found.ok_or_else(|| {
+            let known = self.silent().find(|host| host.id == id);
+            Failure::new(match known.and_then(|host| host.error.as_ref()) {
+                Some(error) => format!("host {id} does not answer: {error}"),
+                None => format!("host {id} is not known: start it, or add its URL to --nodes"),
+            })
+        })
+    }
+
+    /// Reads all pages that `query` selects from the hosts that answer.
+    pub(super) async fn list(
+        &self,
+        session: &Session<'_>,
+        query: &str,
+    ) -> Result<BTreeMap<u64, Listed>, Failure> {
+        let total = self.answering().map(|(host, _)| host.groups.total() as u64);
+        let bar = progress("reading the replicas", total.sum());
+        let each = self.answering().map(async |(host, url)| {
+            let (mut all, mut path) = (Vec::new(), format!("/groups?{query}"));
+            loop {
+                let page: GroupList = session.look(url, &path).await?;
+                bar.inc(page.groups.len() as u64);
+                all.extend(page.groups);
+                match page.next {
+                    Some(last) => path = format!("/groups?{query}&after={last}"),
+                    None => return Ok::<_, Failure>((host.id, all)),
+                }
+            }
+        });
+        let lists = try_join_all(each).await;
+        bar.finish_and_clear();
+        let mut groups = BTreeMap::<u64, Listed>::new();
+        for (host, list) in lists? {
+            for report in list {
+                match groups.get_mut(&report.id) {
+                    Some(known) => known.add(host, report),
+                    None => {
+                        let hosts = vec![host];
+                        groups.insert(report.id, Listed { report, hosts });
+                    }
+                }
+            }
+        }
+        Ok(groups)
+    }
+
+    /// Runs `work` for every host that answers, at the same time.
+    pub(super) async fn each<T>(&self, work: impl AsyncFn(&str) -> T) -> Vec<(u64, T)> {
+        let each = self.answering();
+        join_all(each.map(async |(host, url)| (host.id, work(url).await))).await
+    }
+}
+
+impl Listed {
+    fn add(&mut self, host: u64, report: GroupReport) {
+        // A leader that was cut off has an older term than the followers of its successor.
+        let authority = |it: &GroupReport| (it.term, it.state == "leader", it.committed);
+        if authority(&report) > authority(&self.report) {
+            self.report = report;
+            self.hosts.insert(0, host);
+        } else {
+            self.hosts.push(host);
+        }
+    }
+}
+
+/// The first few ids, and the number of the others.
+pub(super) fn some_of(ids: &[u64]) -> String {
+    const SHOWN: usize = 10;
+    let shown: Vec<String> = ids.iter().take(SHOWN).map(u64::to_string).collect();
+    match ids.len().saturating_sub(SHOWN) {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}

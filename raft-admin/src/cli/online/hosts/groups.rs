@@ -1,0 +1,266 @@
+//! Lists, creates, restarts and deletes groups.
+
+use clap::Args;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
+use super::fleet::{Fleet, Listed, some_of};
+use crate::api::{Extended, GroupList, GroupReport, NewGroup, NewMember};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{AdminClient, Session};
+use crate::cli::terminal::{Table, complain};
+
+/// The options of `groups`.
+#[derive(Clone, Debug, Args)]
+pub struct ListGroups {
+    /// Only groups with a replica in this state.
+    #[arg(long, value_parser = ["starting", "leader", "follower", "leaderless", "stopped", "deleting"])]
+    state: Option<String>,
+    /// Only groups with a member that does not answer or is catching up.
+    #[arg(long)]
+    behind: bool,
+    /// Only groups whose label contains this text.
+    #[arg(long, value_name = "TEXT")]
+    label: Option<String>,
+    /// Only groups with this member.
+    #[arg(long, value_name = "ID")]
+    member: Option<u64>,
+    /// Only groups with this leader.
+    #[arg(long, value_name = "ID")]
+    leader: Option<u64>,
+    /// Only the replicas on this host.
+    #[arg(long, value_name = "ID")]
+    host: Option<u64>,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// The options of `create-group`.
+#[derive(Clone, Debug, Args)]
+pub struct CreateGroup {
+    /// A group id that was never used.
+    id: u64,
+    /// The voters, each with the address where the other hosts reach it.
+    #[arg(required = true, value_name = "ID=HOST:PORT", value_parser = member)]
+    voters: Vec<NewMember>,
+    /// A text for lists, by which a service may also choose the state machine.
+    #[arg(long, value_name = "TEXT")]
+    label: Option<String>,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// The options of `restart-group`.
+#[derive(Clone, Debug, Args)]
+pub struct RestartGroup {
+    /// The group.
+    id: u64,
+    /// The host of the replica.
+    #[arg(long, value_name = "ID")]
+    host: u64,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// The options of `discard-group` and `destroy-group`.
+#[derive(Clone, Debug, Args)]
+pub struct DeleteGroup {
+    /// The group.
+    id: u64,
+    /// The host of the replica.
+    #[arg(long, value_name = "ID")]
+    host: Option<u64>,
+    /// Confirm the command. The data is lost.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// The host whose replica a row describes.
+#[derive(serde::Serialize)]
+struct Origin {
+    host: u64,
+}
+
+impl ListGroups {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let session = self.client.open_hosts()?;
+        let fleet = survey_of(&session, self.host).await?;
+        for host in fleet.silent() {
+            let (id, error) = (host.id, host.error.as_deref().unwrap_or_default());
+            complain(format_args!(
+                "warning: the replicas of host {id} are not listed: {error}"
+            ));
+        }
+        let groups = fleet.list(&session, &self.query()).await?;
+        let rows = groups.into_values().filter_map(|Listed { report, hosts }| {
+            let more = Origin {
+                host: *hosts.first()?,
+            };
+            Some(Extended { base: report, more })
+        });
+        let rows: Vec<_> = rows.collect();
+        session.tell(&rows, &table(&rows))
+    }
+
+    fn query(&self) -> String {
+        let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
+        let parts = [
+            self.state.as_ref().map(|state| format!("state={state}")),
+            self.behind.then(|| "behind=true".to_owned()),
+            self.label
+                .as_deref()
+                .map(|text| format!("label={}", encoded(text))),
+            self.member.map(|id| format!("member={id}")),
+            self.leader.map(|id| format!("leader={id}")),
+        ];
+        Vec::from_iter(parts.into_iter().flatten()).join("&")
+    }
+}
+
+fn table(rows: &[Extended<GroupReport, Origin>]) -> Table {
+    let mut table = Table::new([
+        "group",
+        "host",
+        "state",
+        "leader",
+        "term",
+        "committed",
+        "voters",
+        "learners",
+        "behind",
+        "label",
+        "",
+    ]);
+    for Extended { base: group, more } in rows {
+        let members = |votes| {
+            let members = group.members.iter().filter(|it| it.voter == votes);
+            some_of(&Vec::from_iter(members.map(|it| it.id)))
+        };
+        let changing = (group.changing_to.as_ref()).map(|goal| format!("changing to {goal}"));
+        table.row([
+            group.id.to_string(),
+            more.host.to_string(),
+            group.state.clone(),
+            group.leader.map_or("-".into(), |id| id.to_string()),
+            group.term.to_string(),
+            group.committed.to_string(),
+            members(true),
+            members(false),
+            some_of(&group.behind),
+            group.label.clone(),
+            group.problem.clone().or(changing).unwrap_or_default(),
+        ]);
+    }
+    table
+}
+
+impl CreateGroup {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let session = self.client.open_hosts()?;
+        let (fleet, id) = (Fleet::survey(&session).await?, self.id);
+        // The host that creates it sees only its own replicas.
+        if let Some((host, _)) = replicas(&session, &fleet, id).await?.first() {
+            let text =
+                format!("nothing was done: group {id} exists on host {host}. Choose a new id");
+            return Err(Failure::new(text));
+        }
+        let hosts = self.voters.iter().map(|voter| fleet.host(voter.id));
+        let hosts: Vec<_> = hosts.collect::<Result<_, _>>()?;
+        let (_, url) = hosts.first().ok_or_else(|| Failure::new("name a voter"))?;
+        let new = NewGroup {
+            id,
+            label: self.label.clone().unwrap_or_default(),
+            voters: self.voters.clone(),
+            learners: Vec::new(),
+        };
+        let created: GroupReport = session.post(url, "/groups", &new).await?;
+        session.tell(&created, &format_args!("group {id} is created"))
+    }
+}
+
+impl RestartGroup {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let (session, id, host) = (self.client.open_hosts()?, self.id, self.host);
+        let (fleet, path) = (
+            Fleet::survey(&session).await?,
+            format!("/groups/{id}/restart"),
+        );
+        let replica: GroupReport = session.post(fleet.host(host)?.1, &path, &()).await?;
+        session.tell(
+            &replica,
+            &format_args!("the replica of group {id} on host {host} runs"),
+        )
+    }
+}
+
+impl DeleteGroup {
+    pub(super) async fn discard(&self) -> Result<(), Failure> {
+        self.run("discard", |host| format!("the replica on host {host}"))
+            .await
+    }
+
+    pub(super) async fn destroy(&self) -> Result<(), Failure> {
+        self.run("destroy", |_| "the data on every host".to_owned())
+            .await
+    }
+
+    async fn run(&self, route: &str, lost: fn(u64) -> String) -> Result<(), Failure> {
+        let (session, id) = (self.client.open_hosts()?, self.id);
+        let fleet = survey_of(&session, self.host).await?;
+        let mut found = replicas(&session, &fleet, id).await?;
+        // A replica that runs can tell the other members.
+        found.sort_by_key(|(_, replica)| replica.members.is_empty());
+        let Some((host, GroupReport { label, .. })) = found.first() else {
+            let text = format!("no replica of group {id} was found: see `groups`");
+            return Err(Failure::new(text));
+        };
+        let lost = format!("{} of group {id} (label {label:?})", lost(*host));
+        if !self.yes {
+            let text =
+                format!("nothing was done: this deletes {lost} permanently. To confirm, add --yes");
+            return Err(Failure::new(text));
+        }
+        let path = format!("/groups/{id}/{route}");
+        let done: Value = session.post(fleet.host(*host)?.1, &path, &()).await?;
+        session.tell(&done, &format_args!("deleted {lost}"))
+    }
+}
+
+/// All hosts, or only one, which must answer.
+async fn survey_of(session: &Session<'_>, only: Option<u64>) -> Result<Fleet, Failure> {
+    let mut fleet = Fleet::survey(session).await?;
+    if let Some(id) = only {
+        fleet.host(id)?;
+        fleet.0.retain(|host| host.id == id);
+    }
+    Ok(fleet)
+}
+
+/// The replicas of one group, in any state, with their hosts.
+async fn replicas(
+    session: &Session<'_>,
+    fleet: &Fleet,
+    group: u64,
+) -> Result<Vec<(u64, GroupReport)>, Failure> {
+    let after = group.checked_sub(1).map(|last| format!("&after={last}"));
+    let path = format!("/groups?limit=1{}", after.unwrap_or_default());
+    let mut found = Vec::new();
+    for (host, page) in fleet
+        .each(async |url| session.look::<GroupList>(url, &path).await)
+        .await
+    {
+        let own = page?.groups.into_iter().find(|it| it.id == group);
+        found.extend(own.map(|replica| (host, replica)));
+    }
+    Ok(found)
+}
+
+fn member(text: &str) -> Result<NewMember, String> {
+    let parsed = text.split_once('=').and_then(|(id, address)| {
+        let (id, address) = (id.parse().ok()?, address.to_owned());
+        Some(NewMember { id, address })
+    });
+    parsed.ok_or_else(|| "write ID=HOST:PORT, for example 1=10.0.0.1:7000".to_owned())
+}

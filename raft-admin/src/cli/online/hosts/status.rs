@@ -1,0 +1,84 @@
+//! Prints the hosts of a cluster, and their health.
+
+use serde_json::{Value, json};
+
+use super::fleet::{Fleet, some_of};
+use crate::api::HostView;
+use crate::cli::failure::Failure;
+use crate::cli::online::client::Session;
+use crate::cli::online::status::watch_with;
+use crate::cli::terminal::{Table, thousands};
+use crate::health::hosts::{HostHealth, HostsReport};
+use crate::printable;
+
+pub(crate) async fn show(session: &Session<'_>) -> Result<(), Failure> {
+    let report = HostsReport::new(Fleet::survey(session).await?.0);
+    session.tell(&report, &text(&report))?;
+    match report.health.is_available() {
+        true => Ok(()),
+        false => Err(Failure::new("some replicas know no leader")),
+    }
+}
+
+pub(crate) async fn watch(session: &Session<'_>) -> Result<(), Failure> {
+    let look = async || -> Result<(Value, String), Failure> {
+        let report = HostsReport::new(Fleet::survey(session).await?.0);
+        Ok((json!(report), text(&report)))
+    };
+    watch_with(session, look).await
+}
+
+pub(crate) async fn health(session: &Session<'_>) -> Result<HostHealth, Failure> {
+    Ok(HostsReport::new(Fleet::survey(session).await?.0).health)
+}
+
+fn text(report: &HostsReport) -> String {
+    let mut text = format!("{}\n\n", report.health);
+    if let Some(any) = report.hosts.iter().find_map(|host| host.report.as_ref()) {
+        let name = any.cluster_name.as_ref().unwrap_or(&any.cluster);
+        text += &format!("cluster {}\n", printable::line(name));
+    }
+    let mut table = Table::new([
+        "host",
+        "state",
+        "replicas",
+        "leaders",
+        "leaderless",
+        "stopped",
+        "behind",
+        "link up to",
+        "link down to",
+        "version",
+        "admin API",
+    ]);
+    report.hosts.iter().for_each(|host| table.row(row(host)));
+    text + &table.to_string()
+}
+
+fn row(host: &HostView) -> Vec<String> {
+    let mut row = vec![host.id.to_string()];
+    let Some(report) = &host.report else {
+        row.push("silent".into());
+        row.extend(std::iter::repeat_n(String::new(), 8));
+        row.extend(host.url.clone());
+        return row;
+    };
+    let groups = &report.groups;
+    let counts = [
+        groups.total(),
+        groups.leader,
+        groups.leaderless,
+        groups.stopped,
+        groups.behind,
+    ];
+    let links = ["up", "down"].map(|link| {
+        let peers = report.peers.iter().filter(|peer| peer.link == link);
+        some_of(&Vec::from_iter(peers.map(|peer| peer.id)))
+    });
+    row.push(if report.is_draining { "drained" } else { "up" }.into());
+    row.extend(counts.map(|count| thousands(count as u64)));
+    row.extend(links);
+    row.push(report.version.clone());
+    row.extend(host.url.clone());
+    row
+}
