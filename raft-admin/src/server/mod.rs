@@ -114,8 +114,9 @@ pub fn router(node: Node, options: impl Into<AdminOptions>) -> Router {
 ///
 /// | request | response | permission |
 /// |---|---|---|
+/// | `GET /`, `GET /page` | the web UI | none; its data needs read |
 /// | `GET /host` | [`HostReport`] | read |
-/// | `GET /hosts` | a [`HostView`] of every known host | read |
+/// | `GET /hosts` | `hosts`, a [`HostView`] of every known host, and their `health` | read |
 /// | `GET /groups` | [`GroupList`]: a page of this host's replicas. Parameters: `after`, `limit`, `state`, `behind`, `label`, `member`, `leader` | read |
 /// | `GET /metrics` | the host's metrics, whose number does not grow with the groups | read |
 /// | `GET /healthz` | 200 while the host runs | none |

@@ -56,7 +56,8 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .route("/nodes", post(announce::answer_as_host));
     let open = Router::new()
         .route("/healthz", get(host::is_running))
-        .route("/readyz", get(host::is_ready));
+        .route("/readyz", get(host::is_ready))
+        .merge(page::routes(page::OF_HOST));
     let announced = post(announce::answer_as_host).with_state(Arc::clone(&api));
     let of_group = of_group(access, announced)
         .layer(from_fn_with_state(Arc::clone(&api), groups::find_replica));
@@ -108,7 +109,7 @@ fn of_group(access: &Access, announced: MethodRouter) -> Router {
         .route("/readyz", get(probes::is_ready));
     let operate = operate.merge(of_any).merge(of_leader);
     let guarded = guarded(access, read.merge(read_any), operate);
-    guarded.merge(open).merge(page::routes())
+    guarded.merge(open).merge(page::routes(page::OF_GROUP))
 }
 
 fn guarded<S>(access: &Access, read: Router<S>, operate: Router<S>) -> Router<S>

@@ -6,6 +6,7 @@
 //! Starting a browser costs more than all checks together, so they are the steps of one test.
 
 mod browser;
+mod hosts;
 
 use raft_admin::server::Access;
 use raft_core::change::MembershipChange;
@@ -27,6 +28,7 @@ fn an_operator_watches_a_group_and_changes_it() {
     a_single_node_is_bootstrapped(browser);
     events_have_the_time_of_their_first_report(browser);
     charts_have_axes_and_gaps(browser);
+    hosts::groups_are_searched_and_opened(browser);
 
     let mut group = wait(Group::start(3, 2, &tokens("look", "change")));
     browser.open(&group.urls[0]);

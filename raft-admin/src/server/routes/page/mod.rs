@@ -14,21 +14,21 @@ use axum::routing::get;
 const POLICY: &str =
     "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'; form-action 'none'";
 
-/// Needs no permission, because the files tell nothing about the group.
-pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
+pub(super) const OF_GROUP: &str = include_str!("index.html");
+pub(super) const OF_HOST: &str = include_str!("host.html");
+
+/// Serves the page `html`. Needs no permission, because the files tell nothing about the group.
+pub(super) fn routes<S: Clone + Send + Sync + 'static>(html: &'static str) -> Router<S> {
     let file = |kind, text: &'static str| get(move || async move { answer(kind, text) });
     Router::new()
         .route("/", get(redirect))
-        .route(
-            "/page",
-            file("text/html; charset=utf-8", include_str!("index.html")),
-        )
+        .route("/page", file("text/html; charset=utf-8", html))
         .route("/page.css", file("text/css", include_str!("page.css")))
         .route("/page.js", file("text/javascript", include_str!("page.js")))
         .route("/ui/{file}", get(module))
 }
 
-/// The modules that `page.js` imports.
+/// The modules that the pages import.
 async fn module(uri: Uri) -> Result<impl IntoResponse, StatusCode> {
     // `Path` would also have the parameters of the path at which the API is mounted.
     let text = match uri.path().rsplit('/').next().unwrap_or_default() {
@@ -38,6 +38,8 @@ async fn module(uri: Uri) -> Result<impl IntoResponse, StatusCode> {
         "dialog.js" => include_str!("ui/dialog.js"),
         "dom.js" => include_str!("ui/dom.js"),
         "events.js" => include_str!("ui/events.js"),
+        "groups.js" => include_str!("ui/groups.js"),
+        "hosts.js" => include_str!("ui/hosts.js"),
         "members.js" => include_str!("ui/members.js"),
         _ => return Err(StatusCode::NOT_FOUND),
     };

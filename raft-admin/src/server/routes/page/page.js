@@ -17,6 +17,15 @@ const [POLL_EVERY, CHARTS_EVERY] = [1000, 5000];
  */
 let last;
 
+/** The id of the group, if a host serves this page. */
+const hosted = /\/groups\/(\d+)\/page$/.exec(location.pathname)?.[1];
+if (hosted) {
+  $("hosted").hidden = false;
+  fill($("group"), `Group ${hosted}`);
+  // A host keeps no history and no events for each group.
+  $("charts").hidden = $("past").hidden = true;
+}
+
 /** @param {Cluster} cluster */
 function show(cluster) {
   const { health, nodes } = cluster;
@@ -70,7 +79,7 @@ async function pollCluster() {
     try {
       const isFirst = !last;
       show(await poll("cluster"));
-      if (isFirst) pollHistory();
+      if (isFirst && !hosted) pollHistory();
     } catch (failure) {
       if (failure instanceof Problem && failure.status === 401) await askForToken(`This node asks for a token, or for a certificate: ${failure.message}`);
       else showFailure(failure);

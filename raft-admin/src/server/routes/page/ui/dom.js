@@ -1,7 +1,7 @@
 // Finds and makes elements, and formats their texts.
 
 /**
- * An element of index.html.
+ * An element of the page.
  * @param {string} id
  */
 export const $ = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
@@ -29,6 +29,28 @@ export function fill(element, ...children) {
   const next = /** @type {Element} */ (element.cloneNode());
   next.append(...children);
   if (!next.isEqualNode(element)) element.replaceChildren(...next.childNodes);
+}
+
+/**
+ * Fills a table. An unchanged cell is kept, so that a click never hits a replaced button or link.
+ * @param {HTMLElement} element
+ * @param {string[]} columns
+ * @param {{className: string, cells: (Node | string)[]}[]} rows
+ */
+export function fillTable(element, columns, rows) {
+  const table = /** @type {HTMLTableElement} */ (element);
+  fill(table.createTHead(), make("tr", {}, ...columns.map((head) => make("th", {}, head))));
+  const body = table.tBodies[0] ?? table.createTBody();
+  while (body.rows.length > rows.length) body.deleteRow(-1);
+  rows.forEach(({ className, cells }, index) => {
+    const row = body.rows[index] ?? body.insertRow();
+    row.className = className;
+    columns.forEach((head, column) => {
+      const cell = row.cells[column] ?? row.insertCell();
+      cell.dataset.head = head;
+      fill(cell, ...(cells[column] ? [cells[column]] : []));
+    });
+  });
 }
 
 /**

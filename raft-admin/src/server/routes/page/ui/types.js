@@ -50,4 +50,36 @@
  * @property {NodeView[]} nodes
  */
 
+/** @typedef {Record<"starting" | "leader" | "follower" | "leaderless" | "stopped" | "deleting" | "behind", number>} GroupCounts */
+/** @typedef {{id: number, url: string | null, report: HostReport | null}} HostView */
+/** @typedef {{health: Cluster["health"], hosts: HostView[]}} Hosts */
+/** @typedef {{groups: Group[], next: string | null}} GroupList */
+
+/**
+ * @typedef {object} HostReport
+ * @property {string} cluster
+ * @property {string | null} cluster_name
+ * @property {string} version
+ * @property {GroupCounts} groups
+ * @property {{id: number, link: string}[]} peers
+ * @property {boolean} is_draining
+ * @property {boolean} disk_is_full
+ * @property {boolean} disk_is_stalled
+ * @property {NodeEvent[]} events
+ */
+
+/**
+ * @typedef {object} Group
+ * @property {string} id
+ * @property {string} label
+ * @property {string} state
+ * @property {string | null} problem
+ * @property {string | null} changing_to
+ * @property {number | null} leader
+ * @property {number} term
+ * @property {number} committed
+ * @property {{id: string, voter: boolean}[]} members
+ * @property {number[]} behind
+ */
+
 export {};
