@@ -28,7 +28,8 @@ groups:
           summary: Group {{ $labels.group }} of {{ $labels.job }} loses its quorum if one more voter fails.
       - alert: RaftLeaderChangesOften
         # increase() extrapolates, so exactly 3 changes give a little more than 3.
-        expr: max by (job, group) (increase(raft_leader_changes_total[15m])) > 3.5
+        # A host's counter has no group label, and is the sum over its groups.
+        expr: max by (job, group) (increase(raft_leader_changes_total{group!=""}[15m])) > 3.5
         labels: { severity: warning }
         annotations:
           summary: Group {{ $labels.group }} of {{ $labels.job }} has changed its leader more than 3 times in 15 minutes.
@@ -111,3 +112,27 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Scheduled backups fail repeatedly on node {{ $labels.node }} of {{ $labels.job }}.
+      - alert: RaftHostHasLeaderlessGroups
+        expr: raft_host_replicas{state="leaderless"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} has {{ $value }} replicas that know no leader.
+      - alert: RaftHostsHaveNoMetrics
+        expr: group by (job) (max_over_time(raft_host_is_draining[1d])) unless group by (job) (raft_host_is_draining)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: No host of {{ $labels.job }} reports metrics any more.
+      - alert: RaftHostHasStoppedReplicas
+        expr: raft_host_replicas{state="stopped"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} has {{ $value }} stopped replicas.
+      - alert: RaftHostLinkIsDown
+        expr: raft_host_peer_is_up == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The link from host {{ $labels.node }} of {{ $labels.job }} to host {{ $labels.peer }} is down.
