@@ -15,6 +15,7 @@ use super::{Checkpoint, NewState, StateDirectory};
 use crate::id::{ChainLink, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::memory::MemoryStores;
+use crate::memory::fixtures::hex;
 use crate::restoration::Unfinished;
 use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
@@ -506,11 +507,6 @@ fn a_placeholder_within_a_restore_has_the_format_of_version_two() {
     let (mut head, (_, mut data)) = ([0], snapshots.open(meta.id()).unwrap());
     data.read_exact(&mut head).unwrap();
     assert_eq!(&head, b"h");
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let add = |hex: String, byte: &u8| hex + &format!("{byte:02x}");
-    bytes.iter().fold(String::new(), add)
 }
 
 #[test]

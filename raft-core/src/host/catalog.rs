@@ -225,3 +225,148 @@ impl Tombstone {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::memory::MemoryHostStores;
+    use crate::memory::fixtures::{hex, log_id};
+
+    const GROUP: GroupId = GroupId::new(7);
+    const FOUNDING: Option<FoundingId> = Some(FoundingId::new(0x11));
+
+    fn owner() -> HostIdentity {
+        HostIdentity::new(ClusterId::new(0x0102), NodeId::new(3))
+    }
+
+    fn origin() -> Origin {
+        Origin {
+            label: "orders".into(),
+            epoch: RecoveryEpoch::new(1),
+            since: log_id(4, 5),
+            membership: Some(Membership::new([(1, "a:1")], [(3, "c:1")]).unwrap()),
+        }
+    }
+
+    fn tombstone(cause: Cause) -> Tombstone {
+        Tombstone {
+            founding: FOUNDING,
+            epoch: RecoveryEpoch::new(1),
+            cause,
+        }
+    }
+
+    fn every_entry() -> [Entry; 5] {
+        [
+            Entry::Replica(origin().encode().unwrap()),
+            Entry::Replica(Origin::default().encode().unwrap()),
+            Entry::Deleting {
+                label: "orders".into(),
+                tombstone: tombstone(Cause::Removed(log_id(4, 5))),
+            },
+            Entry::Deleted(tombstone(Cause::Discarded)),
+            Entry::Deleted(tombstone(Cause::Destroyed)),
+        ]
+    }
+
+    #[test]
+    fn the_bytes_of_each_kind_of_record_are_those_of_version_1() {
+        let stored = every_entry().map(|entry| entry.encode(GROUP, owner()));
+        let expected = [
+            "01020100000000000000000000000000000300000000000000000000007300000000000000060000\
+             00000000006f72646572730100000000000000040000000000000005000000000000000101000000\
+             00000000010000000000000000000000000000000200000000000000010000000000000003000000\
+             00000000613a31640003000000000000000300000000000000633a31640000007e6406f3",
+            "01020100000000000000000000000000000300000000000000000000002100000000000000000000\
+             000000000000000000000000000000000000000000000000000000000000b085fc71",
+            "010201000000000000000000000000000003000000000000000100000006000000000000006f7264\
+             65727301110000000000000001000000000000000000000004000000000000000500000000000000\
+             015eed12",
+            "01020100000000000000000000000000000300000000000000020000000111000000000000000100\
+             00000000000001000000ac69ce04",
+            "01020100000000000000000000000000000300000000000000020000000111000000000000000100\
+             0000000000000200000095e0ec66",
+        ];
+        assert_eq!(stored.each_ref().map(|it| hex(it)), expected);
+        for (stored, entry) in stored.iter().zip(every_entry()) {
+            assert_eq!(Record::decode(GROUP, stored).unwrap().entry, entry);
+        }
+        assert_eq!(Origin::decode(&origin().encode().unwrap()), Some(origin()));
+    }
+
+    #[test]
+    fn a_record_that_is_changed_cut_short_or_of_a_different_group_is_corrupt() {
+        let is_corrupt = |group, bytes: &[u8]| {
+            matches!(
+                Record::decode(group, bytes),
+                Err(StoreError::Damaged { .. })
+            )
+        };
+        for stored in every_entry().map(|entry| entry.encode(GROUP, owner())) {
+            assert!(is_corrupt(GroupId::new(8), &stored));
+            for at in 0..stored.len() {
+                let mut changed = stored.to_vec();
+                changed[at] ^= 2;
+                assert!(
+                    is_corrupt(GROUP, &changed) && is_corrupt(GROUP, &stored[..at]),
+                    "{at}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn an_intact_record_of_a_newer_version_is_not_corrupt() {
+        let decode =
+            |checked: &[u8]| Record::decode(GROUP, &[checked, &checksum(GROUP, checked)].concat());
+        assert!(
+            matches!(decode(&[2, 0xff]), Err(StoreError::Format { found, .. }) if found == "2")
+        );
+        assert!(matches!(
+            decode(&[1, 0xff]),
+            Err(StoreError::Damaged { .. })
+        ));
+        assert!(matches!(decode(&[]), Err(StoreError::Damaged { .. })));
+    }
+
+    #[test]
+    fn nothing_is_adopted_if_any_group_belongs_to_a_different_node() {
+        let stores = MemoryHostStores::new();
+        stores.group(GroupId::new(1));
+        let mut store = stores.open();
+        store
+            .put(GROUP, &every_entry()[0].encode(GROUP, owner()))
+            .unwrap();
+        let before = store.catalog().unwrap();
+        let different = HostIdentity::new(owner().cluster, NodeId::new(4));
+        let loaded = Catalog::load(&mut store, different);
+        assert!(matches!(loaded, Err(StartError::WrongIdentity { .. })));
+        assert_eq!(store.catalog().unwrap(), before);
+        assert_eq!(Catalog::load(&mut store, owner()).unwrap().0.len(), 2);
+        assert!(
+            store
+                .catalog()
+                .unwrap()
+                .iter()
+                .all(|(_, it)| !it.is_empty())
+        );
+    }
+
+    #[test]
+    fn a_tombstone_admits_only_an_origin_that_is_later_than_the_removal() {
+        let admits = |cause, epoch, since| {
+            let epoch = RecoveryEpoch::new(epoch);
+            tombstone(cause).admits(&Origin {
+                epoch,
+                since,
+                ..origin()
+            })
+        };
+        let removed = Cause::Removed(log_id(4, 5));
+        assert!(!admits(removed, 1, log_id(4, 5)) && !admits(removed, 1, log_id(3, 9)));
+        assert!(!admits(removed, 0, log_id(9, 9)));
+        assert!(admits(removed, 1, log_id(4, 6)) && admits(removed, 2, INITIAL));
+        assert!(admits(Cause::Discarded, 0, INITIAL));
+        assert!(!admits(Cause::Destroyed, 9, log_id(9, 9)));
+    }
+}

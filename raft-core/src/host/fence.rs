@@ -113,3 +113,40 @@ impl fmt::Debug for Fence {
         f.debug_struct("Fence").finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+    use crate::memory::MemoryStores;
+    use crate::memory::fixtures::{header, link, meta_of};
+
+    #[test]
+    fn a_closed_fence_drops_the_store_and_fails_every_call() {
+        let store = MemoryStores::new().open().snapshots;
+        let fence = Fence::around(Arc::clone(&store));
+        let last = link(1, 5, 0);
+        let mut sink = fence.create(&header(last)).unwrap();
+        sink.write_all(b"state").unwrap();
+        let meta = sink.finish().unwrap();
+        fence.close();
+        assert_eq!(Arc::strong_count(&store), 1);
+        assert!(fence.list().is_err() && fence.open(last.id).is_err());
+        assert!(fence.create(&header(last)).is_err() && fence.receive(&meta).is_err());
+        assert!(fence.retain(0, LogIndex::new(9)).is_err());
+        assert_eq!(store.list().unwrap(), [meta]);
+    }
+
+    #[test]
+    fn a_snapshot_that_was_arriving_when_the_fence_closed_is_never_stored() {
+        let store = MemoryStores::new().open().snapshots;
+        let fence = Fence::around(Arc::clone(&store));
+        let mut sink = fence.receive(&meta_of(link(1, 5, 0), b"state")).unwrap();
+        sink.write_all(b"state").unwrap();
+        fence.close();
+        assert!(sink.write(b"more").is_err() && sink.flush().is_err());
+        assert!(sink.finish().is_err());
+        assert_eq!(store.list().unwrap(), []);
+    }
+}

@@ -248,3 +248,131 @@ impl fmt::Debug for HostLog {
         f.debug_struct("HostLog").finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::consensus::Sequence;
+    use crate::entry::Proposal;
+    use crate::id::{ChainLink, GroupId};
+    use crate::memory::MemoryHostStores;
+    use crate::memory::fixtures::{chained, link};
+
+    /// A log with replicas in slots 0 to n, each of the group with that number.
+    struct Tested {
+        log: HostLog,
+        stores: MemoryHostStores,
+        /// The last entry and the last write of each replica.
+        ends: Vec<(ChainLink, u64)>,
+    }
+
+    impl Tested {
+        fn new(replicas: usize) -> Self {
+            let stores = MemoryHostStores::new();
+            let mut log = HostLog::new(Box::new(stores.open()), u64::MAX);
+            for index in 0..replicas {
+                let opened = stores.group(GroupId::new(index as u64)).open();
+                let writer = LogWriter::new(opened.log, opened.stable);
+                log.push(LogJob::Attach(ReplicaKey::first_at(index), writer));
+            }
+            let ends = vec![(link(0, 0, 0), 0); replicas];
+            Self { log, stores, ends }
+        }
+
+        /// Queues a write with one command of this size, or without entries if it is zero.
+        fn write(&mut self, index: usize, bytes: usize) {
+            let (last, sequence) = &mut self.ends[index];
+            let command = (bytes > 0).then(|| (1, 0, Proposal::command(vec![0; bytes])));
+            let append = chained(*last, command);
+            *last = append.last().map_or(*last, Entry::link);
+            *sequence += 1;
+            let write = Write {
+                sequence: Sequence(*sequence),
+                append: append.into(),
+                ..Write::default()
+            };
+            self.log
+                .push(LogJob::Write(ReplicaKey::first_at(index), write));
+        }
+
+        /// The reports of one commit, in words.
+        fn commit(&mut self) -> Vec<String> {
+            let mut reports = Vec::new();
+            self.log.commit(|| Timestamp::ZERO, &mut reports);
+            let describe = |report| match report {
+                Report::Completed(key, Completion::Persisted(done, _)) => {
+                    Some(format!("{} through {}", key.index(), done.through.0))
+                }
+                Report::Completed(key, _) => Some(format!("{} failed", key.index())),
+                Report::Released(key) => Some(format!("{} released", key.index())),
+                Report::Failed(_) => Some("all failed".into()),
+                Report::Committed(_) => None,
+                _ => Some("something else".into()),
+            };
+            reports.into_iter().filter_map(describe).collect()
+        }
+    }
+
+    #[test]
+    fn a_commit_takes_a_bounded_share_of_a_group_only_while_others_wait() {
+        let mut it = Tested::new(2);
+        (0..5).for_each(|_| it.write(0, GROUP_BYTES_MAX / 2));
+        it.write(1, 1);
+        assert_eq!(it.commit(), ["0 through 2", "1 through 1"]);
+        assert_eq!(it.commit(), ["0 through 5"]);
+        assert!(!it.log.has_work());
+    }
+
+    #[test]
+    fn a_full_commit_still_takes_votes_and_the_groups_that_it_leaves_out_come_first_next() {
+        let mut it = Tested::new(3);
+        it.write(0, COMMIT_BYTES_MAX);
+        it.write(0, 1);
+        it.write(1, 1);
+        it.write(2, 0);
+        assert_eq!(it.commit(), ["0 through 1", "2 through 1"]);
+        assert_eq!(it.commit(), ["1 through 1", "0 through 2"]);
+    }
+
+    #[test]
+    fn a_replica_is_released_after_its_last_write() {
+        let mut it = Tested::new(2);
+        it.write(0, GROUP_BYTES_MAX);
+        it.write(0, 1);
+        it.write(1, 1);
+        it.log.push(LogJob::Detach(ReplicaKey::first_at(0)));
+        assert_eq!(it.commit(), ["0 through 1", "1 through 1"]);
+        assert_eq!(it.commit(), ["0 through 2", "0 released"]);
+        it.write(0, 1);
+        assert!(!it.log.has_work());
+    }
+
+    #[test]
+    fn a_replica_whose_write_fails_writes_no_more_and_is_still_released() {
+        let mut it = Tested::new(2);
+        it.stores.group(GroupId::new(0)).fail_writes();
+        (0..2).for_each(|index| it.write(index, 1));
+        assert_eq!(it.commit(), ["0 failed", "1 through 1"]);
+        it.write(0, 1);
+        it.log.push(LogJob::Detach(ReplicaKey::first_at(0)));
+        assert_eq!(it.commit(), ["0 released"]);
+    }
+
+    #[test]
+    fn a_failed_commit_reports_nothing_as_durable_and_is_not_repeated() {
+        let mut it = Tested::new(1);
+        it.stores.fail_commits();
+        it.write(0, 1);
+        it.log.push(LogJob::Record {
+            key: ReplicaKey::first_at(1),
+            group: GroupId::new(1),
+            record: Bytes::from_static(b"tombstone"),
+            erases: true,
+        });
+        assert_eq!(it.commit(), ["all failed"]);
+        it.write(0, 1);
+        assert!(!it.log.has_work());
+    }
+}

@@ -70,3 +70,9 @@ pub(crate) fn identity(node: u64) -> Identity {
         epoch: RecoveryEpoch::default(),
     }
 }
+
+/// Bytes as text, two digits for each.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().map(|byte| format!("{byte:02x}"));
+    digits.collect::<Vec<_>>().concat()
+}

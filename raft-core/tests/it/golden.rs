@@ -23,7 +23,7 @@ use raft_core::wire::{
     SnapshotOffer,
 };
 
-use crate::fixtures::{chained, link, meta_of};
+use crate::fixtures::{chained, hex, link, meta_of};
 
 /// Names and bytes, in the order of the file.
 type Cases = Vec<(String, Vec<u8>)>;
@@ -45,10 +45,6 @@ fn compare(file: &str, cases: &Cases) {
     }
     let golden = std::fs::read_to_string(&path).unwrap();
     assert_eq!(golden, text, "the format in {} changed", path.display());
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn entries() -> Vec<Entry> {

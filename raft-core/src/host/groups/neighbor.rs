@@ -141,3 +141,61 @@ impl Neighbor {
             || !self.snapshots.held.is_empty()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::host::link::LinkLimits;
+
+    fn neighbor() -> Neighbor {
+        let limits = LinkLimits {
+            heartbeat_interval: Duration::from_millis(1),
+            election_timeout: Duration::from_millis(10),
+            window: 1,
+            backlog: 1,
+        };
+        Neighbor::new(NodeId::new(2), Link::new(1, limits), Timestamp::ZERO)
+    }
+
+    /// The addresses that are dialed in turn while the link stays down.
+    fn dialed(neighbor: &mut Neighbor, count: u64) -> Vec<String> {
+        let next = |millis| {
+            let (address, now) = (
+                neighbor.peer.address.clone(),
+                Timestamp::from_millis(millis),
+            );
+            neighbor.try_next_address(now, now);
+            address
+        };
+        (1..=count).map(next).collect()
+    }
+
+    #[test]
+    fn the_address_in_a_further_membership_is_tried_only_when_the_current_one_has_failed() {
+        let mut it = neighbor();
+        assert!(it.learn_address("a") && !it.learn_address("b") && !it.learn_address("b"));
+        assert!(!it.try_next_address(Timestamp::from_millis(1), Timestamp::ZERO));
+        assert_eq!(dialed(&mut it, 4), ["a", "b", "a", "b"]);
+    }
+
+    #[test]
+    fn an_address_that_a_host_states_itself_is_used_at_once() {
+        let mut it = neighbor();
+        it.learn_address("a");
+        it.learn_address("b");
+        assert!(it.move_to("b") && !it.move_to("b"));
+        assert_eq!(dialed(&mut it, 3), ["b", "a", "b"]);
+    }
+
+    #[test]
+    fn only_the_newest_spare_addresses_are_kept() {
+        let mut it = neighbor();
+        for number in 0..100 {
+            it.learn_address(&number.to_string());
+        }
+        assert_eq!(it.spare_addresses.len(), SPARE_ADDRESSES_MAX);
+        assert_eq!(dialed(&mut it, 3), ["0", "99", "98"]);
+    }
+}

@@ -54,3 +54,27 @@ impl Permits {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_holder_has_one_permit_until_it_is_given_back_or_expires() {
+        let (mut permits, at) = (Permits::new(2), Timestamp::from_millis);
+        let [one, other] = [0, 1].map(ReplicaKey::first_at);
+        let (mut of_one, mut of_other) = (None, None);
+        permits.take(one, &mut of_one, at(10));
+        permits.take(one, &mut of_one, at(20));
+        assert_eq!((permits.len(), permits.room_at()), (1, Timestamp::ZERO));
+        permits.take(other, &mut of_other, at(30));
+        permits.expire(at(19));
+        assert_eq!((permits.has_room(), permits.room_at()), (false, at(20)));
+        permits.expire(at(20));
+        // A permit that has expired frees nothing a second time.
+        permits.give_back(one, &mut of_one);
+        assert_eq!((permits.len(), of_one), (1, None));
+        permits.give_back(other, &mut of_other);
+        assert_eq!(permits.len(), 0);
+    }
+}
