@@ -23,7 +23,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   seeds        random scenarios, property tests and kills, with the seeds of today
   mutations    the tests find every mutation
   coverage     the simulator executes more than 95 % of the protocol's lines
-  simulation   1,000 simulated hours, with the seeds of today
+  simulation   1,000 simulated hours of one group and 1,000 of hosts, with the seeds of today
   fuzz         ten minutes for each parser
 END
 }
@@ -103,6 +103,7 @@ step_coverage() {
 # A violation names its seed, which then goes to raft-sim/tests/seeds.txt.
 step_simulation() {
   cargo run --locked --release -p raft-sim -- run --hours 1000
+  cargo run --locked --release -p raft-sim -- run --hosts --hours 1000
 }
 
 step_fuzz() {

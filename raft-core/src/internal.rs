@@ -5,6 +5,7 @@
 use std::io;
 
 use crate::config::Config;
+use crate::host::link::notice::HostHeartbeat;
 use crate::node::restore::InitialState;
 use crate::node::startup::stores;
 use crate::node::workers::log_reader::{self, Fetch, ReadJob};
@@ -93,4 +94,10 @@ pub fn complete(snapshot: IncomingSnapshot) -> io::Result<SnapshotMeta> {
 /// Reads entries for the core, as the host's reader does. Blocks.
 pub fn fetch(log: &mut dyn LogReader, fetch: Fetch) -> Option<Completion> {
     log_reader::perform(log, ReadJob::Core(fetch))
+}
+
+/// A message between two hosts in words, for a trace.
+pub fn describe_host_message(data: &[u8]) -> String {
+    let heartbeat = HostHeartbeat::decode(data);
+    heartbeat.map_or_else(|| format!("{data:02x?}"), |it| format!("{it:?}"))
 }

@@ -20,6 +20,7 @@
 //! | folder | contents |
 //! |---|---|
 //! | `durable` | runs with a state machine on disk |
+//! | `hosts` | runs of hosts with several groups, which have a world of their own |
 //! | `run` | the phases of a run, and the liveness checks after its faults |
 //! | `scenario` | the scenario tests, in which a script replaces the timeline |
 //! | `driven` | a cluster whose faults come from its caller, for the tests of `raft-admin` |
@@ -36,6 +37,7 @@ mod deprecated;
 pub mod driven;
 mod durable;
 mod faults;
+mod hosts;
 pub mod model;
 mod node;
 mod operator;
@@ -160,6 +162,25 @@ fn run_of_seed(seed: u64) -> Run {
     }
     let trial = Trial::new(seed, sessions::machine, SessionClients::default());
     run.with(Box::new(trial))
+}
+
+/// Simulates the run of `seed` with three to five [hosts](raft_core::host) and up to eight groups, which are created,
+/// changed and destroyed during the faults.
+///
+/// # Errors
+/// The first [`Violation`] of a safety property, or of liveness after the faults have ended.
+pub fn run_hosts(seed: u64) -> Result<Report, Box<Violation>> {
+    hosts::simulate(seed)
+}
+
+/// Repeats the run of [`run_hosts`], and records everything. The first event has the rest of the plan.
+pub fn replay_hosts(seed: u64) -> Replay {
+    let (plan, outcome, story) = hosts::record(seed, STORY_LINES_MAX);
+    Replay {
+        plan,
+        outcome,
+        story,
+    }
 }
 
 /// A run with its events.

@@ -74,7 +74,7 @@ pub(crate) mod fence;
 pub(crate) mod groups;
 mod handle;
 mod limits;
-mod link;
+pub(crate) mod link;
 pub(crate) mod log;
 pub(crate) mod lone;
 mod machines;

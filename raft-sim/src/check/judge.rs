@@ -2,6 +2,7 @@
 //! may invent messages.
 
 use raft_core::consensus::{Effect, Effects, Event};
+use raft_core::id::GroupId;
 use raft_core::internal::Brief;
 use raft_core::time::Timestamp;
 
@@ -29,7 +30,8 @@ impl Stepped {
         let (local, mut effects) = (node.local(now), Effects::new());
         let replica = node.replica.as_mut()?;
         // When a clock jumps back, time stands still for the core and for its checkers.
-        let moment = Moment::new(replica.raft(), local.max(watched.last_step), &event);
+        let local = local.max(watched.last_step);
+        let moment = Moment::new(replica.raft(), GroupId::default(), local, &event);
         replica.step(event, &mut effects);
         let raft = replica.raft();
         raft.check_state();
@@ -66,6 +68,16 @@ impl Step<'_> {
 impl Checks {
     /// The safety properties of Raft. Adds the step to the history of the group.
     pub(crate) fn is_safe(&mut self, step: &Step<'_>, nodes: Nodes<'_>, now: Timestamp) -> Held {
+        self.is_safe_if(step, now, || step.commits_what_a_quorum_has(nodes))
+    }
+
+    /// As [`Checks::is_safe`]. `is_durable` compares a leader's new commit index with the disks.
+    pub(crate) fn is_safe_if(
+        &mut self,
+        step: &Step<'_>,
+        now: Timestamp,
+        is_durable: impl FnOnce() -> Held,
+    ) -> Held {
         let (id, before, after) = (step.node, &step.moment.before, step.after);
         let newly_committed = before.committed.next()..after.committed.next();
         let leads = before.is_leader || after.is_leader;
@@ -76,7 +88,7 @@ impl Checks {
         }
         if after.committed > before.committed {
             if after.is_leader || (leads && after.term == before.term) {
-                step.commits_what_a_quorum_has(nodes)?;
+                is_durable()?;
                 self.committed_in.insert(after.term, after.committed);
             }
             self.note_progress(now);

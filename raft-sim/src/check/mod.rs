@@ -42,6 +42,7 @@ pub(super) use exactly_once::ExactlyOnce;
 pub(super) use group_time::{Clocks, GroupTime};
 pub(super) use judge::Stepped;
 pub(super) use sends_once::SentOnce;
+pub(super) use step::{Moment, Step};
 pub(super) use watched::Watched;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

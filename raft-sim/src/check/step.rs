@@ -107,11 +107,11 @@ pub(crate) enum Heard {
 }
 
 impl Moment {
-    pub(crate) fn new(raft: &Raft, local: Timestamp, event: &Event) -> Self {
+    pub(crate) fn new(raft: &Raft, group: GroupId, local: Timestamp, event: &Event) -> Self {
         let took = match event {
             // A snapshot that the node had already purges nothing.
             Event::SnapshotTaken(meta) if raft.status().snapshot >= Some(meta.id()) => Took::Other,
-            _ => Took::of(event),
+            _ => Took::of(group, event),
         };
         let from = match took {
             Took::Message { from, .. } => Some(from),
@@ -158,10 +158,10 @@ impl Moment {
 }
 
 impl Took {
-    fn of(event: &Event) -> Self {
+    fn of(group: GroupId, event: &Event) -> Self {
         match event {
             Event::TimePassed => Self::TimePassed,
-            Event::Received(message) if message.group != GroupId::default() => Self::Foreign,
+            Event::Received(message) if message.group != group => Self::Foreign,
             Event::Received(Message {
                 from, term, body, ..
             }) => Self::Message {

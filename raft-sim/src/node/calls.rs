@@ -72,6 +72,11 @@ impl<Caller: Copy, Answer> Lines<Caller, Answer> {
         reply
     }
 
+    /// The callers that still wait.
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = &Caller> {
+        self.0.iter().map(|(caller, _)| caller)
+    }
+
     /// Returns the callers that were answered, with their answers. The answer is `None` if there will be
     /// none.
     pub(crate) fn heard(&mut self) -> Vec<(Caller, Option<Answer>)> {

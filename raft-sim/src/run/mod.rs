@@ -38,7 +38,7 @@ pub(crate) struct Run {
 }
 
 /// The number of events that a violation shows.
-const TRACE_LINES: usize = 400;
+pub(crate) const TRACE_LINES: usize = 400;
 
 impl Run {
     pub(crate) fn new(plan: Plan) -> Self {

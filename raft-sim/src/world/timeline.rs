@@ -6,7 +6,7 @@ use std::collections::BinaryHeap;
 use raft_core::time::Timestamp;
 
 /// The heap holds only the number of each event's slot, because events are large and costly to move.
-pub(super) struct Timeline<T> {
+pub(crate) struct Timeline<T> {
     order: BinaryHeap<Reverse<(Timestamp, u64, usize)>>,
     slots: Vec<Option<T>>,
     free: Vec<usize>,
@@ -14,7 +14,7 @@ pub(super) struct Timeline<T> {
 }
 
 impl<T> Timeline<T> {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             order: BinaryHeap::new(),
             slots: Vec::new(),
@@ -23,7 +23,7 @@ impl<T> Timeline<T> {
         }
     }
 
-    pub(super) fn schedule(&mut self, at: Timestamp, event: T) {
+    pub(crate) fn schedule(&mut self, at: Timestamp, event: T) {
         let slot = self.free.pop().unwrap_or(self.slots.len());
         match self.slots.get_mut(slot) {
             Some(free) => *free = Some(event),
@@ -34,7 +34,7 @@ impl<T> Timeline<T> {
     }
 
     /// Takes the next event, if its time is `end` or earlier.
-    pub(super) fn next_until(&mut self, end: Timestamp) -> Option<(Timestamp, T)> {
+    pub(crate) fn next_until(&mut self, end: Timestamp) -> Option<(Timestamp, T)> {
         loop {
             let &Reverse((at, _, slot)) = self.order.peek().filter(|first| first.0.0 <= end)?;
             self.order.pop();
@@ -45,7 +45,7 @@ impl<T> Timeline<T> {
         }
     }
 
-    pub(super) fn cancel(&mut self, mut is_meant: impl FnMut(&T) -> bool) {
+    pub(crate) fn cancel(&mut self, mut is_meant: impl FnMut(&T) -> bool) {
         for slot in &mut self.slots {
             slot.take_if(|event| is_meant(event));
         }

@@ -2,6 +2,7 @@
 
 mod durable;
 mod faults;
+mod hosts;
 mod large_state;
 mod model;
 #[path = "../../../raft-conformance/tests/it/sampled.rs"]

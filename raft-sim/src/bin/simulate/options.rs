@@ -36,6 +36,9 @@ pub(super) struct RunOptions {
     /// The first seed; the others follow it. Without it, every day has seeds of its own.
     #[arg(long)]
     pub(super) seed: Option<u64>,
+    /// Simulate hosts with several groups each, instead of the nodes of one group.
+    #[arg(long)]
+    pub(super) hosts: bool,
     /// Print JSON, for programs.
     #[arg(long)]
     pub(super) json: bool,
@@ -158,6 +161,9 @@ pub(super) struct ExampleOptions {
 pub(super) struct ReplayOptions {
     /// The seed.
     pub(super) seed: u64,
+    /// The seed is one of `run --hosts`.
+    #[arg(long)]
+    pub(super) hosts: bool,
     /// Write a page that shows nodes as lanes and messages as arrows.
     #[arg(long, value_name = "FILE")]
     pub(super) html: Option<PathBuf>,

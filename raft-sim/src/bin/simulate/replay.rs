@@ -13,7 +13,10 @@ use crate::terminal::{Failure, complain, say};
 
 /// Runs the seed, prints its log, and writes its page. Fails if the seed has a violation.
 pub(super) fn run(options: &ReplayOptions) -> Result<(), Failure> {
-    let replay = raft_sim::replay_seed(options.seed);
+    let replay = match options.hosts {
+        true => raft_sim::replay_hosts(options.seed),
+        false => raft_sim::replay_seed(options.seed),
+    };
     say(format_args!("{:#?}", replay.plan));
     let from = window(options, &replay.story);
     for line in replay.story.lines.iter().filter(|line| line.at >= from) {
@@ -40,7 +43,7 @@ pub(super) fn run(options: &ReplayOptions) -> Result<(), Failure> {
             say(format_args!("seed {}: {ending}", options.seed));
             Ok(())
         }
-        Err(violation) => Err(violated(&violation)),
+        Err(violation) => Err(violated(&violation, options.hosts)),
     }
 }
 
@@ -54,15 +57,16 @@ fn window(options: &ReplayOptions, story: &Story) -> Timestamp {
 }
 
 /// The command that replays a seed.
-fn replay_command(seed: u64) -> String {
-    format!("cargo run --release -p raft-sim -- replay {seed} --html seed-{seed}.html")
+fn replay_command(seed: u64, has_hosts: bool) -> String {
+    let hosts = if has_hosts { " --hosts" } else { "" };
+    format!("cargo run --release -p raft-sim -- replay {seed}{hosts} --html seed-{seed}.html")
 }
 
 /// Describes a violation, and how to replay it.
-pub(super) fn violated(violation: &Violation) -> Failure {
+pub(super) fn violated(violation: &Violation, has_hosts: bool) -> Failure {
     let (seed, at) = (violation.seed, violation.at);
     let (property, detail) = (violation.property, &violation.detail);
-    let again = replay_command(seed);
+    let again = replay_command(seed, has_hosts);
     Failure::new(format!(
         "VIOLATION of {property} in seed {seed} after {at:?}: {detail}\nreplay it: {again}"
     ))

@@ -20,6 +20,8 @@ pub(super) struct Figures {
     pub(super) total: Report,
     /// Simulated seconds per second under a light load.
     pub(super) light: Option<f64>,
+    /// Runs of hosts have faults of their own, and count no situations.
+    pub(super) has_hosts: bool,
 }
 
 /// A shorter run may miss a rare situation by chance.
@@ -49,7 +51,7 @@ impl Figures {
 
     /// Fails if a long run lacks faults or situations that every long run should have.
     pub(super) fn judge(&self) -> Result<(), Failure> {
-        if self.total.time < LONG_RUN {
+        if self.total.time < LONG_RUN || self.has_hosts {
             return Ok(());
         }
         let missed = FAULTS.iter().filter(|name| self.count(name) == 0);
@@ -96,6 +98,7 @@ impl Figures {
             "reads": self.total.reads,
             "elections": self.total.elections,
             "faults": faults,
+            "counts": self.total.counts,
             "situations_met": self.situations_met(),
             "situations": situations,
             "optimised": !cfg!(debug_assertions),
@@ -138,6 +141,12 @@ impl fmt::Display for Figures {
             ("faults", total.faults()),
         ] {
             table.row([name.to_owned(), thousands(count)]);
+        }
+        if self.has_hosts {
+            for (name, count) in &total.counts {
+                table.row([(*name).to_owned(), thousands(*count)]);
+            }
+            return write!(f, "{table}");
         }
         for name in FAULTS {
             table.row([format!("  {name}"), thousands(self.count(name))]);

@@ -20,7 +20,7 @@ pub(super) fn run(options: &RunOptions) -> Result<(), Failure> {
     let first = options.seed.unwrap_or_else(seed_of_today);
     let goal = Duration::try_from_secs_f64(options.hours * 3_600.0)
         .map_err(|error| Failure::because("cannot simulate so many hours", error))?;
-    let hall = Hall::new(first, goal);
+    let hall = Hall::new(first, goal, options.hosts);
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     complain(format_args!(
         "simulating {} cluster-hours on {threads} threads, from seed {first} on",
@@ -34,7 +34,7 @@ pub(super) fn run(options: &RunOptions) -> Result<(), Failure> {
     });
     hall.bar.finish_and_clear();
     let (mut figures, mut violation) = hall.close(started.elapsed());
-    if violation.is_none() {
+    if violation.is_none() && !options.hosts {
         match light(first) {
             Ok(ratio) => figures.light = Some(ratio),
             Err(found) => violation = Some(found),
@@ -47,7 +47,7 @@ pub(super) fn run(options: &RunOptions) -> Result<(), Failure> {
     };
     say(format_args!("{text}"));
     match violation {
-        Some(violation) => Err(violated(&violation)),
+        Some(violation) => Err(violated(&violation, options.hosts)),
         None => figures.judge(),
     }
 }
@@ -64,6 +64,7 @@ struct Hall {
     first: u64,
     next: AtomicU64,
     goal: Duration,
+    has_hosts: bool,
     is_over: AtomicBool,
     bar: ProgressBar,
     board: Mutex<Board>,
@@ -79,11 +80,12 @@ struct Board {
 }
 
 impl Hall {
-    fn new(first: u64, goal: Duration) -> Self {
+    fn new(first: u64, goal: Duration, has_hosts: bool) -> Self {
         Self {
             first,
             next: AtomicU64::new(first),
             goal,
+            has_hosts,
             is_over: AtomicBool::new(false),
             bar: progress("simulated seconds", goal.as_secs()),
             board: Mutex::default(),
@@ -94,7 +96,10 @@ impl Hall {
     fn work(&self) {
         while !self.is_over.load(Ordering::Relaxed) {
             let seed = self.next.fetch_add(1, Ordering::Relaxed);
-            self.note(raft_sim::run_seed(seed));
+            self.note(match self.has_hosts {
+                true => raft_sim::run_hosts(seed),
+                false => raft_sim::run_seed(seed),
+            });
         }
     }
 
@@ -133,6 +138,7 @@ impl Hall {
             wall,
             total: board.total,
             light: None,
+            has_hosts: self.has_hosts,
         };
         (figures, board.violation)
     }

@@ -1,0 +1,196 @@
+//! An operator who creates, changes and destroys groups, and drains hosts, while the faults go on.
+
+use raft_core::change::MembershipChange;
+use raft_core::consensus::{Event, TransferTarget};
+use raft_core::host::GroupInfo;
+use raft_core::id::{GroupId, NodeId};
+use raft_core::membership::{Membership, Priority};
+use tokio::sync::oneshot;
+
+use super::ledger::{Doom, Ledger};
+use super::world::World;
+use crate::check::Held;
+
+/// The rate of creations while groups are lacking, for each millisecond.
+const CREATIONS: u64 = 10_000;
+/// A run uses at most so many ids.
+const GROUPS_MAX: u64 = 20;
+
+fn address(id: NodeId) -> String {
+    format!("host-{id}")
+}
+
+impl World {
+    pub(super) fn operate(&mut self) -> Held {
+        if self.is_time_for(CREATIONS) {
+            self.create()?;
+        }
+        let Some((id, group)) = self.pick_replica() else {
+            return Ok(());
+        };
+        let common = &self.plan.common;
+        let [churn, transfer, kick] = [common.churn, common.transfer, common.election_kick];
+        if self.is_time_for(churn) {
+            self.change(group)
+        } else if self.is_time_for(transfer) {
+            self.announce(Some(id), "transfers requested", group);
+            self.request(id, group, |replica, _, _| {
+                replica.transfer_leadership(TransferTarget::Best, oneshot::channel().0);
+            })
+        } else if self.is_time_for(kick) {
+            self.announce(Some(id), "elections kicked", group);
+            self.request(id, group, |replica, _, _| {
+                replica.push_event(Event::CampaignRequested);
+            })
+        } else if self.is_time_for(self.plan.common.snapshot_requests) {
+            self.request(id, group, |replica, _, _| {
+                replica.snapshot(oneshot::channel().0);
+            })
+        } else if self.is_time_for(self.plan.restart) {
+            self.announce(Some(id), "replicas restarted", group);
+            self.turn(id, |groups| drop(groups.restart(group)))
+        } else if self.is_time_for(self.plan.discard) {
+            self.discard(id, group)
+        } else if self.is_time_for(self.plan.destroy) {
+            self.destroy(id, group)
+        } else if self.is_time_for(self.plan.handover) {
+            self.hand_over(id)
+        } else if self.is_time_for(self.plan.shutdown) {
+            self.announce(Some(id), "shutdowns", "");
+            if let Some(process) = self.process(id) {
+                process.is_leaving = true;
+            }
+            self.turn(id, |groups| groups.shut_down())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Creates a new group, or repeats a creation that a failure may have undone.
+    fn create(&mut self) -> Held {
+        let used = self.group_ids().len() as u64;
+        let mut alive = self.group_ids();
+        alive.retain(|group| self.books().ledger(*group).doom.is_none());
+        if (alive.len() as u64) < self.plan.groups && used < GROUPS_MAX {
+            let (founder, membership) = self.initial_membership();
+            let group = GroupId::new(used + 1);
+            (self.books().ledgers).insert(group, Ledger::new(founder, membership));
+            alive.push(group);
+        }
+        for group in alive {
+            let (founder, initial, has_begun) = {
+                let mut books = self.books();
+                let it = books.ledger(group);
+                (
+                    it.founder,
+                    Membership::clone(&it.initial),
+                    it.checks.has_begun(),
+                )
+            };
+            let lacks = self.state_of(founder, group).is_none();
+            if !has_begun && lacks && self.awake().contains(&founder) {
+                self.announce(
+                    Some(founder),
+                    "creations",
+                    format_args!("{group}: {initial}"),
+                );
+                let info = GroupInfo::new(group, "simulated");
+                self.turn(founder, |groups| drop(groups.create(info, initial)))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn initial_membership(&mut self) -> (NodeId, Membership) {
+        let founder = NodeId::new(self.chance.between(1, self.plan.common.nodes));
+        let (mut voters, mut learners) = (Vec::new(), Vec::new());
+        for id in self.ids() {
+            match self.chance.below(8) {
+                kind if kind < 6 || id == founder => voters.push((id, address(id))),
+                6 => learners.push((id, address(id))),
+                _ => {}
+            }
+        }
+        let membership = Membership::new(voters, learners);
+        (founder, membership.expect("it has a voter"))
+    }
+
+    /// Changes the roles of one or two hosts. While a replica is lost, a change could take the quorum away.
+    fn change(&mut self, group: GroupId) -> Held {
+        let membership = self.books().ledger(group).membership();
+        let may = |ledger: &Ledger| !ledger.is_hurt && ledger.doom.is_none();
+        let leader = self.leader_of(group).filter(|it| self.awake().contains(it));
+        let Some(leader) = leader.filter(|_| may(self.books().ledger(group))) else {
+            return Ok(());
+        };
+        let mut change = MembershipChange::new();
+        for _ in 0..=self.chance.below(2) {
+            let id = NodeId::new(self.chance.between(1, self.plan.common.nodes));
+            let priority = Priority::new(u8::try_from(50 * self.chance.below(4)).unwrap_or(0));
+            change = match (membership.contains(id), self.chance.below(8)) {
+                (false, 0) => change.add_learner(id, address(id)),
+                (false, _) => change.add_voter(id, address(id)),
+                (true, 0..3) => change.remove(id),
+                (true, 3) => change.set_priority(id, priority),
+                (true, _) if !membership.is_voter(id) => change.promote(id),
+                (true, 4) => change.demote(id),
+                (true, _) => change,
+            };
+        }
+        self.announce(
+            Some(leader),
+            "changes requested",
+            format_args!("{group}: {change:?}"),
+        );
+        self.request(leader, group, |replica, callers, caller| {
+            replica.change_membership(change, callers.changes.open(caller));
+        })
+    }
+
+    fn discard(&mut self, id: NodeId, group: GroupId) -> Held {
+        {
+            let mut books = self.books();
+            let own = books.store(id).incarnation(group);
+            let ledger = books.ledger(group);
+            if ledger.doom.is_some() || !ledger.can_lose(id) {
+                return Ok(());
+            }
+            ledger.lose(id, own);
+        }
+        self.announce(Some(id), "replicas discarded", group);
+        self.turn(id, |groups| drop(groups.discard(group)))
+    }
+
+    pub(super) fn destroy(&mut self, id: NodeId, group: GroupId) -> Held {
+        {
+            let own = self.replica(id, group).map(|it| it.raft().membership());
+            let mut books = self.books();
+            let ledger = books.ledger(group);
+            let is_sure = ledger.is_settled()
+                && own.is_some_and(|own| own == ledger.membership() && own.contains(id));
+            let doom = if is_sure {
+                Doom::Asked(id)
+            } else {
+                Doom::Unsure
+            };
+            ledger.doom.get_or_insert(doom);
+        }
+        self.announce(Some(id), "groups destroyed", group);
+        self.turn(id, |groups| drop(groups.destroy(group)))
+    }
+
+    fn hand_over(&mut self, id: NodeId) -> Held {
+        if self.process(id).is_none_or(|it| it.is_leaving) {
+            return Ok(());
+        }
+        let what = *self
+            .chance
+            .pick(&["rebalances", "drains", "resumptions"])
+            .unwrap_or(&"");
+        self.announce(Some(id), what, "");
+        self.turn(id, |groups| match what {
+            "rebalances" => groups.rebalance(),
+            _ => groups.set_draining(what == "drains"),
+        })
+    }
+}

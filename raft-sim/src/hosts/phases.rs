@@ -1,0 +1,279 @@
+//! The phases of a run: random faults, recovery without a client's request, one fault that lasts, and a last recovery.
+
+use std::time::Duration;
+
+use raft_core::id::{GroupId, NodeId};
+use raft_core::time::Timestamp;
+
+use super::faults::TICK;
+use super::ledger::Doom;
+use super::world::World;
+use crate::check::{Held, broken};
+use crate::report::trace::Mark;
+
+/// The election timeouts in which the groups must recover. At one retry a second, that takes long.
+const RECOVERY_TIMEOUTS: u32 = 300;
+/// The election timeouts for which they must then stay idle. The heartbeats of links slow down meanwhile.
+const IDLE_TIMEOUTS: u32 = 13;
+
+impl World {
+    pub(super) fn run_phases(&mut self) -> Held {
+        let plan = self.plan.clone();
+        (self.books()).tell(None, Mark::Fault, || format!("{plan:?}"));
+        self.ids().into_iter().try_for_each(|id| self.start(id))?;
+        self.after(Duration::ZERO, Self::use_a_group);
+        self.after(Duration::ZERO, Self::tick);
+        self.after(Duration::ZERO, Self::watch);
+        self.run_for(plan.common.length)?;
+        self.recover()?;
+        self.bear_a_lasting_fault()?;
+        self.recover()
+    }
+
+    fn tick(&mut self) -> Held {
+        if !self.has_faults {
+            return Ok(());
+        }
+        self.after(TICK, Self::tick);
+        self.draw_faults();
+        self.operate()
+    }
+
+    fn watch(&mut self) -> Held {
+        self.after(self.plan.election_timeout() / 2, Self::watch);
+        self.note_repairs();
+        let id = NodeId::new(self.chance.between(1, self.plan.common.nodes));
+        self.check_sums(id)?;
+        self.check_delegations()
+    }
+
+    /// Ends all faults and requests. Every group must then become complete, and every host idle.
+    fn recover(&mut self) -> Held {
+        self.announce(None, "recoveries", "");
+        (self.has_faults, self.has_clients) = (false, false);
+        self.network.heal();
+        self.network.is_healed = true;
+        for id in self.ids() {
+            self.start(id)?;
+            if self.host(id).disk_is_full {
+                self.set_disk_full(id, false);
+            }
+        }
+        self.await_idleness("recovery without a request", |world| {
+            world.tidy_up()?;
+            let flaw = |group| Some(format!("group {group}: {}", world.remains_of(group)?));
+            let flaw = world.group_ids().into_iter().find_map(flaw);
+            Ok(flaw.or_else(|| world.ids().into_iter().find_map(|id| world.work_of(id))))
+        })
+    }
+
+    /// Runs until `flaw` has found nothing, and no group has sent or written anything, for a while.
+    fn await_idleness(
+        &mut self,
+        property: &'static str,
+        mut flaw: impl FnMut(&mut Self) -> Result<Option<String>, crate::check::Broken>,
+    ) -> Held {
+        let (mut idle_for, mut work, mut last) = (0, self.work_done(), String::new());
+        for _ in 0..RECOVERY_TIMEOUTS {
+            self.run_for(self.plan.election_timeout())?;
+            let before = std::mem::replace(&mut work, self.work_done());
+            let busy =
+                || (before != work).then(|| format!("messages and writes: {before:?}, {work:?}"));
+            match flaw(self)?.or_else(busy) {
+                Some(found) => (idle_for, last) = (0, found),
+                None if idle_for == IDLE_TIMEOUTS => return Ok(()),
+                None => idle_for += 1,
+            }
+        }
+        broken(property, last)
+    }
+
+    fn work_done(&self) -> Vec<(u64, u64)> {
+        let counters = self.processes().map(|(_, it)| it.groups.status().counters);
+        counters.map(|it| (it.messages_sent, it.writes)).collect()
+    }
+
+    /// The operator's part of a recovery: resumes drained hosts, and deletes the replicas that cannot find out.
+    fn tidy_up(&mut self) -> Held {
+        for id in self.awake() {
+            if (self.process(id)).is_some_and(|it| !it.is_leaving && it.groups.status().is_draining)
+            {
+                self.turn(id, |groups| groups.set_draining(false))?;
+            }
+            for group in self.group_ids() {
+                if self.replica(id, group).is_none() {
+                    continue;
+                }
+                if self.books().ledger(group).doom == Some(Doom::Unsure) {
+                    self.destroy(id, group)?;
+                } else if self.is_orphan(id, group) {
+                    self.announce(Some(id), "orphans discarded", group);
+                    let own = self.books().store(id).incarnation(group);
+                    self.books().ledger(group).lose(id, own);
+                    self.turn(id, |groups| drop(groups.discard(group)))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether no member needs this replica, and it may know no host that can tell it so.
+    fn is_orphan(&self, id: NodeId, group: GroupId) -> bool {
+        let Some(known) = self.replica(id, group).map(|it| it.raft().membership()) else {
+            return false;
+        };
+        let mut books = self.books();
+        let ledger = books.ledger(group);
+        let membership = ledger.membership();
+        if ledger.doom.is_some() {
+            return known != membership;
+        }
+        let knows_a_member = (known.members().keys()).any(|it| membership.contains(*it));
+        ledger.is_settled() && !membership.contains(id) && !(known.contains(id) && knows_a_member)
+    }
+
+    /// The reason why the replicas of a group are not those that should exist, or are not complete.
+    fn remains_of(&self, group: GroupId) -> Option<String> {
+        let (is_doomed, has_begun, membership) = {
+            let mut books = self.books();
+            let it = books.ledger(group);
+            (it.doom.is_some(), it.checks.has_begun(), it.membership())
+        };
+        let mut holders = self.ids();
+        holders.retain(|id| {
+            self.state_of(*id, group).is_some()
+                || self.books().store(*id).incarnation(group).is_some()
+        });
+        let surplus = holders
+            .iter()
+            .find(|id| is_doomed || !membership.contains(**id));
+        if let Some(id) = surplus {
+            let status = self.replica(*id, group).map(|it| it.raft().status());
+            let (state, doom) = (self.state_of(*id, group), self.books().ledger(group).doom);
+            return Some(format!(
+                "host {id} keeps a replica that is {state:?}, with {status:?}, of {membership}, destroyed: {doom:?}"
+            ));
+        }
+        // A crash may undo a creation.
+        let exists = !is_doomed && (has_begun || !holders.is_empty());
+        exists.then(|| self.flaw_of(group)).flatten()
+    }
+
+    /// The work that a host still has, if any.
+    fn work_of(&self, id: NodeId) -> Option<String> {
+        let Some((_, process)) = self.processes().find(|(it, _)| *it == id) else {
+            return Some(format!("host {id} is down"));
+        };
+        let (callers, status) = (&process.groups.driver.callers, process.groups.status());
+        let waiting = callers.writes.waiting().chain(callers.reads.waiting());
+        if let Some(caller) = waiting.chain(callers.changes.waiting()).next() {
+            return Some(format!("{caller:?} waits at host {id}"));
+        }
+        let timer = self.group_ids().into_iter().find_map(|group| {
+            let replica = self
+                .replica(id, group)
+                .filter(|it| it.deadline().is_some())?;
+            Some(format!(
+                "group {group} has a deadline: {:?}",
+                replica.raft().status()
+            ))
+        });
+        let is_busy = process.is_leaving
+            || status.campaigns_waiting + status.unapplied_bytes + status.groups.behind > 0
+            || process.groups.handed_over().is_none();
+        timer.or_else(|| is_busy.then(|| format!("host {id} is not idle: {status:?}")))
+    }
+
+    /// One host fails for long. Each group with a quorum without it must be led, and then serve its clients.
+    fn bear_a_lasting_fault(&mut self) -> Held {
+        let victim = NodeId::new(self.chance.between(1, self.plan.common.nodes));
+        let kind = self.chance.below(5);
+        let mut others = self.ids();
+        others.retain(|id| *id != victim);
+        match kind {
+            0 => self.kill(victim),
+            1 => self.network.cut_off(victim, others.into_iter()),
+            2 => others
+                .iter()
+                .for_each(|id| self.network.cut_link(*id, victim)),
+            3 => others
+                .iter()
+                .for_each(|id| self.network.cut_link(victim, *id)),
+            _ => return self.be_drained(victim),
+        }
+        self.announce(Some(victim), "lasting partitions", self.cuts());
+        let mut groups = self.living_groups();
+        groups.retain(|group| {
+            let membership = self.books().ledger(*group).membership();
+            !membership.is_voter(victim) || membership.voters().len() > 2
+        });
+        let led = |world: &mut Self| {
+            let flaw = |group: &GroupId| {
+                let found = world.lack_of(*group, |id| id != victim)?;
+                Some(format!("group {group} without host {victim}: {found}"))
+            };
+            groups.iter().find_map(flaw)
+        };
+        self.await_end("a quorum elects without a request", led)?;
+        self.serve(&groups)?;
+        self.await_end("a quorum serves", led)
+    }
+
+    /// A drained host gives up every leadership that a different voter can take.
+    fn be_drained(&mut self, victim: NodeId) -> Held {
+        self.announce(Some(victim), "drains", "");
+        self.turn(victim, |groups| groups.set_draining(true))?;
+        let mut groups = self.living_groups();
+        groups.retain(|group| self.books().ledger(*group).membership().voters().len() > 1);
+        self.await_end("a drain ends", |world| {
+            let is_kept = |it: &&GroupId| world.leader_of(**it).is_none_or(|id| id == victim);
+            let kept = groups.iter().find(is_kept)?;
+            Some(format!(
+                "group {kept} is not led by a different host than {victim}"
+            ))
+        })?;
+        self.serve(&[])
+    }
+
+    fn living_groups(&self) -> Vec<GroupId> {
+        let mut groups = self.group_ids();
+        groups.retain(|group| self.leader_of(*group).is_some());
+        groups
+    }
+
+    /// Lets the clients work for a while. Each of these groups must commit a write.
+    fn serve(&mut self, groups: &[GroupId]) -> Held {
+        let began: Timestamp = self.now;
+        self.has_clients = true;
+        self.run_for(3 * self.plan.election_timeout())?;
+        self.has_clients = false;
+        for group in groups {
+            let floor = self.books().ledger(*group).checks.floor();
+            while self.books().ledger(*group).checks.floor() == floor {
+                if self.now.since(began) > RECOVERY_TIMEOUTS * self.plan.election_timeout() {
+                    return broken("a quorum serves", format!("group {group} commits nothing"));
+                }
+                if let Some(leader) = self.leader_of(*group) {
+                    self.write(leader, *group)?;
+                }
+                self.run_for(self.plan.common.config.heartbeat_interval)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs until `flaw` finds nothing.
+    fn await_end(
+        &mut self,
+        property: &'static str,
+        flaw: impl Fn(&mut Self) -> Option<String>,
+    ) -> Held {
+        for _ in 0..RECOVERY_TIMEOUTS {
+            self.run_for(self.plan.election_timeout())?;
+            if flaw(self).is_none() {
+                return Ok(());
+            }
+        }
+        flaw(self).map_or(Ok(()), |found| broken(property, found))
+    }
+}

@@ -1,0 +1,302 @@
+//! The turns of a host, in the order of the real event loop, and its start and end.
+
+use std::time::Duration;
+
+use raft_core::host::{GroupError, GroupState, HostEvent};
+use raft_core::id::{GroupId, NodeId, Term};
+use raft_core::internal::{Groups, Report};
+use raft_core::node::{Applied, Outcome, StartError, StopReason};
+use raft_core::time::Timestamp;
+use raft_core::transport::Inbound;
+
+use super::driver::{Action, Caller, Io};
+use super::ledger::Doom;
+use super::world::{Input, World};
+use crate::check::{Checks, Held, broken};
+use crate::report::trace::Mark;
+
+/// No work for all replicas of a simulated host takes so many turns.
+const SPINS_MAX: u32 = 500;
+/// The time of a turn that follows another one at once.
+const TURN: Duration = Duration::from_micros(20);
+
+impl World {
+    pub(super) fn start(&mut self, id: NodeId) -> Held {
+        if self.process(id).is_some() {
+            return Ok(());
+        }
+        (self.books()).tell(Some(id), Mark::Fault, || "starts".to_owned());
+        self.launch(id)?;
+        if self.host(id).disk_is_full {
+            self.set_disk_full(id, true);
+        }
+        self.turn(id, |_| ())
+    }
+
+    /// Ends the process of a host, and the power of its disk.
+    pub(super) fn kill(&mut self, id: NodeId) {
+        self.host(id).process = None;
+        (self.books()).tell(Some(id), Mark::Down, || "is down".to_owned());
+        let store = self.books().store(id);
+        store.crash(&mut self.chance);
+        for ledger in self.books().ledgers.values_mut() {
+            if ledger.doom == Some(Doom::Asked(id)) {
+                ledger.doom = Some(Doom::Unsure);
+            }
+        }
+        for other in self.ids() {
+            if self.plan.has_hints && !self.network.is_cut(id, other) {
+                self.give(other, Input::Inbound(Inbound::Unreachable(id)));
+            }
+        }
+    }
+
+    /// Kills a host, and starts it again later.
+    pub(super) fn crash(&mut self, id: NodeId) {
+        self.kill(id);
+        let down = self.a_while(10);
+        self.after(down, move |world| world.start(id));
+    }
+
+    pub(super) fn set_disk_full(&mut self, id: NodeId, is_full: bool) {
+        self.host(id).disk_is_full = is_full;
+        let changed = Report::DiskSpaceChanged { is_full, free: 0 };
+        self.give(id, Input::Report(changed));
+    }
+
+    /// Gives a host input for its next turn. Does nothing if it is down.
+    pub(super) fn give(&mut self, id: NodeId, input: Input) {
+        let delay = self.chance.duration(Duration::ZERO, self.plan.turn_delay);
+        if let Some(process) = self.process(id) {
+            process.inputs.push(input);
+            self.turn_at(id, self.now + delay);
+        }
+    }
+
+    /// Makes sure that the host has a turn by this time, or at the end of its pause.
+    fn turn_at(&mut self, id: NodeId, at: Timestamp) {
+        let Some(process) = self.process(id) else {
+            return;
+        };
+        let at = at.max(process.paused_until);
+        if process.next_turn.is_some_and(|planned| planned <= at) {
+            return;
+        }
+        process.next_turn = Some(at);
+        self.in_process(id, at, move |world| {
+            let process = world.process(id).filter(|it| it.next_turn == Some(at));
+            let Some(process) = process else {
+                return Ok(());
+            };
+            process.next_turn = None;
+            if at < process.paused_until {
+                world.turn_at(id, at);
+                return Ok(());
+            }
+            world.turn(id, |_| ())
+        });
+    }
+
+    /// Makes a turn now, with the waiting input and a call.
+    pub(super) fn turn(&mut self, id: NodeId, call: impl FnOnce(&mut Groups<Io>)) -> Held {
+        let now = self.now;
+        let clock = self.host(id).clock;
+        let Some(process) = self.process(id) else {
+            return Ok(());
+        };
+        let (groups, local) = (&mut process.groups, clock.local(now));
+        groups.driver.local = local;
+        groups.set_time(local);
+        let mut inputs = std::mem::take(&mut process.inputs);
+        let had_input = !inputs.is_empty();
+        inputs.sort_by_key(|input| match input {
+            Input::Inbound(Inbound::Envelope { message, .. }) if !message.body.is_control() => 2,
+            Input::Inbound(_) => 0,
+            Input::Report(_) => 1,
+        });
+        for input in inputs {
+            match input {
+                Input::Inbound(inbound) => groups.receive(inbound),
+                Input::Report(report) => groups.report(report),
+            }
+        }
+        call(groups);
+        groups.wake();
+        groups.settle();
+        groups.end_turn();
+        let (deadline, stop) = (groups.deadline(), groups.stop_reason().cloned());
+        let is_due = deadline.is_some_and(|due| due <= local);
+        process.spins = match (is_due, had_input) {
+            (false, _) => 0,
+            (true, true) => process.spins,
+            (true, false) => process.spins + 1,
+        };
+        if process.spins > SPINS_MAX {
+            let detail = format!("host {id} is due at {deadline:?}: {:?}", groups.status());
+            return broken("the deadline never stays in the past", detail);
+        }
+        for action in std::mem::take(&mut groups.driver.actions) {
+            self.act(id, action)?;
+        }
+        self.hear_answers(id)?;
+        if let Some(due) = deadline {
+            self.turn_at(id, clock.world(due).max(now + TURN));
+        }
+        match stop {
+            None => self.begin_commit(id),
+            Some(reason) => self.on_stop(id, &reason)?,
+        }
+        Ok(())
+    }
+
+    fn on_stop(&mut self, id: NodeId, reason: &StopReason) -> Held {
+        if !self.process(id).is_some_and(|it| it.is_leaving) {
+            return broken("no host stops without a cause", format!("{id}: {reason}"));
+        }
+        self.crash(id);
+        Ok(())
+    }
+
+    fn act(&mut self, id: NodeId, action: Action) -> Held {
+        match action {
+            Action::Send(to, envelope) => self.send(id, to, envelope)?,
+            Action::Perform(worker, output) => self.perform(id, worker, output),
+            Action::Release(worker) => self.release(id, worker),
+            Action::Run(chore) => self.run_chore(id, chore),
+            Action::Publish(event) => self.on_event(id, &event)?,
+            Action::Elected(group, term) => self.no_lease_excludes(id, group, term)?,
+        }
+        Ok(())
+    }
+
+    fn on_event(&mut self, id: NodeId, event: &HostEvent) -> Held {
+        (self.books()).tell(Some(id), Mark::Role, || format!("{event:?}"));
+        match event {
+            HostEvent::Stopped { group, reason } => self.on_replica_stopped(id, *group, reason)?,
+            HostEvent::Failed { group, error } => self.on_failure(id, *group, error)?,
+            HostEvent::Created(_) => self.books().count("groups created"),
+            HostEvent::Deleted(group) => {
+                let mut books = self.books();
+                books.count("replicas deleted");
+                let doom = &mut books.ledger(*group).doom;
+                if *doom == Some(Doom::Asked(id)) {
+                    *doom = Some(Doom::Sure);
+                }
+            }
+            HostEvent::LinkChanged { .. } => self.books().count("changes of links"),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_replica_stopped(&mut self, id: NodeId, group: GroupId, reason: &StopReason) -> Held {
+        let is_leaving = self.process(id).is_some_and(|it| it.is_leaving);
+        let mut books = self.books();
+        let own = books.store(id).incarnation(group);
+        let ledger = books.ledger(group);
+        let membership = ledger.membership();
+        let is_needed = membership.is_voter(id)
+            && membership.incarnation(id) == own
+            && ledger.doom.is_none()
+            && own.is_some_and(|own| !ledger.lost.contains(&(id, own)));
+        match reason {
+            StopReason::Shutdown => Ok(()),
+            StopReason::Deleted if !is_needed => Ok(()),
+            StopReason::Store(_) if is_leaving => Ok(()),
+            _ => broken(
+                "no replica stops without a cause",
+                format!("group {group} of {membership}, on host {id}: {reason}"),
+            ),
+        }
+    }
+
+    /// Only state machines fail. The operator then repeats the start or the deletion.
+    fn on_failure(&mut self, id: NodeId, group: GroupId, error: &GroupError) -> Held {
+        match error {
+            GroupError::NotDeleted { .. } => {}
+            GroupError::NotStarted { source, .. }
+                if matches!(**source, StartError::MachineNotOpened(_)) => {}
+            _ => return broken("every replica starts", format!("host {id}: {error}")),
+        }
+        let at = self.now + self.a_while(10);
+        self.in_process(id, at, move |world| {
+            if world.state_of(id, group) != Some(GroupState::Stopped) {
+                return Ok(());
+            }
+            // A call waits for the end of a pause, so this one ends it.
+            if let Some(process) = world.process(id) {
+                (process.paused_until, process.next_turn) = (Timestamp::ZERO, None);
+            }
+            world.turn(id, |groups| {
+                if let Err(GroupError::Deleted(_)) = groups.restart(group) {
+                    groups.discard(group).expect("it is being deleted");
+                }
+            })
+        });
+        Ok(())
+    }
+
+    fn no_lease_excludes(&self, elected: NodeId, group: GroupId, term: Term) -> Held {
+        for (id, host) in &self.hosts {
+            if let Some(raft) = self.replica(*id, group).map(|it| it.raft())
+                && raft.leadership().term < term
+                && raft.has_lease_at(host.clock.local(self.now))
+            {
+                let detail = format!("group {group}: {elected} leads {term}, {id} holds a lease");
+                return broken("lease exclusivity", detail);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the answers that callers have got.
+    fn hear_answers(&mut self, id: NodeId) -> Held {
+        let Some(callers) = self.process(id).map(|it| &mut it.groups.driver.callers) else {
+            return Ok(());
+        };
+        let (writes, reads) = (callers.writes.heard(), callers.reads.heard());
+        let changes = callers.changes.heard();
+        for (caller, answer) in writes {
+            self.books().report.writes += u64::from(matches!(answer, Some(Ok(_))));
+            self.check_answer(caller, answer, |checks, answer| match answer {
+                Ok(Applied { id, response }) => {
+                    checks.answered(caller.value, id, &response)?;
+                    checks.wrote(id, caller.floor)
+                }
+                Err(error) if error.outcome() == Outcome::NeverApplied => {
+                    checks.refused(caller.value)
+                }
+                Err(_) => Ok(()),
+            });
+        }
+        for (caller, answer) in reads {
+            self.books().report.reads += u64::from(matches!(answer, Some(Ok(_))));
+            self.check_answer(caller, answer, |checks, answer| {
+                answer.map_or(Ok(()), |point| checks.read(point.index, caller.floor))
+            });
+        }
+        for (caller, answer) in changes {
+            if matches!(answer, Some(Ok(_))) {
+                self.books().count("changes settled");
+            }
+            self.check_answer(caller, answer, |checks, answer| {
+                answer.map_or(Ok(()), |at| checks.changed(at))
+            });
+        }
+        Ok(())
+    }
+
+    fn check_answer<T>(
+        &self,
+        caller: Caller,
+        answer: Option<T>,
+        check: impl FnOnce(&mut Checks, T) -> Held,
+    ) {
+        let mut books = self.books();
+        let held = match answer {
+            Some(answer) => check(&mut books.ledger(caller.group).checks, answer),
+            None => broken("every future resolves", format!("{caller:?} is forgotten")),
+        };
+        books.note(caller.group, held);
+    }
+}

@@ -1,0 +1,280 @@
+//! The work of a host's threads and of its transport. Each job takes a random time.
+
+use std::io::{Read, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use raft_core::id::{GroupId, NodeId, Term};
+use raft_core::internal::{self, Chore, Completion, Delivery, Output, Report, SnapshotKeeper};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::store::SnapshotStore;
+use raft_core::transport::{Envelope, Inbound, SnapshotReceiver};
+
+use super::driver::Worker;
+use super::world::{Input, World};
+use crate::check::{Held, broken};
+use crate::report::trace::{Arrow, Mark};
+
+/// No snapshot is large enough to be interrupted.
+static NEVER: AtomicBool = AtomicBool::new(false);
+
+impl World {
+    fn time_of_work(&mut self) -> Duration {
+        if self.strikes(self.plan.slow_work) {
+            self.books().count("slow jobs");
+            return self.a_while(10);
+        }
+        (self.chance).duration(Duration::ZERO, Duration::from_millis(2))
+    }
+
+    pub(super) fn send(&mut self, from: NodeId, to: NodeId, envelope: Envelope) -> Held {
+        if let Envelope::Message { message, .. } = &envelope {
+            let (mut books, group) = (self.books(), message.group);
+            let store = books.store(from);
+            let checks = &mut books.ledger(group).checks;
+            let held = store.with_image(group, |image| checks.leaves(message, image));
+            books.note(group, held);
+        }
+        let delays = self.network.delays(&self.plan.common, from, to);
+        self.draw(from, to, &envelope, delays.first().copied());
+        for delay in delays {
+            let inbound = match &envelope {
+                Envelope::Message { epoch, message } => Inbound::Envelope {
+                    epoch: *epoch,
+                    message: message.clone(),
+                    share: None,
+                },
+                Envelope::Host(data) => Inbound::HostMessage {
+                    from,
+                    data: data.clone(),
+                },
+                other => return broken("the simulator sends everything", format!("{other:?}")),
+            };
+            self.after(delay, move |world| {
+                if let Inbound::HostMessage { data, .. } = &inbound {
+                    let text = || format!("from {from}: {}", internal::describe_host_message(data));
+                    world.books().tell(Some(to), Mark::Event, text);
+                }
+                world.give(to, Input::Inbound(inbound));
+                Ok(())
+            });
+        }
+        Ok(())
+    }
+
+    fn draw(&self, from: NodeId, to: NodeId, envelope: &Envelope, delay: Option<Duration>) {
+        let Some(story) = &mut self.books().story else {
+            return;
+        };
+        let (name, text) = match envelope {
+            Envelope::Message { message, .. } => (message.body.name(), format!("{message:?}")),
+            Envelope::Host(data) => ("host heartbeat", internal::describe_host_message(data)),
+            _ => return,
+        };
+        story.draw(Arrow {
+            from,
+            to,
+            sent: self.now,
+            arrives: delay.map(|delay| self.now + delay),
+            name,
+            text,
+        });
+    }
+
+    /// Lets the log thread begin a commit, if it is free and has work.
+    pub(super) fn begin_commit(&mut self, id: NodeId) {
+        let process = self.process(id);
+        if !process.is_some_and(|it| !it.is_committing && it.groups.driver.log.has_work()) {
+            return;
+        }
+        let fails = self.strikes(self.plan.commit_failure);
+        if fails {
+            self.announce(Some(id), "failed syncs", "");
+            self.books().store(id).fail_next_commit();
+        }
+        let (low, high) = self.plan.common.sync;
+        let mut took = self.chance.duration(low, high);
+        if self.strikes(self.plan.common.disk_stall) {
+            took = self.chance.duration(high, Duration::from_secs(4));
+            self.announce(Some(id), "disk stalls", format_args!("{took:?}"));
+        }
+        let mut reports = Vec::new();
+        if let Some(process) = self.process(id) {
+            process.is_committing = true;
+            process.is_leaving |= fails;
+            let local = process.groups.driver.local;
+            process.groups.driver.log.commit(|| local, &mut reports);
+        }
+        if self.strikes(self.plan.common.aimed_crash) {
+            let at = self.now + self.chance.duration(Duration::ZERO, 2 * took);
+            self.in_process(id, at, move |world| {
+                world.announce(Some(id), "aimed crashes", "");
+                world.crash(id);
+                Ok(())
+            });
+        }
+        let end = (self.now + took).max(self.host(id).stalled_until);
+        self.in_process(id, end, move |world| {
+            if !fails {
+                world.books().store(id).end_commit();
+            }
+            if let Some(process) = world.process(id) {
+                process.is_committing = false;
+            }
+            (reports.into_iter()).for_each(|report| world.give(id, Input::Report(report)));
+            world.begin_commit(id);
+            Ok(())
+        });
+    }
+
+    pub(super) fn run_chore(&mut self, id: NodeId, chore: Chore) {
+        let at = self.now + self.time_of_work();
+        self.in_process(id, at, move |world| {
+            let fails = world.strikes(world.plan.machine_failure);
+            if let Some(io) = world.process(id).map(|it| &it.groups.driver) {
+                io.machines.fails.store(fails, Ordering::Relaxed);
+                let report = chore.perform(&io.machines, &io.config);
+                world.give(id, Input::Report(report));
+            }
+            Ok(())
+        });
+    }
+
+    /// Queues a job. Those of one worker stay in order.
+    pub(super) fn perform(&mut self, id: NodeId, worker: Worker, output: Output) {
+        let took = self.time_of_work();
+        let end = {
+            let [reader, applier, snapshots] = &mut *worker.busy_until.borrow_mut();
+            let busy_until = match output {
+                Output::Fetch(_) => reader,
+                Output::Apply(_) => applier,
+                _ => snapshots,
+            };
+            *busy_until = self.now.max(*busy_until) + took;
+            *busy_until
+        };
+        self.in_process(id, end, move |world| {
+            let snapshots = Arc::clone(&worker.parts.borrow().snapshots);
+            let done = match output {
+                Output::Fetch(fetch) => {
+                    internal::fetch(worker.parts.borrow_mut().reader.as_mut(), fetch)
+                }
+                Output::Apply(job) => Some(worker.apply(vec![job], &mut world.books())),
+                Output::WriteSnapshot(frozen) => {
+                    world.books().count("snapshots taken");
+                    let taken = SnapshotKeeper::new(&snapshots, &NEVER).take(*frozen, drop);
+                    Some(Completion::SnapshotWritten(taken))
+                }
+                Output::SendSnapshot(delivery) => return world.send_snapshot(&worker, &delivery),
+                Output::RetainSnapshots { count, through } => {
+                    snapshots.retain(count, through).expect("the fence is open");
+                    None
+                }
+                other => {
+                    return broken("the simulator performs every output", format!("{other:?}"));
+                }
+            };
+            if let Some(done) = done {
+                world.give(id, Input::Report(Report::Completed(worker.key, done)));
+            }
+            Ok(())
+        });
+    }
+
+    /// Reports that a stopped replica is released, after its last job.
+    pub(super) fn release(&mut self, id: NodeId, worker: Worker) {
+        let busy_until = *worker.busy_until.borrow();
+        let end = busy_until.into_iter().fold(self.now, Ord::max) + self.time_of_work();
+        self.in_process(id, end, move |world| {
+            if let Some(fence) = &worker.parts.borrow().fence {
+                fence.close();
+            }
+            world.give(id, Input::Report(Report::Released(worker.key)));
+            Ok(())
+        });
+    }
+
+    /// A transfer is an offer, the data, and the outcome for the sender, each after a delay.
+    fn send_snapshot(&mut self, worker: &Worker, delivery: &Delivery) -> Held {
+        let (from, group) = (worker.identity.node, worker.identity.group);
+        let snapshots = Arc::clone(&worker.parts.borrow().snapshots);
+        let (meta, mut data) =
+            match SnapshotKeeper::new(&snapshots, &NEVER).newest(delivery.reaches) {
+                Ok(Some(opened)) => opened,
+                other => {
+                    let detail = format!("group {group} on host {from}: {:?}", other.err());
+                    return broken("what was stored can be read", detail);
+                }
+            };
+        let mut bytes = Vec::new();
+        data.read_to_end(&mut bytes).expect("it is in memory");
+        let (to, term, last) = (delivery.to.id, delivery.term, meta.id());
+        let plan = &self.plan.common;
+        let [offer, data, answer] = [(); 3].map(|()| self.network.delay(plan));
+        let is_lost =
+            self.network.is_cut(from, to) || self.strikes(self.plan.common.snapshot_failure);
+        let (sender, outcome) = std::sync::mpsc::channel();
+        if is_lost {
+            self.books().count("snapshots lost");
+        } else {
+            self.after(offer, move |world| {
+                let arrived = move || sender.send(()).unwrap_or_default();
+                world.receive_snapshot((from, to, group), (term, meta, bytes), data, arrived);
+                Ok(())
+            });
+        }
+        let (serial, end) = (worker.key.serial(), self.now + offer + data + answer);
+        self.in_process(from, end, move |world| {
+            let outcome = outcome.try_recv().map_err(|error| error.to_string());
+            let sent = Inbound::SnapshotSent {
+                to,
+                term,
+                last,
+                outcome,
+            };
+            world.tell_replica(from, (group, serial), sent);
+            Ok(())
+        });
+        Ok(())
+    }
+
+    /// The replica may stop, and be created again, while the data are on their way.
+    fn receive_snapshot(
+        &mut self,
+        (from, to, group): (NodeId, NodeId, GroupId),
+        (term, meta, bytes): (Term, SnapshotMeta, Vec<u8>),
+        takes: Duration,
+        arrived: impl FnOnce() + 'static,
+    ) {
+        let offered = self.process(to).and_then(|process| {
+            let (key, ..) = process.groups.replica(group)?;
+            let (_, inbox) = process.groups.driver.inbox.of_group(group)?;
+            Some((key.serial(), inbox.receive_snapshot(from, term, meta).ok()?))
+        });
+        match offered {
+            None => {}
+            Some((_, SnapshotReceiver::Unneeded)) => arrived(),
+            Some((serial, SnapshotReceiver::Wanted(mut incoming))) => {
+                self.in_process(to, self.now + takes, move |world| {
+                    let written = incoming.write_all(&bytes);
+                    if let Ok(meta) = written.and_then(|()| internal::complete(incoming)) {
+                        let received = Inbound::SnapshotReceived { from, term, meta };
+                        world.tell_replica(to, (group, serial), received);
+                        arrived();
+                    }
+                    Ok(())
+                });
+            }
+        }
+    }
+
+    fn tell_replica(&mut self, id: NodeId, (group, serial): (GroupId, u32), notice: Inbound) {
+        let addressed = Inbound::OfGroup {
+            group,
+            serial,
+            notice: Box::new(notice),
+        };
+        self.give(id, Input::Inbound(addressed));
+    }
+}

@@ -1,0 +1,264 @@
+//! The hosts and the network on one timeline.
+
+use std::cell::{RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_core::host::GroupState;
+use raft_core::id::{ClusterId, GroupId, NodeId, Term};
+use raft_core::internal::{Catalog, Groups, HostLog, Replica, Report, Settings};
+use raft_core::time::Timestamp;
+use raft_core::transport::{HostIdentity, Inbound, Inbox};
+
+use super::driver::{Callers, Io, Machines};
+use super::ledger::Books;
+use super::plan::HostPlan;
+use super::store::Store;
+use crate::check::{Broken, Held};
+use crate::node::clock::Clock;
+use crate::report::trace::Mark;
+use crate::rng::Chance;
+use crate::world::{Network, Timeline};
+
+pub(super) struct World {
+    pub(super) plan: HostPlan,
+    pub(super) now: Timestamp,
+    timeline: Timeline<Happening>,
+    pub(super) network: Network,
+    pub(super) chance: Chance,
+    pub(super) hosts: BTreeMap<NodeId, Host>,
+    books: Rc<RefCell<Books>>,
+    /// Whether random faults still happen.
+    pub(super) has_faults: bool,
+    pub(super) has_clients: bool,
+    /// The last value that a client has written.
+    pub(super) value: u64,
+    /// For a replica and a member that it relies on, in a term: the time since which that member does not agree.
+    pub(super) stale_delegations: BTreeMap<(GroupId, NodeId, NodeId, Term), Timestamp>,
+}
+
+type Happening = Box<dyn FnOnce(&mut World) -> Held>;
+
+pub(super) struct Host {
+    pub(super) clock: Clock,
+    pub(super) process: Option<Process>,
+    /// The number of starts.
+    starts: u64,
+    pub(super) disk_is_full: bool,
+    /// No commit ends before this time.
+    pub(super) stalled_until: Timestamp,
+}
+
+pub(super) struct Process {
+    pub(super) groups: Groups<Io>,
+    pub(super) inputs: Vec<Input>,
+    pub(super) next_turn: Option<Timestamp>,
+    pub(super) paused_until: Timestamp,
+    pub(super) is_committing: bool,
+    /// The turns in a row that had no input, and left a deadline in the past.
+    pub(super) spins: u32,
+    pub(super) is_leaving: bool,
+}
+
+pub(super) enum Input {
+    Inbound(Inbound),
+    Report(Report),
+}
+
+impl World {
+    pub(super) fn new(plan: HostPlan) -> Self {
+        let (seed, drift) = (plan.common.seed, plan.common.drift);
+        let (mut chance, mut books) = (Chance::new(seed, 81), Books::default());
+        let mut hosts = BTreeMap::new();
+        for id in (1..=plan.common.nodes).map(NodeId::new) {
+            let own = chance.between(0, 2 * drift).cast_signed() - drift.cast_signed();
+            let host = Host {
+                clock: Clock::new(chance.below(1 << 40), own),
+                process: None,
+                starts: 0,
+                disk_is_full: false,
+                stalled_until: Timestamp::ZERO,
+            };
+            if host.clock.drifts() {
+                books.count("drifting clocks");
+            }
+            hosts.insert(id, host);
+            books.stores.insert(id, Store::default());
+        }
+        Self {
+            plan,
+            now: Timestamp::ZERO,
+            timeline: Timeline::new(),
+            network: Network::new(seed),
+            chance,
+            hosts,
+            books: Rc::new(RefCell::new(books)),
+            has_faults: true,
+            has_clients: true,
+            value: 0,
+            stale_delegations: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn books(&self) -> RefMut<'_, Books> {
+        self.books.borrow_mut()
+    }
+
+    pub(super) fn ids(&self) -> Vec<NodeId> {
+        self.hosts.keys().copied().collect()
+    }
+
+    pub(super) fn group_ids(&self) -> Vec<GroupId> {
+        self.books().ledgers.keys().copied().collect()
+    }
+
+    pub(super) fn host(&mut self, id: NodeId) -> &mut Host {
+        self.hosts.get_mut(&id).expect("every member is a host")
+    }
+
+    pub(super) fn process(&mut self, id: NodeId) -> Option<&mut Process> {
+        self.hosts.get_mut(&id)?.process.as_mut()
+    }
+
+    /// The hosts that are up.
+    pub(super) fn processes(&self) -> impl Iterator<Item = (NodeId, &Process)> {
+        (self.hosts.iter()).filter_map(|(id, host)| Some((*id, host.process.as_ref()?)))
+    }
+
+    /// The hosts that are up, and not paused.
+    pub(super) fn awake(&self) -> Vec<NodeId> {
+        let awake = (self.processes()).filter(|(_, it)| it.paused_until <= self.now);
+        awake.map(|(id, _)| id).collect()
+    }
+
+    pub(super) fn replica(&self, id: NodeId, group: GroupId) -> Option<&Replica> {
+        let process = self.hosts.get(&id)?.process.as_ref()?;
+        process.groups.replica(group).map(|(_, replica, _)| replica)
+    }
+
+    /// `None` if the host is down, or has nothing of the group.
+    pub(super) fn state_of(&self, id: NodeId, group: GroupId) -> Option<GroupState> {
+        let process = self.hosts.get(&id)?.process.as_ref()?;
+        process.groups.summary(group).map(|it| it.state)
+    }
+
+    /// The host that leads the latest term.
+    pub(super) fn leader_of(&self, group: GroupId) -> Option<NodeId> {
+        let briefs = self.hosts.keys().filter_map(|id| {
+            let brief = self.replica(*id, group)?.raft().status_brief();
+            brief.is_leader.then_some((brief.term, *id))
+        });
+        briefs.max().map(|(_, id)| id)
+    }
+
+    /// Records a fault, or a request of the operator.
+    pub(super) fn announce(&self, id: Option<NodeId>, what: &'static str, detail: impl Display) {
+        self.books().count(what);
+        (self.books()).tell(id, Mark::Fault, || format!("{what} {detail}"));
+    }
+
+    /// Whether a fault with this rate happens now.
+    pub(super) fn strikes(&mut self, rate: u64) -> bool {
+        self.has_faults && self.chance.happens(rate)
+    }
+
+    /// A time of up to so many election timeouts. Short ones are more likely.
+    pub(super) fn a_while(&mut self, timeouts: u32) -> Duration {
+        let longest = timeouts * self.plan.election_timeout();
+        let longest = longest / (1 << self.chance.below(4));
+        self.chance.duration(Duration::ZERO, longest)
+    }
+
+    pub(super) fn after(&mut self, delay: Duration, act: impl FnOnce(&mut Self) -> Held + 'static) {
+        self.timeline.schedule(self.now + delay, Box::new(act));
+    }
+
+    /// Schedules work of the host's current process. A crash cancels it.
+    pub(super) fn in_process(
+        &mut self,
+        id: NodeId,
+        at: Timestamp,
+        act: impl FnOnce(&mut Self) -> Held + 'static,
+    ) {
+        let start = self.host(id).starts;
+        self.after(at.since(self.now), move |world| {
+            let host = world.host(id);
+            match host.starts == start && host.process.is_some() {
+                true => act(world),
+                false => Ok(()),
+            }
+        });
+    }
+
+    pub(super) fn run_for(&mut self, time: Duration) -> Held {
+        let end = self.now + time;
+        while let Some((at, happening)) = self.timeline.next_until(end) {
+            (self.now, self.books().now) = (at, at);
+            let held = happening(self);
+            self.books().broken.take().map_or(held, Err)?;
+        }
+        (self.now, self.books().now) = (end, end);
+        Ok(())
+    }
+
+    /// Makes the process of a host, which has had no turn yet.
+    pub(super) fn launch(&mut self, id: NodeId) -> Held {
+        let mut store = self.books().store(id);
+        let identity = HostIdentity::new(ClusterId::new(1), id);
+        let catalog = Catalog::load(&mut store, identity).map_err(|error| Broken {
+            property: "a host starts",
+            detail: format!("host {id}: {error}"),
+        })?;
+        let (now, seed) = (self.now, self.chance.number());
+        let local = self.host(id).clock.local(now);
+        let (plan, config) = (&self.plan, &self.plan.common.config);
+        let mut settings = Settings::new(identity, config.clone(), plan.limits.clone());
+        (settings.slice, settings.notices_max) = (plan.slice, plan.notices_max);
+        let io = Io {
+            id,
+            books: Rc::clone(&self.books),
+            config: config.clone(),
+            applies_in_place: plan.applies_in_place,
+            local,
+            log: HostLog::new(Box::new(store), plan.limits.log_bytes_max),
+            inbox: Inbox::for_host(1).0,
+            machines: Machines::default(),
+            callers: Callers::default(),
+            actions: Vec::new(),
+        };
+        let mut groups = Groups::new(io, settings, seed, local);
+        groups.open(catalog);
+        let host = self.host(id);
+        host.starts += 1;
+        host.process = Some(Process {
+            groups,
+            inputs: Vec::new(),
+            next_turn: None,
+            paused_until: Timestamp::ZERO,
+            is_committing: false,
+            spins: 0,
+            is_leaving: false,
+        });
+        Ok(())
+    }
+
+    /// The figures of the run.
+    pub(super) fn report(&self) -> crate::report::Report {
+        let books = self.books();
+        let mut report = books.report.clone();
+        (report.time, report.nodes) = (self.now.since(Timestamp::ZERO), self.plan.common.nodes);
+        report.faulty_time = self.plan.common.length;
+        for ledger in books.ledgers.values() {
+            report.committed += ledger.checks.committed().get();
+            report.elections += ledger.checks.elections();
+        }
+        report.counts.extend([
+            ("messages lost", self.network.lost),
+            ("messages repeated", self.network.repeated),
+            ("messages delayed", self.network.delayed),
+        ]);
+        report
+    }
+}
