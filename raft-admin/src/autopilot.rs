@@ -14,7 +14,11 @@
 //! node that it is to [keep](Autopilot::keep). Silence counts only while the leader's autopilot is running and
 //! watching, so a paused leader removes nobody when it resumes. A change that is not complete after 30 s is aborted.
 //! So is any change that waits for a dead node, if the autopilot has a change of its own to make.
+//!
+//! A [host](raft_core::host) has one autopilot for all groups that it leads. It makes the same decisions, but only about
+//! members whose whole host is dead, and only if a different host confirms that.
 
+pub(crate) mod dead_hosts;
 mod pilot;
 
 use std::collections::BTreeSet;

@@ -55,7 +55,12 @@ impl Pilot {
     /// Looks at the report of this node, every [`LOOK_EVERY`]. `joining` are the nodes for which a membership change
     /// waits. `None` if there is nothing to decide, so that the other nodes need not be asked.
     pub(crate) fn look(&mut self, report: NodeReport, joining: &[NodeId]) -> Option<Look> {
-        let mut report = self.watch.observe(report);
+        let report = self.watch.observe(report);
+        self.judge(report, joining)
+    }
+
+    /// As [`Self::look`], for a report whose silence the caller has observed.
+    pub(crate) fn judge(&mut self, mut report: NodeReport, joining: &[NodeId]) -> Option<Look> {
         let verdict = Verdict::new(&report, &[]);
         let is_dead = |id: &u64| match verdict.fault(*id) {
             Some(Fault::Silent(millis)) => {

@@ -14,6 +14,8 @@ pub(crate) mod file;
 #[cfg(test)]
 mod fuzzing;
 #[cfg(feature = "server")]
+pub(crate) mod host_schedule;
+#[cfg(feature = "server")]
 mod name;
 #[cfg(feature = "server")]
 pub(crate) mod stream;

@@ -144,6 +144,15 @@ pub fn host_router(host: Host, options: impl Into<AdminOptions>) -> Router {
     let options = options.into();
     let api = HostShared::new(host, &options);
     tokio::spawn(announce::run_on_host(Arc::downgrade(&api)));
+    let pilot = options.autopilot.clone();
+    tokio::spawn(tasks::host::autopilot(Arc::downgrade(&api), pilot));
+    if let Some(every) = options.rebalance_every {
+        tokio::spawn(tasks::host::rebalance(Arc::downgrade(&api), every));
+    }
+    if !options.backups.is_default() {
+        let backups = options.backups.clone();
+        tokio::spawn(tasks::host::backups(Arc::downgrade(&api), backups));
+    }
     #[cfg(feature = "metrics")]
     if let Some(every) = options.publish_every {
         tokio::spawn(metrics::facade::publish_host(Arc::downgrade(&api), every));

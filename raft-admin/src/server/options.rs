@@ -26,6 +26,7 @@ pub struct AdminOptions {
     pub(super) backups: BackupConfig,
     pub(super) joins_at: Option<String>,
     pub(super) fence: Fence,
+    pub(super) rebalance_every: Option<std::time::Duration>,
     #[cfg(feature = "metrics")]
     pub(super) publish_every: Option<std::time::Duration>,
 }
@@ -44,6 +45,7 @@ impl AdminOptions {
             backups: BackupConfig::default(),
             joins_at: None,
             fence: Fence::default(),
+            rebalance_every: None,
             #[cfg(feature = "metrics")]
             publish_every: None,
         }
@@ -120,6 +122,15 @@ impl AdminOptions {
     #[must_use]
     pub fn backups(mut self, backups: BackupConfig) -> Self {
         self.backups = backups;
+        self
+    }
+
+    /// Lets a host [rebalance](raft_core::host::Host::rebalance) its leaderships at this interval, of at least a second, so
+    /// that they spread again after a restart. This also undoes an operator's transfers. By default it never does. A lone
+    /// node ignores this.
+    #[must_use]
+    pub fn rebalance_every(mut self, interval: std::time::Duration) -> Self {
+        self.rebalance_every = Some(interval.max(std::time::Duration::from_secs(1)));
         self
     }
 }

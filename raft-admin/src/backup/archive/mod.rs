@@ -5,11 +5,14 @@
 
 #[cfg(test)]
 mod tests;
+mod unchanged;
 
 use std::io::{self, ErrorKind, Read};
 
 use futures_util::TryStreamExt as _;
+use raft_core::Identity;
 use raft_core::id::ClusterId;
+use raft_core::node::{Node, SnapshotError};
 
 use super::config::BackupConfig;
 use super::destination::{Destination, INCOMPLETE};
@@ -50,6 +53,39 @@ pub(crate) struct Source {
     pub(crate) state: Box<dyn Read + Send>,
     /// The space that must stay free on a local disk, in bytes.
     pub(crate) reserve: u64,
+}
+
+impl Author {
+    pub(crate) fn of(identity: Identity, cluster_name: Option<String>) -> Self {
+        Self {
+            cluster: identity.cluster,
+            cluster_name,
+            group: identity.group.get(),
+            node: identity.node.get(),
+            epoch: identity.epoch.get(),
+        }
+    }
+}
+
+impl Source {
+    /// Takes a snapshot of the node's state, and opens it.
+    pub(crate) async fn of(
+        node: &Node,
+        cluster_name: Option<String>,
+    ) -> Result<Self, SnapshotError> {
+        let (mut backup, state) = node.create_backup().await?;
+        backup.cluster_name = cluster_name;
+        let header = Header {
+            backup,
+            recovery_epoch: Some(node.identity().epoch.get()),
+            scheduled_as: None,
+        };
+        Ok(Self {
+            header,
+            state,
+            reserve: node.config().disk_reserve,
+        })
+    }
 }
 
 impl Archive {
@@ -180,6 +216,11 @@ impl Archive {
 
     /// Whether this cluster's schedule wrote the file under this name. The name alone does not prove that.
     async fn is_own(&self, name: Name) -> io::Result<bool> {
+        Ok(self.own_header(name).await?.is_some())
+    }
+
+    /// The first line of a file. `None` unless it [is this schedule's](Self::is_own).
+    async fn own_header(&self, name: Name) -> io::Result<Option<Header>> {
         let file = name.with(&self.prefix);
         let verifier = match self.read(&file, |it| it.header().is_some()).await {
             Ok(verifier) => verifier.ok(),
@@ -187,7 +228,7 @@ impl Archive {
             Err(error) => return Err(self.failed("read", &file, &error)),
         };
         let header = verifier.as_ref().and_then(Verifier::header);
-        Ok(header.is_some_and(|header| {
+        Ok(header.cloned().filter(|header| {
             header.backup.cluster == Some(self.author.cluster) && header.scheduled_as == Some(file)
         }))
     }

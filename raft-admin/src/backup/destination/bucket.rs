@@ -82,6 +82,15 @@ impl Bucket {
         })
     }
 
+    /// A folder below the prefix. It shares the connections.
+    pub(super) fn folder(&self, name: &str) -> Self {
+        Self {
+            store: self.store.clone(),
+            name: self.name.clone(),
+            prefix: self.path(name),
+        }
+    }
+
     fn path(&self, name: &str) -> Path {
         self.prefix.clone().join(name)
     }

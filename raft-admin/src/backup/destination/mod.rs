@@ -21,3 +21,18 @@ pub(crate) fn open(config: &BackupConfig) -> io::Result<Box<dyn Destination>> {
         Place::Bucket(access) => Box::new(bucket::Bucket::open(access)?),
     })
 }
+
+/// Returns the folder of this name in a destination.
+pub(crate) type Folders = Box<dyn Fn(&str) -> Box<dyn Destination> + Send + Sync>;
+
+/// As [`open`], for a destination that is divided into folders.
+pub(crate) fn open_folders(config: &BackupConfig) -> io::Result<Folders> {
+    Ok(match config.place().map_err(io::Error::other)? {
+        Place::Directory(path) => Box::new(move |name| Box::new(Directory(path.join(name)))),
+        #[cfg(feature = "s3")]
+        Place::Bucket(access) => {
+            let bucket = bucket::Bucket::open(access)?;
+            Box::new(move |name| Box::new(bucket.folder(name)))
+        }
+    })
+}

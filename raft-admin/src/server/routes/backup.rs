@@ -37,8 +37,8 @@ pub(super) async fn snapshot(api: Api) -> Result<Json<Value>, Problem> {
 
 /// Sends the state with every write that was answered before the request.
 pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
-    let (header, state) = take(&api).await?;
-    let file = BackupStream::new(&header, state)
+    let source = take(&api).await?;
+    let file = BackupStream::new(&source.header, source.state)
         .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "refused", &error))?;
     let headers = [
         (

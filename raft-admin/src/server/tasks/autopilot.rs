@@ -39,7 +39,7 @@ pub(crate) async fn run(api: Weak<Shared>, settings: Autopilot) {
 }
 
 /// Makes a change, and aborts it if it takes too long, because it blocks every other change.
-async fn carry_out(
+pub(crate) async fn carry_out(
     node: &Node,
     change: MembershipChange,
     within: Duration,

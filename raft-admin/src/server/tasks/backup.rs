@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use raft_core::consensus::Leadership;
 use raft_core::node::ReadMode;
-use raft_core::store::SnapshotRead;
 use tokio::time::sleep;
 
 use crate::api::{Problem, now};
 use crate::backup::archive::{Archive, Author, Source};
-use crate::backup::file::Header;
 use crate::backup::{BackupConfig, destination};
 use crate::server::state::Shared;
 
@@ -68,25 +66,11 @@ async fn round(
     let archive = match archive {
         Some(archive) => archive,
         None => {
-            let author = Author {
-                cluster: identity.cluster,
-                cluster_name: api.cluster_name.clone(),
-                group: identity.group.get(),
-                node: identity.node.get(),
-                epoch: identity.epoch.get(),
-            };
+            let author = Author::of(identity, api.cluster_name.clone());
             archive.insert(Archive::new(destination::open(config)?, config, author))
         }
     };
-    let source = async {
-        let taken = take(api).await;
-        let (header, state) = taken.map_err(|problem| io::Error::other(problem.message))?;
-        Ok(Source {
-            header,
-            state,
-            reserve: api.node.config().disk_reserve,
-        })
-    };
+    let source = async { (take(api).await).map_err(|problem| io::Error::other(problem.message)) };
     if let Some(location) = archive.back_up(now, source).await? {
         tracing::info!(node = %identity.node, %location, "wrote and verified a scheduled backup");
         api.recent.add(own.id, "backup_written", location);
@@ -95,20 +79,13 @@ async fn round(
 }
 
 /// Opens the state with every write that was answered before the call.
-pub(crate) async fn take(api: &Shared) -> Result<(Header, Box<dyn SnapshotRead>), Problem> {
+pub(crate) async fn take(api: &Shared) -> Result<Source, Problem> {
     api.node.read_barrier(ReadMode::Linearizable).await?;
-    let (mut backup, state) = api.node.create_backup().await?;
-    backup.cluster_name.clone_from(&api.cluster_name);
-    let header = Header {
-        backup,
-        recovery_epoch: Some(api.node.identity().epoch.get()),
-        scheduled_as: None,
-    };
-    Ok((header, state))
+    Ok(Source::of(&api.node, api.cluster_name.clone()).await?)
 }
 
 /// The time until the next round, after one from `began` to `now` in milliseconds since 1970.
-fn pause(every: Duration, began: u64, now: u64, failures: u32) -> Duration {
+pub(crate) fn pause(every: Duration, began: u64, now: u64, failures: u32) -> Duration {
     let every = every.as_secs().max(1).saturating_mul(1000);
     let next = (began - began % every).saturating_add(every);
     match failures.checked_sub(1) {

@@ -3,4 +3,5 @@
 pub(super) mod announce;
 pub(super) mod autopilot;
 pub(super) mod backup;
+pub(super) mod host;
 pub(super) mod join;

@@ -1,0 +1,181 @@
+//! The scheduled backups of the groups that a host leads. Each group has an [`Archive`] in a folder of its own.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::iter;
+use raft_core::host::{GroupQuery, GroupState, Host};
+use raft_core::id::GroupId;
+use raft_core::node::{Node, ReadMode};
+use tokio::time::timeout;
+
+use super::archive::{Archive, Author, Source};
+use super::config::BackupConfig;
+use super::destination::{Folders, open_folders};
+
+/// The number of groups that are listed at a time.
+const PAGE: usize = 256;
+/// The number of concurrent backups. Each may hold one part of an upload in memory.
+const BACKUPS_MAX: usize = 4;
+/// A round ends with the page in which this many backups have failed, because the destination is probably the cause.
+const FAILURES_MAX: usize = 64;
+/// The least time for a group's backup. Without a limit, one hung state machine would end the backups of all groups.
+const BACKUP_WITHIN_MIN: Duration = Duration::from_secs(3600);
+
+/// The schedule of one host.
+pub(crate) struct HostSchedule {
+    config: BackupConfig,
+    cluster_name: Option<String>,
+    folders: Folders,
+    /// The groups that this host led when a round last passed them.
+    led: BTreeMap<GroupId, Led>,
+    /// The group after which the next round begins, so that groups which keep failing do not starve the later ones.
+    after: Option<GroupId>,
+}
+
+struct Led {
+    archive: Archive,
+    epoch: u64,
+    /// The last interval in which the group's state was found in the destination.
+    done_in: Option<u64>,
+}
+
+/// The result of a round.
+#[derive(Debug, Default)]
+pub(crate) struct Round {
+    pub(crate) written: usize,
+    pub(crate) failed: usize,
+    /// The first failure, with its group.
+    pub(crate) failure: Option<String>,
+}
+
+impl HostSchedule {
+    pub(crate) fn new(config: &BackupConfig, cluster_name: Option<String>) -> io::Result<Self> {
+        Ok(Self {
+            folders: open_folders(config)?,
+            config: config.clone(),
+            cluster_name,
+            led: BTreeMap::new(),
+            after: None,
+        })
+    }
+
+    /// Backs up each group that the host leads and that is not done in this interval. `now` returns seconds since 1970.
+    pub(crate) async fn round(
+        &mut self,
+        host: &Host,
+        now: impl Fn() -> u64 + Sync,
+    ) -> io::Result<Round> {
+        let mut round = Round::default();
+        // A round that begins in the middle wraps around, so one without failures has seen every group.
+        let mut must_wrap = self.after.is_some();
+        loop {
+            let mut query = GroupQuery::default();
+            (query.after, query.limit, query.state) = (self.after, PAGE, Some(GroupState::Leader));
+            let page = host.groups(query).await.map_err(io::Error::other)?;
+            let groups = page.groups.iter().map(|group| group.info.id);
+            let nodes: Vec<Node> = groups.filter_map(|group| host.node(group)).collect();
+            let mut known = self.take_known(page.next);
+            let jobs = nodes.into_iter().map(|node| {
+                let led = known.remove(&node.identity().group);
+                self.back_up(node, led, &now)
+            });
+            let jobs: Vec<_> = jobs.collect();
+            let results: Vec<_> = iter(jobs).buffer_unordered(BACKUPS_MAX).collect().await;
+            for (group, led, result) in results {
+                self.led.insert(group, led);
+                round.count(group, result);
+            }
+            self.after = page.next;
+            let is_last = self.after.is_none() && !std::mem::take(&mut must_wrap);
+            if is_last || round.failed >= FAILURES_MAX {
+                return Ok(round);
+            }
+        }
+    }
+
+    /// Removes the groups of the page that ends with `last`. So those that the host no longer leads are forgotten.
+    fn take_known(&mut self, last: Option<GroupId>) -> BTreeMap<GroupId, Led> {
+        use std::ops::Bound::{Excluded, Included, Unbounded};
+        let range = (
+            self.after.map_or(Unbounded, Excluded),
+            last.map_or(Unbounded, Included),
+        );
+        let groups: Vec<GroupId> = self.led.range(range).map(|(group, _)| *group).collect();
+        let known = groups.iter().filter_map(|it| self.led.remove_entry(it));
+        known.collect()
+    }
+
+    /// The result tells whether a file was written.
+    async fn back_up(
+        &self,
+        node: Node,
+        led: Option<Led>,
+        now: &(impl Fn() -> u64 + Sync),
+    ) -> (GroupId, Led, io::Result<bool>) {
+        let (identity, every) = (node.identity(), self.config.every.0);
+        let led = led.filter(|led| led.epoch == identity.epoch.get());
+        let mut led = led.unwrap_or_else(|| self.begin(&node));
+        let now = now();
+        let interval = Some(now / every.as_secs().max(1));
+        if led.done_in == interval {
+            return (identity.group, led, Ok(false));
+        }
+        let within = every.max(BACKUP_WITHIN_MIN);
+        let work = Box::pin(self.back_up_changes(&node, &mut led.archive, now));
+        let late = |_| Err(io::Error::other(format!("it took more than {within:?}")));
+        let result = timeout(within, work).await.unwrap_or_else(late);
+        led.done_in = interval.filter(|_| result.is_ok());
+        let leadership = node.watch();
+        let leads =
+            leadership.has_changed().is_ok() && leadership.borrow().leader == Some(node.id());
+        // The new leader's host takes over.
+        let result = if leads { result } else { result.or(Ok(false)) };
+        (identity.group, led, result)
+    }
+
+    fn begin(&self, node: &Node) -> Led {
+        let author = Author::of(node.identity(), self.cluster_name.clone());
+        let folder = (self.folders)(&format!("g{}", author.group));
+        Led {
+            epoch: author.epoch,
+            archive: Archive::new(folder, &self.config, author),
+            done_in: None,
+        }
+    }
+
+    async fn back_up_changes(
+        &self,
+        node: &Node,
+        archive: &mut Archive,
+        now: u64,
+    ) -> io::Result<bool> {
+        // A new leader's own commit index may lack writes that were acknowledged.
+        let committed = node.read_barrier(ReadMode::Linearizable).await;
+        let committed = committed.map_err(io::Error::other)?.get();
+        let source = async {
+            let source = Source::of(node, self.cluster_name.clone()).await;
+            source.map_err(io::Error::other)
+        };
+        let written = archive.back_up_changes(now, committed, source).await?;
+        if let Some(location) = &written {
+            tracing::debug!(node = %node.id(), %location, "wrote and verified a scheduled backup");
+        }
+        archive.prune().await?;
+        Ok(written.is_some())
+    }
+}
+
+impl Round {
+    fn count(&mut self, group: GroupId, result: io::Result<bool>) {
+        match result {
+            Ok(is_written) => self.written += usize::from(is_written),
+            Err(error) => {
+                self.failed += 1;
+                (self.failure).get_or_insert_with(|| format!("group {group}: {error}"));
+            }
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! The autopilot, the rebalancing and the backups of a host: one task each, for all groups that the host leads.
+
+mod sweep;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::sync::Weak;
+use std::time::Duration;
+
+use axum::http::Method;
+use futures_util::future::join_all;
+use raft_core::host::LinkState;
+use raft_core::node::StopReason;
+use tokio::time::sleep;
+
+use self::sweep::Sweep;
+use super::backup::pause;
+use crate::api::{HostReport, now};
+use crate::autopilot::dead_hosts::Witness;
+use crate::autopilot::{Autopilot, LOOK_EVERY, Mode};
+use crate::backup::BackupConfig;
+use crate::backup::host_schedule::{HostSchedule, Round};
+use crate::server::directory::Location;
+use crate::server::host_state::HostShared;
+use crate::server::survey::ANSWER_WITHIN;
+
+/// Runs until the API is dropped or the host has stopped.
+pub(crate) async fn autopilot(api: Weak<HostShared>, settings: Autopilot) {
+    if settings.mode == Mode::Off {
+        return;
+    }
+    let mut sweep = Sweep::new(settings);
+    while let Some(api) = api.upgrade() {
+        let Some(Ok(news)) = api.while_running(Box::pin(look(&api, &mut sweep))).await else {
+            return;
+        };
+        for text in news {
+            tracing::warn!(node = %api.id, "autopilot: {text}");
+            api.recent.add(api.id.get(), "autopilot", text);
+        }
+        drop(api);
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn look(api: &HostShared, sweep: &mut Sweep) -> Result<Vec<String>, StopReason> {
+    let report = HostReport::of(&api.host.status().await?);
+    let own = witness(&report);
+    let ask = async |id: u64| {
+        let host = Location::from(api.directory.url(id)?);
+        let answer = api.ask::<HostReport>(&host, (Method::GET, "/host"), &(), ANSWER_WITHIN);
+        let answer = answer.await.ok()?;
+        // A different program may have taken over the URL.
+        ((answer.id, &answer.cluster) == (id, &report.cluster)).then(|| witness(&answer))
+    };
+    let needs_witnesses = own.peers(LinkState::Down).next().is_some();
+    let asked = own.peers(LinkState::Up).filter(|_| needs_witnesses);
+    let asked: Vec<u64> = asked.collect();
+    let others = join_all(asked.into_iter().map(ask)).await;
+    let others: Vec<Witness> = others.into_iter().flatten().collect();
+    sweep.look(&api.host, &own, &others).await
+}
+
+fn witness(report: &HostReport) -> Witness {
+    let links = report.peers.iter().map(|peer| match peer.link.as_str() {
+        "up" => (peer.id, LinkState::Up),
+        "down" => (peer.id, LinkState::Down),
+        // This state, and any of a later release, is no evidence either way.
+        _ => (peer.id, LinkState::Lone),
+    });
+    Witness {
+        id: report.id,
+        links: links.collect(),
+        disk_is_full: report.disk_is_full,
+        disk_is_stalled: report.disk_is_stalled,
+    }
+}
+
+/// Runs until the API is dropped or the host has stopped.
+pub(crate) async fn rebalance(api: Weak<HostShared>, every: Duration) {
+    loop {
+        sleep(every).await;
+        let Some(api) = api.upgrade() else { return };
+        match api.host.rebalance().await {
+            Ok(0) => {}
+            Ok(transfers) => {
+                tracing::info!(node = %api.id, transfers, "rebalanced the leaderships");
+            }
+            Err(_) => return,
+        }
+    }
+}
+
+/// Runs the schedule until the API is dropped or the host has stopped.
+pub(crate) async fn backups(api: Weak<HostShared>, config: BackupConfig) {
+    let (mut schedule, mut failures) = (None, 0_u32);
+    while let Some(api) = api.upgrade() {
+        let began = now();
+        let round = Box::pin(round(&api, &config, &mut schedule));
+        let Some(round) = api.while_running(round).await else {
+            return;
+        };
+        let round = round.unwrap_or_else(|error| Round {
+            written: 0,
+            failed: 1,
+            failure: Some(error.to_string()),
+        });
+        if round.written > 0 {
+            let text = format!("groups backed up and verified: {}", round.written);
+            tracing::info!(node = %api.id, "{text}");
+            api.recent.add(api.id.get(), "backup_written", text);
+        }
+        if let Some(failure) = round.failure {
+            failures = failures.saturating_add(1);
+            let text = format!(
+                "backups that failed, and will be retried: {}, such as {failure}",
+                round.failed
+            );
+            tracing::warn!(node = %api.id, "{text}");
+            api.recent.add(api.id.get(), "backup_failed", text);
+            api.backups.send_modify(|meter| meter.failures += 1);
+        } else {
+            failures = 0;
+            api.backups
+                .send_modify(|meter| meter.newest = Some(began / 1000));
+        }
+        drop(api);
+        sleep(pause(config.every.0, began, now(), failures)).await;
+    }
+}
+
+async fn round(
+    api: &HostShared,
+    config: &BackupConfig,
+    schedule: &mut Option<HostSchedule>,
+) -> io::Result<Round> {
+    let schedule = match schedule {
+        Some(schedule) => schedule,
+        None => schedule.insert(HostSchedule::new(config, api.cluster_name.clone())?),
+    };
+    schedule.round(&api.host, || now() / 1000).await
+}

@@ -1,0 +1,184 @@
+//! Applies the autopilot's decisions to the groups that a host leads and that have a member on a dead host.
+//!
+//! It keeps nothing for a single group, and looks at no group while no host is dead.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::iter;
+use raft_core::host::{GroupQuery, Host};
+use raft_core::id::GroupId;
+use raft_core::node::StopReason;
+use tokio::time::Instant;
+
+use crate::api::{NodeReport, NodeView};
+use crate::autopilot::dead_hosts::{DeadHosts, Witness};
+use crate::autopilot::{Autopilot, CHANGE_WITHIN, Pilot};
+use crate::health::SILENT_MILLIS;
+use crate::server::tasks::autopilot::carry_out;
+
+/// The number of groups of one look.
+const PAGE: usize = 1_024;
+/// The number of concurrent membership changes.
+const CHANGES_MAX: usize = 64;
+/// No change begins later than this after a look, because the dead host may have returned.
+const FINDINGS_LAST: Duration = Duration::from_secs(10);
+
+/// The autopilot of a host.
+pub(super) struct Sweep {
+    settings: Autopilot,
+    hosts: DeadHosts,
+    /// The last group that the current sweep has passed.
+    after: Option<GroupId>,
+    tally: Tally,
+    /// The doubts of the last look, and the counts of the last sweep. Neither is reported twice.
+    told: (Vec<String>, Vec<(Outcome, usize)>),
+}
+
+/// For each outcome, the number of groups and a text about the first of them.
+type Tally = BTreeMap<Outcome, (usize, String)>;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Outcome {
+    Changed,
+    Failed,
+    Advised,
+}
+
+impl Sweep {
+    pub(super) fn new(settings: Autopilot) -> Self {
+        Self {
+            hosts: DeadHosts::new(&settings),
+            settings,
+            after: None,
+            tally: Tally::new(),
+            told: Default::default(),
+        }
+    }
+
+    /// Takes one look at the hosts, and handles the next page of groups. Returns the news for operators.
+    pub(super) async fn look(
+        &mut self,
+        host: &Host,
+        own: &Witness,
+        others: &[Witness],
+    ) -> Result<Vec<String>, StopReason> {
+        let findings = self.hosts.look(own, others);
+        let mut news = findings.doubts.clone();
+        news.retain(|doubt| !self.told.0.contains(doubt));
+        self.told.0 = findings.doubts;
+        self.after = match findings.dead.is_empty() {
+            true => None,
+            false => self.page(host, &findings.dead, others).await?,
+        };
+        if self.after.is_none() {
+            news.extend(self.summary());
+        }
+        Ok(news)
+    }
+
+    /// Returns the group after which the sweep goes on. `None` at its end.
+    async fn page(
+        &mut self,
+        host: &Host,
+        dead: &BTreeMap<u64, Duration>,
+        others: &[Witness],
+    ) -> Result<Option<GroupId>, StopReason> {
+        let deadline = Instant::now() + FINDINGS_LAST;
+        let mut query = GroupQuery::default();
+        (query.after, query.limit, query.is_behind) = (self.after, PAGE, true);
+        let page = host.groups(query).await?;
+        let groups = page.groups.into_iter();
+        let groups = groups.filter(|it| it.behind.iter().any(|id| dead.contains_key(&id.get())));
+        let groups: Vec<GroupId> = groups.map(|group| group.info.id).collect();
+        let settings = &self.settings;
+        let outcomes = iter(groups.clone())
+            .take_while(|_| ready(Instant::now() < deadline))
+            .map(|group| steer(host, group, settings, dead, others))
+            .buffered(CHANGES_MAX);
+        let outcomes: Vec<_> = outcomes.collect().await;
+        let next = match outcomes.len() {
+            done if done == groups.len() => page.next,
+            done => groups.into_iter().take(done).next_back().or(self.after),
+        };
+        for (outcome, text) in outcomes.into_iter().flatten() {
+            self.tally.entry(outcome).or_insert((0, text)).0 += 1;
+        }
+        Ok(next)
+    }
+
+    /// Ends a sweep with at most one line for each outcome.
+    fn summary(&mut self) -> Vec<String> {
+        let tally = std::mem::take(&mut self.tally);
+        let counts = tally.iter().map(|(outcome, (count, _))| (*outcome, *count));
+        let told = std::mem::replace(&mut self.told.1, counts.collect());
+        let lines = tally.into_iter().filter_map(|(outcome, (count, example))| {
+            let subject = match outcome {
+                Outcome::Changed => "groups changed",
+                _ if told.contains(&(outcome, count)) => return None,
+                Outcome::Failed => "groups whose change failed, and will be retried",
+                Outcome::Advised => "groups that need an operator",
+            };
+            Some(format!("{subject}: {count}, such as {example}"))
+        });
+        lines.collect()
+    }
+}
+
+/// Decides for one group, and carries the decision out. `None` if there is nothing to do.
+async fn steer(
+    host: &Host,
+    group: GroupId,
+    settings: &Autopilot,
+    dead: &BTreeMap<u64, Duration>,
+    others: &[Witness],
+) -> Option<(Outcome, String)> {
+    let node = host.node(group)?;
+    let status = node.status().await.ok()?;
+    let (mut report, mut settings) = (NodeReport::of(&status), settings.clone());
+    for member in &mut report.members {
+        let progress = member.progress.as_mut()?;
+        match dead.get(&member.id) {
+            // The group may have a new leader, so its own figure may be much less.
+            Some(silence) if progress.last_contact >= SILENT_MILLIS => {
+                progress.last_contact = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
+            }
+            _ => drop(settings.keep.insert(member.id)),
+        }
+    }
+    let mut joining = status.raft.membership.joining();
+    joining.retain(|id| dead.contains_key(&id.get()));
+    let views = disk_faults(others, &report);
+    let mut pilot = Pilot::new(settings);
+    let look = pilot.judge(report, &joining)?;
+    let action = pilot.decide(&look, &views);
+    let news = format!("group {group}: {}", action.news?);
+    let Some(change) = action.change else {
+        return Some((Outcome::Advised, news));
+    };
+    Some(
+        match carry_out(&node, change.change(), CHANGE_WITHIN).await {
+            Ok(_) => (Outcome::Changed, news),
+            Err(reason) => (Outcome::Failed, format!("group {group}: {reason}")),
+        },
+    )
+}
+
+/// The views of the hosts that cannot store entries, and so are neither spares nor part of the tolerance.
+fn disk_faults(others: &[Witness], leader: &NodeReport) -> Vec<NodeView> {
+    let faulty = (others.iter()).filter(|host| host.disk_is_full || host.disk_is_stalled);
+    let views = faulty.map(|host| NodeView {
+        id: host.id,
+        report: Some(NodeReport {
+            id: host.id,
+            recovery_epoch: leader.recovery_epoch,
+            disk_is_full: host.disk_is_full,
+            disk_waits: u64::from(host.disk_is_stalled) * SILENT_MILLIS,
+            ..NodeReport::default()
+        }),
+        ..NodeView::default()
+    });
+    views.collect()
+}
