@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft_core::config::Config;
+use raft_core::host::HostLimits;
 use raft_core::store::{HostStore, Stores};
 use raft_core::transport::Transport;
 use raft_transport_stream::TransportConfig;
@@ -44,6 +45,9 @@ pub struct BackendConfig {
     /// The settings of the protocol.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tuning: Config,
+    /// The limits of a [`Host`](raft_core::host::Host). A lone node has none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host: HostLimits,
     /// The settings of the transport. They apply to every kind.
     #[serde(default, skip_serializing_if = "is_default")]
     pub network: TransportConfig,
@@ -84,6 +88,7 @@ impl BackendConfig {
             listen,
             tls: None,
             tuning: Config::default(),
+            host: HostLimits::default(),
             network: TransportConfig::default(),
             redb: RedbSection::default(),
             wal: WalSection::default(),
@@ -154,6 +159,8 @@ impl BackendConfig {
         }
         let network = self.network.validate();
         network.map_err(|error| format!("[network]: {error}"))?;
+        let host = self.host.validate();
+        host.map_err(|error| format!("[host]: {error}"))?;
         let tuning = self.tuning.validate();
         tuning.map_err(|error| format!("[tuning]: {error}"))
     }

@@ -30,12 +30,13 @@
 //!
 //! [`Service::new`] takes a [`Replicated`] state in memory. [`Service::open`] takes any
 //! [`StateMachine`](raft_core::StateMachine), such as [a database on disk](App::durable) with a configuration section of its own.
+//! [`Service::host`] and [`Service::open_host`] run [many groups](raft_core::host) in each process.
 //!
 //! | part | default | to replace it |
 //! |---|---|---|
 //! | command line | `serve`, `check`, `--help`, `--version` | call [`Service::serve`] and [`Service::check`] instead of [`Service::run`] |
 //! | configuration | [a TOML file and environment variables](config::ServiceConfig); SIGHUP reloads it | |
-//! | stores | those of `[raft]`; a node with corrupt data repairs itself | [`Service::stores`] |
+//! | stores | those of `[raft]`; a node with corrupt data repairs itself | [`Service::stores`], [`Service::host_store`] |
 //! | transport | that of `[raft]`, with mTLS | [`Service::transport`] |
 //! | authentication | certificates and tokens of `[access]`, for all routes | [`Service::access`] |
 //! | permissions | read for `GET` and `HEAD`, write for requests that change something | [`Service::permission`] |
@@ -54,6 +55,7 @@ mod app;
 mod cli;
 pub mod config;
 mod durable;
+mod host;
 pub mod logging;
 mod replica;
 mod replicated;
@@ -64,10 +66,13 @@ pub mod session;
 pub use app::App;
 pub use config::ServiceConfig;
 pub use durable::DurableReplica;
+pub use host::{HostApp, Replicas, TypedReplicas};
 pub use replica::Replica;
 pub use replicated::{InMemory, Replicated, TypedReplica};
 pub use service::Service;
 
 pub use raft_admin::failure::{Failure, OrFail};
 pub use raft_admin::server::{Access, AdminOptions, Problem, Right};
+pub use raft_core::host::GroupInfo;
+pub use raft_core::id::GroupId;
 pub use raft_core::{EntryMeta, ReadMode};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::io::{BufRead as _, BufReader, Read};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 
 use raft_admin::server::Problem;
 use raft_core::node::{Outcome, ProposeError, ReadMode, ReadPoint};
@@ -90,6 +90,15 @@ impl<S> InMemory<S> {
 
     pub(crate) fn share(&self) -> Self {
         Self(Arc::clone(&self.0))
+    }
+
+    pub(crate) fn downgrade(&self) -> Weak<RwLock<S>> {
+        Arc::downgrade(&self.0)
+    }
+
+    /// `None` if the machine and all its readers are gone.
+    pub(crate) fn upgrade(state: &Weak<RwLock<S>>) -> Option<Self> {
+        state.upgrade().map(Self)
     }
 
     /// Only a panic in `apply` poisons the lock, and that stops the node.

@@ -7,11 +7,14 @@ use axum::Router;
 use axum::extract::Request;
 use raft_admin::failure::Failure;
 use raft_admin::server::{Access, AdminOptions, Right};
+use raft_core::host::GroupInfo;
 use raft_core::sessions::SessionLimits;
+use raft_core::store::HostStore;
 use raft_core::{Stores, Transport};
 
 use crate::app::App;
 use crate::config::{Members, NoSettings, ServiceConfig};
+use crate::host::{HostApp, TypedReplicas};
 use crate::replica::SESSION_LIMITS;
 use crate::replicated::{Replicated, TypedReplica};
 
@@ -26,7 +29,13 @@ pub struct Service<A = NoSettings> {
     pub(crate) parts: Parts,
 }
 
-type Open<A> = Box<dyn Fn(&ServiceConfig, &A) -> Result<App, Failure> + Send + Sync>;
+/// The application, which also decides what the service runs.
+pub(crate) enum Open<A> {
+    Node(OpenApp<A, App>),
+    Host(OpenApp<A, HostApp>),
+}
+
+pub(crate) type OpenApp<A, T> = Box<dyn Fn(&ServiceConfig, &A) -> Result<T, Failure> + Send + Sync>;
 type Make<T> = Box<dyn Fn(&ServiceConfig) -> T + Send + Sync>;
 pub(crate) type Permission = Arc<dyn Fn(&Request) -> Option<Right> + Send + Sync>;
 
@@ -35,6 +44,7 @@ pub(crate) struct Parts {
     pub(crate) name: &'static str,
     pub(crate) version: Option<&'static str>,
     pub(crate) stores: Option<Make<Result<Stores, Failure>>>,
+    pub(crate) host_store: Option<Make<Result<Box<dyn HostStore>, Failure>>>,
     pub(crate) transport: Option<Make<Result<Box<dyn Transport>, Failure>>>,
     pub(crate) access: Option<Make<Access>>,
     pub(crate) permission: Permission,
@@ -59,6 +69,52 @@ impl Service {
         Self::open(name, move |_, _| {
             let routes = Arc::clone(&routes);
             Ok(App::in_memory(initial(), move |replica| routes(replica)))
+        })
+    }
+
+    /// As [`Service::new`], for a [host](raft_core::host) with many groups. `initial` makes a group's state before its first
+    /// command. The routes create groups, and choose one for each request.
+    ///
+    /// ```no_run
+    /// use axum::extract::{Path, State};
+    /// use axum::{Json, Router, routing::put};
+    /// use raft_service::{EntryMeta, GroupId, Problem, Replicated, Service, TypedReplicas};
+    /// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+    /// # struct Tickets(u64);
+    /// # impl Replicated for Tickets {
+    /// #     type Command = ();
+    /// #     type Response = u64;
+    /// #     fn apply(&mut self, _: EntryMeta, (): ()) -> u64 { self.0 += 1; self.0 }
+    /// # }
+    ///
+    /// type Queues = TypedReplicas<Tickets>;
+    ///
+    /// async fn create(State(queues): State<Queues>, Path(id): Path<GroupId>) -> Result<(), Problem> {
+    ///     queues.create(id, "queue").await.map(drop)
+    /// }
+    ///
+    /// async fn draw(State(queues): State<Queues>, Path(id): Path<GroupId>) -> Result<Json<u64>, Problem> {
+    ///     Ok(Json(queues.get(id).await?.execute(()).await?))
+    /// }
+    ///
+    /// #[tokio::main]
+    /// async fn main() -> std::process::ExitCode {
+    ///     let routes = |queues| Router::new().route("/queues/{id}", put(create).post(draw)).with_state(queues);
+    ///     Service::host("tickets", |_| Tickets::default(), routes).run().await
+    /// }
+    /// ```
+    pub fn host<S: Replicated>(
+        name: &'static str,
+        initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static,
+        routes: impl Fn(TypedReplicas<S>) -> Router + Send + Sync + 'static,
+    ) -> Self {
+        let shared = Arc::new((initial, routes));
+        Self::open_host(name, move |_, _| {
+            let (one, other) = (Arc::clone(&shared), Arc::clone(&shared));
+            Ok(HostApp::in_memory(
+                move |group| one.0(group),
+                move |replicas| other.1(replicas),
+            ))
         })
     }
 }
@@ -98,10 +154,24 @@ impl<A> Service<A> {
         name: &'static str,
         open: impl Fn(&ServiceConfig, &A) -> Result<App, Failure> + Send + Sync + 'static,
     ) -> Self {
+        Self::of(name, Open::Node(Box::new(open)))
+    }
+
+    /// As [`Service::open`], for a [host](raft_core::host) with many groups. The file lists hosts as `[peers.N]`, and has
+    /// their limits in `[raft.host]`.
+    pub fn open_host(
+        name: &'static str,
+        open: impl Fn(&ServiceConfig, &A) -> Result<HostApp, Failure> + Send + Sync + 'static,
+    ) -> Self {
+        Self::of(name, Open::Host(Box::new(open)))
+    }
+
+    fn of(name: &'static str, open: Open<A>) -> Self {
         let parts = Parts {
             name,
             version: None,
             stores: None,
+            host_store: None,
             transport: None,
             access: None,
             permission: Arc::new(permission_by_method),
@@ -110,7 +180,6 @@ impl<A> Service<A> {
             members: Members::Required,
             prints_url: false,
         };
-        let open = Box::new(open);
         Self { open, parts }
     }
 
@@ -128,6 +197,15 @@ impl<A> Service<A> {
         open: impl Fn(&ServiceConfig) -> Result<Stores, Failure> + Send + Sync + 'static,
     ) -> Self {
         self.parts.stores = Some(Box::new(open));
+        self
+    }
+
+    /// As [`Service::stores`], for a [host](Service::host).
+    pub fn host_store(
+        mut self,
+        open: impl Fn(&ServiceConfig) -> Result<Box<dyn HostStore>, Failure> + Send + Sync + 'static,
+    ) -> Self {
+        self.parts.host_store = Some(Box::new(open));
         self
     }
 
@@ -176,6 +254,23 @@ impl<A> Service<A> {
     pub fn sessions(mut self, limits: SessionLimits) -> Self {
         self.parts.sessions = limits;
         self
+    }
+}
+
+impl Parts {
+    /// Whether the store is the one that the configuration selects.
+    pub(crate) fn has_configured_store(&self) -> bool {
+        self.stores.is_none() && self.host_store.is_none()
+    }
+
+    pub(crate) fn bind_transport(
+        &self,
+        config: &ServiceConfig,
+    ) -> Result<Box<dyn Transport>, Failure> {
+        match &self.transport {
+            Some(bind) => bind(config),
+            None => (config.backends().bind_transport()).map_err(|error| Failure::of(&error)),
+        }
     }
 }
 

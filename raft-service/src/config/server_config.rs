@@ -207,6 +207,19 @@ impl ServerConfig {
         self.check_peers()
     }
 
+    /// As [`Self::check`], for a host. Its `[peers]` are no membership, so they may be missing.
+    pub(super) fn check_host(&self) -> Result<(), String> {
+        self.check_server()?;
+        let id = self.id;
+        if !self.peers.is_empty() && !self.peers.contains_key(&NodeName(id)) {
+            return Err(format!(
+                "id is {id}, and there is no [peers.{id}]: list this host too, or correct the id"
+            ));
+        }
+        self.check_reachable()?;
+        self.check_peers()
+    }
+
     /// Checks everything but the members.
     pub(super) fn check_server(&self) -> Result<(), String> {
         if self.cluster.trim().is_empty() {
@@ -251,7 +264,11 @@ impl ServerConfig {
                 other.0
             ));
         }
-        let own = self.own();
+        self.check_reachable()
+    }
+
+    fn check_reachable(&self) -> Result<(), String> {
+        let (id, own) = (self.id, self.own());
         let vague = [&own.raft, &own.http].into_iter().find(|own| is_any(own));
         vague.map_or(Ok(()), |vague| {
             Err(format!(

@@ -30,6 +30,17 @@ pub struct ServiceConfig {
     pub(crate) backup: BackupConfig,
     /// The section `[app]`, to tell whether it has changed.
     app: Table,
+    has_host_section: HasSection,
+}
+
+/// Whether a section is written, even if it has only default values. This makes no difference between configurations.
+#[derive(Clone, Copy)]
+struct HasSection(bool);
+
+impl PartialEq for HasSection {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// The section `[app]` of a service that has no settings of its own. It must be empty or missing.
@@ -44,6 +55,8 @@ pub(crate) enum Members {
     Required,
     /// A file without them counts as one with `others = []`.
     Optional,
+    /// The file is a host's. It needs none of them, and may have only `peers`.
+    Hosts,
 }
 
 /// The names and values of the environment variables that override keys.
@@ -113,6 +126,10 @@ impl ServiceConfig {
     ) -> Result<(Self, A), Failure> {
         let read = Self::deserialize(text, variables);
         let (mut config, others, app) = read.map_err(|error| Failure::of(&error))?;
+        if members == Members::Hosts {
+            config.check_host().map_err(Failure::new)?;
+            return Ok((config, app));
+        }
         let server = &mut config.server;
         if members == Members::Optional && server.peers.is_empty() && server.join.is_empty() {
             config.founders.get_or_insert_default();
@@ -134,6 +151,37 @@ impl ServiceConfig {
         Ok((config, app))
     }
 
+    fn check_host(&self) -> Result<(), String> {
+        let foreign = match () {
+            () if self.founders.is_some() => Some("founders and others are"),
+            () if !self.join.is_empty() => Some("join is"),
+            () => None,
+        };
+        if let Some(keys) = foreign {
+            return Err(format!(
+                "{keys} for a service with one group, and this one has many: list this host and any others as \
+                 [peers.N]. A new host gets its replicas when it is added to groups"
+            ));
+        }
+        if self.recovery_epoch != 0 {
+            return Err("recovery_epoch is for a service with one group, and this one has many: remove the key. A new \
+                        replica learns the epoch from its leader"
+                .into());
+        }
+        self.server.check_host()
+    }
+
+    /// Checks the keys that a lone node cannot use. The library reads them, because tools read any node's file.
+    pub(crate) fn check_lone(&self) -> Result<(), Failure> {
+        match self.has_host_section.0 {
+            false => Ok(()),
+            true => Err(Failure::new(
+                "[raft.host] is for a service with many groups, and this one has a single group: remove the \
+                 section. The limits of one group are in [raft.tuning]",
+            )),
+        }
+    }
+
     /// The unchecked configuration, its `others`, and its section `[app]`.
     fn deserialize<A: DeserializeOwned>(
         text: &str,
@@ -147,6 +195,8 @@ impl ServiceConfig {
         }
         let (raw, app) = (file.clone().take_section("app")?, file.take_section("app")?);
         let backup = file.take_section("backup")?;
+        let raft = file.clone().take::<Table>("raft").ok().flatten();
+        let has_host_section = HasSection(raft.is_some_and(|raft| raft.contains_key("host")));
         let founders: Option<Vec<Address>> = file.take("founders")?;
         let others: Option<Vec<Address>> = file.take("others")?;
         let server = match is_first_release {
@@ -158,6 +208,7 @@ impl ServiceConfig {
             founders: founders.or_else(|| others.as_ref().map(|_| Vec::new())),
             backup,
             app: raw,
+            has_host_section,
         };
         Ok((config, others.unwrap_or_default(), app))
     }

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, StatusCode};
-use axum::middleware::{Next, from_fn, from_fn_with_state, map_response_with_state};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response, map_response_with_state};
 use axum::response::{IntoResponse as _, Response};
 use raft_admin::http::Retry;
 use raft_admin::server::{Access, Fence, Problem, Right};
@@ -30,14 +30,34 @@ impl Replica {
         permission: Permission,
     ) -> Router {
         let fenced = (self.fence(), Arc::clone(&permission));
+        let node = self.node().clone();
+        let entry_bytes_max: EntryBytesMax = Arc::new(move || node.config().entry_bytes_max);
         routes
             .layer(from_fn(Retry::as_preferred))
             .layer(from_fn_with_state(fenced, refuse_writes_if_fenced))
             .layer(from_fn_with_state(self.clone(), refuse_if_removed))
-            .layer(from_fn_with_state(self.clone(), limit))
+            .layer(from_fn_with_state(entry_bytes_max, limit))
             .layer(from_fn_with_state((access, permission), check))
             .layer(map_response_with_state(self.clone(), complete))
     }
+}
+
+/// Returns the current size of the largest command, in bytes.
+type EntryBytesMax = Arc<dyn Fn() -> usize + Send + Sync>;
+
+/// The layers of [`Replica::guard`] that concern no single group.
+pub(super) fn guard_host(
+    routes: Router,
+    entry_bytes_max: usize,
+    access: Option<Access>,
+    permission: Permission,
+) -> Router {
+    let entry_bytes_max: EntryBytesMax = Arc::new(move || entry_bytes_max);
+    routes
+        .layer(from_fn(Retry::as_preferred))
+        .layer(from_fn_with_state(entry_bytes_max, limit))
+        .layer(from_fn_with_state((access, permission), check))
+        .layer(map_response(Problem::complete))
 }
 
 /// Rejects a request without the permission that it needs.
@@ -53,9 +73,13 @@ async fn check(
 }
 
 /// Limits the body of a request. One that declares a larger length is rejected before it is read.
-async fn limit(State(replica): State<Replica>, mut request: Request, next: Next) -> Response {
+async fn limit(
+    State(entry_bytes_max): State<EntryBytesMax>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     // An encoding such as JSON makes a body larger than its command.
-    let bytes_max = replica.node().config().entry_bytes_max.max(BODY_BYTES_MIN) * 2;
+    let bytes_max = entry_bytes_max().max(BODY_BYTES_MIN) * 2;
     let too_large = || {
         let text = format!(
             "the request body exceeds the limit of {bytes_max} bytes: split it, or raise entry_bytes_max on every node"

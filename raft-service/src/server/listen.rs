@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use axum::Router;
 use raft_admin::http::{Credentials, HttpLimits, HttpServer};
-use raft_admin::server::{Access, AdminOptions, CurrentAccess, router};
+use raft_admin::server::{Access, AdminOptions, CurrentAccess, host_router, router};
+use raft_core::host::Host;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+use super::guard::guard_host;
 use super::process::{READY, STOPPING, connections_max, notify};
 use crate::config::ServiceConfig;
 use crate::replica::Replica;
@@ -64,31 +66,53 @@ pub(super) fn api(
     replica: &Replica,
     routes: Router,
 ) -> Api {
+    assemble(parts, config, credentials, |options, access| {
+        // Only a node that was given no founders asks.
+        let options = options.fence(replica.fence()).join(config.joins_at());
+        let admin = router(replica.node().clone(), (parts.admin)(options));
+        let routes = replica.guard_with(routes, access, Arc::clone(&parts.permission));
+        routes.nest("/raft", admin)
+    })
+}
+
+/// The API of a host, with the `routes` of its application.
+pub(super) fn host_api(
+    parts: &Parts,
+    config: &ServiceConfig,
+    credentials: Option<Arc<Credentials>>,
+    host: &Host,
+    routes: Router,
+) -> Api {
+    assemble(parts, config, credentials, |options, access| {
+        let admin = host_router(host.clone(), (parts.admin)(options));
+        let permission = Arc::clone(&parts.permission);
+        guard_host(routes, host.config().entry_bytes_max, access, permission).nest("/raft", admin)
+    })
+}
+
+/// `routes` gets the options of the admin API, and the rule for the application's routes.
+fn assemble(
+    parts: &Parts,
+    config: &ServiceConfig,
+    credentials: Option<Arc<Credentials>>,
+    routes: impl FnOnce(AdminOptions, Option<Access>) -> Router,
+) -> Api {
     let admin = |url: String| format!("{url}/raft");
     let live = LiveSettings::of(parts, config);
     let access = Access::Current(live.access.clone());
     let options = AdminOptions::new(access.clone())
-        .fence(replica.fence())
         .cluster_name(&config.cluster)
         .version(parts.version.unwrap_or(env!("CARGO_PKG_VERSION")))
         .others(config.other_urls().map(admin))
         .url(admin(config.own_url()))
         .credentials(credentials.clone())
         .backups(config.backup.clone())
-        .autopilot(config.autopilot.clone())
-        // Only a node that was given no founders asks.
-        .join(config.joins_at());
+        .autopilot(config.autopilot.clone());
     let access = (!config.open || parts.access.is_some()).then_some(access);
-    let routes = replica
-        .guard_with(routes, access, Arc::clone(&parts.permission))
-        .nest(
-            "/raft",
-            router(replica.node().clone(), (parts.admin)(options)),
-        );
     Api {
         credentials: credentials.filter(|_| config.https),
         live,
-        routes,
+        routes: routes(options, access),
     }
 }
 

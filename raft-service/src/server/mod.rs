@@ -2,8 +2,10 @@
 
 mod first_start;
 mod guard;
+mod host;
 mod known_addresses;
 mod listen;
 mod process;
 mod reload;
 mod run;
+mod startup;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::reload::{Reloaded, line, reload};
+use raft_core::host::Host;
 use raft_core::node::Node;
 use toml::Value;
 
@@ -17,10 +18,18 @@ pub(super) struct Reload<'a> {
     /// Reads the configuration file.
     pub(super) read: &'a (dyn Fn() -> Result<ServiceConfig, Failure> + Sync),
     pub(super) parts: &'a Parts,
-    /// The configuration in use, except `raft.tuning`, which the node knows.
+    /// The configuration in use, except a lone node's `raft.tuning`, which the node knows.
     pub(super) config: ServiceConfig,
-    pub(super) node: &'a Node,
+    pub(super) running: Running<'a>,
     pub(super) api: LiveSettings,
+}
+
+/// The node or the host that the server runs.
+#[derive(Clone, Copy)]
+pub(super) enum Running<'a> {
+    Node(&'a Node),
+    /// Its settings are fixed while it runs.
+    Host(&'a Host),
 }
 
 impl Reload<'_> {
@@ -39,16 +48,23 @@ impl Reload<'_> {
 
     async fn reload(&mut self) -> Result<Reloaded, Failure> {
         let file = (self.read)()?;
-        let reloaded = reload(self.node, &file.raft.tuning).await;
-        let mut reloaded = reloaded.map_err(|error| Failure::of(&error))?;
-        self.config.server.raft.tuning = file.raft.tuning.clone();
+        let mut reloaded = Reloaded::default();
+        if let Running::Node(node) = self.running {
+            let tuned = reload(node, &file.raft.tuning).await;
+            reloaded = tuned.map_err(|error| Failure::of(&error))?;
+            self.config.server.raft.tuning = file.raft.tuning.clone();
+        }
         let mut next = self.config.clone();
         next.server.access = file.access.clone();
         next.server.limits = file.limits.clone();
         let rate = file.raft.network.snapshot_rate;
         next.server.raft.network.snapshot_rate = rate;
         self.api.set(self.parts, &next);
-        self.node.set_snapshot_rate(rate.map(|rate| rate.0));
+        let rate = rate.map(|rate| rate.0);
+        match self.running {
+            Running::Node(node) => node.set_snapshot_rate(rate),
+            Running::Host(host) => host.set_snapshot_rate(rate),
+        }
         // Tokens are secret, so only the names are logged.
         let mut changed = differences(&self.config, &next)?;
         let mut fixed = differences(&next, &file)?;

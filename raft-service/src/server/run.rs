@@ -2,30 +2,29 @@
 
 use std::path::Path;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use raft_admin::failure::{Failure, OrFail};
-use raft_admin::http::Credentials;
 use raft_admin::signals::stop_signal;
-use raft_admin::terminal::say;
-use raft_backends::{OpenError, StoreConfig};
+use raft_backends::OpenError;
 use raft_core::id::{ClusterId, RecoveryEpoch};
 use raft_core::node::Node;
 use raft_core::store::StoreError;
 use serde::de::DeserializeOwned;
-use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
 use super::first_start::UnusedDirectory;
+use super::host;
 use super::known_addresses::difference;
 use super::listen::api;
 use super::process::Hangups;
-use super::reload::Reload;
-use crate::config::ServiceConfig;
+use super::reload::{Reload, Running};
+use super::startup::{announce, bind, credentials, warn_of};
+use crate::app::App;
+use crate::config::{Members, ServiceConfig};
 use crate::replica::Replica;
-use crate::service::{Parts, Service};
+use crate::service::{Open, OpenApp, Parts, Service};
 
 impl<A: DeserializeOwned> Service<A> {
     /// Validates a configuration file, its environment variables and its certificates, and logs a warning for each risky
@@ -36,7 +35,8 @@ impl<A: DeserializeOwned> Service<A> {
     pub fn check(&self, path: &Path) -> Result<(), Failure> {
         let (config, _) = self.read(path)?;
         warn_of(&self.parts, &config);
-        if config.membership()?.is_none() && config.join.is_empty() {
+        let is_lone = matches!(self.open, Open::Node(_));
+        if is_lone && config.membership()?.is_none() && config.join.is_empty() {
             tracing::warn!(
                 "the file names no other node, so node {} needs its data or must be added to a cluster; \
                  `serve --config` accepts such a file only with `others = []`",
@@ -65,11 +65,32 @@ impl<A: DeserializeOwned> Service<A> {
         });
         let mut file = self.read(path)?;
         warn_of(&self.parts, &file.0);
+        let open = match &self.open {
+            Open::Node(open) => open,
+            Open::Host(open) => {
+                let read = || Ok(self.read(path)?.0);
+                let app = || open(&file.0, &file.1);
+                let served = host::serve(
+                    &self.parts,
+                    (&file.0, &read),
+                    app,
+                    told_to_stop,
+                    &mut hangups,
+                );
+                return Box::pin(served).await;
+            }
+        };
         let mut epoch = RecoveryEpoch::default();
         // A directory is rebuilt only a few times, and each epoch is joined once, so this loop ends.
         loop {
             let config = &file.0;
-            let live = self.live((path, &file), epoch, told_to_stop.as_mut(), &mut hangups);
+            let live = self.live(
+                open,
+                (path, &file),
+                epoch,
+                told_to_stop.as_mut(),
+                &mut hangups,
+            );
             match Box::pin(live).await? {
                 End::AsTold => return Ok(()),
                 End::Damage(reason) => rebuild(config, &reason).await?,
@@ -91,26 +112,37 @@ impl<A: DeserializeOwned> Service<A> {
     }
 
     fn read(&self, path: &Path) -> Result<(ServiceConfig, A), Failure> {
-        ServiceConfig::read_for(path, self.parts.name, self.parts.members)
+        let parts = &self.parts;
+        match self.open {
+            Open::Node(_) if parts.host_store.is_some() => Err(Failure::new(
+                "Service::host_store is for a service with many groups: use Service::stores",
+            )),
+            Open::Host(_) if parts.stores.is_some() => Err(Failure::new(
+                "Service::stores is for a service with one group: use Service::host_store",
+            )),
+            Open::Host(_) => ServiceConfig::read_for(path, parts.name, Members::Hosts),
+            Open::Node(_) => {
+                let file = ServiceConfig::read_for(path, parts.name, parts.members)?;
+                let in_file = |error| Failure::new(format!("{}: {error}", path.display()));
+                file.0.check_lone().map_err(in_file)?;
+                Ok(file)
+            }
+        }
     }
 
     /// Starts the node, and serves until it is told to stop, or has to start again. `epoch` is the recovery epoch
     /// that it has learnt from the cluster.
     async fn live(
         &self,
+        open: &OpenApp<A, App>,
         (path, file): (&Path, &(ServiceConfig, A)),
         epoch: RecoveryEpoch,
         told_to_stop: impl Future<Output = ()>,
         hangups: &mut Hangups,
     ) -> Result<End, Failure> {
         let (parts, config) = (&self.parts, &file.0);
-        // A first start records the cluster and the ID permanently. Later, the stores report a wrong one more exactly.
-        let is_first = StoreConfig::detect(&config.raft.directory).is_none();
-        let credentials = credentials(config, is_first)?;
-        let listener = TcpListener::bind(config.http.as_str())
-            .await
-            .or_fail(|| format!("cannot listen for clients on {}", config.http))?;
-        let (replica, routes) = match self.start(file, epoch).await? {
+        let (credentials, listener) = bind(config).await?;
+        let (replica, routes) = match self.start(open, file, epoch).await? {
             Ok(started) => started,
             Err(damage) => return Ok(End::Damage(damage)),
         };
@@ -124,24 +156,12 @@ impl<A: DeserializeOwned> Service<A> {
             tracing::warn!("node {}: {difference}", config.id);
         }
         let api = api(parts, config, credentials, &replica, routes);
-        tracing::info!(
-            "node {} of cluster {} is up: nodes on {}, clients on {}, data in {}",
-            config.id,
-            config.cluster,
-            config.raft.listen,
-            config.own_url(),
-            config.raft.directory.display()
-        );
-        if parts.prints_url {
-            let line = format!("node {} is up: {}/raft", config.id, config.own_url());
-            // The standard output may be a full pipe. Without a thread, only this line is lost.
-            let _ = std::thread::Builder::new().spawn(move || say(format_args!("{line}")));
-        }
+        announce(parts, config);
         let reload = Reload {
             read: &|| Ok(self.read(path)?.0),
             parts,
             config: config.clone(),
-            node,
+            running: Running::Node(node),
             api: api.live_settings(),
         };
         let mut ended = None;
@@ -170,19 +190,14 @@ impl<A: DeserializeOwned> Service<A> {
     /// itself.
     async fn start(
         &self,
+        open: &OpenApp<A, App>,
         (config, settings): &(ServiceConfig, A),
         epoch: RecoveryEpoch,
     ) -> Result<Result<(Replica, Router), String>, Failure> {
         let parts = &self.parts;
         let founders = config.membership()?;
         config.backup.check().map_err(|error| Failure::of(&error))?;
-        let transport = match &parts.transport {
-            Some(bind) => bind(config)?,
-            None => config
-                .backends()
-                .bind_transport()
-                .map_err(|error| Failure::of(&error))?,
-        };
+        let transport = parts.bind_transport(config)?;
         let unused = UnusedDirectory::at(&config.raft.directory).filter(|_| parts.stores.is_none());
         let stores = match &parts.stores {
             Some(open) => open(config)?,
@@ -197,7 +212,7 @@ impl<A: DeserializeOwned> Service<A> {
             },
         };
         let started = async {
-            let app = (self.open)(config, settings)?;
+            let app = open(config, settings)?;
             let mut builder = Node::builder_boxed(config.id, stores, transport, app.machine)
                 .session_meter(app.meter)
                 .cluster(ClusterId::from_name(&config.cluster))
@@ -232,25 +247,6 @@ enum End {
     Damage(String),
     /// The node has no data, and its cluster has this recovery epoch.
     LaterEpoch(RecoveryEpoch),
-}
-
-/// Loads the certificate, if there is one. A transport verifies it too, so a fault is fatal here only if `strict`.
-fn credentials(config: &ServiceConfig, strict: bool) -> Result<Option<Arc<Credentials>>, Failure> {
-    let Some(files) = config.certificate_files() else {
-        return Ok(None);
-    };
-    let cannot = || format!("node {} cannot use its certificate", config.id);
-    let credentials = Credentials::load(files.clone()).or_fail(cannot)?;
-    let named = credentials.check_node(config.id.into(), ClusterId::from_name(&config.cluster));
-    match credentials.verify().and(named).or_fail(cannot) {
-        Err(failure) if strict && config.raft.transport.is_secure() => return Err(failure),
-        // Clients may accept a certificate that the other nodes reject.
-        Err(failure) if config.https && !config.raft.transport.is_secure() => {
-            tracing::warn!("{failure}; the admin API cannot reach other nodes with it");
-        }
-        Err(_) | Ok(()) => {}
-    }
-    Ok(Some(credentials))
 }
 
 /// Returns the description of the damage if the node repairs itself, and otherwise the failure.
@@ -295,29 +291,3 @@ async fn when_closed<T>(open: impl Fn() -> Result<T, OpenError>) -> Result<T, Op
 
 /// The time within which a stopped node closes its directory.
 const CLOSED_WITHIN: Duration = Duration::from_secs(5);
-
-/// Warns of settings that are risky.
-fn warn_of(parts: &Parts, config: &ServiceConfig) {
-    let id = config.id;
-    if parts.stores.is_none() && !config.raft.store.is_durable() {
-        tracing::warn!("node {id} keeps its log in memory: a restart loses its entries and votes");
-    }
-    if config.founders.is_some() && config.open {
-        tracing::warn!(
-            "anybody who reaches {} may read and change the data of node {id}: write https = true to require \
-             authentication",
-            config.http
-        );
-    }
-    if parts.transport.is_none() && !config.raft.transport.is_secure() {
-        let unused = match config.raft.tls {
-            Some(_) => ", and [raft.tls] is not used",
-            None => "",
-        };
-        tracing::warn!(
-            "node {id} talks to its peers in plain text (transport = \"{}\"){unused}: anyone with access to \
-             the network can read and forge its messages",
-            config.raft.transport
-        );
-    }
-}

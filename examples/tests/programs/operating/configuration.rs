@@ -153,7 +153,11 @@ fn a_server_reloads_exactly_the_keys_that_the_page_says() {
     let mut server = serve(&path).spawn().unwrap();
     let mut log = log_of(&mut server);
     log.find(|line| line.contains("is up")).unwrap();
-    for key in documented() {
+    // A lone node rejects the keys of a host.
+    for key in documented()
+        .iter()
+        .filter(|key| !key.path.starts_with("raft.host."))
+    {
         fs::write(&path, changed(&file, &key.path)).unwrap();
         kill_process(Pid::from_child(&server), Signal::HUP).unwrap();
         let line = log.find(|line| line.contains("reload: node 1")).unwrap();

@@ -1,0 +1,9 @@
+//! The application and the handles of a service with many groups.
+
+mod app;
+mod in_memory;
+mod replicas;
+
+pub use app::HostApp;
+pub use in_memory::TypedReplicas;
+pub use replicas::Replicas;

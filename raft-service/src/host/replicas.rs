@@ -1,0 +1,118 @@
+//! Finds and creates the replicas of a host for its routes.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use raft_admin::server::Problem;
+use raft_core::host::{GroupError, Host, HostEvent};
+use raft_core::id::GroupId;
+use raft_core::membership::Membership;
+use raft_core::sessions::{Proposer as _, SessionLimits};
+
+use crate::replica::Replica;
+
+/// The handle through which routes use the groups of the local host. A clone is a handle to the same host and sessions.
+#[derive(Clone)]
+pub struct Replicas(Arc<Shared>);
+
+struct Shared {
+    host: Host,
+    /// The hosts of the configuration file, or the reason why they cannot be a group's voters.
+    listed: Result<Membership, String>,
+    sessions: SessionLimits,
+    /// The replicas that a route has used. Each keeps its session for the next request.
+    used: Mutex<BTreeMap<GroupId, Replica>>,
+}
+
+impl Replicas {
+    pub(crate) fn new(
+        host: Host,
+        listed: Result<Membership, String>,
+        sessions: SessionLimits,
+    ) -> Self {
+        Self(Arc::new(Shared {
+            host,
+            listed,
+            sessions,
+            used: Mutex::default(),
+        }))
+    }
+
+    /// The host, to list and destroy groups, or to create one with a membership of your choice.
+    pub fn host(&self) -> &Host {
+        &self.0.host
+    }
+
+    /// The local replica of a group. Get it for each request, because a replica may restart or move to a different host.
+    ///
+    /// # Errors
+    /// A [`Problem`] with the status 404 if this host has no replica of the group, and 503 if the replica does not run.
+    /// The request is not forwarded to a different host.
+    pub async fn get(&self, group: GroupId) -> Result<Replica, Problem> {
+        if let Some(replica) = self.running(group) {
+            return Ok(replica);
+        }
+        let Some(summary) = self.host().group(group).await? else {
+            return Err(GroupError::Unknown(group).into());
+        };
+        // It may have started meanwhile.
+        self.running(group).ok_or_else(|| {
+            let reason = summary.problem.map(|it| format!(" ({it})")).unwrap_or_default();
+            Problem::unavailable(&format!(
+                "the replica of group {group} does not run on this host{reason}: try again, or ask a different host"
+            ))
+        })
+    }
+
+    /// Creates a group whose voters are all hosts in the `[peers]` tables, and returns its replica when it has a leader. Call
+    /// it once for a new id, on one host; all of them must run. See [`Host::create`].
+    ///
+    /// # Errors
+    /// A [`Problem`] for each [`GroupError`].
+    pub async fn create(&self, group: GroupId, label: &str) -> Result<Replica, Problem> {
+        let listed = self.0.listed.clone();
+        let membership = listed.map_err(GroupError::InvalidMembership)?;
+        self.host().create(group, membership).label(label).await?;
+        self.get(group).await
+    }
+
+    fn running(&self, group: GroupId) -> Option<Replica> {
+        let mut used = self.used();
+        if let Some(replica) = used.get(&group).filter(|it| !it.node().is_gone()) {
+            return Some(replica.clone());
+        }
+        used.remove(&group);
+        let replica = Replica::with_limits(self.host().node(group)?, self.0.sessions);
+        used.insert(group, replica.clone());
+        Some(replica)
+    }
+
+    /// Drops the handles of replicas as they stop, because a handle keeps a replica's files in use. Ends with the host.
+    pub(crate) async fn forget_stopped(&self) {
+        let (mut events, mut missed) = (self.host().events(), 0);
+        while let Some(event) = events.next().await {
+            if std::mem::replace(&mut missed, events.missed()) != missed {
+                self.used().retain(|_, replica| !replica.node().is_gone());
+            }
+            if let HostEvent::Stopped { group, .. } | HostEvent::Deleted(group) = event {
+                // If the replica has started again meanwhile, that costs one more session.
+                self.used().remove(&group);
+            }
+        }
+    }
+
+    pub(crate) fn forget_all(&self) {
+        self.used().clear();
+    }
+
+    fn used(&self) -> MutexGuard<'_, BTreeMap<GroupId, Replica>> {
+        self.0.used.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Replicas {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Replicas").field(self.host()).finish()
+    }
+}

@@ -1,0 +1,358 @@
+//! Whole servers in this process, with their files and their HTTP APIs.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{Path, Request, State};
+use axum::routing::put;
+use axum::{Json, Router};
+use raft_admin::http::HttpClient;
+use raft_admin::server::Problem;
+use raft_core::change::MembershipChange;
+use raft_core::id::{GroupId, NodeId};
+use raft_core::memory::{MemoryStores, Network};
+use raft_core::{EntryMeta, Membership};
+use tempfile::{TempDir, tempdir};
+use tokio::net::TcpSocket;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{interval, timeout};
+
+use crate::{Failure, Replicated, Service, TypedReplicas};
+
+const DEADLINE: Duration = Duration::from_secs(120);
+const GROUP: GroupId = GroupId::new(7);
+
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Tickets(u64);
+
+impl Replicated for Tickets {
+    type Command = ();
+    type Response = u64;
+
+    fn apply(&mut self, _: EntryMeta, (): ()) -> u64 {
+        self.0 += 1;
+        self.0
+    }
+}
+
+type Queues = TypedReplicas<Tickets>;
+
+fn routes(queues: Queues) -> Router {
+    let create = async |State(queues): State<Queues>, Path(id): Path<GroupId>| {
+        queues.create(id, "queue").await.map(drop)
+    };
+    let draw = async |State(queues): State<Queues>, Path(id): Path<GroupId>| {
+        let queue = queues.get(id).await?.with_timeout(DEADLINE);
+        Ok::<_, Problem>(Json(queue.execute(()).await?))
+    };
+    let queue = put(create).post(draw);
+    Router::new()
+        .route("/queues/{id}", queue)
+        .with_state(queues)
+}
+
+/// The files of hosts with ids from 1.
+struct Cluster {
+    place: TempDir,
+    network: Network,
+    /// They are bound and do not listen, so no other program gets their ports.
+    ports: Vec<TcpSocket>,
+}
+
+struct Server {
+    queues: Queues,
+    stop: oneshot::Sender<()>,
+    served: JoinHandle<Result<(), Failure>>,
+}
+
+impl Cluster {
+    /// `keys` end each file.
+    fn new(hosts: usize, keys: &str) -> Self {
+        let reserve = |_| {
+            let socket = TcpSocket::new_v4().unwrap();
+            socket.set_reuseaddr(true).unwrap();
+            socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+            socket
+        };
+        let cluster = Self {
+            place: tempdir().unwrap(),
+            network: Network::new(),
+            ports: (0..2 * hosts).map(reserve).collect(),
+        };
+        let mut peers = String::new();
+        for id in 1..=hosts {
+            let [raft, http] = cluster.addresses(id);
+            writeln!(peers, "peers.{id} = {{ raft = '{raft}', http = '{http}' }}").unwrap();
+        }
+        for id in 1..=hosts {
+            let [raft, http] = cluster.addresses(id);
+            let file = format!(
+                "cluster = 'orders'\nid = {id}\nhttp = '{http}'\n{peers}raft.listen = '{raft}'\nraft.transport = 'tcp'\n\
+                 raft.directory = 'data-{id}'\nraft.tuning.election_timeout = '2s'\n{keys}"
+            );
+            fs::write(cluster.file(id), file).unwrap();
+        }
+        cluster
+    }
+
+    /// For the other hosts, and for clients.
+    fn addresses(&self, id: usize) -> [String; 2] {
+        [2, 1].map(|back| self.ports[2 * id - back].local_addr().unwrap().to_string())
+    }
+
+    fn file(&self, id: usize) -> PathBuf {
+        self.place.path().join(format!("{id}.toml"))
+    }
+
+    /// Starts a host on the network in memory.
+    async fn start(&self, id: usize) -> Server {
+        let network = self.network.clone();
+        let in_memory = move |service: Service| {
+            service.transport(move |config| Ok(Box::new(network.transport(config.id))))
+        };
+        self.start_with(id, in_memory).await
+    }
+
+    async fn start_with(&self, id: usize, change: impl FnOnce(Service) -> Service) -> Server {
+        let (started, mut queues) = watch::channel(None);
+        let routes = move |queues: Queues| {
+            started.send_replace(Some(queues.clone()));
+            routes(queues)
+        };
+        let service = change(Service::host("test-queues", |_| Tickets(0), routes));
+        let (file, (stop, told)) = (self.file(id), oneshot::channel());
+        let served =
+            tokio::spawn(async move { service.serve(&file, async { drop(told.await) }).await });
+        let queues = queues.wait_for(Option::is_some).await.map(|it| it.clone());
+        let Ok(Some(queues)) = queues else {
+            panic!("{:?}", served.await);
+        };
+        Server {
+            queues,
+            stop,
+            served,
+        }
+    }
+
+    async fn send(&self, id: usize, method: &str, path: &str) -> (u16, String) {
+        let [_, http] = self.addresses(id);
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("http://{http}{path}"));
+        let answer = HttpClient::new()
+            .send(request.body(Body::empty()).unwrap())
+            .await;
+        let (head, body) = answer.unwrap().into_parts();
+        let body = to_bytes(body, 1 << 20).await.unwrap();
+        (
+            head.status.as_u16(),
+            String::from_utf8(body.into()).unwrap(),
+        )
+    }
+}
+
+impl Server {
+    async fn stop(self) {
+        drop((self.queues, self.stop));
+        self.served.await.unwrap().unwrap();
+    }
+}
+
+async fn until(mut condition: impl AsyncFnMut() -> bool) {
+    let mut ticks = interval(Duration::from_millis(20));
+    let waiting = async {
+        while !condition().await {
+            ticks.tick().await;
+        }
+    };
+    timeout(DEADLINE, waiting).await.unwrap();
+}
+
+#[tokio::test]
+async fn hosts_serve_their_groups_over_tcp_and_one_that_stops_transfers_its_leaderships_and_keeps_its_data()
+ {
+    let cluster = Cluster::new(3, "raft.host.groups_max = 1");
+    let start = async |id| cluster.start_with(id, |service| service).await;
+    let (one, two, three) = tokio::join!(start(1), start(2), start(3));
+    assert_eq!(cluster.send(1, "PUT", "/queues/7").await.0, 200);
+    until(async || two.queues.get(GROUP).await.is_ok()).await;
+    assert_eq!(
+        cluster.send(1, "POST", "/queues/7").await,
+        (200, "1".into())
+    );
+    assert_eq!(
+        cluster.send(2, "POST", "/queues/7").await,
+        (200, "2".into())
+    );
+    for (method, path, status, words) in [
+        ("PUT", "/queues/8", 409, "raise groups_max"),
+        ("POST", "/queues/8", 404, "no replica of group 8"),
+        ("POST", "/queues/x", 400, r#""code":"#),
+        ("GET", "/raft/groups", 200, r#""label":"queue""#),
+    ] {
+        let answer = cluster.send(1, method, path).await;
+        assert!(answer.0 == status && answer.1.contains(words), "{answer:?}");
+    }
+
+    let leadership = two.queues.get(GROUP).await.unwrap().node().watch();
+    let before = *leadership.borrow();
+    one.stop().await;
+    assert!(before.leader != Some(NodeId::new(1)) || leadership.borrow().term > before.term);
+    two.stop().await;
+    three.stop().await;
+
+    let (one, _two) = tokio::join!(start(1), start(2));
+    let queue = one.queues.get(GROUP).await.unwrap().with_timeout(DEADLINE);
+    assert_eq!(queue.read(|tickets| tickets.0).await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn routes_follow_a_replica_that_stops_restarts_and_is_destroyed() {
+    let cluster = Cluster::new(1, "");
+    let server = cluster.start(1).await;
+    let (queues, host) = (&server.queues, server.queues.host());
+    queues.create(GROUP, "").await.unwrap();
+    let draw = async || cluster.send(1, "POST", "/queues/7").await;
+    assert_eq!(draw().await, (200, "1".into()));
+    host.node(GROUP).unwrap().shutdown().await.unwrap();
+    assert_eq!(draw().await.0, 503);
+    for next in 2..4 {
+        host.restart(GROUP).await.unwrap();
+        assert_eq!(draw().await, (200, next.to_string()));
+        let queue = queues.get(GROUP).await.unwrap();
+        assert_eq!(queue.read(|tickets| tickets.0).await.unwrap(), next);
+    }
+    host.destroy(GROUP).await.unwrap();
+    assert_eq!(draw().await.0, 404);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn the_file_turns_on_backups_and_the_autopilot_which_asks_the_other_hosts() {
+    let keys = "raft.store = 'memory'\nautopilot = { mode = 'on', dead_after = '3s' }\n\
+                backup = { directory = 'backups', every = '1s' }";
+    let cluster = Cluster::new(4, keys);
+    let start = async |id| cluster.start(id).await;
+    let (one, two, three, _four) = tokio::join!(start(1), start(2), start(3), start(4));
+    let address = |id| cluster.addresses(id)[0].clone();
+    let voters = Membership::of_voters([(1, address(1)), (2, address(2)), (3, address(3))]);
+    let node = one
+        .queues
+        .host()
+        .create(GROUP, voters.unwrap())
+        .await
+        .unwrap();
+    until(async || {
+        let mut is_added = false;
+        for node in [&one, &two, &three]
+            .iter()
+            .filter_map(|it| it.queues.host().node(GROUP))
+        {
+            let spare = MembershipChange::new().add_learner(4, address(4));
+            is_added |= node.change_membership(spare).await.is_ok();
+        }
+        is_added
+    })
+    .await;
+    three.stop().await;
+    until(async || {
+        let membership = node.status().await.unwrap().raft.membership;
+        membership.is_voter(NodeId::new(4)) && !membership.contains(NodeId::new(3))
+    })
+    .await;
+    let folder = cluster.place.path().join("backups/g7");
+    until(async || fs::read_dir(&folder).is_ok_and(|mut files| files.next().is_some())).await;
+}
+
+#[tokio::test]
+async fn a_host_reloads_its_access_rule_and_applies_it_to_the_routes() {
+    use raft_admin::server::{Access, Tokens};
+    use rustix::process::{Signal, getpid, kill_process};
+
+    let cluster = Cluster::new(1, "raft.store = 'memory'\n");
+    let rule = |config: &crate::ServiceConfig| match config.limits.connections_max {
+        7 => Access::Tokens(Tokens {
+            operate: "secret".into(),
+            ..Tokens::default()
+        }),
+        _ => Access::Loopback,
+    };
+    let _server = cluster.start_with(1, |service| service.access(rule)).await;
+    assert_eq!(cluster.send(1, "POST", "/queues/7").await.0, 404);
+    let file = fs::read_to_string(cluster.file(1)).unwrap();
+    fs::write(cluster.file(1), file + "limits.connections_max = 7").unwrap();
+    kill_process(getpid(), Signal::HUP).unwrap();
+    until(async || cluster.send(1, "POST", "/queues/7").await.0 == 401).await;
+}
+
+#[tokio::test]
+async fn keys_and_parts_of_the_other_kind_of_service_are_rejected_with_the_fix() {
+    let host = || Service::host("test-queues", |_| Tickets(0), routes);
+    let lone = || Service::new("test-queues", Tickets::default, |_| Router::new());
+    let stores = |_: &_| Ok(MemoryStores::new().open());
+    for (service, keys, words) in [
+        (
+            host(),
+            "join = ['a:1']",
+            "join is for a service with one group",
+        ),
+        (host(), "others = []", "founders and others are for"),
+        (host(), "founders = ['a:1']", "founders and others are for"),
+        (host(), "recovery_epoch = 2", "recovery_epoch is for"),
+        (
+            host(),
+            "raft.host.groups_max = 0",
+            "groups_max must be at least 1",
+        ),
+        (
+            host(),
+            "raft.host.group_max = 9",
+            "did you mean `groups_max`?",
+        ),
+        (host().stores(stores), "", "use Service::host_store"),
+        (
+            lone(),
+            "raft.host.groups_max = 9",
+            "1.toml: [raft.host] is for a service with many",
+        ),
+        (
+            lone(),
+            "raft.host = {}",
+            "[raft.host] is for a service with many",
+        ),
+    ] {
+        let cluster = Cluster::new(1, keys);
+        let error = service.check(&cluster.file(1)).unwrap_err().to_string();
+        assert!(error.contains(words), "{error}");
+    }
+    let cluster = Cluster::new(2, "raft.host.log_bytes_max = '1GiB'");
+    let (path, file) = (
+        cluster.file(1),
+        fs::read_to_string(cluster.file(1)).unwrap(),
+    );
+    let without = |start| {
+        let lines: Vec<&str> = file.lines().filter(|it| !it.starts_with(start)).collect();
+        fs::write(&path, lines.join("\n")).unwrap();
+        host().check(&path).map_err(|error| error.to_string())
+    };
+    without("peers").unwrap();
+    assert!(
+        without("peers.1")
+            .unwrap_err()
+            .contains("list this host too")
+    );
+}
+
+#[tokio::test]
+async fn a_first_start_that_fails_leaves_no_directory() {
+    let cluster = Cluster::new(1, "");
+    let service: Service =
+        Service::open_host("test-queues", |_, _| Err(Failure::new("no database")));
+    let error = service.serve(&cluster.file(1), async {}).await.unwrap_err();
+    assert_eq!(error.to_string(), "no database");
+    assert!(!cluster.place.path().join("data-1").exists());
+}

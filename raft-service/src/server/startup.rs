@@ -1,0 +1,91 @@
+//! The steps of a start that a lone node and a host share.
+
+use std::sync::Arc;
+
+use raft_admin::failure::{Failure, OrFail};
+use raft_admin::http::Credentials;
+use raft_admin::terminal::say;
+use raft_backends::StoreConfig;
+use raft_core::id::ClusterId;
+use tokio::net::TcpListener;
+
+use crate::config::ServiceConfig;
+use crate::service::Parts;
+
+/// Loads the certificate, and opens the port for clients.
+pub(super) async fn bind(
+    config: &ServiceConfig,
+) -> Result<(Option<Arc<Credentials>>, TcpListener), Failure> {
+    // A first start records the cluster and the ID permanently. Later, the stores report a wrong one more exactly.
+    let is_first = StoreConfig::detect(&config.raft.directory).is_none();
+    let credentials = credentials(config, is_first)?;
+    let listener = TcpListener::bind(config.http.as_str())
+        .await
+        .or_fail(|| format!("cannot listen for clients on {}", config.http))?;
+    Ok((credentials, listener))
+}
+
+/// Says that the server is up.
+pub(super) fn announce(parts: &Parts, config: &ServiceConfig) {
+    tracing::info!(
+        "node {} of cluster {} is up: nodes on {}, clients on {}, data in {}",
+        config.id,
+        config.cluster,
+        config.raft.listen,
+        config.own_url(),
+        config.raft.directory.display()
+    );
+    if parts.prints_url {
+        let line = format!("node {} is up: {}/raft", config.id, config.own_url());
+        // The standard output may be a full pipe. Without a thread, only this line is lost.
+        let _ = std::thread::Builder::new().spawn(move || say(format_args!("{line}")));
+    }
+}
+
+/// Loads the certificate, if there is one. A transport verifies it too, so a fault is fatal here only if `strict`.
+pub(super) fn credentials(
+    config: &ServiceConfig,
+    strict: bool,
+) -> Result<Option<Arc<Credentials>>, Failure> {
+    let Some(files) = config.certificate_files() else {
+        return Ok(None);
+    };
+    let cannot = || format!("node {} cannot use its certificate", config.id);
+    let credentials = Credentials::load(files.clone()).or_fail(cannot)?;
+    let named = credentials.check_node(config.id.into(), ClusterId::from_name(&config.cluster));
+    match credentials.verify().and(named).or_fail(cannot) {
+        Err(failure) if strict && config.raft.transport.is_secure() => return Err(failure),
+        // Clients may accept a certificate that the other nodes reject.
+        Err(failure) if config.https && !config.raft.transport.is_secure() => {
+            tracing::warn!("{failure}; the admin API cannot reach other nodes with it");
+        }
+        Err(_) | Ok(()) => {}
+    }
+    Ok(Some(credentials))
+}
+
+/// Warns of settings that are risky.
+pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
+    let id = config.id;
+    if parts.has_configured_store() && !config.raft.store.is_durable() {
+        tracing::warn!("node {id} keeps its log in memory: a restart loses its entries and votes");
+    }
+    if config.founders.is_some() && config.open {
+        tracing::warn!(
+            "anybody who reaches {} may read and change the data of node {id}: write https = true to require \
+             authentication",
+            config.http
+        );
+    }
+    if parts.transport.is_none() && !config.raft.transport.is_secure() {
+        let unused = match config.raft.tls {
+            Some(_) => ", and [raft.tls] is not used",
+            None => "",
+        };
+        tracing::warn!(
+            "node {id} talks to its peers in plain text (transport = \"{}\"){unused}: anyone with access to \
+             the network can read and forge its messages",
+            config.raft.transport
+        );
+    }
+}
