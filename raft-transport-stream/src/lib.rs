@@ -46,7 +46,8 @@
 //! **Snapshots.** Each snapshot has a stream of its own, and is sent in chunks with offset and checksum. If
 //! the receiver has a part of it already, from a broken stream or from before a restart, only the rest is
 //! sent. The [rate](TransportConfig::snapshot_rate) and the [number](TransportConfig::snapshot_streams_max)
-//! of concurrent snapshots can be limited.
+//! of concurrent snapshots can be limited. Between hosts, a snapshot up to 64 KiB is one frame, and its stream then takes
+//! the next such snapshot.
 //!
 //! **Tasks.** Everything runs as tasks on the runtime on which the node started the transport; only the
 //! bytes of snapshots are read and written on threads that may block.

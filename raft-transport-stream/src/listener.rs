@@ -142,14 +142,30 @@ impl IncomingStreams {
             let group = is_of_group.then_some(link.local.group);
             current.insert(((hello.from.node, group), hello.lane), newest);
         }
-        let ended = tokio::select! {
-            // Checked first, so that no message of the older connection is read after one of the newer.
-            biased;
-            _ = replaced => Err(LinkError::Replaced),
-            ended = self.listen(&mut link, &hello) => ended,
-            () = progress.idle(context.config.idle_timeout.0) => {
-                Err(LinkError::TimedOut("a keepalive"))
+        let (idle, due) = (
+            progress.idle(context.config.idle_timeout.0),
+            link.renewals.clone().due(),
+        );
+        let served = async {
+            let first = tokio::select! {
+                // Checked first, so that no message of the older connection is read after one of the newer.
+                biased;
+                _ = replaced => Err(LinkError::Replaced),
+                ended = self.listen(&mut link, &hello) => ended,
+            };
+            let Some(first) = first? else {
+                return Ok(());
+            };
+            // From here on it serves all groups, so a connection for the group in its hello does not replace it.
+            tokio::select! {
+                ended = snapshot::receive_whole(context, &mut link, hello.from.node, first) => ended,
+                () = due => Err(LinkError::Refused(renewed())),
             }
+        };
+        let ended = tokio::select! {
+            biased;
+            ended = served => ended,
+            () = idle => Err(LinkError::TimedOut("a keepalive")),
         };
         if let Err(error) = ended {
             self.log(&from, Some(&hello), &error);
@@ -184,7 +200,12 @@ impl IncomingStreams {
         Ok(hello)
     }
 
-    async fn listen(&self, link: &mut Connection<'_>, hello: &Hello) -> Result<(), LinkError> {
+    /// Serves a lane until it ends, or until its first frame is a whole snapshot, which is returned.
+    async fn listen(
+        &self,
+        link: &mut Connection<'_>,
+        hello: &Hello,
+    ) -> Result<Option<Frame>, LinkError> {
         let due = link.renewals.clone().due();
         tokio::pin!(due);
         let config = &self.context.config;
@@ -209,7 +230,7 @@ impl IncomingStreams {
         loop {
             let frame = tokio::select! {
                 biased;
-                () = &mut due => return self.see_off(link, hello).await,
+                () = &mut due => return self.see_off(link, hello).await.map(|()| None),
                 frame = link.next_frame() => frame?,
             };
             if let Some(contact) = &contact {

@@ -21,6 +21,7 @@ use crate::context::Context;
 use crate::context::EpochWarnings;
 use crate::context::contacts::Contacts;
 use crate::context::snapshot_rate::SnapshotStreams;
+use crate::context::spare_streams::SpareStreams;
 use crate::listener::IncomingStreams;
 use crate::sender::Sender;
 use crate::sender::queue::Queue;
@@ -121,6 +122,7 @@ impl StreamTransport {
             counters: Arc::clone(&self.counters),
             tasks,
             snapshots: SnapshotStreams::new(&self.config),
+            spare_streams: SpareStreams::default(),
         });
         let callers = Arc::new(IncomingStreams::new(Arc::clone(&context)));
         context.tasks.spawn(callers.run());

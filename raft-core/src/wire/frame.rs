@@ -60,6 +60,8 @@ pub enum FrameKind {
     Envelope = 10,
     /// Between hosts: a message that concerns no single group ([`Frame::host_message`]).
     HostMessage = 11,
+    /// Between hosts: a small snapshot ([`super::WholeSnapshot`]).
+    WholeSnapshot = 12,
 }
 
 /// The largest frame that is accepted.
@@ -293,6 +295,7 @@ impl FrameKind {
             Self::SnapshotKept,
             Self::Envelope,
             Self::HostMessage,
+            Self::WholeSnapshot,
         ];
         let found = known.into_iter().find(|kind| *kind as u8 == number);
         found.unwrap_or(Self::Unknown)

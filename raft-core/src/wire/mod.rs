@@ -33,7 +33,8 @@
 //!
 //! **Hosts.** A lone node speaks protocol 3, in which a connection belongs to the group in the hello. A host also speaks
 //! [protocol 4](PROTOCOL_HOSTS): between two hosts, the lanes for messages serve all groups, and carry
-//! [`FrameKind::Envelope`] and [`FrameKind::HostMessage`] in place of [`FrameKind::Message`].
+//! [`FrameKind::Envelope`] and [`FrameKind::HostMessage`] in place of [`FrameKind::Message`]. A connection for
+//! snapshots may carry any number of [`WholeSnapshot`]s in place of one offer with its chunks.
 
 mod frame;
 mod handshake;
@@ -49,5 +50,6 @@ pub use handshake::{
     HANDSHAKE_LIMITS, Hello, Lane, PROTOCOL_HOSTS, PROTOCOL_MAX, PROTOCOL_MIN, Refusal,
     RefusalReason,
 };
+pub use host::WholeSnapshot;
 pub use out::OutBuffer;
 pub use snapshot::{SnapshotChunk, SnapshotOffer, SnapshotOutcome};

@@ -20,7 +20,7 @@ use raft_core::snapshot::ContentDigest;
 use raft_core::time::ClusterTime;
 use raft_core::wire::{
     Frame, FrameLimits, Hello, Lane, OutBuffer, Refusal, RefusalReason, SnapshotChunk,
-    SnapshotOffer,
+    SnapshotOffer, WholeSnapshot,
 };
 
 use crate::fixtures::{chained, hex, link, meta_of};
@@ -340,4 +340,49 @@ fn handshake_and_snapshot_frames_keep_their_format() {
     assert_eq!(frames[8].snapshot_kept().unwrap(), kept);
     let cases = cases.map(|(name, bytes)| (name.to_string(), bytes));
     compare("connection.hex", &cases.into());
+}
+
+#[test]
+fn the_frames_of_hosts_keep_their_format() {
+    let (local, data) = (hello().from, Bytes::from_static(b"state"));
+    let hello = Hello::of_host(local, NodeId::new(2), Lane::Control);
+    let append = message(Body::Append {
+        previous: LogId::ORIGIN,
+        entries: entries().into(),
+        commit: LogIndex::FIRST,
+    });
+    let whole = WholeSnapshot::new(local.epoch, offer(), data.clone());
+    let cases = [
+        ("hello of a host", bytes_of(|out| out.put_hello(&hello))),
+        (
+            "envelope",
+            bytes_of(|out| out.put_envelope(local.epoch, &append).unwrap()),
+        ),
+        (
+            "host message",
+            bytes_of(|out| out.put_host_message(data.clone()).unwrap()),
+        ),
+        (
+            "whole snapshot",
+            bytes_of(|out| out.put_whole_snapshot(local.group, whole.clone()).unwrap()),
+        ),
+    ];
+    let decode = |bytes: &[u8]| Frame::decode(bytes, FrameLimits::of_tail(1 << 20));
+    let frames = cases.each_ref().map(|(_, bytes)| decode(bytes).unwrap());
+    assert_eq!(frames[0].hello().unwrap(), hello);
+    assert_eq!(frames[1].envelope().unwrap(), (local.epoch, append));
+    assert_eq!(frames[2].host_message().unwrap(), data);
+    assert_eq!(frames[3].whole_snapshot().unwrap(), whole);
+    for (name, bytes) in &cases[1..] {
+        for at in 0..bytes.len() {
+            let mut changed = bytes.clone();
+            changed[at] ^= 1;
+            let is_read = |it: Frame| {
+                it.envelope().is_ok() || it.host_message().is_ok() || it.whole_snapshot().is_ok()
+            };
+            assert!(!decode(&changed).is_ok_and(is_read), "byte {at} of {name}");
+        }
+    }
+    let cases = cases.map(|(name, bytes)| (name.to_string(), bytes));
+    compare("hosts.hex", &cases.into());
 }

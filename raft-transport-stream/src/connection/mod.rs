@@ -125,7 +125,8 @@ impl<'a> Connection<'a> {
     pub(crate) fn buffered_frame(&mut self) -> Result<Option<Frame>, LinkError> {
         while let Some(frame) = Frame::take(&mut self.read, self.limits)? {
             match frame.kind() {
-                FrameKind::Envelope | FrameKind::HostMessage if !self.joins_hosts => {}
+                FrameKind::Envelope | FrameKind::HostMessage | FrameKind::WholeSnapshot
+                    if !self.joins_hosts => {}
                 FrameKind::Unknown => {}
                 _ => return Ok(Some(frame)),
             }

@@ -2,6 +2,7 @@
 
 pub(crate) mod contacts;
 pub(crate) mod snapshot_rate;
+pub(crate) mod spare_streams;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,6 +15,7 @@ use raft_core::transport::Inbox;
 use crate::config::TransportConfig;
 use crate::context::contacts::Contacts;
 use crate::context::snapshot_rate::SnapshotStreams;
+use crate::context::spare_streams::SpareStreams;
 use crate::stats::Counters;
 use crate::streams::Streams;
 use crate::streams::tasks::Tasks;
@@ -32,6 +34,7 @@ pub(crate) struct Context {
     pub(crate) counters: Arc<Counters>,
     pub(crate) tasks: Tasks,
     pub(crate) snapshots: SnapshotStreams,
+    pub(crate) spare_streams: SpareStreams,
     pub(crate) epoch_warnings: EpochWarnings,
 }
 

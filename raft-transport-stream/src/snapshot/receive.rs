@@ -4,11 +4,11 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use raft_core::id::NodeId;
+use raft_core::id::{GroupId, NodeId};
 use raft_core::snapshot::ContentDigest;
-use raft_core::transport::{IncomingSnapshot, SnapshotReceiver};
-use raft_core::wire::{Frame, FrameKind, RefusalReason, SnapshotOffer};
-use tokio::sync::mpsc;
+use raft_core::transport::{Inbox, IncomingSnapshot, SnapshotReceiver};
+use raft_core::wire::{Frame, FrameKind, RefusalReason, SnapshotOffer, WholeSnapshot};
+use tokio::sync::{SemaphorePermit, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
@@ -45,61 +45,107 @@ struct Receiving<'a, 'b> {
     told: u64,
 }
 
-/// Receives one snapshot from `peer`, and tells it the outcome.
+/// Receives one snapshot from `peer`, and tells it the outcome. If the first frame is a whole snapshot, returns it for
+/// [`receive_whole`] instead.
 pub(crate) async fn receive(
     context: &Context,
     link: &mut Connection<'_>,
     peer: NodeId,
-) -> Result<(), LinkError> {
+) -> Result<Option<Frame>, LinkError> {
     // The offer follows the hello at once. If its length is corrupt, both ends would wait for `idle_timeout`.
     let within = context.config.handshake_timeout.0;
     let Ok(frame) = timeout(within, link.next_frame()).await else {
         let text = format!("no snapshot offer within {within:?}");
         return Err(LinkError::refused(RefusalReason::TimedOut, &text));
     };
-    let offer = frame?.snapshot_offer()?;
-    let turns = &context.snapshots.incoming;
+    let frame = frame?;
+    if frame.kind() == FrameKind::WholeSnapshot {
+        return Ok(Some(frame));
+    }
+    let offer = frame.snapshot_offer()?;
+    let _turn = turn(context).await?;
+    let (description, group) = (offer.meta.to_string(), link.local.group);
+    let outcome = Receiving::new(context, link).run(peer, offer).await?;
+    note(context, (peer, group), &description, &outcome);
+    link.out.put_snapshot_outcome(group, &outcome.map(|_| ()))?;
+    link.finish().await;
+    Ok(None)
+}
+
+/// Receives whole snapshots from a host, beginning with the one in `frame`, until the connection ends.
+pub(crate) async fn receive_whole(
+    context: &Context,
+    link: &mut Connection<'_>,
+    peer: NodeId,
+    mut frame: Frame,
+) -> Result<(), LinkError> {
+    loop {
+        let (group, whole) = (frame.group(), frame.whole_snapshot()?);
+        let description = whole.offer.meta.to_string();
+        let replica = context.replica(group);
+        let outcome = match replica.filter(|(local, _)| local.epoch == whole.epoch) {
+            Some((_, inbox)) => {
+                let _turn = turn(context).await?;
+                let writing = tokio::task::spawn_blocking(move || write_whole(&inbox, peer, whole));
+                Receiving::new(context, link).wait(writing).await?
+            }
+            None => Err(format!(
+                "host {} runs no replica of group {group} in recovery epoch {}",
+                context.local.node, whole.epoch
+            )),
+        };
+        note(context, (peer, group), &description, &outcome);
+        link.out.put_snapshot_outcome(group, &outcome.map(|_| ()))?;
+        link.flush().await?;
+        frame = link.next_frame().await?;
+    }
+}
+
+/// The permission to receive one more snapshot.
+async fn turn(context: &Context) -> Result<SemaphorePermit<'_>, LinkError> {
+    let (turns, config) = (&context.snapshots.incoming, &context.config);
     let turn = match context.is_host {
         // Several hosts may have thousands of snapshots for this one, so it is normal that all turns are taken.
-        true => timeout(within, turns.acquire())
+        true => timeout(config.handshake_timeout.0, turns.acquire())
             .await
             .ok()
             .and_then(Result::ok),
         false => turns.try_acquire().ok(),
     };
-    let Some(_turn) = turn else {
-        let most = context.config.snapshot_streams_max;
+    turn.ok_or_else(|| {
+        let most = config.snapshot_streams_max;
         let text = format!("{most} snapshots are being received here, snapshot_streams_max");
-        let reason = RefusalReason::TooManyConnections;
-        return Err(LinkError::refused(reason, &text));
-    };
-    let description = offer.meta.to_string();
-    let mut receiving = Receiving {
-        context,
-        link,
-        written: Arc::default(),
-        told: 0,
-    };
-    let outcome = receiving.run(peer, offer).await?;
-    let (node, group) = (link.local.node, link.local.group);
-    match &outcome {
+        LinkError::refused(RefusalReason::TooManyConnections, &text)
+    })
+}
+
+/// Counts and logs an outcome.
+fn note(context: &Context, (peer, group): (NodeId, GroupId), description: &str, outcome: &Outcome) {
+    let node = context.local.node;
+    match outcome {
         Ok(Received::Durable) => {
             context.counters.snapshots_received.add(1);
             log_transfer!(info, context, group, %node, %peer, "received {description}");
         }
         Ok(Received::Unneeded) => {
-            log_transfer!(info, context, group, %node, %peer, "{description} is not needed")
+            log_transfer!(info, context, group, %node, %peer, "{description} is not needed");
         }
         Err(reason) => {
-            log_transfer!(warn, context, group, %node, %peer, "failed to receive {description}: {reason}")
+            log_transfer!(warn, context, group, %node, %peer, "failed to receive {description}: {reason}");
         }
     }
-    link.out.put_snapshot_outcome(group, &outcome.map(|_| ()))?;
-    link.finish().await;
-    Ok(())
 }
 
-impl Receiving<'_, '_> {
+impl<'a, 'b> Receiving<'a, 'b> {
+    fn new(context: &'a Context, link: &'a mut Connection<'b>) -> Self {
+        Self {
+            context,
+            link,
+            written: Arc::default(),
+            told: 0,
+        }
+    }
+
     async fn run(&mut self, peer: NodeId, offer: SnapshotOffer) -> Result<Outcome, LinkError> {
         let local = self.link.local;
         let replica = self.context.replica(local.group);
@@ -192,6 +238,18 @@ impl Receiving<'_, '_> {
                     self.link.flush().await?;
                 }
             }
+        }
+    }
+}
+
+/// Verifies and writes a whole snapshot. Blocks.
+fn write_whole(inbox: &Inbox, peer: NodeId, whole: WholeSnapshot) -> io::Result<Received> {
+    let receiver = inbox.receive_snapshot(peer, whole.offer.term, whole.offer.meta);
+    match receiver.map_err(io::Error::other)? {
+        SnapshotReceiver::Unneeded => Ok(Received::Unneeded),
+        SnapshotReceiver::Wanted(mut incoming) => {
+            incoming.take(0, &whole.data)?;
+            incoming.finish().map(|()| Received::Durable)
         }
     }
 }

@@ -1,23 +1,29 @@
 //! Sends a snapshot: reads it on a separate thread, and writes it to a connection of its own.
 
-use std::io;
+use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use raft_core::Identity;
 use raft_core::id::Term;
 use raft_core::membership::Peer;
 use raft_core::snapshot::ContentDigest;
 use raft_core::transport::{Inbox, OutboundSnapshot, SnapshotPart};
-use raft_core::wire::{Frame, FrameKind, FrameLimits, Lane, SnapshotChunk, SnapshotOffer};
+use raft_core::wire::{
+    Frame, FrameKind, FrameLimits, Lane, SnapshotChunk, SnapshotOffer, WholeSnapshot,
+};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::connection::{Connection, LinkError, Origin};
 use crate::context::Context;
+use crate::context::spare_streams::{Job, Transfer};
 
 /// The number of parts that are read ahead of the connection.
 const PARTS_AHEAD: usize = 4;
+/// The time that a connection waits for the next small snapshot.
+const SPARE_FOR: Duration = Duration::from_secs(1);
 
 /// A message of the receiver.
 enum Answer {
@@ -43,53 +49,171 @@ struct Sending<'a, 'b> {
 pub(crate) async fn send(
     context: Arc<Context>,
     (local, inbox): (Identity, Inbox),
-    to: Peer,
+    mut to: Peer,
     snapshot: OutboundSnapshot,
 ) {
+    let context = &*context;
+    let Ok(turn) = Arc::clone(&context.snapshots.outgoing)
+        .acquire_owned()
+        .await
+    else {
+        return; // The semaphore is never closed.
+    };
+    let seeks = context.is_host.then_some(local.group);
+    if to.address.is_empty() {
+        let contact = context.contacts.locating(to.id, seeks);
+        to.address = contact.other_than("").unwrap_or_default();
+    }
+    // At a low rate a chunk is smaller, so that the receiver is not kept waiting.
+    let chunk_bytes = context
+        .config
+        .paced_chunk_bytes(context.snapshots.pace.rate());
+    let is_small = snapshot.meta.size <= chunk_bytes.min(WholeSnapshot::BYTES_MAX).into();
     let (term, last) = (snapshot.term, snapshot.meta.id());
-    let outcome = match stream(&context, (local, &inbox), &to, snapshot).await {
-        Ok(()) => {
-            context.counters.snapshots_sent.add(1);
-            Ok(())
+    let transfer = Transfer {
+        local,
+        inbox,
+        to,
+        term,
+        last,
+    };
+    let job = Job {
+        transfer,
+        snapshot,
+        turn,
+    };
+    let job = match is_small {
+        true => context.spare_streams.hand_over(job),
+        false => Some(job),
+    };
+    let Some(job) = job else {
+        return;
+    };
+    let peer = (job.transfer.to.id, job.transfer.to.address.as_str());
+    let outcome = match context
+        .dial(Origin { local, seeks }, peer, Lane::Snapshot)
+        .await
+    {
+        Ok(mut link) => {
+            link.set_limits(FrameLimits::of_tail(0));
+            let _open = context.counters.outbound_open.raise();
+            if is_small && link.joins_hosts {
+                return send_small_ones(context, &mut link, job).await;
+            }
+            stream(context, &mut link, &job.transfer, job.snapshot).await
         }
         Err(error) => {
-            let (node, peer) = (context.local.node, to.id);
-            log_transfer!(warn, context, local.group, %node, %peer, address = to.address, "failed to send snapshot {last}: {error}");
-            Err(error.to_string())
+            drop(job.snapshot);
+            Err(error)
         }
     };
+    drop(job.turn);
+    report(context, job.transfer, outcome).await;
+}
+
+/// Counts and logs the outcome, and tells it to the replica.
+async fn report(context: &Context, transfer: Transfer, outcome: Result<(), LinkError>) {
+    let Transfer {
+        local,
+        inbox,
+        to,
+        term,
+        last,
+    } = transfer;
+    match &outcome {
+        Ok(()) => context.counters.snapshots_sent.add(1),
+        Err(error) => {
+            let (node, peer) = (local.node, to.id);
+            log_transfer!(warn, context, local.group, %node, %peer, address = to.address, "failed to send snapshot {last}: {error}");
+        }
+    }
+    let outcome = outcome.map_err(|error| error.to_string());
     // A node that has stopped needs no outcome.
     let _ = inbox.snapshot_sent(to.id, term, last, outcome).await;
 }
 
-async fn stream(
+/// Sends a snapshot as one frame, and then the small ones for the same host that follow soon.
+async fn send_small_ones(context: &Context, link: &mut Connection<'_>, mut job: Job) {
+    let renewed = link.renewals.clone().due();
+    tokio::pin!(renewed);
+    loop {
+        let outcome = tokio::select! {
+            // Checked first, or an endless series of snapshots would outlast the certificates.
+            biased;
+            () = &mut renewed => Err(LinkError::Renewed),
+            sent = send_whole(context, link, job.transfer.local, job.snapshot) => sent,
+        };
+        if let Err(error) = &outcome
+            && !matches!(error, LinkError::Snapshot(_))
+        {
+            link.conclude(error).await;
+            drop(job.turn);
+            return report(context, job.transfer, outcome).await;
+        }
+        // Offered first, so that the snapshot which gets the turn finds the connection.
+        let mut next = context.spare_streams.offer(&job.transfer.to);
+        drop(job.turn);
+        report(context, job.transfer, outcome).await;
+        let handed = tokio::select! {
+            biased;
+            handed = &mut next => handed.ok(),
+            // The receiver sends nothing now, unless it ends the connection.
+            _ = link.next_frame() => None,
+            () = &mut renewed => None,
+            () = sleep(SPARE_FOR) => None,
+        };
+        let Some(handed) = handed else {
+            next.close();
+            if let Ok(late) = next.try_recv() {
+                drop((late.snapshot, late.turn));
+                report(context, late.transfer, Err(LinkError::Closed)).await;
+            }
+            return link.finish().await;
+        };
+        job = handed;
+    }
+}
+
+/// After [`LinkError::Snapshot`] the connection can still be used.
+async fn send_whole(
     context: &Context,
-    (local, inbox): (Identity, &Inbox),
-    to: &Peer,
+    link: &mut Connection<'_>,
+    local: Identity,
     snapshot: OutboundSnapshot,
 ) -> Result<(), LinkError> {
-    let turn = context.snapshots.outgoing.acquire().await;
-    let _turn = turn.map_err(|_| LinkError::Stopped)?;
-    let seeks = context.is_host.then_some(local.group);
-    let address = match to.address.is_empty() {
-        true => context
-            .contacts
-            .locating(to.id, seeks)
-            .other_than("")
-            .unwrap_or_default(),
-        false => to.address.clone(),
-    };
-    let peer = (to.id, address.as_str());
-    let mut link = context
-        .dial(Origin { local, seeks }, peer, Lane::Snapshot)
-        .await?;
-    link.set_limits(FrameLimits::of_tail(0));
-    let _open = context.counters.outbound_open.raise();
+    let OutboundSnapshot { term, meta, data } = snapshot;
+    // One byte more, so that the reader reaches its end, where it verifies the bytes.
+    let mut data = data.take(meta.size + 1);
+    let reading = tokio::task::spawn_blocking(move || {
+        let mut bytes = Vec::new();
+        data.read_to_end(&mut bytes).map(|_| bytes)
+    });
+    let read = reading
+        .await
+        .unwrap_or_else(|error| Err(io::Error::other(error)));
+    let bytes = read.map_err(|error| LinkError::Snapshot(error.to_string()))?;
+    context.snapshots.pace.pass(bytes.len() as u64).await;
+    let whole = WholeSnapshot::new(local.epoch, SnapshotOffer { term, meta }, bytes.into());
+    link.out.put_whole_snapshot(local.group, whole)?;
+    link.flush().await?;
+    match answer(context, link).await? {
+        Answer::Ended(ended) => ended,
+        Answer::ContentDigest(_) => Err(LinkError::unexpected(FrameKind::SnapshotKept)),
+    }
+}
+
+/// Sends a snapshot in chunks.
+async fn stream(
+    context: &Context,
+    link: &mut Connection<'_>,
+    transfer: &Transfer,
+    snapshot: OutboundSnapshot,
+) -> Result<(), LinkError> {
     let mut sending = Sending {
         context,
-        inbox,
-        to,
-        link: &mut link,
+        inbox: &transfer.inbox,
+        to: &transfer.to,
+        link: &mut *link,
         term: snapshot.term,
         confirmed: Arc::default(),
     };
@@ -124,7 +248,7 @@ impl Sending<'_, '_> {
         };
         self.link.out.put_snapshot_offer(group, &offer)?;
         self.link.flush().await?;
-        let kept = match self.answer().await? {
+        let kept = match answer(self.context, self.link).await? {
             Answer::ContentDigest(kept) => kept,
             Answer::Ended(ended) => return ended,
         };
@@ -161,7 +285,7 @@ impl Sending<'_, '_> {
         self.link.out.put_snapshot_end(group);
         self.link.flush().await?;
         loop {
-            match self.answer().await? {
+            match answer(self.context, self.link).await? {
                 Answer::ContentDigest(kept) => self.confirm(kept),
                 Answer::Ended(ended) => return ended,
             }
@@ -192,18 +316,6 @@ impl Sending<'_, '_> {
         }
     }
 
-    /// Waits for the receiver's next message. A busy receiver sends signs of life.
-    async fn answer(&mut self) -> Result<Answer, LinkError> {
-        let idle_timeout = self.context.config.idle_timeout.0;
-        loop {
-            let frame = timeout(idle_timeout, self.link.next_frame()).await;
-            let frame = frame.map_err(|_| LinkError::TimedOut("the receiver's answer"))??;
-            if let Some(answer) = answer_in(&frame)? {
-                return Ok(answer);
-            }
-        }
-    }
-
     /// The outcome of the transfer, if the receiver has sent it already.
     async fn ended_already(&mut self) -> Result<Option<Result<(), LinkError>>, LinkError> {
         while let Some(answer) = self.answer_at_hand().await? {
@@ -223,6 +335,17 @@ impl Sending<'_, '_> {
             }
         }
         Ok(None)
+    }
+}
+
+/// Waits for the receiver's next message. A busy receiver sends signs of life.
+async fn answer(context: &Context, link: &mut Connection<'_>) -> Result<Answer, LinkError> {
+    loop {
+        let frame = timeout(context.config.idle_timeout.0, link.next_frame()).await;
+        let frame = frame.map_err(|_| LinkError::TimedOut("the receiver's answer"))??;
+        if let Some(answer) = answer_in(&frame)? {
+            return Ok(answer);
+        }
     }
 }
 

@@ -102,7 +102,7 @@ impl Transport for Faulty {
             .fetch_add(is_message.into(), Ordering::Relaxed);
         match (self.fault, &mut envelope) {
             (Fault::ForgetsTheEpoch, Envelope::Message { epoch, .. }) => {
-                *epoch = RecoveryEpoch::new(2)
+                *epoch = RecoveryEpoch::new(2);
             }
             (Fault::HasASmallQueue, _) if messages >= 4_096 => return,
             (Fault::LosesLargeHostMessages, Envelope::Host(data)) if data.len() > 65_536 => return,

@@ -31,6 +31,7 @@ fn the_inputs_of_connections_find_no_fault() {
     let seeds = vec![
         golden("connection", include_str!("../../golden/connection.hex")),
         golden("messages", include_str!("../../golden/messages.hex")),
+        golden("hosts", include_str!("../../golden/hosts.hex")),
     ];
     replay("wire", wire::run, &seeds);
 }

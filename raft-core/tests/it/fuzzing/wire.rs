@@ -63,6 +63,10 @@ fn encode_again(frame: &Frame) -> Result<(), FrameError> {
                 Ok(answer) => assert!(hello.confirm(&answer).is_ok()),
                 Err(refusal) => assert_printable(&refusal.text),
             }
+            match hello.answer_as_host(local) {
+                Ok(answer) => assert!(hello.confirm(&answer).is_ok()),
+                Err(refusal) => assert_printable(&refusal.text),
+            }
             out.put_hello(&hello);
             assert_eq!(sent(out).hello().unwrap(), hello);
         }
@@ -76,6 +80,21 @@ fn encode_again(frame: &Frame) -> Result<(), FrameError> {
             let message = frame.message()?;
             out.put_message(&message).unwrap();
             assert_eq!(sent(out).message().unwrap(), message);
+        }
+        FrameKind::Envelope => {
+            let (epoch, message) = frame.envelope()?;
+            out.put_envelope(epoch, &message).unwrap();
+            assert_eq!(sent(out).envelope().unwrap(), (epoch, message));
+        }
+        FrameKind::HostMessage => {
+            let data = frame.host_message()?;
+            out.put_host_message(data.clone()).unwrap();
+            assert_eq!(sent(out).host_message().unwrap(), data);
+        }
+        FrameKind::WholeSnapshot => {
+            let whole = frame.whole_snapshot()?;
+            out.put_whole_snapshot(group, whole.clone()).unwrap();
+            assert_eq!(sent(out).whole_snapshot().unwrap(), whole);
         }
         FrameKind::SnapshotOffer => {
             let offer = frame.snapshot_offer()?;
@@ -116,8 +135,11 @@ fn repair(mut bytes: &mut [u8]) {
         let tail_bytes = fit_length(bytes, 20, left - control_bytes);
         let tail_at = FRAME_HEADER_BYTES + control_bytes;
         let end = tail_at + tail_bytes;
-        if bytes[5] == FrameKind::SnapshotChunk as u8 && control_bytes >= 4 {
+        let is = |kind: FrameKind| bytes[5] == kind as u8;
+        if (is(FrameKind::SnapshotChunk) || is(FrameKind::HostMessage)) && control_bytes >= 4 {
             put_checksum(bytes, tail_at - 4, tail_at..end);
+        } else if is(FrameKind::WholeSnapshot) && control_bytes >= 12 {
+            put_checksum(bytes, FRAME_HEADER_BYTES + 8, tail_at..end);
         } else {
             repair_entries(&mut bytes[tail_at..end], |_| {});
         }

@@ -23,6 +23,8 @@ mod end;
 mod faults;
 mod flood;
 mod goodbyes;
+#[path = "../../../../raft-transport-tcp/tests/it/loopback/host_lanes.rs"]
+mod host_lanes;
 #[path = "../../../../raft-transport-tcp/tests/it/loopback/hosts.rs"]
 mod hosts;
 #[path = "../../../../raft-transport-tcp/tests/it/secure/identity.rs"]

@@ -15,7 +15,9 @@ use raft_core::memory::MemoryStores;
 use raft_core::message::{Body, Message, Round};
 use raft_core::store::SnapshotStore;
 use raft_core::time::ClusterTime;
-use raft_core::transport::{Inbound, Inbox, InboxReceiver, OutboundSnapshot, Transport};
+use raft_core::transport::{
+    HostIdentity, Inbound, Inbox, InboxReceiver, OutboundSnapshot, Transport,
+};
 use raft_core::wire::RefusalReason;
 use raft_transport_stream::AuthFailure;
 use tokio::sync::mpsc;
@@ -103,6 +105,32 @@ impl End {
         let transport = bind(&setup.listen, setup.config, local).unwrap();
         let (inbox, receiver) = Inbox::new(setup.inbox_bytes_max, Arc::clone(&setup.snapshots));
         transport.start(local, inbox.clone()).unwrap();
+        Self {
+            id,
+            transport,
+            inbox,
+            receiver,
+            snapshots: setup.snapshots,
+        }
+    }
+
+    /// Starts a host with replicas of these groups. They share one snapshot store.
+    pub(crate) fn host(id: u64, groups: &[u64], change: impl FnOnce(&mut TransportConfig)) -> Self {
+        let (setup, local) = (
+            Setup::with(|it| change(&mut it.config)),
+            identity(id, "test", 0),
+        );
+        let transport = kind::bind(&setup.listen, setup.config, local).unwrap();
+        let (inbox, receiver) = Inbox::for_host(setup.inbox_bytes_max);
+        let host = HostIdentity::new(local.cluster, local.node);
+        transport.start_host(host, inbox.clone()).unwrap();
+        for group in groups {
+            inbox.add_group(
+                identity(id, "test", *group),
+                1,
+                Arc::clone(&setup.snapshots),
+            );
+        }
         Self {
             id,
             transport,

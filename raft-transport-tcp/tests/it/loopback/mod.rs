@@ -13,6 +13,7 @@
 mod duplicates;
 mod end;
 mod faults;
+mod host_lanes;
 mod hosts;
 mod joining;
 pub(crate) mod kind;

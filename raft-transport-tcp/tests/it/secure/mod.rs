@@ -14,6 +14,8 @@ mod chains;
 mod end;
 #[path = "../loopback/faults.rs"]
 mod faults;
+#[path = "../loopback/host_lanes.rs"]
+mod host_lanes;
 #[path = "../loopback/hosts.rs"]
 mod hosts;
 mod identity;
