@@ -11,7 +11,7 @@ use raft_core::wire::{
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::unconstrained;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::auth_failure::HandshakeFailed;
 use crate::config::SNAPSHOT_CHUNK_BYTES_LIMIT;
@@ -40,6 +40,8 @@ const WAITING_ROOM: usize = 16;
 /// The pause after the system has refused to accept a connection, most likely because it has no file
 /// descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// If one read brings this many frames, more are probably waiting.
+const BACKLOG_FRAMES: usize = 32;
 
 impl IncomingStreams {
     pub(crate) fn new(context: Arc<Context>) -> Self {
@@ -134,19 +136,17 @@ impl IncomingStreams {
             node = %context.local.node, peer = %hello.from.node, %from, lane = ?hello.lane,
             "accepted"
         );
-        let (newest, replaced) = oneshot::channel();
-        {
-            let mut current = self.current();
-            current.retain(|_, replaces| !replaces.is_closed());
-            let is_of_group = !link.joins_hosts || hello.lane == Lane::Snapshot;
-            let group = is_of_group.then_some(link.local.group);
-            current.insert(((hello.from.node, group), hello.lane), newest);
-        }
         let (idle, due) = (
             progress.idle(context.config.idle_timeout.0),
             link.renewals.clone().due(),
         );
         let served = async {
+            if link.joins_hosts && hello.lane != Lane::Snapshot {
+                // A dialer gives up a new connection if the old one is answered after all. That one may hold the messages
+                // of many groups, so it stays until the new one is used.
+                link.input().await?;
+            }
+            let replaced = self.register(&link, &hello);
             let first = tokio::select! {
                 // Checked first, so that no message of the older connection is read after one of the newer.
                 biased;
@@ -171,6 +171,17 @@ impl IncomingStreams {
             self.log(&from, Some(&hello), &error);
             link.conclude(&error).await;
         }
+    }
+
+    /// Makes this the newest connection of its peer and lane. The result resolves when it no longer is.
+    fn register(&self, link: &Connection<'_>, hello: &Hello) -> oneshot::Receiver<()> {
+        let (newest, replaced) = oneshot::channel();
+        let is_of_group = !link.joins_hosts || hello.lane == Lane::Snapshot;
+        let group = is_of_group.then_some(link.local.group);
+        let mut current = self.current();
+        current.retain(|_, replaces| !replaces.is_closed());
+        current.insert(((hello.from.node, group), hello.lane), newest);
+        replaced
     }
 
     /// Records the dialer's address, and tells the node or host what the hello has shown.
@@ -227,6 +238,7 @@ impl IncomingStreams {
             .contacts
             .find((hello.from.node, link.lone_group()));
         let contact = contact.filter(|_| hello.lane == Lane::Control);
+        let mut next_sign = Instant::now();
         loop {
             let frame = tokio::select! {
                 biased;
@@ -237,6 +249,7 @@ impl IncomingStreams {
                 contact.heard().note(frame.kind());
             }
             self.take(link, hello, &frame).await?;
+            let mut backlog = 0_usize;
             while link.joins_hosts
                 && let Some(frame) = link.buffered_frame()?
             {
@@ -247,6 +260,16 @@ impl IncomingStreams {
                 // The runtime would let the task deliver about 100 messages for each turn of the host, which sends
                 // thousands. The size of one read bounds this loop.
                 unconstrained(self.take(link, hello, &frame)).await?;
+                backlog += 1;
+            }
+            // The dialer's request for a keepalive may be far behind, and it would replace a connection that works.
+            if backlog >= BACKLOG_FRAMES
+                && hello.lane == Lane::Control
+                && Instant::now() >= next_sign
+            {
+                next_sign = Instant::now() + config.answer_timeout.0 / 4;
+                link.out.put_ping(link.local.group);
+                link.flush().await?;
             }
         }
     }

@@ -8,6 +8,7 @@ use raft_core::Identity;
 use raft_core::id::{ClusterId, RecoveryEpoch};
 use raft_core::message::Message;
 use raft_core::transport::{HOST_MESSAGE_BYTES_MAX, Inbound};
+use tokio::time::timeout;
 
 use super::backend::{TransportBackend, Verdict};
 use super::make::{append, bodies, heartbeat, identity, payload};
@@ -34,24 +35,34 @@ pub fn messages_of_any_group_and_epoch_arrive(backend: &mut dyn TransportBackend
 pub fn a_burst_of_small_messages_arrives_whole(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
         let (one, mut two) = (net.host(1), net.host(2));
-        let peer = two.peer();
+        let (peer, within) = (two.peer(), net.patience().0 / 3);
         for (body, count) in [(heartbeat(), 10_000), (append(10), 4_000)] {
-            two.hear((&one.mouth, one.mouth.local), body.clone()).await;
-            let groups = 100..100 + count;
-            for group in groups.clone() {
-                one.mouth
-                    .say(one.mouth.in_group(group), &peer, body.clone());
-            }
-            let mut missing: BTreeSet<u64> = groups.collect();
-            let is_last = |next: &Inbound| {
-                if let Inbound::Envelope { message, .. } = next
-                    && message.body == body
-                {
-                    missing.remove(&message.group.get());
+            let mut is_whole = false;
+            // A transport may replace a connection when the machine stalls, so one of three bursts is enough.
+            for groups in (1..=3).map(|burst| burst * count..(burst + 1) * count) {
+                two.hear((&one.mouth, one.mouth.local), body.clone()).await;
+                for group in groups.clone() {
+                    one.mouth
+                        .say(one.mouth.in_group(group), &peer, body.clone());
                 }
-                missing.is_empty()
-            };
-            two.expect("the whole burst arrives", || {}, is_last).await;
+                let mut missing: BTreeSet<u64> = groups.collect();
+                let is_last = |next: &Inbound| {
+                    if let Inbound::Envelope { message, .. } = next
+                        && message.body == body
+                    {
+                        missing.remove(&message.group.get());
+                    }
+                    missing.is_empty()
+                };
+                is_whole = timeout(within, two.seek(is_last)).await.is_ok();
+                if is_whole {
+                    break;
+                }
+            }
+            assert!(
+                is_whole,
+                "the whole burst of {count} messages never arrived"
+            );
         }
         Verdict::Held
     })

@@ -163,7 +163,8 @@ impl Station {
         patience.wait(arrives, what).await;
     }
 
-    async fn seek(&mut self, mut is_it: impl FnMut(&Inbound) -> bool) {
+    /// Waits without a time limit until something arrives for which `is_it` is true.
+    pub(super) async fn seek(&mut self, mut is_it: impl FnMut(&Inbound) -> bool) {
         loop {
             let next = tokio::select! {
                 biased;

@@ -105,20 +105,33 @@ impl<'a> Connection<'a> {
             if let Some(frame) = self.buffered_frame()? {
                 return Ok(frame);
             }
-            if self.read.capacity() - self.read.len() < READ_BYTES_MIN {
-                self.read.reserve(READ_BYTES);
-            }
-            let read = match self.stream.read_buf(&mut self.read).await {
-                // TLS distinguishes these two ends of a stream; for frames they are the same.
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
-                read => read?,
-            };
-            if read == 0 {
-                return Err(LinkError::Closed);
-            }
-            self.context.counters.bytes_received.add(read);
-            self.progress.0.reads.fetch_add(1, Ordering::Relaxed);
+            self.fill().await?;
         }
+    }
+
+    /// Waits until there are bytes that no frame has taken yet.
+    pub(crate) async fn input(&mut self) -> Result<(), LinkError> {
+        match self.read.is_empty() {
+            true => self.fill().await,
+            false => Ok(()),
+        }
+    }
+
+    async fn fill(&mut self) -> Result<(), LinkError> {
+        if self.read.capacity() - self.read.len() < READ_BYTES_MIN {
+            self.read.reserve(READ_BYTES);
+        }
+        let read = match self.stream.read_buf(&mut self.read).await {
+            // TLS distinguishes these two ends of a stream; for frames they are the same.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+            read => read?,
+        };
+        if read == 0 {
+            return Err(LinkError::Closed);
+        }
+        self.context.counters.bytes_received.add(read);
+        self.progress.0.reads.fetch_add(1, Ordering::Relaxed);
+        Ok(())
     }
 
     /// The next frame, if it was read from the stream already.

@@ -104,7 +104,11 @@ impl Transport for Faulty {
             (Fault::ForgetsTheEpoch, Envelope::Message { epoch, .. }) => {
                 *epoch = RecoveryEpoch::new(2);
             }
-            (Fault::HasASmallQueue, _) if messages >= 4_096 => return,
+            (Fault::HasASmallQueue, Envelope::Message { message, .. })
+                if message.group.get() % 5_000 >= 4_096 =>
+            {
+                return;
+            }
             (Fault::LosesLargeHostMessages, Envelope::Host(data)) if data.len() > 65_536 => return,
             (Fault::HoldsHostMessagesBehindEntries, Envelope::Host(_)) if messages > 5 => return,
             (Fault::HidesLoneNodes, Envelope::Host(_)) => return,

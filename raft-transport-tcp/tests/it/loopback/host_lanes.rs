@@ -10,11 +10,11 @@ use raft_core::memory::MemoryStores;
 use raft_core::message::Message;
 use raft_core::transport::{Envelope, Inbound, Transport};
 use raft_core::units::HumanDuration;
-use raft_core::wire::{Lane, RefusalReason};
+use raft_core::wire::{FrameKind, Hello, Lane, RefusalReason};
 
 use super::snapshots::{meta, outbound, state};
 use super::strangers::Raw;
-use super::{End, Setup, heartbeat, identity};
+use super::{End, PATIENCE, Setup, heartbeat, identity};
 
 fn host(id: u64, groups: &[u64]) -> End {
     End::host(id, groups, |_| {})
@@ -156,7 +156,7 @@ async fn two_addresses_of_one_host_come_to_share_a_connection() {
         greet(&one, peer);
         greeted(&mut two).await;
     }
-    // The second connection has displaced the first.
+    // The second connection has replaced the first.
     one.counts(|stats| stats.outbound_open == 1).await;
     let before = one.transport.stats().dialed;
     for peer in peers.iter().cycle().take(20) {
@@ -212,6 +212,37 @@ async fn a_lone_node_ignores_the_frames_of_hosts() {
     })
     .await;
     assert_eq!(two.round().await, 8);
+}
+
+/// Plays host 1, which has dialed host 2.
+async fn raw_host(two: &End) -> Raw {
+    let hello = Hello::of_host(identity(1, "test", 0), NodeId::new(2), Lane::Control);
+    let mut raw = Raw::dial(two).await;
+    raw.say(|out| out.put_hello(&hello)).await;
+    assert!(raw.frame().await.hello().unwrap().is_of_host());
+    raw
+}
+
+#[tokio::test]
+async fn a_host_keeps_a_connection_until_its_successor_is_used() {
+    let mut two = host(2, &[]);
+    let (mut old, mut new) = (raw_host(&two).await, raw_host(&two).await);
+    for raw in [&mut old, &mut new] {
+        raw.say(|out| out.put_host_message(Bytes::new()).unwrap())
+            .await;
+        greeted(&mut two).await;
+    }
+    two.counts(|stats| stats.inbound_open == 1).await;
+}
+
+#[tokio::test]
+async fn a_host_that_reads_a_backlog_sends_a_keepalive_unasked() {
+    let two = host(2, &[]);
+    let mut raw = raw_host(&two).await;
+    raw.say(|out| (0..1_000).for_each(|_| out.put_host_message(Bytes::new()).unwrap()))
+        .await;
+    let frame = tokio::time::timeout(PATIENCE, raw.frame()).await;
+    assert_eq!(frame.unwrap().kind(), FrameKind::Ping);
 }
 
 #[tokio::test]
