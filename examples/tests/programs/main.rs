@@ -53,6 +53,7 @@ mod rolling;
 mod sampled;
 #[cfg(all(feature = "wal", feature = "tcp"))]
 mod service;
+mod shards;
 #[path = "../../../raft-conformance/tests/it/short_log.rs"]
 mod short_log;
 #[cfg(all(feature = "sqlite", feature = "wal", feature = "tcp"))]

@@ -1,0 +1,11 @@
+//! The example `shards`: its store in this process, and its demo.
+
+#[path = "../../../src/bin/shards/check/mod.rs"]
+mod check;
+mod cluster;
+#[cfg(all(feature = "wal", feature = "tcp"))]
+mod demo;
+mod faults;
+mod range;
+#[path = "../../../src/bin/shards/store/mod.rs"]
+mod store;
