@@ -56,7 +56,7 @@ pub(super) fn rebuild(
             rebuild.copy(*group)?;
         } else {
             tracing::debug!(%group, "the group has lost data, and begins a new incarnation");
-            rebuild.empty(*group, is_current)?;
+            rebuild.reset(*group, is_current)?;
             affected += 1;
         }
     }
@@ -134,7 +134,7 @@ impl Rebuild<'_> {
 
     /// Gives a group empty stores that record its former incarnations. `is_current` tells whether its stable records are the
     /// last that it has written.
-    fn empty(&mut self, group: GroupId, is_current: bool) -> Result<(), StoreError> {
+    fn reset(&mut self, group: GroupId, is_current: bool) -> Result<(), StoreError> {
         let record = self.old.catalog_record(group)?;
         let stable = self.old.look(group, |it| {
             decode_stable(&self.old.place, group, &it.stable)
