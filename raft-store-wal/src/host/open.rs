@@ -12,7 +12,7 @@ use super::frames::CommitStart;
 use super::log::Log;
 use super::rebuild::rebuild;
 use super::replay::{Replayed, replay};
-use super::rewrite::{finish_replacing, remove_directory};
+use super::rewrite::{abandon, finish_replacing, remove_directory};
 use super::snapshot_files::SnapshotFiles;
 use super::store::WalHostStore;
 use crate::config::WalConfig;
@@ -74,7 +74,8 @@ fn open(
     let (paths, lock) = prepare(directory, config)?;
     let (mut found, mut damage) = verify(&paths)?;
     if may_rebuild && let Some(error) = damage.take() {
-        rebuild(directory, &paths.main, found, &error.to_string(), config)?;
+        rebuild(directory, &paths.main, found, &error.to_string(), config)
+            .inspect_err(|_| abandon(&paths.main))?;
         if read_watermark(&paths).is_err_and(|error| error.is_damage()) {
             Watermark::create(&paths.watermark, &lock)?;
         }
@@ -126,7 +127,7 @@ fn prepare(directory: &Path, config: &WalConfig) -> Result<(Paths, DirectoryLock
     finish_replacing(&paths.main)?;
     if newest_head(&paths.main)?.map_or(!exists(&format)?, |head| !head.is_host) {
         settle_newest_segment(&paths.main)?;
-        adopt(directory, &paths, config, &lock)?;
+        adopt(directory, &paths, config, &lock).inspect_err(|_| abandon(&paths.main))?;
     }
     Ok((paths, lock))
 }

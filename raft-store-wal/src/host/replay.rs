@@ -135,7 +135,7 @@ impl Replay<'_> {
             Some((_, _, last, _)) if last.check == header.previous => {}
             Some(_) => self.start = None,
             None => {
-                self.start = start.filter(|_| self.check.is_none_or(|it| it == header.previous))
+                self.start = start.filter(|_| self.check.is_none_or(|it| it == header.previous));
             }
         }
         self.open.push((head, place, header, body));

@@ -104,6 +104,17 @@ fn complete(main: &Path) -> PathBuf {
     main.with_extension("wal.new")
 }
 
+/// Frees the space of a new log whose writing has failed, which it may have done for lack of space.
+pub(super) fn abandon(main: &Path) {
+    // Once the current log is moved away, the complete one is the only log.
+    let complete = main.exists().then(|| complete(main));
+    for path in complete.into_iter().chain([main.with_extension("wal.tmp")]) {
+        if let Err(error) = remove_directory(&path) {
+            tracing::warn!(%error, "failed to remove an unfinished copy of the log");
+        }
+    }
+}
+
 /// Moves the log `main` to `aside`, and the finished new log into its place.
 pub(super) fn replace(main: &Path, aside: &Path) -> Result<(), StoreError> {
     if exists(main)? {

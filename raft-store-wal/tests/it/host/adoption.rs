@@ -90,7 +90,10 @@ fn a_directory_that_cannot_be_adopted_is_unchanged() {
     ));
     let corrupt = Used::new(3);
     change(&corrupt.newest(), |bytes| bytes[4096 + 50] ^= 1);
+    let held = Used::new(3);
+    let _snapshots = held.open().snapshots;
     let cases = [
+        (held.path(), "snapshots"),
         (twice.path(), "both belong to group 7"),
         (per_group.path(), "DirectoryPerGroup"),
         (corrupt.path(), "corrupt"),
