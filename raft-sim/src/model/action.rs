@@ -4,6 +4,7 @@ use std::fmt;
 
 use raft_core::change::MembershipChange;
 use raft_core::id::NodeId;
+use raft_core::internal::Contact;
 use raft_core::membership::Membership;
 use raft_core::message::Body;
 
@@ -41,10 +42,12 @@ pub(super) enum What {
     Readds(u8),
     LosesDisk,
     GetsOldCopy,
+    /// Its host tells it this contact with the node at this position.
+    LearnsContact(u8, Contact),
 }
 
 /// The kinds of actions, by name.
-pub(super) const KINDS: [&str; 11] = [
+pub(super) const KINDS: [&str; 12] = [
     "election timeouts",
     "heartbeats",
     "deliveries",
@@ -56,6 +59,7 @@ pub(super) const KINDS: [&str; 11] = [
     "changes of membership",
     "new disks",
     "old copies of disks",
+    "changes of a contact",
 ];
 
 impl What {
@@ -73,6 +77,7 @@ impl What {
             Self::Removes(_) | Self::Adds(_) | Self::Readds(_) => 8,
             Self::LosesDisk => 9,
             Self::GetsOldCopy => 10,
+            Self::LearnsContact(..) => 11,
         }
     }
 
@@ -82,7 +87,8 @@ impl What {
             Self::Transfers(place)
             | Self::Removes(place)
             | Self::Adds(place)
-            | Self::Readds(place) => Some(place),
+            | Self::Readds(place)
+            | Self::LearnsContact(place, _) => Some(place),
             Self::Timeout
             | Self::Heartbeat
             | Self::Arrives(_)
@@ -121,6 +127,7 @@ impl What {
             }
             Self::LosesDisk => Stimulus::NewDisk(bounds.bootstraps().then(|| voters(bounds))),
             Self::GetsOldCopy => Stimulus::OldCopy,
+            Self::LearnsContact(place, contact) => Stimulus::Contact(node_at(place), contact),
         })
     }
 }
@@ -183,6 +190,13 @@ impl fmt::Display for Told<'_> {
             What::LosesDisk => write!(f, "node {node} restarts on a new, empty disk"),
             What::GetsOldCopy => write!(f, "node {node} restarts on an old copy of its disk"),
             What::Adds(place) => asked(f, "add voter", *place, ""),
+            What::LearnsContact(place, contact) => {
+                let peer = node_at(*place);
+                write!(
+                    f,
+                    "node {node}: the contact with node {peer} is {contact:?}"
+                )
+            }
         }
     }
 }

@@ -44,6 +44,9 @@ pub struct Bounds {
     /// node forgets no vote, and every other node has the entries that it forgets. So the copy is the disk
     /// at the node's last vote, and the action is tried only in such states. The default is 0.
     pub old_copies: u8,
+    /// The number of times that a host tells a node that a different one is delegated, down, or watched by heartbeats again,
+    /// whether or not that is true. The default is 0.
+    pub contacts: u8,
     /// Whether to check that the group recovers from every state. The messages in flight are lost, and all
     /// later ones arrive. Then every member must apply a new command and every voter must have its vote,
     /// unless a quorum of disks is lost. The [`Report`](super::Report)'s counts of node states, steps,
@@ -98,6 +101,7 @@ pub(super) struct Spent {
     pub(super) readditions: u8,
     pub(super) new_disks: u8,
     pub(super) old_copies: u8,
+    pub(super) contacts: u8,
 }
 
 impl Default for Bounds {
@@ -116,6 +120,7 @@ impl Default for Bounds {
             readditions: 0,
             new_disks: 0,
             old_copies: 0,
+            contacts: 0,
             liveness: false,
             snapshots: false,
             slow_disks: true,

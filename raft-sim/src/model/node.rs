@@ -12,6 +12,7 @@ use raft_core::consensus::{
 };
 use raft_core::entry::{Entries, Proposal};
 use raft_core::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
+use raft_core::internal::Contact;
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message};
 use raft_core::snapshot::SnapshotMeta;
@@ -72,6 +73,7 @@ pub(super) enum Stimulus {
     Propose(u8),
     Transfer(NodeId),
     Change(MembershipChange),
+    Contact(NodeId, Contact),
 }
 
 /// The writes that a crash keeps, although the node did not know that they were durable. Longer prefixes
@@ -320,6 +322,11 @@ impl Turn {
             }
             Stimulus::Transfer(to) => self.step(Event::TransferRequested(TransferTarget::Node(to))),
             Stimulus::Change(change) => self.step(Event::ChangeRequested(change)),
+            Stimulus::Contact(peer, contact) => {
+                self.node.raft.set_contact(self.node.now, peer, contact);
+                self.node.raft.check_state();
+                Ok(())
+            }
         }
     }
 
@@ -350,7 +357,9 @@ impl Turn {
             self.facts.push(Fact::Elected(after.term));
         }
         if after.committed > before.committed {
-            let decided = after.is_leader.then(|| [membership, raft.membership()]);
+            // A leader that commits its own removal may step down in the same step.
+            let has_led = after.is_leader || (before.is_leader && before.term == after.term);
+            let decided = has_led.then(|| [membership, raft.membership()]);
             self.facts.push(Fact::Committed {
                 from: before.committed,
                 through: after.committed,

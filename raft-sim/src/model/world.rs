@@ -1,6 +1,7 @@
 //! A state of the whole group in a few numbers, and the actions that are possible in it.
 
 use raft_core::id::NodeId;
+use raft_core::internal::Contact;
 
 use super::action::{Action, What, node_at, place_of};
 use super::bounds::{Bounds, NODES_MAX, Spent};
@@ -58,6 +59,7 @@ impl World {
             What::Readds(_) => spent.readditions += 1,
             What::LosesDisk => spent.new_disks += 1,
             What::GetsOldCopy => spent.old_copies += 1,
+            What::LearnsContact(..) => spent.contacts += 1,
             What::Arrives(_) | What::SyncsAll | What::SyncsFirst | What::MachineWorks => {}
         }
         let named = action.what.names().unwrap_or(action.actor);
@@ -121,6 +123,15 @@ impl World {
                 }
             }
         }
+        // Of the nodes that no action has concerned, only the first can be referred to.
+        let named = 0..bounds.nodes.min(self.met.max(actor + 1) + 1);
+        if spent.contacts < bounds.contacts {
+            for place in named.clone().filter(|place| *place != actor) {
+                for contact in [Contact::Plain, Contact::Delegated, Contact::Down] {
+                    may(What::LearnsContact(place, contact));
+                }
+            }
+        }
         if !node.is_leader() {
             return;
         }
@@ -130,9 +141,7 @@ impl World {
         if spent.proposals < bounds.proposals {
             may(What::Proposes(spent.proposals));
         }
-        // Of the nodes that no action has concerned, only the first can be referred to.
-        let met = self.met.max(actor + 1);
-        for place in 0..bounds.nodes.min(met + 1) {
+        for place in named {
             if spent.transfers < bounds.transfers && place != actor {
                 may(What::Transfers(place));
             }

@@ -220,3 +220,28 @@ fn a_group_is_bootstrapped_once_although_a_disk_is_lost() {
         bounds.new_disks = 1;
     });
 }
+
+#[test]
+fn any_contact_at_any_moment_breaks_nothing() {
+    let report = search(|bounds| {
+        small(bounds);
+        bounds.start = Start::Elected;
+        bounds.depth = sampled(5, 8);
+        bounds.timeouts = 2;
+        bounds.heartbeats = 1;
+        bounds.contacts = 2;
+    });
+    assert!(report.elections_most >= 2 && report.committed_most >= 3);
+}
+
+#[test]
+fn a_group_commits_once_its_contacts_are_true_again() {
+    search_with_liveness("changes of a contact", |bounds| {
+        bounds.start = Start::Elected;
+        bounds.depth = sampled(3, 5);
+        bounds.snapshots = true;
+        bounds.transfers = 1;
+        bounds.changes = 1;
+        bounds.contacts = 2;
+    });
+}

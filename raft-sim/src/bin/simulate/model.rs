@@ -152,6 +152,7 @@ fn bounds_text(bounds: &Bounds) -> String {
         (bounds.readditions, "readditions of a voter"),
         (bounds.new_disks, "new disks"),
         (bounds.old_copies, "old copies of disks"),
+        (bounds.contacts, "changes of a contact"),
     ];
     let switches = [
         (bounds.slow_disks, "slow disks"),

@@ -92,6 +92,9 @@ pub(super) struct ModelOptions {
     /// Restarts of a node on an old copy of its disk.
     #[arg(long, default_value_t = 0)]
     pub(super) old_copies: u8,
+    /// Changes of a node's contact with a different one, as a host makes them: delegated, down or plain.
+    #[arg(long, default_value_t = 0)]
+    pub(super) contacts: u8,
     /// Also check that the group commits from every state once its faults end.
     #[arg(long)]
     pub(super) liveness: bool,
@@ -138,6 +141,7 @@ impl ModelOptions {
         bounds.readditions = self.readditions;
         bounds.new_disks = self.new_disks;
         bounds.old_copies = self.old_copies;
+        bounds.contacts = self.contacts;
         bounds.liveness = self.liveness;
         bounds.snapshots = self.snapshots;
         bounds.slow_disks = !self.fast_disks;

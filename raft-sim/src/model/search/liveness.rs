@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 
 use raft_core::id::LogId;
+use raft_core::internal::Contact;
 use raft_core::membership::Membership;
 
 use super::super::action::{Action, What, place_of};
@@ -61,6 +62,7 @@ impl Search {
     }
 
     fn run_calmly(&mut self, world: &mut World, transfers: &[Id]) -> Held {
+        self.end_wrong_contacts(world)?;
         let arrivals = transfers.iter().filter_map(|id| self.arrival(*id));
         self.settle(world, arrivals.collect::<Vec<_>>())?;
         let (mut proposed, mut turn) = (None::<LogId>, 0);
@@ -103,6 +105,23 @@ impl Search {
                 format!("the group does not recover in {ROUNDS_MAX} rounds"),
             ),
         }
+    }
+
+    /// A contact may be wrong only for a bounded time (rule 196).
+    fn end_wrong_contacts(&mut self, world: &mut World) -> Held {
+        if world.spent.contacts == 0 {
+            return Ok(());
+        }
+        let nodes = self.bounds.nodes;
+        for actor in 0..nodes {
+            for peer in (0..nodes).filter(|peer| *peer != actor) {
+                self.step(
+                    world,
+                    action(actor, What::LearnsContact(peer, Contact::Plain)),
+                )?;
+            }
+        }
+        Ok(())
     }
 
     /// Takes these actions, and then delivers messages and completes jobs until none is left.
