@@ -3,7 +3,7 @@
 //! Handles of the replica, and snapshots that are still arriving, may outlast it. They must neither keep the store open nor
 //! write to it, because the group may be started again, or be deleted and created again.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::{fmt, io};
 
 use crate::id::{LogId, LogIndex};
@@ -13,34 +13,70 @@ use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 /// A snapshot store that fails every call once it is closed.
 pub struct Fence(Arc<Gate>);
 
-type Gate = RwLock<Option<Arc<dyn SnapshotStore>>>;
+struct Gate {
+    store: RwLock<Option<Arc<dyn SnapshotStore>>>,
+    sinks: Mutex<Vec<Weak<Slot>>>,
+}
+
+/// `None` once the sink has ended, or the fence is closed.
+type Slot = Mutex<Option<Box<dyn SnapshotSink>>>;
 
 struct FencedSink {
     gate: Arc<Gate>,
-    sink: Box<dyn SnapshotSink>,
+    sink: Arc<Slot>,
 }
 
 impl Fence {
     pub(super) fn around(store: Arc<dyn SnapshotStore>) -> Arc<Self> {
-        Arc::new(Self(Arc::new(RwLock::new(Some(store)))))
+        let (store, sinks) = (RwLock::new(Some(store)), Mutex::default());
+        Arc::new(Self(Arc::new(Gate { store, sinks })))
     }
 
-    /// Waits for the calls in progress, and drops the store.
+    /// Waits for the calls in progress, and drops the store and its sinks. A sink may hold the store's lock, and changes
+    /// files when it is dropped.
     pub fn close(&self) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = None;
+        let mut store = self.0.store.write().unwrap_or_else(PoisonError::into_inner);
+        for sink in lock(&self.0.sinks).drain(..).filter_map(|it| it.upgrade()) {
+            *lock(&sink) = None;
+        }
+        *store = None;
     }
 
     fn fenced(&self, sink: Box<dyn SnapshotSink>) -> Box<dyn SnapshotSink> {
-        let gate = Arc::clone(&self.0);
+        let (gate, sink) = (Arc::clone(&self.0), Arc::new(Mutex::new(Some(sink))));
+        let mut sinks = lock(&self.0.sinks);
+        sinks.retain(|it| it.strong_count() > 0);
+        sinks.push(Arc::downgrade(&sink));
         Box::new(FencedSink { gate, sink })
+    }
+}
+
+impl FencedSink {
+    fn with<T>(&self, call: impl FnOnce(&mut dyn SnapshotSink) -> io::Result<T>) -> io::Result<T> {
+        let called = pass(&self.gate, |_| match lock(&self.sink).as_mut() {
+            Some(sink) => call(sink.as_mut()),
+            None => Err(io::Error::other(closed())),
+        });
+        called.map_err(io::Error::other)?
+    }
+
+    fn end<T>(&self, call: impl FnOnce(Box<dyn SnapshotSink>) -> T) -> Result<T, StoreError> {
+        pass(&self.gate, |_| lock(&self.sink).take().map(call))?.ok_or_else(closed)
     }
 }
 
 /// Makes a call, unless the fence is closed. The fence stays open meanwhile.
 fn pass<T>(gate: &Gate, call: impl FnOnce(&dyn SnapshotStore) -> T) -> Result<T, StoreError> {
-    let store = gate.read().unwrap_or_else(PoisonError::into_inner);
-    let closed = || StoreError::misuse("the snapshot store", "its replica has stopped");
+    let store = gate.store.read().unwrap_or_else(PoisonError::into_inner);
     Ok(call(store.as_deref().ok_or_else(closed)?))
+}
+
+fn closed() -> StoreError {
+    StoreError::misuse("the snapshot store", "its replica has stopped")
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl SnapshotStore for Fence {
@@ -53,11 +89,11 @@ impl SnapshotStore for Fence {
     }
 
     fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        Ok(self.fenced(pass(&self.0, |store| store.create(header))??))
+        pass(&self.0, |store| Ok(self.fenced(store.create(header)?)))?
     }
 
     fn receive(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        Ok(self.fenced(pass(&self.0, |store| store.receive(meta))??))
+        pass(&self.0, |store| Ok(self.fenced(store.receive(meta)?)))?
     }
 
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
@@ -79,32 +115,38 @@ impl SnapshotStore for Fence {
 
 impl io::Write for FencedSink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        pass(&self.gate, |_| self.sink.write(bytes)).map_err(io::Error::other)?
+        self.with(|sink| sink.write(bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        pass(&self.gate, |_| self.sink.flush()).map_err(io::Error::other)?
+        self.with(|sink| sink.flush())
     }
 }
 
 impl SnapshotSink for FencedSink {
     fn kept(&self) -> ContentDigest {
-        self.sink.kept()
+        let sink = lock(&self.sink);
+        sink.as_ref().map_or(ContentDigest::NOTHING, |it| it.kept())
     }
 
     fn skip_held(&mut self) -> io::Result<Option<ContentDigest>> {
-        pass(&self.gate, |_| self.sink.skip_held()).map_err(io::Error::other)?
+        self.with(|sink| sink.skip_held())
     }
 
     fn finish(self: Box<Self>) -> Result<SnapshotMeta, StoreError> {
-        let Self { gate, sink } = *self;
-        pass(&gate, |_| sink.finish())?
+        self.end(SnapshotSink::finish)?
     }
 
     fn discard(self: Box<Self>) {
-        let Self { gate, sink } = *self;
         // After the close, the bytes may be those of a later replica.
-        let _ = pass(&gate, |_| sink.discard());
+        let _ = self.end(SnapshotSink::discard);
+    }
+}
+
+impl Drop for FencedSink {
+    /// Passes the gate, so that a close waits for the drop.
+    fn drop(&mut self) {
+        let _ = self.end(drop);
     }
 }
 
@@ -121,6 +163,7 @@ mod tests {
     use super::*;
     use crate::memory::MemoryStores;
     use crate::memory::fixtures::{header, link, meta_of};
+    use crate::store::FileSnapshotStore;
 
     #[test]
     fn a_closed_fence_drops_the_store_and_fails_every_call() {
@@ -148,5 +191,18 @@ mod tests {
         assert!(sink.write(b"more").is_err() && sink.flush().is_err());
         assert!(sink.finish().is_err());
         assert_eq!(store.list().unwrap(), []);
+    }
+
+    #[test]
+    fn a_sink_that_outlasts_its_replica_neither_locks_nor_changes_the_store() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || FileSnapshotStore::open(directory.path()).unwrap();
+        let header = header(link(1, 5, 0));
+        let fence = Fence::around(Arc::new(open()));
+        let old = fence.create(&header).unwrap();
+        fence.close();
+        let new = open().create(&header).unwrap();
+        drop(old);
+        new.finish().unwrap();
     }
 }

@@ -40,8 +40,8 @@ pub trait HostStore: Send + 'static {
     /// Opens the stores of a group that has a record. They are empty if the group is new or was erased. For many groups
     /// to be cheap, this should need no fsync, directory or file descriptor.
     ///
-    /// The caller has dropped the group's earlier stores and readers, and has staged all their writes. A snapshot's reader
-    /// or sink may still exist; it is only dropped.
+    /// The caller has dropped the group's earlier stores, log readers and snapshot sinks, and has staged all their
+    /// writes. A snapshot's reader may still exist.
     ///
     /// # Errors
     /// [`StoreError`] if this group cannot be opened.
