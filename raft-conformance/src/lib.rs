@@ -7,6 +7,7 @@
 //! | the backend can | implement | macros |
 //! |---|---|---|
 //! | open its stores | [`Backend`] | [`log_conformance!`](crate::log_conformance), [`stable_conformance!`](crate::stable_conformance), [`snapshot_conformance!`](crate::snapshot_conformance) |
+//! | open the store of a host | [`HostStoreBackend`] | [`host_store_conformance!`](crate::host_store_conformance) |
 //! | fail a sync when told | [`FaultyBackend`] | [`fault_conformance!`](crate::fault_conformance) |
 //! | show its files and open copies of them | [`FileBackend`] | [`file_conformance!`](crate::file_conformance), [`snapshot_file_conformance!`](crate::snapshot_file_conformance) |
 //! | store its files on a [`medium::Medium`] | [`CrashBackend`] | [`crash_conformance!`](crate::crash_conformance) |
@@ -175,8 +176,9 @@ pub use store::crash::CrashBackend;
 pub use store::disk;
 pub use store::faults::FaultyBackend;
 pub use store::files::{FileBackend, OnDirectory};
+pub use store::host_store::HostStoreBackend;
 pub use store::{Backend, command, directory, entries_after, sized, store_snapshot};
 pub use store::{
-    crash, faults, files, kill, kill_snapshots, log, medium, model, reading, snapshot,
+    crash, faults, files, host_store, kill, kill_snapshots, log, medium, model, reading, snapshot,
     snapshot_files, stable,
 };

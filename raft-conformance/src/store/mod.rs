@@ -9,6 +9,7 @@ pub mod disk;
 pub mod faults;
 pub mod files;
 mod history;
+pub mod host_store;
 pub mod kill;
 pub mod kill_snapshots;
 pub mod log;

@@ -4,6 +4,8 @@
 mod broken_stores;
 #[cfg(test)]
 mod broken_transports;
+#[cfg(test)]
+mod host_stores;
 mod quiet;
 mod sampled;
 mod short_log;

@@ -65,8 +65,12 @@ impl DirectoryPerGroup {
             );
             return Err(StoreError::misuse(root.display().to_string(), &detail));
         }
-        create_directory(&root.join(CATALOG))?;
-        create_directory(&root.join(GROUPS))?;
+        for folder in [CATALOG, GROUPS].map(|name| root.join(name)) {
+            create_directory(&folder)?;
+            // A killed process may have left names that are not durable yet, and the host relies on them from now on.
+            sync_directory(&folder)?;
+        }
+        sync_directory(&root)?;
         Ok(Self {
             root,
             open: Box::new(open),
@@ -81,7 +85,8 @@ impl DirectoryPerGroup {
     /// The groups that have an item in `folder`. A crash may leave other names.
     fn groups_in(&self, folder: &str) -> Result<Vec<GroupId>, StoreError> {
         let names = names(&self.root.join(folder))?;
-        let ids = names.iter().filter_map(|name| name.parse().ok());
+        let id = |name: &String| name.parse().ok().filter(|id: &u64| id.to_string() == *name);
+        let ids = names.iter().filter_map(id);
         Ok(ids.map(GroupId::new).collect())
     }
 

@@ -4,6 +4,7 @@
 mod broken;
 #[cfg(target_os = "linux")]
 mod disk;
+mod host;
 mod journal;
 mod lazy;
 mod log;
@@ -17,6 +18,7 @@ use raft_conformance::directory;
 use tempfile::TempDir;
 
 use self::broken::{Broken, Fault};
+use self::host::{Fault as HostFault, broken_host};
 use self::journal::{Fault as JournalFault, Journal};
 use self::lazy::{Fault as LazyFault, Lazy};
 use self::on_files::{on_files, open_snapshots};
@@ -150,6 +152,24 @@ fn of_readers_of_damage() -> Vec<Row> {
     ] }
 }
 
+fn of_hosts() -> Vec<Row> {
+    rows! { broken_host, HostFault, [
+        ListsAPhantom => host_store::a_new_host_store_has_no_groups,
+        CutsLongRecords => host_store::the_newest_record_of_each_group_outlives_reopening,
+        StagesNothing => host_store::one_commit_covers_the_staged_writes_of_all_groups,
+        StagesOnlyOnce => host_store::a_group_may_stage_many_times_before_a_commit,
+        RecordsWaitForTheCommit => host_store::a_sync_of_a_group_needs_no_commit,
+        OpeningDropsStagedWrites => host_store::a_group_that_is_opened_again_has_its_staged_writes,
+        CountsGroupsInEightBits => host_store::groups_do_not_touch_each_other,
+        ErasesNothing => host_store::erasing_removes_the_data_of_one_group_and_keeps_its_record,
+        ErasesTheNextGroupToo =>
+            host_store::erasing_removes_the_data_of_one_group_and_keeps_its_record,
+        ErasingNothingFails => host_store::erasing_a_group_without_data_does_nothing,
+        ErasesAtTheCommit => host_store::an_erased_group_begins_again_before_the_commit,
+        RecordsWaitForTheCommit => host_store::each_group_keeps_a_prefix_of_its_calls,
+    ] }
+}
+
 #[track_caller]
 fn check(rows: &[Row]) {
     let mut wrong = Vec::new();
@@ -182,6 +202,11 @@ fn every_broken_snapshot_store_is_found() {
 fn every_broken_journal_is_found() {
     check(&of_journals());
     check(&of_readers_of_damage());
+}
+
+#[test]
+fn every_broken_host_store_is_found() {
+    check(&of_hosts());
 }
 
 mod healthy {
@@ -230,6 +255,7 @@ fn every_property_has_its_broken_store() {
         include_str!("../../../src/store/crash.rs"),
         include_str!("../../../src/store/faults.rs"),
         include_str!("../../../src/store/files.rs"),
+        include_str!("../../../src/store/host_store/mod.rs"),
         include_str!("../../../src/store/log.rs"),
         include_str!("../../../src/store/model.rs"),
         include_str!("../../../src/store/reading.rs"),
@@ -241,10 +267,9 @@ fn every_property_has_its_broken_store() {
         .iter()
         .flat_map(|suite| suite.lines())
         .filter_map(|line| {
-            line.strip_prefix("pub fn ")?
-                .split_once("(backend: &mut dyn ")
+            let (name, rest) = line.strip_prefix("pub fn ")?.split_once('(')?;
+            (rest.is_empty() || rest.starts_with("backend: &mut dyn ")).then_some(name)
         })
-        .map(|(property, _)| property)
         .collect();
     let tables = [
         of_logs(),
@@ -252,6 +277,7 @@ fn every_property_has_its_broken_store() {
         of_snapshot_files(),
         of_journals(),
         of_readers_of_damage(),
+        of_hosts(),
     ];
     let rows: Vec<Row> = tables.into_iter().flatten().collect();
     let named: BTreeSet<&str> = rows.iter().map(|row| row.property).collect();

@@ -1,0 +1,129 @@
+//! One group of a host store, in the form that the suites for the stores of a lone node need.
+
+use std::fmt;
+
+use raft_core::entry::{Entries, Entry, LogOutline};
+use raft_core::id::{ChainLink, GroupId, LogIndex};
+use raft_core::store::{HostStore, LogBounds, LogReader, LogStore, StableKey, StoreError, Stores};
+
+use super::{HostStoreBackend, entries_of, vote_of};
+use crate::store::Backend;
+
+const TESTED: GroupId = GroupId::new(7);
+const NEIGHBORS: [GroupId; 2] = [GroupId::new(6), GroupId::new(8)];
+
+/// A [`Backend`] that opens one group [among others](among_others).
+pub struct AmongOthers<B>(B);
+
+impl<B: HostStoreBackend> AmongOthers<B> {
+    /// `backend` is new and empty.
+    pub fn new(backend: B) -> Self {
+        Self(backend)
+    }
+}
+
+impl<B: HostStoreBackend> Backend for AmongOthers<B> {
+    fn open(&mut self) -> Stores {
+        among_others(self.0.open()).expect("the group is opened")
+    }
+
+    /// The lone store's suite tests long logs.
+    fn long_log_entries(&self) -> usize {
+        5_000
+    }
+}
+
+impl<B> fmt::Debug for AmongOthers<B> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AmongOthers").finish_non_exhaustive()
+    }
+}
+
+/// The stores of one group of a host store that was just opened. Its two neighbors are filled at the first opening, and
+/// verified at every later one. The log's `sync` stages its calls and commits the host store, which stays open until the
+/// log is dropped.
+///
+/// # Errors
+/// Those of the store.
+///
+/// # Panics
+/// If a neighbor has changed.
+pub fn among_others(mut host: Box<dyn HostStore>) -> Result<Stores, StoreError> {
+    if host.catalog()?.iter().any(|(group, _)| *group == TESTED) {
+        for group in NEIGHBORS {
+            verify(group, &host.open(group)?)?;
+        }
+    } else {
+        for group in NEIGHBORS {
+            fill(group, host.as_mut())?;
+        }
+        host.commit()?;
+        host.put(TESTED, b"tested")?;
+        host.commit()?;
+    }
+    let stores = host.open(TESTED)?;
+    let log = stores.log;
+    let log = Box::new(Committing { log, host });
+    Ok(Stores { log, ..stores })
+}
+
+/// A crash may have interrupted an earlier attempt.
+fn fill(group: GroupId, host: &mut dyn HostStore) -> Result<(), StoreError> {
+    host.put(group, b"neighbor")?;
+    let mut stores = host.open(group)?;
+    let (vote, entries) = (vote_of(group.get()), entries_of(group.get()));
+    stores.stable.set_with_log(StableKey::HardState, &vote)?;
+    stores.log.truncate_suffix(LogIndex::FIRST)?;
+    stores.log.append(&entries)?;
+    stores.log.stage()
+}
+
+fn verify(group: GroupId, stores: &Stores) -> Result<(), StoreError> {
+    let vote = stores.stable.get(StableKey::HardState)?;
+    assert_eq!(vote, Some(vote_of(group.get())), "group {group}");
+    let range = stores.log.bounds()?.range();
+    assert!(!range.is_empty(), "group {group} has lost its entries");
+    let entries = stores.log.reader()?.read(range, usize::MAX)?;
+    assert_eq!(entries, entries_of(group.get()), "group {group}");
+    Ok(())
+}
+
+struct Committing {
+    log: Box<dyn LogStore>,
+    host: Box<dyn HostStore>,
+}
+
+impl LogStore for Committing {
+    fn bounds(&self) -> Result<LogBounds, StoreError> {
+        self.log.bounds()
+    }
+
+    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
+        self.log.append(entries)
+    }
+
+    fn append_shared(&mut self, entries: &Entries) -> Result<(), StoreError> {
+        self.log.append_shared(entries)
+    }
+
+    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
+        self.log.truncate_suffix(from)
+    }
+
+    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
+        self.log.purge_prefix(through)
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        self.log.stage()?;
+        self.host.commit()
+    }
+
+    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
+        self.log.reader()
+    }
+
+    fn outline(&mut self) -> Result<LogOutline, StoreError> {
+        self.log.outline()
+    }
+}

@@ -1,0 +1,358 @@
+//! Properties of the store that holds all groups of a host.
+//!
+//! ```
+//! use raft_core::memory::MemoryHostStores;
+//! use raft_core::store::HostStore;
+//!
+//! fn backend() -> impl FnMut() -> Box<dyn HostStore> {
+//!     let disk = MemoryHostStores::new();
+//!     move || {
+//!         disk.crash();
+//!         Box::new(disk.open())
+//!     }
+//! }
+//!
+//! raft_conformance::host_store_conformance!(backend());
+//! # fn main() {
+//! #     raft_conformance::host_store::a_new_host_store_has_no_groups(&mut backend());
+//! # }
+//! ```
+//!
+//! A store on files also passes [`among_others`] to the suites for corruption, kills and failing disks.
+
+#![expect(clippy::indexing_slicing, reason = "a property that fails panics")]
+
+mod among_others;
+mod prefixes;
+
+use std::collections::BTreeMap;
+use std::thread;
+
+use bytes::Bytes;
+use raft_core::entry::Entry;
+use raft_core::id::{ChainLink, GroupId};
+use raft_core::store::{HostStore, StableKey, Stores};
+
+pub use self::among_others::{AmongOthers, among_others};
+use super::calls::{append, assert_log, last_link, purge, sync, truncate};
+use super::{entries_after, store_snapshot};
+
+/// The host store to test. A closure that returns `Box<dyn HostStore>` implements this.
+pub trait HostStoreBackend {
+    /// Opens the store. It is empty at the first opening, and later contains everything that was made durable. The store
+    /// of an earlier opening, and those of its groups, are dropped before this is called. Simulate a power failure here if
+    /// you can.
+    fn open(&mut self) -> Box<dyn HostStore>;
+}
+
+impl<F: FnMut() -> Box<dyn HostStore>> HostStoreBackend for F {
+    fn open(&mut self) -> Box<dyn HostStore> {
+        self()
+    }
+}
+
+/// Makes a test for each property of a [`HostStore`](raft_core::store::HostStore), and runs the suites for logs, stable
+/// records and snapshots on one group [among others](crate::host_store::among_others). `$backend` makes a new, empty
+/// [`HostStoreBackend`](crate::HostStoreBackend).
+#[macro_export]
+macro_rules! host_store_conformance {
+    ($backend:expr) => {
+        $crate::conformance_tests! { host_store, $backend, [
+            a_new_host_store_has_no_groups,
+            the_newest_record_of_each_group_outlives_reopening,
+            one_commit_covers_the_staged_writes_of_all_groups,
+            a_group_may_stage_many_times_before_a_commit,
+            a_sync_of_a_group_needs_no_commit,
+            a_group_that_is_opened_again_has_its_staged_writes,
+            groups_do_not_touch_each_other,
+            erasing_removes_the_data_of_one_group_and_keeps_its_record,
+            erasing_a_group_without_data_does_nothing,
+            an_erased_group_begins_again_before_the_commit,
+            each_group_keeps_a_prefix_of_its_calls,
+        ] }
+        $crate::log_conformance!($crate::host_store::AmongOthers::new($backend));
+        $crate::stable_conformance!($crate::host_store::AmongOthers::new($backend));
+        $crate::snapshot_conformance!($crate::host_store::AmongOthers::new($backend));
+    };
+}
+
+/// The catalog is empty, also after a commit of nothing.
+pub fn a_new_host_store_has_no_groups(backend: &mut dyn HostStoreBackend) {
+    let mut host = Opened::new(backend);
+    assert_eq!(host.catalog, BTreeMap::new());
+    host.commit();
+    assert_eq!(host.reopen(backend).catalog, BTreeMap::new());
+}
+
+/// A record has from one byte to 1 MiB, and its group need not have been opened.
+pub fn the_newest_record_of_each_group_outlives_reopening(backend: &mut dyn HostStoreBackend) {
+    let mut host = Opened::new(backend);
+    for sizes in [[100, 1 << 20, 1, 7], [1, 30, 200, 7]] {
+        let mut expected = BTreeMap::new();
+        for (id, size) in GROUPS.into_iter().zip(sizes) {
+            let record = vec![id.to_le_bytes()[0]; size];
+            host.put(id, b"replaced before the commit");
+            host.put(id, &record);
+            expected.insert(id, Bytes::from(record));
+        }
+        host.commit();
+        host = host.reopen(backend);
+        let found: Vec<_> = host.catalog.iter().map(|(id, it)| (id, it.len())).collect();
+        assert!(host.catalog == expected, "groups and sizes: {found:?}");
+    }
+}
+
+/// Readers see the entries right after the commit, and so does the next opening.
+pub fn one_commit_covers_the_staged_writes_of_all_groups(backend: &mut dyn HostStoreBackend) {
+    let mut host = Opened::new(backend);
+    let groups = GROUPS.map(|id| host.filled(id));
+    host.commit();
+    for (id, stores) in GROUPS.into_iter().zip(groups) {
+        assert_filled(&stores, id);
+    }
+    let mut host = host.reopen(backend);
+    for id in GROUPS {
+        assert_filled(&host.open(id), id);
+    }
+}
+
+/// Later calls may truncate and purge entries that are only staged.
+pub fn a_group_may_stage_many_times_before_a_commit(backend: &mut dyn HostStoreBackend) {
+    let mut host = Opened::new(backend);
+    let mut stores = host.filled(1);
+    let mut entries = entries_of(1);
+    truncate(&mut stores, 4);
+    entries.truncate(3);
+    stage(&mut stores);
+    for term in [10, 11] {
+        let more = entries_after(last_link(&entries), term, 2);
+        append(&mut stores, &more);
+        entries.extend(more);
+        stage(&mut stores);
+    }
+    purge(&mut stores, entries[3].link());
+    vote(&mut stores, b"the last vote");
+    stage(&mut stores);
+    host.commit();
+    drop(stores);
+    let mut host = host.reopen(backend);
+    let stores = host.open(1);
+    assert_log(&stores, entries[3].link(), &entries[4..]);
+    assert_eq!(voted(&stores), Some(b"the last vote".to_vec()));
+}
+
+/// A replica syncs on a different thread while it starts. That covers its staged writes, and its record.
+pub fn a_sync_of_a_group_needs_no_commit(backend: &mut dyn HostStoreBackend) {
+    let mut host = Opened::new(backend);
+    let mut stores = host.filled(1);
+    thread::scope(|scope| drop(scope.spawn(move || sync(&mut stores))));
+    let mut host = host.reopen(backend);
+    assert_eq!(host.catalog, [(1, "replica".into())].into());
+    assert_filled(&host.open(1), 1);
+}
+
+/// A replica may restart before its last writes are committed.
+pub fn a_group_that_is_opened_again_has_its_staged_writes(backend: &mut dyn HostStoreBackend) {
+    let mut host = Opened::new(backend);
+    drop(host.filled(1));
+    let stores = host.open(1);
+    assert_eq!(voted(&stores), Some(vote_of(1)));
+    host.commit();
+    assert_filled(&stores, 1);
+}
+
+/// Appending, truncating, purging and snapshots concern one group, whatever the ids of its neighbors are.
+pub fn groups_do_not_touch_each_other(backend: &mut dyn HostStoreBackend) {
+    let mut host = Opened::new(backend);
+    let mut groups = GROUPS.map(|id| host.filled(id));
+    host.commit();
+    let replaced = entries_after(ChainLink::ORIGIN, 20, 9);
+    truncate(&mut groups[0], 1);
+    append(&mut groups[0], &replaced);
+    let end = last_link(&entries_of(GROUPS[2]));
+    store_snapshot(&groups[2], end);
+    purge(&mut groups[2], end);
+    groups.iter_mut().for_each(stage);
+    host.commit();
+    drop(groups);
+    let mut host = host.reopen(backend);
+    let groups = GROUPS.map(|id| host.open(id));
+    assert_log(&groups[0], ChainLink::ORIGIN, &replaced);
+    assert_filled(&groups[1], GROUPS[1]);
+    assert_log(&groups[2], end, &[]);
+    assert_filled(&groups[3], GROUPS[3]);
+    assert_eq!(groups.each_ref().map(snapshots), [0, 0, 1, 0]);
+}
+
+/// Log, stable records and snapshots are gone. The other groups keep theirs.
+pub fn erasing_removes_the_data_of_one_group_and_keeps_its_record(
+    backend: &mut dyn HostStoreBackend,
+) {
+    let mut host = Opened::new(backend);
+    for id in GROUPS {
+        store_snapshot(&host.filled(id), entries_of(id)[0].link());
+    }
+    host.commit();
+    for (erased, id) in GROUPS.into_iter().enumerate() {
+        host.put(id, b"tombstone");
+        host.erase(id);
+        host.commit();
+        host = host.reopen(backend);
+        assert_eq!(host.groups(), GROUPS);
+        assert_eq!(host.catalog[&id], "tombstone");
+        assert_empty(&host.open(id));
+        for &other in &GROUPS[erased + 1..] {
+            let stores = host.open(other);
+            assert_filled(&stores, other);
+            assert_eq!(snapshots(&stores), 1, "group {other}");
+        }
+    }
+}
+
+/// A start repeats an erasure that a crash may have interrupted.
+pub fn erasing_a_group_without_data_does_nothing(backend: &mut dyn HostStoreBackend) {
+    let mut host = Opened::new(backend);
+    host.put(1, b"tombstone");
+    for _ in 0..2 {
+        host.erase(1);
+        host.commit();
+        host = host.reopen(backend);
+        assert_eq!(host.groups(), [1]);
+    }
+    assert_empty(&host.open(1));
+}
+
+/// Writes from before the erasure do not come back, and the erasure does not remove later ones.
+pub fn an_erased_group_begins_again_before_the_commit(backend: &mut dyn HostStoreBackend) {
+    let mut host = Opened::new(backend);
+    let mut stores = host.filled(1);
+    let old = entries_of(1);
+    host.commit();
+    store_snapshot(&stores, old[3].link());
+    purge(&mut stores, old[0].link());
+    stage(&mut stores);
+    drop(stores);
+    host.erase(1);
+    let mut stores = host.open(1);
+    assert_empty(&stores);
+    let new = entries_after(ChainLink::ORIGIN, 30, 2);
+    append(&mut stores, &new);
+    stage(&mut stores);
+    store_snapshot(&stores, new[0].link());
+    host.commit();
+    drop(stores);
+    let mut host = host.reopen(backend);
+    let stores = host.open(1);
+    assert_log(&stores, ChainLink::ORIGIN, &new);
+    assert_eq!((voted(&stores), snapshots(&stores)), (None, 1));
+}
+
+/// Makes random calls on several groups, and closes the store at random moments, with or without a commit.
+pub fn each_group_keeps_a_prefix_of_its_calls(backend: &mut dyn HostStoreBackend) {
+    prefixes::run(backend);
+}
+
+/// Neighbors, ids with the same low byte, and both extremes.
+const GROUPS: [u64; 4] = [0, 1, 256, u64::MAX];
+
+/// An open store, with short forms of calls that must succeed.
+struct Opened {
+    store: Box<dyn HostStore>,
+    /// The catalog at the opening.
+    catalog: BTreeMap<u64, Bytes>,
+}
+
+impl Opened {
+    fn new(backend: &mut dyn HostStoreBackend) -> Self {
+        let store = backend.open();
+        let listed = store.catalog().expect("the catalog");
+        let mut catalog = BTreeMap::new();
+        for (group, record) in listed {
+            let earlier = catalog.insert(group.get(), record);
+            assert!(earlier.is_none(), "group {group} is listed twice");
+        }
+        Self { store, catalog }
+    }
+
+    /// Closes the store without a commit, and opens it again.
+    fn reopen(self, backend: &mut dyn HostStoreBackend) -> Self {
+        drop(self);
+        Self::new(backend)
+    }
+
+    fn groups(&self) -> Vec<u64> {
+        self.catalog.keys().copied().collect()
+    }
+
+    #[track_caller]
+    fn put(&mut self, id: u64, record: &[u8]) {
+        self.store.put(GroupId::new(id), record).expect("put");
+    }
+
+    #[track_caller]
+    fn open(&mut self, id: u64) -> Stores {
+        self.store.open(GroupId::new(id)).expect("open the group")
+    }
+
+    #[track_caller]
+    fn erase(&mut self, id: u64) {
+        self.store.erase(GroupId::new(id)).expect("erase");
+    }
+
+    #[track_caller]
+    fn commit(&mut self) {
+        self.store.commit().expect("commit");
+    }
+
+    /// Creates a group, and stages a vote and entries that no other group has.
+    #[track_caller]
+    fn filled(&mut self, id: u64) -> Stores {
+        self.put(id, b"replica");
+        let mut stores = self.open(id);
+        assert_empty(&stores);
+        vote(&mut stores, &vote_of(id));
+        append(&mut stores, &entries_of(id));
+        stage(&mut stores);
+        stores
+    }
+}
+
+fn entries_of(id: u64) -> Vec<Entry> {
+    entries_after(ChainLink::ORIGIN, 1 + id % 13, 5)
+}
+
+fn vote_of(id: u64) -> Vec<u8> {
+    format!("the vote of group {id}").into_bytes()
+}
+
+#[track_caller]
+fn assert_filled(stores: &Stores, id: u64) {
+    assert_eq!(voted(stores), Some(vote_of(id)), "group {id}");
+    assert_log(stores, ChainLink::ORIGIN, &entries_of(id));
+}
+
+#[track_caller]
+fn assert_empty(stores: &Stores) {
+    assert_eq!((voted(stores), snapshots(stores)), (None, 0));
+    assert_log(stores, ChainLink::ORIGIN, &[]);
+}
+
+#[track_caller]
+fn stage(stores: &mut Stores) {
+    stores.log.stage().expect("stage");
+}
+
+#[track_caller]
+fn vote(stores: &mut Stores, value: &[u8]) {
+    let set = stores.stable.set_with_log(StableKey::HardState, value);
+    set.expect("set");
+}
+
+#[track_caller]
+fn voted(stores: &Stores) -> Option<Vec<u8>> {
+    stores.stable.get(StableKey::HardState).expect("get")
+}
+
+fn snapshots(stores: &Stores) -> usize {
+    stores.snapshots.list().expect("list").len()
+}
