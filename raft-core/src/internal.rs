@@ -12,7 +12,7 @@ use crate::node::workers::log_reader::{self, Fetch, ReadJob};
 use crate::node::{BackupMeta, StartError};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{SnapshotView, StateMachine};
-use crate::store::{LogReader, Stores};
+use crate::store::{LogReader, StoreError, Stores};
 use crate::transport::IncomingSnapshot;
 
 pub use crate::checkpoint::store::NodeSnapshots;
@@ -100,4 +100,21 @@ pub fn fetch(log: &mut dyn LogReader, fetch: Fetch) -> Option<Completion> {
 pub fn describe_host_message(data: &[u8]) -> String {
     let heartbeat = HostHeartbeat::decode(data);
     heartbeat.map_or_else(|| format!("{data:02x?}"), |it| format!("{it:?}"))
+}
+
+/// Appends the checksum that all [records](crate::store::records) have.
+pub fn seal_record(name: &str, value: Vec<u8>) -> Vec<u8> {
+    crate::store::records::seal(name, value)
+}
+
+/// Verifies and removes the checksum of [`seal_record`].
+///
+/// # Errors
+/// [`StoreError::Damaged`].
+pub fn unseal_record<'a>(
+    place: &str,
+    name: &str,
+    sealed: &'a [u8],
+) -> Result<&'a [u8], StoreError> {
+    crate::store::records::unseal(place, name, sealed)
 }

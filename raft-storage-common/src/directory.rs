@@ -1,19 +1,21 @@
 //! Opens and rebuilds a node's data directory.
 
+use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use raft_core::internal::{WriteSize, record_format, with_reserve};
+use raft_core::internal::{WriteSize, host_format_files, record_format, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
-    DirectoryLock, FileSnapshotStore, Rebuild, SnapshotStore, StoreError, Stores, Watermark,
-    WatermarkRecord, create_directory, publish,
+    DirectoryLock, FileSnapshotStore, Rebuild, SnapshotStore, StoreError, Watermark,
+    WatermarkRecord, create_directory, publish, sync_directory,
 };
-
-use crate::engine::{Engine, stores};
 
 /// The name of the watermark's file.
 pub const WATERMARK: &str = "floor";
+
+/// The name of the directory of snapshots.
+pub(crate) const SNAPSHOTS: &str = "snapshots";
 
 /// The files of one kind of store. A store implements the first two functions, and calls the last two.
 pub trait Format: Sized {
@@ -52,14 +54,7 @@ pub trait Format: Sized {
         create_directory(directory)?;
         let lock = DirectoryLock::acquire(directory)?;
         record_format(directory)?;
-        let paths = Paths::new::<Self>(directory);
-        let rebuild = Rebuild::new(directory, &lock, Self::NAME, Self::COMPANIONS);
-        rebuild.finish(|stable| create_atomically(self, &paths, stable))?;
-        if !exists(&paths.main)? {
-            reject_if_used::<Self>(directory, &paths)?;
-            create_atomically(self, &paths, &StableRecords::new())?;
-        }
-        Ok((paths, lock))
+        Ok((prepare_locked(self, directory, &lock)?, lock))
     }
 
     /// Moves the store aside, and creates an empty one that records the node's former incarnations.
@@ -84,41 +79,6 @@ pub trait Format: Sized {
     }
 }
 
-/// A [`Format`] whose directory holds one group, in one [`Engine`]. A store implements the first function.
-pub trait SingleGroup: Format {
-    /// The open store.
-    type Engine: Engine;
-
-    /// Opens and verifies the files of a store that exists.
-    ///
-    /// # Errors
-    /// [`StoreError::Damaged`], [`StoreError::Io`].
-    fn open(&self, paths: &Paths, lock: DirectoryLock) -> Result<Self::Engine, StoreError>;
-
-    /// Opens the engine and the snapshots, and creates them if the directory is new.
-    ///
-    /// # Errors
-    /// Those of [`Format::prepare`] and [`Self::open`].
-    fn open_directory(
-        &self,
-        directory: &Path,
-    ) -> Result<(Self::Engine, FileSnapshotStore), StoreError> {
-        let (paths, lock) = self.prepare(directory)?;
-        let snapshots = FileSnapshotStore::open(&paths.snapshots)?.within(directory);
-        Ok((self.open(&paths, lock)?, snapshots))
-    }
-
-    /// Opens the stores. On a full disk it uses the directory's reserved space.
-    ///
-    /// # Errors
-    /// As [`Self::open_directory`].
-    fn open_stores(&self, directory: &Path) -> Result<Stores, StoreError> {
-        let open = || self.open_directory(directory);
-        let (engine, snapshots) = with_reserve(directory, WriteSize::Small, open)?;
-        stores(Arc::new(engine), Arc::new(snapshots))
-    }
-}
-
 /// The files of a store.
 #[derive(Debug)]
 pub struct Paths {
@@ -137,7 +97,7 @@ impl Paths {
         Self {
             main: directory.join(F::NAME),
             watermark: directory.join(WATERMARK),
-            snapshots: directory.join("snapshots"),
+            snapshots: directory.join(SNAPSHOTS),
             noun: F::NOUN,
         }
     }
@@ -197,6 +157,43 @@ pub fn exists(path: &Path) -> Result<bool, StoreError> {
     path.try_exists().map_err(StoreError::io(place, "look for"))
 }
 
+/// Completes an interrupted rebuild, and creates the store if the directory is new.
+pub(crate) fn prepare_locked<F: Format>(
+    format: &F,
+    directory: &Path,
+    lock: &DirectoryLock,
+) -> Result<Paths, StoreError> {
+    let paths = Paths::new::<F>(directory);
+    let rebuild = Rebuild::new(directory, lock, F::NAME, F::COMPANIONS);
+    rebuild.finish(|stable| create_atomically(format, &paths, stable))?;
+    if !exists(&paths.main)? {
+        reject_if_used::<F>(directory, &paths)?;
+        create_atomically(format, &paths, &StableRecords::new())?;
+    }
+    Ok(paths)
+}
+
+/// Whether the directory has the format of a host.
+pub(crate) fn is_of_host(directory: &Path) -> Result<bool, StoreError> {
+    let [host, _] = host_format_files(directory);
+    exists(&host)
+}
+
+/// Gives a locked directory the format of a host, durably.
+pub(crate) fn mark_as_host(directory: &Path) -> Result<(), StoreError> {
+    let [host, lone] = host_format_files(directory);
+    let place = |path: &Path| path.display().to_string();
+    with_reserve(directory, WriteSize::Small, || {
+        let created = File::create(&host).and_then(|file| file.sync_all());
+        created.map_err(StoreError::io(place(&host), "create"))?;
+        sync_directory(directory)
+    })?;
+    match fs::remove_file(&lone) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        done => done.map_err(StoreError::io(place(&lone), "remove")),
+    }
+}
+
 /// Creates the store under a temporary name, because a crash meanwhile could leave files that never open.
 fn create_atomically<F: Format>(
     format: &F,
@@ -213,6 +210,8 @@ fn create_atomically<F: Format>(
 fn reject_if_used<F: Format>(directory: &Path, paths: &Paths) -> Result<(), StoreError> {
     let trace = if exists(&paths.watermark)? {
         "its watermark (`floor`)"
+    } else if is_of_host(directory)? {
+        "the format file of a host"
     } else if !FileSnapshotStore::open(&paths.snapshots)?
         .list()?
         .is_empty()

@@ -41,6 +41,20 @@ pub trait Engine: fmt::Debug + Send + Sync + Sized + 'static {
         stable: Option<StableUpdate>,
     ) -> Result<(), StoreError>;
 
+    /// As [`Self::commit`], but the changes need not be durable before the host's next commit.
+    fn stage(
+        &self,
+        log: Option<WriteBuffer>,
+        stable: Option<StableUpdate>,
+    ) -> Result<(), StoreError> {
+        self.commit("fsync the log", log.as_ref(), stable)
+    }
+
+    /// Commits the changes that this group has staged, if there are any.
+    fn settle(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
     /// As [`LogReader::read`], from the latest commit.
     fn read(&self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError>;
 
@@ -108,13 +122,23 @@ impl<E: Engine> Shared<E> {
         // Locked during the commit, so that older records never overtake newer ones.
         let mut pending = self.pending();
         match (log, pending.take()) {
-            (None, None) => Ok(()),
+            (None, None) => self.engine.settle(),
             (log, stable) => self.engine.commit(operation, log, stable),
         }
     }
 
-    /// The link of a durable entry.
+    /// As [`Self::commit`], for [`Engine::stage`].
+    fn stage(&self, log: Option<WriteBuffer>) -> Result<(), StoreError> {
+        let mut pending = self.pending();
+        match (log, pending.take()) {
+            (None, None) => Ok(()),
+            (log, stable) => self.engine.stage(log, stable),
+        }
+    }
+
+    /// The link of an entry that is durable or staged.
     fn link(&self, index: LogIndex) -> Result<ChainLink, StoreError> {
+        self.engine.settle()?;
         match self.engine.read(index..index.next(), 1)?.first() {
             Some(entry) => Ok(entry.link()),
             None => Err(self.engine.load()?.0.missing(index, self.engine.place())),
@@ -163,6 +187,12 @@ impl<E: Engine> LogStore for Log<E> {
         self.shared.commit("fsync the log", changes)?;
         self.unsynced.committed();
         Ok(())
+    }
+
+    fn stage(&mut self) -> Result<(), StoreError> {
+        let empty = WriteBuffer::new(self.unsynced.bounds());
+        let changes = Some(std::mem::replace(&mut self.unsynced, empty));
+        self.shared.stage(changes.filter(|it| !it.is_empty()))
     }
 
     fn outline(&mut self) -> Result<LogOutline, StoreError> {

@@ -2,14 +2,20 @@
 //!
 //! [`Format`] creates and salvages its files, and gets the rules for opening and
 //! rebuilding a data directory. [`Engine`] commits and reads, and gets the log store and the stable store.
-//! [`SingleGroup`] joins the two for a store that holds one group.
+//! [`DatabaseFormat`] joins the two for a [`KeyedDatabase`], which also gets the store of a host.
 //!
 //! Only those crates of the same version may use this one. Anything in it may change in any release. To write a store
 //! of your own, use [`raft_core::store`].
 
+mod database;
 mod directory;
 mod engine;
 mod functions;
+mod host;
+mod open;
 
-pub use directory::{Format, Paths, SingleGroup, WATERMARK, exists};
+pub use database::{ALL_RECORDS, Commit, KeyedDatabase, LONE_KEY, Layout, Records};
+pub use directory::{Format, Paths, WATERMARK, exists};
 pub use engine::{Engine, StableUpdate, by_key, stores, upgrade};
+pub use host::HostDatabase;
+pub use open::DatabaseFormat;

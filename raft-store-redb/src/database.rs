@@ -9,20 +9,20 @@ use raft_core::entry::{Entry, LogOutline};
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
-    DirectoryLock, LogBounds, StoreError, SyncCounter, SyncMark, Watermark, WatermarkRecord,
-    WriteBuffer,
+    DirectoryLock, LogBounds, StoreError, SyncCounter, Watermark, WatermarkRecord,
 };
-use raft_storage_common::{Engine, StableUpdate};
+use raft_storage_common::{Commit, KeyedDatabase, LONE_KEY, Layout, Records};
 use redb::{Durability, ReadTransaction, ReadableDatabase, StorageBackend};
 
 use crate::config::RedbConfig;
 use crate::error::{Failure, guarded};
-use crate::tables::{self, ENTRIES, GROUP, RECORDS, VERSION};
+use crate::tables::{self, ENTRIES, RECORDS};
 use crate::verified::Verified;
 
 /// An open, verified database.
 pub(crate) struct Database {
     place: String,
+    layout: Layout,
     redb: redb::Database,
     /// Used only by the thread that commits.
     commits: Mutex<SyncCounter>,
@@ -42,12 +42,12 @@ pub(crate) fn create(
         let transaction = database.begin_write()?;
         transaction.open_table(ENTRIES)?;
         let mut table = transaction.open_table(RECORDS)?;
-        let store = records::encode_store(VERSION, 0);
+        let store = records::encode_store(Layout::Lone.version(), 0);
         table.insert(records::STORE, store.as_slice())?;
-        let log = records::encode_log(GROUP, LogBounds::default());
-        table.insert(records::log_name(GROUP).as_str(), log.as_slice())?;
-        let stable = records::encode_stable(place, GROUP, stable)?;
-        table.insert(records::stable_name(GROUP).as_str(), stable.as_slice())?;
+        let log = records::encode_log(LONE_KEY, LogBounds::default());
+        table.insert(records::log_name(LONE_KEY).as_str(), log.as_slice())?;
+        let stable = records::encode_stable(place, LONE_KEY, stable)?;
+        table.insert(records::stable_name(LONE_KEY).as_str(), stable.as_slice())?;
         drop(table);
         transaction.commit()?;
         database.close()?;
@@ -61,10 +61,11 @@ impl Database {
         place: String,
         backend: impl StorageBackend,
         config: &RedbConfig,
+        layout: Layout,
         lock: DirectoryLock,
         watermark: impl FnOnce(u64, &DirectoryLock) -> Result<Watermark, StoreError>,
     ) -> Result<Self, StoreError> {
-        let (redb, commits, bounds) = open_checked(&place, backend, config)?;
+        let (redb, commits, bounds) = open_checked(&place, backend, config, layout)?;
         let last = bounds.last;
         let commits = SyncCounter::open(
             &place,
@@ -73,6 +74,7 @@ impl Database {
         )?;
         Ok(Self {
             place,
+            layout,
             redb,
             commits: Mutex::new(commits),
             _lock: lock,
@@ -103,83 +105,84 @@ impl Database {
 }
 
 /// Opens an existing database and verifies all of it. Returns the number of commits and the bounds of the
-/// log too.
+/// log of [`LONE_KEY`] too.
 pub(crate) fn open_checked(
     place: &str,
     backend: impl StorageBackend,
     config: &RedbConfig,
+    layout: Layout,
 ) -> Result<(redb::Database, u64, LogBounds), StoreError> {
     guarded(place, "open", || {
         let redb = open_verified(place, backend, config)?;
         let transaction = redb.begin_read()?;
         let store = tables::record(&transaction, place, records::STORE)?;
-        let commits = records::decode_store(place, VERSION, &store)?;
-        let bounds = tables::bounds(&transaction, place)?;
-        tables::cross_check(&transaction, place, bounds)?;
+        let commits = layout.decode(place, &store)?.1;
+        let bounds = tables::bounds(&transaction, place, LONE_KEY)?;
+        // A host checks each log when it opens its group, so that an error concerns only that group.
+        if layout == Layout::Lone {
+            let count = tables::count_all(&transaction)?;
+            tables::cross_check(&transaction, place, LONE_KEY, bounds, count)?;
+        }
         drop(transaction);
         Ok((redb, commits, bounds))
     })
 }
 
-impl Engine for Database {
-    fn place(&self) -> &str {
+impl KeyedDatabase for Database {
+    fn name(&self) -> &str {
         &self.place
     }
 
-    fn group(&self) -> GroupId {
-        GROUP
+    fn record(&self, name: &str) -> Result<Vec<u8>, StoreError> {
+        self.view("read a record", |transaction, place| {
+            tables::record(transaction, place, name)
+        })
     }
 
-    fn load(&self) -> Result<(LogBounds, StableRecords), StoreError> {
-        let bounds = self.view("read the bounds", tables::bounds)?;
-        Ok((
-            bounds,
-            self.view("read the stable records", tables::stable_records)?,
-        ))
+    fn records(&self, names: Range<&str>) -> Result<Records, StoreError> {
+        self.view("read records", |transaction, _| {
+            tables::records_in(transaction, names)
+        })
     }
 
-    /// Commits one transaction, then raises the watermark.
-    fn commit(
+    fn check_log(&self, key: GroupId, bounds: LogBounds) -> Result<(), StoreError> {
+        self.view("read entries", |transaction, place| {
+            let count = tables::count(transaction, key)?;
+            tables::cross_check(transaction, place, key, bounds, count)
+        })
+    }
+
+    fn read_log(
         &self,
-        operation: &'static str,
-        log: Option<&WriteBuffer>,
-        stable: Option<StableUpdate>,
-    ) -> Result<(), StoreError> {
-        let mark = SyncMark {
-            last: log.map(|log| log.bounds().last),
-            sync_floor: log.is_some_and(WriteBuffer::purges),
-        };
+        key: GroupId,
+        range: Range<LogIndex>,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, StoreError> {
+        self.view("read entries", |transaction, place| {
+            tables::read_range(transaction, place, key, range, bytes_max)
+        })
+    }
+
+    fn outline_log(&self, key: GroupId) -> Result<LogOutline, StoreError> {
+        self.view("read entries", |transaction, _| {
+            tables::outline(transaction, key)
+        })
+    }
+
+    fn write(&self, operation: &'static str, commit: &Commit<'_>) -> Result<(), StoreError> {
         // A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing
         // more.
         let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
-        commits.commit(operation, mark, |number| {
+        commits.commit(operation, commit.mark(), |number| {
             guarded(&self.place, operation, || {
                 let mut transaction = self.redb.begin_write()?;
                 transaction.set_durability(Durability::Immediate)?;
-                let mut table = transaction.open_table(RECORDS)?;
-                if let Some(log) = log {
-                    tables::write_log(&transaction, &mut table, log)?;
-                }
-                if let Some((_, stable)) = &stable {
-                    table.insert(records::stable_name(GROUP).as_str(), stable.as_slice())?;
-                }
-                let store = records::encode_store(VERSION, number);
-                table.insert(records::STORE, store.as_slice())?;
-                drop(table);
+                let store = records::encode_store(self.layout.version(), number);
+                tables::write(&transaction, commit, &store)?;
                 transaction.commit()?;
                 Ok(())
             })
         })
-    }
-
-    fn read(&self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
-        self.view("read entries", |transaction, place| {
-            tables::read_range(transaction, place, range, bytes_max)
-        })
-    }
-
-    fn outline(&self) -> Result<LogOutline, StoreError> {
-        self.view("read entries", tables::outline)
     }
 }
 

@@ -30,12 +30,28 @@
 //! The values of `records` have checksums, see [`raft_core::store::records`], and so has the record of each
 //! entry. So every read notices a value that was altered, or stored under a different key. All three records
 //! exist from the creation of the database on, so a missing one is corruption and never "not yet set". Keys
-//! contain the group; so far there is only group 0.
+//! contain the group, which is 0 for a lone node.
 //!
 //! Calls of the log store are kept in memory until the sync. The sync is one transaction with one
 //! `fdatasync` (redb's one-phase commit), which removes ranges, inserts entries, and records the log's
 //! bounds and the commit's number. A term and vote that come with entries join that transaction. Any other stable
 //! record is a transaction of its own.
+//!
+//! # Many groups
+//!
+//! [`open_host`] keeps all groups of a host in one database, which then has version 2. A commit of the host is one
+//! transaction, and opening a group needs no file or fsync. A commit that purges entries also fsyncs the watermark.
+//!
+//! | place | difference from a lone node |
+//! |---|---|
+//! | `raft-format-3` | replaces `raft-format-2` before the first commit |
+//! | record `group/ID` | the group's record in the catalog |
+//! | record `host` | the number of groups, and the id of an adopted group. That group keeps key 0, and group 0 gets its key |
+//! | `snapshots/<key mod 256>/<key>/` | a group's snapshots, from its first one on. Those of key 0 are in `snapshots/` |
+//! | `rebuilding/` | exists while [`open_host_or_rebuild`] replaces the files |
+//!
+//! Corruption is detected as for a lone node. If it is found while the database opens, it concerns all groups. If it is
+//! found later, it stops the replica that reads it.
 //!
 //! # After a crash
 //!
@@ -105,4 +121,7 @@ mod tests;
 
 pub use config::RedbConfig;
 pub use deprecated::*;
-pub use open::{compact, open, open_or_rebuild, open_read_only, open_with, rebuild};
+pub use open::{
+    compact, open, open_host, open_host_or_rebuild, open_or_rebuild, open_read_only, open_with,
+    rebuild,
+};

@@ -9,12 +9,14 @@ use raft_core::entry::Entry;
 use raft_core::id::LogIndex;
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
-    DirectoryLock, LogReader, ReadOnlySnapshots, ReadOnlyStores, StoreError, Stores,
+    DirectoryLock, HostStore, LogReader, ReadOnlySnapshots, ReadOnlyStores, StoreError, Stores,
     WatermarkRecord,
 };
-use raft_storage_common::{Format, Paths, SingleGroup, by_key};
-use redb::ReadableDatabase;
+use raft_storage_common::{
+    ALL_RECORDS, DatabaseFormat, Format, LONE_KEY, Layout, Paths, Records, by_key,
+};
 use redb::backends::FileBackend;
+use redb::{ReadTransaction, ReadableDatabase};
 
 use crate::config::RedbConfig;
 use crate::database::{self, Database};
@@ -41,6 +43,44 @@ pub fn open_with(directory: impl AsRef<Path>, config: &RedbConfig) -> Result<Sto
     Redb(config).open_stores(directory.as_ref())
 }
 
+/// Opens the store of a [`Host`](raft_core::host::Host) in `directory`; creates it if it is new. All groups share one
+/// database, and a commit is one transaction with one fsync. See [Many groups](crate#many-groups).
+///
+/// Adopts the directory of a lone node. From the host's first commit on, [`open`] and earlier releases reject it.
+///
+/// ```no_run
+/// let store = raft_store_redb::open_host("data/node-1", &Default::default())?;
+/// # drop(store);
+/// # Ok::<(), raft_core::store::StoreError>(())
+/// ```
+///
+/// # Errors
+/// As [`open`]. [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone node's stores whose data was moved away, or
+/// did not arrive completely.
+pub fn open_host(
+    directory: impl AsRef<Path>,
+    config: &RedbConfig,
+) -> Result<impl HostStore + 'static, StoreError> {
+    Redb(config).open_host(directory.as_ref())
+}
+
+/// As [`open_host`], and rebuilds a corrupt database instead of failing.
+///
+/// The database and all snapshots move to `damaged-N` in the directory. **Every** group gets an empty log and a new
+/// incarnation, and is repaired from its other members; without them it stays unavailable. A group whose record is unreadable
+/// is missing until its leader creates the replica again. After a crash, the next opening completes the rebuild.
+///
+/// # Errors
+/// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. The corrupt directory of a
+/// lone node is not adopted, and stays [`StoreError::Damaged`].
+#[doc(alias = "repair")]
+pub fn open_host_or_rebuild(
+    directory: impl AsRef<Path>,
+    config: &RedbConfig,
+) -> Result<impl HostStore + 'static, StoreError> {
+    Redb(config).open_host_or_rebuild(directory.as_ref())
+}
+
 /// Opens the stores in `directory` for reading. No node may have them open, or can open them before the
 /// value is dropped. Several readers may open them at once.
 ///
@@ -56,7 +96,8 @@ pub fn open_read_only(
     let lock = DirectoryLock::share(directory.as_ref())?;
     let paths = Paths::new::<Redb<'_>>(directory.as_ref());
     let place = paths.place();
-    let (redb, commits, bounds) = database::open_checked(&place, overlay(&paths)?, config)?;
+    let (redb, commits, bounds) =
+        database::open_checked(&place, overlay(&paths)?, config, Layout::Lone)?;
     let last = bounds.last;
     paths.check_watermark(WatermarkRecord { commits, last })?;
     let records = guarded(&place, "read the stable records", || {
@@ -78,27 +119,37 @@ pub fn open_read_only(
 
 raft_storage_common::rebuild_functions!(RedbConfig, Redb);
 
-/// Shrinks the database in `directory`, which must not be open. redb uses the space of purged entries
+/// Shrinks the database of a lone node or a host in `directory`, which must not be open. redb uses the space of purged entries
 /// again, but does not give it back by itself. Returns whether the file became smaller.
 ///
 /// # Errors
 /// As [`open`].
 pub fn compact(directory: impl AsRef<Path>, config: &RedbConfig) -> Result<bool, StoreError> {
-    let (mut database, _) = Redb(config).open_directory(directory.as_ref())?;
-    database.compact()
+    Redb(config).open_database(directory.as_ref())?.compact()
 }
 
 struct Redb<'a>(&'a RedbConfig);
 
-impl SingleGroup for Redb<'_> {
-    type Engine = Database;
+impl DatabaseFormat for Redb<'_> {
+    type Database = Database;
 
-    fn open(&self, paths: &Paths, lock: DirectoryLock) -> Result<Database, StoreError> {
+    fn open(
+        &self,
+        paths: &Paths,
+        lock: DirectoryLock,
+        layout: Layout,
+    ) -> Result<Database, StoreError> {
         let backend = file_backend(&paths.main, File::options().read(true).write(true))?;
         let watermark = |commits, lock: &DirectoryLock| paths.open_watermark(commits, lock);
-        let database = Database::open(paths.place(), backend, self.0, lock, watermark)?;
+        let database = Database::open(paths.place(), backend, self.0, layout, lock, watermark)?;
         database.watch(&paths.main)?;
         Ok(database)
+    }
+
+    fn salvage_records(&self, paths: &Paths) -> Result<Records, StoreError> {
+        self.look_at(paths, |transaction, _| {
+            tables::records_in(transaction, ALL_RECORDS)
+        })
     }
 }
 
@@ -115,10 +166,21 @@ impl Format for Redb<'_> {
 
     /// Reads only the pages on the path to the stable records.
     fn salvage(&self, paths: &Paths) -> Result<StableRecords, StoreError> {
+        self.look_at(paths, tables::stable_records)
+    }
+}
+
+impl Redb<'_> {
+    /// Reads from a corrupt database, without verifying or changing it.
+    fn look_at<T>(
+        &self,
+        paths: &Paths,
+        read: impl FnOnce(&ReadTransaction, &str) -> Result<T, Failure>,
+    ) -> Result<T, StoreError> {
         let (place, overlay) = (paths.place(), overlay(paths)?);
         guarded(&place, "read", || {
             let database = database::builder(self.0).create_with_backend(overlay)?;
-            tables::stable_records(&database.begin_read()?, &place)
+            read(&database.begin_read()?, &place)
         })
     }
 }
@@ -144,7 +206,13 @@ struct ReadOnlyLog {
 impl LogReader for ReadOnlyLog {
     fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
         guarded(&self.place, "read entries", || {
-            tables::read_range(&self.redb.begin_read()?, &self.place, range, bytes_max)
+            tables::read_range(
+                &self.redb.begin_read()?,
+                &self.place,
+                LONE_KEY,
+                range,
+                bytes_max,
+            )
         })
     }
 }

@@ -12,10 +12,9 @@ use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
-    DirectoryLock, LogBounds, StoreError, SyncCounter, SyncMark, Watermark, WatermarkRecord,
-    WriteBuffer,
+    DirectoryLock, LogBounds, StoreError, SyncCounter, Watermark, WatermarkRecord,
 };
-use raft_storage_common::{Engine, StableUpdate};
+use raft_storage_common::{Commit, KeyedDatabase, LONE_KEY, Layout, Records};
 use rocksdb::{
     BottommostLevelCompaction, ColumnFamilyDescriptor, CompactOptions, DB, DBRecoveryMode,
     FlushOptions, Options, properties,
@@ -24,8 +23,8 @@ use rocksdb::{
 use crate::config::RocksdbConfig;
 use crate::error::{Failure, guarded};
 use crate::transaction::{
-    ENTRIES, GROUP, Outcome, RECORDS, ReadTransaction, VERSION, WriteTransaction, bounds,
-    cross_check, entry_key, family, read_range, record, stable_records,
+    ENTRIES, Outcome, RECORDS, ReadTransaction, WriteTransaction, bounds, cross_check, entry_key,
+    family, read_range, record, records_in,
 };
 use crate::verified;
 
@@ -35,6 +34,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(1);
 /// An open, verified database.
 pub(crate) struct Database {
     place: String,
+    layout: Layout,
     rocks: DB,
     /// Used only by the thread that commits.
     commits: Mutex<SyncCounter>,
@@ -58,11 +58,14 @@ pub(crate) fn create(
         options.set_error_if_exists(true);
         let rocks = open_families(path, &options, config)?;
         let mut transaction = WriteTransaction::new(&rocks, &place)?;
-        transaction.put_record(records::STORE, &records::encode_store(VERSION, 0));
-        let log = records::encode_log(GROUP, LogBounds::default());
-        transaction.put_record(&records::log_name(GROUP), &log);
-        let stable = records::encode_stable(&place, GROUP, stable)?;
-        transaction.put_record(&records::stable_name(GROUP), &stable);
+        transaction.put_record(
+            records::STORE,
+            &records::encode_store(Layout::Lone.version(), 0),
+        );
+        let log = records::encode_log(LONE_KEY, LogBounds::default());
+        transaction.put_record(&records::log_name(LONE_KEY), &log);
+        let stable = records::encode_stable(&place, LONE_KEY, stable)?;
+        transaction.put_record(&records::stable_name(LONE_KEY), &stable);
         match transaction.commit()? {
             Outcome::Committed => Ok(()),
             Outcome::Refused => Err(Failure::Background),
@@ -75,6 +78,7 @@ impl Database {
     pub(crate) fn open(
         path: &Path,
         config: &RocksdbConfig,
+        layout: Layout,
         lock: DirectoryLock,
         watermark: impl FnOnce(u64, &DirectoryLock) -> Result<Watermark, StoreError>,
     ) -> Result<Self, StoreError> {
@@ -84,9 +88,12 @@ impl Database {
             let rocks = open_families(path, &config.options(), config)?;
             let transaction = ReadTransaction::new(&rocks, &place)?;
             let store = record(&transaction, &place, records::STORE)?;
-            let commits = records::decode_store(&place, VERSION, &store)?;
-            let bounds = bounds(&transaction, &place)?;
-            cross_check(&transaction, &place, bounds)?;
+            let commits = layout.decode(&place, &store)?.1;
+            let bounds = bounds(&transaction, &place, LONE_KEY)?;
+            // A host checks each log when it opens its group, so that an error concerns only that group.
+            if layout == Layout::Lone {
+                cross_check(&transaction, &place, LONE_KEY, bounds)?;
+            }
             drop(transaction);
             Ok((rocks, commits, bounds))
         })?;
@@ -98,6 +105,7 @@ impl Database {
         )?;
         Ok(Self {
             place,
+            layout,
             rocks,
             commits: Mutex::new(commits),
             recovered_failures: AtomicU64::new(0),
@@ -151,14 +159,14 @@ impl Database {
 
     /// Drops the table files that hold only purged entries, without reading them. This writes the list of
     /// tables. If that fails, the state of the list is unknown, and the use of the store has ended.
-    fn drop_tables(&self, purged: LogIndex) -> Result<(), StoreError> {
+    fn drop_tables(&self, key: GroupId, purged: LogIndex) -> Result<(), StoreError> {
         const OPERATION: &str = "drop purged tables";
         let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
         commits.tidy(OPERATION, || {
             guarded(&self.place, OPERATION, || {
                 let entries = family(&self.rocks, &self.place, ENTRIES)?;
-                let from = entry_key(LogIndex::new(0));
-                let through = entry_key(purged);
+                let from = entry_key(key, LogIndex::ZERO);
+                let through = entry_key(key, purged);
                 Ok(self.rocks.delete_file_in_range_cf(entries, from, through)?)
             })
         })
@@ -190,64 +198,58 @@ impl Database {
     }
 }
 
-impl Engine for Database {
-    fn place(&self) -> &str {
+impl KeyedDatabase for Database {
+    fn name(&self) -> &str {
         &self.place
     }
 
-    fn group(&self) -> GroupId {
-        GROUP
+    fn record(&self, name: &str) -> Result<Vec<u8>, StoreError> {
+        self.view("read a record", |transaction, place| {
+            record(transaction, place, name)
+        })
     }
 
-    fn load(&self) -> Result<(LogBounds, StableRecords), StoreError> {
-        let bounds = self.view("read the bounds", bounds)?;
-        Ok((
-            bounds,
-            self.view("read the stable records", stable_records)?,
-        ))
+    fn records(&self, names: Range<&str>) -> Result<Records, StoreError> {
+        self.view("read records", |transaction, _| {
+            records_in(transaction, names)
+        })
     }
 
-    /// Commits one batch, then raises the watermark.
-    fn commit(
+    fn check_log(&self, key: GroupId, bounds: LogBounds) -> Result<(), StoreError> {
+        self.view("read entries", |transaction, place| {
+            cross_check(transaction, place, key, bounds)
+        })
+    }
+
+    fn read_log(
         &self,
-        operation: &'static str,
-        log: Option<&WriteBuffer>,
-        stable: Option<StableUpdate>,
-    ) -> Result<(), StoreError> {
-        let mark = SyncMark {
-            last: log.map(|log| log.bounds().last),
-            sync_floor: log.is_some_and(WriteBuffer::purges),
-        };
+        key: GroupId,
+        range: Range<LogIndex>,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, StoreError> {
+        self.view("read entries", |transaction, place| {
+            read_range(transaction, place, key, range, bytes_max)
+        })
+    }
+
+    fn write(&self, operation: &'static str, commit: &Commit<'_>) -> Result<(), StoreError> {
         // A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing
         // more.
         let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
-        commits.commit(operation, mark, |number| {
+        commits.commit(operation, commit.mark(), |number| {
             guarded(&self.place, operation, || {
                 self.when_there_is_room(|| {
                     let mut transaction = WriteTransaction::new(&self.rocks, &self.place)?;
-                    if let Some(log) = log {
-                        transaction.put_log(log);
-                    }
-                    if let Some((_, stable)) = &stable {
-                        transaction.put_record(&records::stable_name(GROUP), stable);
-                    }
-                    let store = records::encode_store(VERSION, number);
+                    transaction.put(commit, self.layout);
+                    let store = records::encode_store(self.layout.version(), number);
                     transaction.put_record(records::STORE, &store);
                     transaction.commit()
                 })
             })
         })?;
         drop(commits);
-        match log.filter(|log| log.purges()) {
-            Some(log) => self.drop_tables(log.bounds().purged.id.index),
-            None => Ok(()),
-        }
-    }
-
-    fn read(&self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
-        self.view("read entries", |transaction, place| {
-            read_range(transaction, place, range, bytes_max)
-        })
+        let mut purging = commit.logs.iter().filter(|(_, log)| log.purges());
+        purging.try_for_each(|(key, log)| self.drop_tables(*key, log.bounds().purged.id.index))
     }
 }
 
@@ -259,9 +261,13 @@ impl fmt::Debug for Database {
     }
 }
 
-/// Reads the stable records of a damaged database. `path` must be a copy of it. Broken records in the
+/// Reads from a damaged database. `path` must be a copy of it. Broken records in the
 /// write-ahead log are left out, and later ones are not: the newest intact record counts.
-pub(crate) fn look_at(path: &Path, config: &RocksdbConfig) -> Result<StableRecords, StoreError> {
+pub(crate) fn look_at<T>(
+    path: &Path,
+    config: &RocksdbConfig,
+    read: impl FnOnce(&ReadTransaction<'_>, &str) -> Result<T, Failure>,
+) -> Result<T, StoreError> {
     let place = path.display().to_string();
     guarded(&place, "read", || {
         verified::leave_whole_records(path)?;
@@ -269,7 +275,7 @@ pub(crate) fn look_at(path: &Path, config: &RocksdbConfig) -> Result<StableRecor
         options.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
         options.set_track_and_verify_wals_in_manifest(false);
         let rocks = open_families(path, &options, config)?;
-        stable_records(&ReadTransaction::new(&rocks, &place)?, &place)
+        read(&ReadTransaction::new(&rocks, &place)?, &place)
     })
 }
 

@@ -5,12 +5,17 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use raft_core::store::records::StableRecords;
-use raft_core::store::{DirectoryLock, ReadOnlySnapshots, ReadOnlyStores, StoreError, Stores};
-use raft_storage_common::{Format, Paths, SingleGroup, WATERMARK, exists, stores};
+use raft_core::store::{
+    DirectoryLock, HostStore, ReadOnlySnapshots, ReadOnlyStores, StoreError, Stores,
+};
+use raft_storage_common::{
+    ALL_RECORDS, DatabaseFormat, Format, Layout, Paths, Records, WATERMARK, exists, stores,
+};
 use tempfile::TempDir;
 
 use crate::config::RocksdbConfig;
 use crate::database::{self, Database};
+use crate::transaction::{records_in, stable_records};
 use crate::verified::{TORN, remove_directory};
 
 /// Opens the stores in `directory` with default settings; creates them if it is new.
@@ -35,6 +40,44 @@ pub fn open_with(
     Rocksdb(config).open_stores(directory.as_ref())
 }
 
+/// Opens the store of a [`Host`](raft_core::host::Host) in `directory`; creates it if it is new. All groups share one
+/// database, and a commit is one transaction with one fsync. See [Many groups](crate#many-groups).
+///
+/// Adopts the directory of a lone node. From the host's first commit on, [`open`] and earlier releases reject it.
+///
+/// ```no_run
+/// let store = raft_store_rocksdb::open_host("data/node-1", &Default::default())?;
+/// # drop(store);
+/// # Ok::<(), raft_core::store::StoreError>(())
+/// ```
+///
+/// # Errors
+/// As [`open`]. [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone node's stores whose data was moved away, or
+/// did not arrive completely.
+pub fn open_host(
+    directory: impl AsRef<Path>,
+    config: &RocksdbConfig,
+) -> Result<impl HostStore + 'static, StoreError> {
+    Rocksdb(config).open_host(directory.as_ref())
+}
+
+/// As [`open_host`], and rebuilds a corrupt database instead of failing.
+///
+/// The database and all snapshots move to `damaged-N` in the directory. **Every** group gets an empty log and a new
+/// incarnation, and is repaired from its other members; without them it stays unavailable. A group whose record is unreadable
+/// is missing until its leader creates the replica again. After a crash, the next opening completes the rebuild.
+///
+/// # Errors
+/// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. The corrupt directory of a
+/// lone node is not adopted, and stays [`StoreError::Damaged`].
+#[doc(alias = "repair")]
+pub fn open_host_or_rebuild(
+    directory: impl AsRef<Path>,
+    config: &RocksdbConfig,
+) -> Result<impl HostStore + 'static, StoreError> {
+    Rocksdb(config).open_host_or_rebuild(directory.as_ref())
+}
+
 /// Opens the stores in `directory` for reading. No node may have them open, or can open them before the
 /// value is dropped. Several readers may open them at once.
 ///
@@ -54,7 +97,7 @@ pub fn open_read_only(
     let lock = DirectoryLock::share(directory)?;
     let original = Paths::new::<Rocksdb<'_>>(directory);
     let (aside, copied) = copy(&original)?;
-    let opened = Rocksdb(config).open(&copied, lock);
+    let opened = Rocksdb(config).open(&copied, lock, Layout::Lone);
     let database = opened.map_err(|error| named(error, aside.path(), directory))?;
     let snapshots = ReadOnlySnapshots::open(&original.snapshots)?;
     Ok(ReadOnlyStores::of(stores(Arc::new(database), Arc::new(snapshots))?)?.keeping(aside))
@@ -62,7 +105,7 @@ pub fn open_read_only(
 
 raft_storage_common::rebuild_functions!(RocksdbConfig, Rocksdb);
 
-/// Shrinks the database in `directory`, which must not be open. Purged entries leave marks and parts of
+/// Shrinks the database of a lone node or a host in `directory`, which must not be open. Purged entries leave marks and parts of
 /// files, which RocksDB removes only when there are enough of them. Returns whether the database became
 /// smaller.
 ///
@@ -74,8 +117,7 @@ pub fn compact(directory: impl AsRef<Path>, config: &RocksdbConfig) -> Result<bo
     // Measured while the database is closed, because RocksDB begins to merge and delete files when it opens.
     // The opening reports a directory that cannot be read, or creates one that is missing.
     let before = stored_bytes(&main).unwrap_or(0);
-    let (database, _) = Rocksdb(config).open_directory(directory)?;
-    database.compact()?;
+    Rocksdb(config).open_database(directory)?.compact()?;
     let after = stored_bytes(&main).map_err(StoreError::io(main.to_string_lossy(), "measure"))?;
     Ok(after < before)
 }
@@ -88,12 +130,24 @@ fn stored_bytes(main: &Path) -> io::Result<u64> {
 
 struct Rocksdb<'a>(&'a RocksdbConfig);
 
-impl SingleGroup for Rocksdb<'_> {
-    type Engine = Database;
+impl DatabaseFormat for Rocksdb<'_> {
+    type Database = Database;
 
-    fn open(&self, paths: &Paths, lock: DirectoryLock) -> Result<Database, StoreError> {
+    fn open(
+        &self,
+        paths: &Paths,
+        lock: DirectoryLock,
+        layout: Layout,
+    ) -> Result<Database, StoreError> {
         let watermark = |commits, lock: &DirectoryLock| paths.open_watermark(commits, lock);
-        Database::open(&paths.main, self.0, lock, watermark)
+        Database::open(&paths.main, self.0, layout, lock, watermark)
+    }
+
+    fn salvage_records(&self, paths: &Paths) -> Result<Records, StoreError> {
+        let (_aside, copied) = copy(paths)?;
+        database::look_at(&copied.main, self.0, |transaction, _| {
+            records_in(transaction, ALL_RECORDS)
+        })
     }
 }
 
@@ -109,7 +163,7 @@ impl Format for Rocksdb<'_> {
 
     fn salvage(&self, paths: &Paths) -> Result<StableRecords, StoreError> {
         let (_aside, copied) = copy(paths)?;
-        database::look_at(&copied.main, self.0)
+        database::look_at(&copied.main, self.0, stable_records)
     }
 }
 

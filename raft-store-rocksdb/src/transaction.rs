@@ -6,6 +6,7 @@ use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{LogBounds, StoreError, StoredRange, WriteBuffer, check_ends, stored_entry};
+use raft_storage_common::{Commit, LONE_KEY, Layout, Records};
 use rocksdb::{
     ColumnFamily, DB, DBPinnableSlice, DBRawIterator, ErrorKind, ReadOptions, Snapshot, WriteBatch,
     WriteOptions,
@@ -18,28 +19,23 @@ pub(crate) const ENTRIES: &str = "entries";
 /// Name to small value with checksum, see [`raft_core::store::records`].
 pub(crate) const RECORDS: &str = "records";
 
-/// The version that this build writes, and the only one it reads.
-pub(crate) const VERSION: u32 = 1;
-
-/// The only group so far.
-pub(crate) const GROUP: GroupId = GroupId::new(0);
+/// In a host, up to this many entries are removed one by one. After each new mark for a range, the next read sorts all such
+/// marks in the write buffer again, and many groups would make many of them.
+const SINGLE_REMOVALS_MAX: u64 = 1_024;
 
 /// The key of an entry. It is big-endian, so that RocksDB's order of bytes is the order of the log.
-pub(crate) fn entry_key(index: LogIndex) -> [u8; KEY_BYTES] {
-    let mut key = [0; KEY_BYTES];
-    let (group, rest) = key.split_at_mut(8);
-    group.copy_from_slice(&GROUP.get().to_be_bytes());
-    rest.copy_from_slice(&index.get().to_be_bytes());
-    key
+pub(crate) fn entry_key(key: GroupId, index: LogIndex) -> [u8; KEY_BYTES] {
+    (u128::from(key.get()) << 64 | u128::from(index.get())).to_be_bytes()
 }
 
-/// The index in an entry's key, if the entry belongs to the group.
-fn entry_index(key: &[u8]) -> Option<LogIndex> {
-    let (group, rest) = key.split_first_chunk::<8>()?;
-    let index = rest.first_chunk::<8>()?;
-    let whole = key.len() == KEY_BYTES && *group == GROUP.get().to_be_bytes();
-    whole.then(|| LogIndex::new(u64::from_be_bytes(*index)))
+/// The index in an entry's key, if the entry belongs to the log of `key`.
+fn entry_index(key: GroupId, stored: &[u8]) -> Option<LogIndex> {
+    let index = stored.strip_prefix(&key.get().to_be_bytes())?;
+    Some(LogIndex::new(u64::from_be_bytes(index.try_into().ok()?)))
 }
+
+/// No log has an entry with this index.
+const END: LogIndex = LogIndex::new(u64::MAX);
 
 const KEY_BYTES: usize = 16;
 
@@ -71,18 +67,18 @@ impl<'a> ReadTransaction<'a> {
     }
 
     /// The record of an entry.
-    fn entry(&self, index: LogIndex) -> Result<Option<DBPinnableSlice<'_>>, Failure> {
-        let key = entry_key(index);
+    fn entry(&self, key: GroupId, index: LogIndex) -> Result<Option<DBPinnableSlice<'_>>, Failure> {
+        let key = entry_key(key, index);
         let read = self.read_options();
         Ok(self.rocks.get_pinned_cf_opt(self.entries, key, &read)?)
     }
 
     /// An iterator over the entries in `range`, before the first one. The bounds keep it from reading the
     /// removed entries around the range.
-    fn entries(&self, range: Range<LogIndex>) -> DBRawIterator<'_> {
+    fn entries(&self, key: GroupId, range: Range<LogIndex>) -> DBRawIterator<'_> {
         let mut read = self.read_options();
-        read.set_iterate_lower_bound(entry_key(range.start));
-        read.set_iterate_upper_bound(entry_key(range.end));
+        read.set_iterate_lower_bound(entry_key(key, range.start));
+        read.set_iterate_upper_bound(entry_key(key, range.end));
         self.rocks.raw_iterator_cf_opt(self.entries, read)
     }
 
@@ -122,33 +118,52 @@ impl<'a> WriteTransaction<'a> {
         })
     }
 
-    /// Writes the changes of the log, and its new bounds.
-    pub(crate) fn put_log(&mut self, unsynced: &WriteBuffer) {
+    /// Writes the content of a commit.
+    pub(crate) fn put(&mut self, commit: &Commit<'_>, layout: Layout) {
+        for &(key, log) in &commit.logs {
+            self.put_log(key, log, layout);
+        }
+        for &key in commit.cleared {
+            // Includes the purged entries, which may have reappeared.
+            self.remove_range(key, LogIndex::ZERO..END);
+        }
+        for (name, sealed) in commit.records {
+            self.put_record(name, sealed);
+        }
+    }
+
+    /// Writes the changes of a log, and its new bounds.
+    fn put_log(&mut self, key: GroupId, unsynced: &WriteBuffer, layout: Layout) {
         // The removals come first, so that they do not affect entries that the same commit puts.
-        for removed in unsynced.removals() {
-            if !removed.is_empty() {
-                self.remove_entries(removed);
+        for removed in unsynced.removals().into_iter().filter(|it| !it.is_empty()) {
+            let count = removed.end.distance_from(removed.start);
+            if layout == Layout::Host && count <= SINGLE_REMOVALS_MAX {
+                for index in (removed.start.get()..removed.end.get()).map(LogIndex::new) {
+                    self.batch.delete_cf(self.entries, entry_key(key, index));
+                }
+            } else {
+                self.remove_range(key, removed);
             }
         }
         for entry in unsynced.entries() {
-            self.put_entry(entry);
+            self.put_entry(key, entry);
         }
-        let log = records::encode_log(GROUP, unsynced.bounds());
-        self.put_record(&records::log_name(GROUP), &log);
+        let log = records::encode_log(key, unsynced.bounds());
+        self.put_record(&records::log_name(key), &log);
     }
 
     /// Removes a range of entries by a single mark.
-    fn remove_entries(&mut self, removed: Range<LogIndex>) {
-        let from = entry_key(removed.start);
-        let to = entry_key(removed.end);
+    fn remove_range(&mut self, key: GroupId, removed: Range<LogIndex>) {
+        let from = entry_key(key, removed.start);
+        let to = entry_key(key, removed.end);
         self.batch.delete_range_cf(self.entries, from, to);
     }
 
     /// Puts an entry.
-    fn put_entry(&mut self, entry: &Entry) {
+    fn put_entry(&mut self, key: GroupId, entry: &Entry) {
         self.scratch.clear();
         entry.encode_into(&mut self.scratch);
-        let key = entry_key(entry.index());
+        let key = entry_key(key, entry.index());
         self.batch.put_cf(self.entries, key, &self.scratch);
     }
 
@@ -188,44 +203,67 @@ pub(crate) fn record(
     Ok(value.to_vec())
 }
 
-/// The bounds of the log.
-pub(crate) fn bounds(transaction: &ReadTransaction<'_>, place: &str) -> Result<LogBounds, Failure> {
-    let sealed = record(transaction, place, &records::log_name(GROUP))?;
-    Ok(records::decode_log(place, GROUP, &sealed)?)
+/// The records whose names are in a range, with their checksums.
+pub(crate) fn records_in(
+    transaction: &ReadTransaction<'_>,
+    names: Range<&str>,
+) -> Result<Records, Failure> {
+    let mut read = transaction.read_options();
+    read.set_iterate_upper_bound(names.end);
+    let mut stored = (transaction.rocks).raw_iterator_cf_opt(transaction.records, read);
+    stored.seek(names.start);
+    let mut found = Records::new();
+    while let Some((name, value)) = stored.item() {
+        found.insert(String::from_utf8_lossy(name).into(), value.to_vec());
+        stored.next();
+    }
+    stored.status()?;
+    Ok(found)
 }
 
-/// The stable records.
+/// The bounds of a log.
+pub(crate) fn bounds(
+    transaction: &ReadTransaction<'_>,
+    place: &str,
+    key: GroupId,
+) -> Result<LogBounds, Failure> {
+    let sealed = record(transaction, place, &records::log_name(key))?;
+    Ok(records::decode_log(place, key, &sealed)?)
+}
+
+/// The stable records of a lone node.
 pub(crate) fn stable_records(
     transaction: &ReadTransaction<'_>,
     place: &str,
 ) -> Result<StableRecords, Failure> {
-    let sealed = record(transaction, place, &records::stable_name(GROUP))?;
-    Ok(records::decode_stable(place, GROUP, &sealed)?)
+    let sealed = record(transaction, place, &records::stable_name(LONE_KEY))?;
+    Ok(records::decode_stable(place, LONE_KEY, &sealed)?)
 }
 
 /// As [`raft_core::store::LogReader::read`].
 pub(crate) fn read_range(
     transaction: &ReadTransaction<'_>,
     place: &str,
+    key: GroupId,
     range: Range<LogIndex>,
     bytes_max: usize,
 ) -> Result<Vec<Entry>, Failure> {
-    let bounds = bounds(transaction, place)?;
+    let bounds = bounds(transaction, place, key)?;
     let start = range.start;
-    let mut stored = transaction.entries(range.clone());
+    let mut stored = transaction.entries(key, range.clone());
     // A purge drops whole tables, even those that open snapshots still use, and older versions of their
     // entries may reappear. The iterator keeps the tables that it has found. So if nothing was purged after
     // the iterator was opened, it has found all entries.
-    let purged = self::bounds(&transaction.latest(), place)?;
+    let purged = self::bounds(&transaction.latest(), place, key)?;
     purged.check_not_purged(start)?;
     let mut read = StoredRange::new(place, bounds, range, bytes_max)?;
-    stored.seek(entry_key(start));
+    stored.seek(entry_key(key, start));
     while read.wants_more()? {
         let next = stored.item();
         if next.is_none() {
             stored.status()?;
         }
-        let record = next.and_then(|(key, record)| Some((entry_index(key)?, record)));
+        let record = next.and_then(|(at, record)| Some((entry_index(key, at)?, record)));
         if !read.take(record)? {
             break;
         }
@@ -238,9 +276,10 @@ pub(crate) fn read_range(
 fn read_entry(
     transaction: &ReadTransaction<'_>,
     place: &str,
+    key: GroupId,
     index: LogIndex,
 ) -> Result<Entry, Failure> {
-    let record = transaction.entry(index)?;
+    let record = transaction.entry(key, index)?;
     Ok(stored_entry(place, index, record.as_deref())?)
 }
 
@@ -258,11 +297,12 @@ pub(crate) fn family<'a>(
 pub(crate) fn cross_check(
     transaction: &ReadTransaction<'_>,
     place: &str,
+    key: GroupId,
     bounds: LogBounds,
 ) -> Result<(), Failure> {
-    let name = records::log_name(GROUP);
+    let name = records::log_name(key);
     let end = bounds.last.id.index.next();
-    let mut behind = transaction.entries(end..LogIndex::new(u64::MAX));
+    let mut behind = transaction.entries(key, end..END);
     behind.seek_to_first();
     behind.status()?;
     if bounds.range().start > end || behind.valid() {
@@ -273,7 +313,7 @@ pub(crate) fn cross_check(
         return Err(StoreError::damaged(place, name, &detail).into());
     }
     check_ends(place, &name, &bounds, |index| {
-        read_entry(transaction, place, index)
+        read_entry(transaction, place, key, index)
     })
 }
 
@@ -284,18 +324,18 @@ mod tests {
     #[test]
     fn keys_are_in_the_order_of_the_log_and_read_back() {
         let indexes = [0, 1, 255, 256, 65_536, u64::MAX - 1].map(LogIndex::new);
-        let keys = indexes.map(entry_key);
+        let keys = indexes.map(|index| entry_key(LONE_KEY, index));
         assert!(keys.is_sorted());
         for (index, key) in indexes.iter().zip(keys) {
-            assert_eq!(entry_index(&key), Some(*index));
+            assert_eq!(entry_index(LONE_KEY, &key), Some(*index));
         }
-        assert_eq!(entry_index(&[0; 15]), None);
-        assert_eq!(entry_index(&[1; 16]), None);
+        assert_eq!(entry_index(LONE_KEY, &[0; 15]), None);
+        assert_eq!(entry_index(LONE_KEY, &[1; 16]), None);
     }
 
     #[test]
     fn the_format_is_pinned() {
-        let key = entry_key(LogIndex::new(0x0102));
-        assert_eq!(key, [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 2]);
+        let key = entry_key(GroupId::new(0x0304), LogIndex::new(0x0102));
+        assert_eq!(key, [0, 0, 0, 0, 0, 0, 3, 4, 0, 0, 0, 0, 0, 0, 1, 2]);
     }
 }

@@ -12,6 +12,7 @@ use raft_conformance::medium::{Medium, MediumFile};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{DirectoryLock, StoreError, Stores, Watermark};
 use raft_core::units::ByteSize;
+use raft_storage_common::Layout;
 use tempfile::TempDir;
 
 use self::medium::OnMedium;
@@ -33,7 +34,14 @@ fn open(medium: &Medium, directory: &TempDir) -> Result<Stores, StoreError> {
     };
     let place = "medium".to_owned();
     let backend = OnMedium::of(medium);
-    let database = Arc::new(Database::open(place, backend, &config, lock, watermark)?);
+    let database = Arc::new(Database::open(
+        place,
+        backend,
+        &config,
+        Layout::Lone,
+        lock,
+        watermark,
+    )?);
     raft_storage_common::stores(
         database,
         raft_core::memory::MemoryStores::new().open().snapshots,

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use raft_core::store::{ReadOnlyStores, StoreError, Stores};
+use raft_core::store::{HostStore, ReadOnlyStores, StoreError, Stores};
 use raft_core::units::ByteSize;
 use raft_store_redb::RedbConfig;
 pub(crate) use raft_store_redb::open;
@@ -37,6 +37,16 @@ pub(crate) fn open_small(directory: &Path) -> Result<Stores, StoreError> {
     raft_store_redb::open_with(directory, &RedbConfig { cache })
 }
 
+pub(crate) fn open_host(directory: &Path) -> Result<Box<dyn HostStore>, StoreError> {
+    let store = raft_store_redb::open_host(directory, &RedbConfig::default())?;
+    Ok(Box::new(store))
+}
+
+pub(crate) fn open_host_or_rebuild(directory: &Path) -> Result<Box<dyn HostStore>, StoreError> {
+    let store = raft_store_redb::open_host_or_rebuild(directory, &RedbConfig::default())?;
+    Ok(Box::new(store))
+}
+
 pub(crate) fn open_read_only(directory: &Path) -> Result<ReadOnlyStores, StoreError> {
     raft_store_redb::open_read_only(directory, &RedbConfig::default())
 }
@@ -68,6 +78,17 @@ pub(crate) fn set_record(filled: &Filled, index: u64, record: Option<&[u8]>) {
         Some(record) => drop(table.insert((0, index), record).expect("insert")),
         None => drop(table.remove((0, index)).expect("remove")),
     }
+    drop(table);
+    transaction.commit().expect("commit");
+}
+
+/// Removes one of the small records, through redb.
+pub(crate) fn remove_named_record(directory: &Path, name: &str) {
+    let database = redb::Database::open(directory.join(MAIN)).expect("open");
+    let transaction = database.begin_write().expect("begin");
+    let records = redb::TableDefinition::<&str, &[u8]>::new("records");
+    let mut table = transaction.open_table(records).expect("the table");
+    table.remove(name).expect("remove").expect("the record");
     drop(table);
     transaction.commit().expect("commit");
 }

@@ -14,6 +14,7 @@ use raft_conformance::directory;
 use raft_core::store::records::StableRecords;
 use raft_core::store::{DirectoryLock, StoreError, Stores, Watermark};
 use raft_core::units::ByteSize;
+use raft_storage_common::Layout;
 use tempfile::TempDir;
 
 use self::script::{State, Step};
@@ -28,7 +29,13 @@ fn open(directory: &Path) -> Result<Stores, StoreError> {
         false => Watermark::create(&path, lock),
     };
     let place = directory.join("database");
-    let database = Arc::new(Database::open(&place, &config(), lock, watermark)?);
+    let database = Arc::new(Database::open(
+        &place,
+        &config(),
+        Layout::Lone,
+        lock,
+        watermark,
+    )?);
     raft_storage_common::stores(
         database,
         raft_core::memory::MemoryStores::new().open().snapshots,

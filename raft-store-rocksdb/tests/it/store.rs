@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use raft_core::store::{ReadOnlyStores, StoreError, Stores};
+use raft_core::store::{HostStore, ReadOnlyStores, StoreError, Stores};
 use raft_core::units::ByteSize;
 use raft_store_rocksdb::RocksdbConfig;
 pub(crate) use raft_store_rocksdb::open;
@@ -38,6 +38,16 @@ pub(crate) fn open_small(directory: &Path) -> Result<Stores, StoreError> {
     raft_store_rocksdb::open_with(directory, &small())
 }
 
+pub(crate) fn open_host(directory: &Path) -> Result<Box<dyn HostStore>, StoreError> {
+    let store = raft_store_rocksdb::open_host(directory, &RocksdbConfig::default())?;
+    Ok(Box::new(store))
+}
+
+pub(crate) fn open_host_or_rebuild(directory: &Path) -> Result<Box<dyn HostStore>, StoreError> {
+    let store = raft_store_rocksdb::open_host_or_rebuild(directory, &RocksdbConfig::default())?;
+    Ok(Box::new(store))
+}
+
 pub(crate) fn open_read_only(directory: &Path) -> Result<ReadOnlyStores, StoreError> {
     raft_store_rocksdb::open_read_only(directory, &RocksdbConfig::default())
 }
@@ -64,8 +74,19 @@ pub(crate) fn newest_file(directory: &Path) -> PathBuf {
 
 /// Opens the database without the store.
 pub(crate) fn database(filled: &Filled) -> DB {
+    database_in(filled.path())
+}
+
+fn database_in(directory: &Path) -> DB {
     let families = ["default", "entries", "records"];
-    DB::open_cf(&Options::default(), filled.main(), families).expect("open")
+    DB::open_cf(&Options::default(), directory.join(MAIN), families).expect("open")
+}
+
+/// Removes one of the small records, through RocksDB.
+pub(crate) fn remove_named_record(directory: &Path, name: &str) {
+    let database = database_in(directory);
+    let records = database.cf_handle("records").expect("the family");
+    database.delete_cf(records, name).expect("delete");
 }
 
 /// Replaces or removes the record of an entry, through RocksDB.

@@ -6,13 +6,13 @@ use raft_core::entry::{Entries, Entry, LogOutline};
 use raft_core::id::{ChainLink, GroupId, LogIndex};
 use raft_core::store::{HostStore, LogBounds, LogReader, LogStore, StableKey, StoreError, Stores};
 
-use super::{HostStoreBackend, entries_of, vote_of};
+use super::opened::{HostStoreBackend, entries_of, vote_of};
 use crate::store::Backend;
 
 const TESTED: GroupId = GroupId::new(7);
 const NEIGHBORS: [GroupId; 2] = [GroupId::new(6), GroupId::new(8)];
 
-/// A [`Backend`] that opens one group [among others](among_others).
+/// A [`Backend`] that opens one group [among others](among_others()).
 pub struct AmongOthers<B>(B);
 
 impl<B: HostStoreBackend> AmongOthers<B> {

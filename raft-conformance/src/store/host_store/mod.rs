@@ -18,41 +18,30 @@
 //! # }
 //! ```
 //!
-//! A store on files also passes [`among_others`] to the suites for corruption, kills and failing disks.
+//! A store on files also passes [`among_others()`] to the suites for corruption, kills and failing disks.
 
 #![expect(clippy::indexing_slicing, reason = "a property that fails panics")]
 
 mod among_others;
+mod opened;
 mod prefixes;
 
 use std::collections::BTreeMap;
 use std::thread;
 
 use bytes::Bytes;
-use raft_core::entry::Entry;
-use raft_core::id::{ChainLink, GroupId};
-use raft_core::store::{HostStore, StableKey, Stores};
+use raft_core::id::ChainLink;
 
 pub use self::among_others::{AmongOthers, among_others};
+pub use self::opened::HostStoreBackend;
+use self::opened::{
+    GROUPS, Opened, assert_empty, assert_filled, entries_of, snapshots, stage, vote, vote_of, voted,
+};
 use super::calls::{append, assert_log, last_link, purge, sync, truncate};
 use super::{entries_after, store_snapshot};
 
-/// The host store to test. A closure that returns `Box<dyn HostStore>` implements this.
-pub trait HostStoreBackend {
-    /// Opens the store. It is empty at the first opening, and later contains everything that was made durable. The store
-    /// of an earlier opening, and those of its groups, are dropped before this is called. Simulate a power failure here if
-    /// you can.
-    fn open(&mut self) -> Box<dyn HostStore>;
-}
-
-impl<F: FnMut() -> Box<dyn HostStore>> HostStoreBackend for F {
-    fn open(&mut self) -> Box<dyn HostStore> {
-        self()
-    }
-}
-
 /// Makes a test for each property of a [`HostStore`](raft_core::store::HostStore), and runs the suites for logs, stable
-/// records and snapshots on one group [among others](crate::host_store::among_others). `$backend` makes a new, empty
+/// records and snapshots on one group [among others](crate::host_store::among_others()). `$backend` makes a new, empty
 /// [`HostStoreBackend`](crate::HostStoreBackend).
 #[macro_export]
 macro_rules! host_store_conformance {
@@ -250,109 +239,4 @@ pub fn an_erased_group_begins_again_before_the_commit(backend: &mut dyn HostStor
 /// Makes random calls on several groups, and closes the store at random moments, with or without a commit.
 pub fn each_group_keeps_a_prefix_of_its_calls(backend: &mut dyn HostStoreBackend) {
     prefixes::run(backend);
-}
-
-/// Neighbors, ids with the same low byte, and both extremes.
-const GROUPS: [u64; 4] = [0, 1, 256, u64::MAX];
-
-/// An open store, with short forms of calls that must succeed.
-struct Opened {
-    store: Box<dyn HostStore>,
-    /// The catalog at the opening.
-    catalog: BTreeMap<u64, Bytes>,
-}
-
-impl Opened {
-    fn new(backend: &mut dyn HostStoreBackend) -> Self {
-        let store = backend.open();
-        let listed = store.catalog().expect("the catalog");
-        let mut catalog = BTreeMap::new();
-        for (group, record) in listed {
-            let earlier = catalog.insert(group.get(), record);
-            assert!(earlier.is_none(), "group {group} is listed twice");
-        }
-        Self { store, catalog }
-    }
-
-    /// Closes the store without a commit, and opens it again.
-    fn reopen(self, backend: &mut dyn HostStoreBackend) -> Self {
-        drop(self);
-        Self::new(backend)
-    }
-
-    fn groups(&self) -> Vec<u64> {
-        self.catalog.keys().copied().collect()
-    }
-
-    #[track_caller]
-    fn put(&mut self, id: u64, record: &[u8]) {
-        self.store.put(GroupId::new(id), record).expect("put");
-    }
-
-    #[track_caller]
-    fn open(&mut self, id: u64) -> Stores {
-        self.store.open(GroupId::new(id)).expect("open the group")
-    }
-
-    #[track_caller]
-    fn erase(&mut self, id: u64) {
-        self.store.erase(GroupId::new(id)).expect("erase");
-    }
-
-    #[track_caller]
-    fn commit(&mut self) {
-        self.store.commit().expect("commit");
-    }
-
-    /// Creates a group, and stages a vote and entries that no other group has.
-    #[track_caller]
-    fn filled(&mut self, id: u64) -> Stores {
-        self.put(id, b"replica");
-        let mut stores = self.open(id);
-        assert_empty(&stores);
-        vote(&mut stores, &vote_of(id));
-        append(&mut stores, &entries_of(id));
-        stage(&mut stores);
-        stores
-    }
-}
-
-fn entries_of(id: u64) -> Vec<Entry> {
-    entries_after(ChainLink::ORIGIN, 1 + id % 13, 5)
-}
-
-fn vote_of(id: u64) -> Vec<u8> {
-    format!("the vote of group {id}").into_bytes()
-}
-
-#[track_caller]
-fn assert_filled(stores: &Stores, id: u64) {
-    assert_eq!(voted(stores), Some(vote_of(id)), "group {id}");
-    assert_log(stores, ChainLink::ORIGIN, &entries_of(id));
-}
-
-#[track_caller]
-fn assert_empty(stores: &Stores) {
-    assert_eq!((voted(stores), snapshots(stores)), (None, 0));
-    assert_log(stores, ChainLink::ORIGIN, &[]);
-}
-
-#[track_caller]
-fn stage(stores: &mut Stores) {
-    stores.log.stage().expect("stage");
-}
-
-#[track_caller]
-fn vote(stores: &mut Stores, value: &[u8]) {
-    let set = stores.stable.set_with_log(StableKey::HardState, value);
-    set.expect("set");
-}
-
-#[track_caller]
-fn voted(stores: &Stores) -> Option<Vec<u8>> {
-    stores.stable.get(StableKey::HardState).expect("get")
-}
-
-fn snapshots(stores: &Stores) -> usize {
-    stores.snapshots.list().expect("list").len()
 }

@@ -6,7 +6,7 @@ use raft_core::store::Stores;
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
 
-use super::{GROUPS, HostStoreBackend, Opened, stage, vote, voted};
+use super::opened::{GROUPS, HostStoreBackend, Opened, stage, vote, voted};
 use crate::store::calls::{append, bounds, purge, read, truncate};
 use crate::store::entries_after;
 

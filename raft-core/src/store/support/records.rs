@@ -126,14 +126,18 @@ pub fn decode_stable(
 }
 
 /// Appends the checksum to a value.
-fn seal(name: &str, mut value: Vec<u8>) -> Vec<u8> {
+pub(crate) fn seal(name: &str, mut value: Vec<u8>) -> Vec<u8> {
     let check = checksum(name, &value);
     value.extend_from_slice(&check.to_le_bytes());
     value
 }
 
 /// Verifies a value and removes its checksum.
-fn unseal<'a>(place: &str, name: &str, sealed: &'a [u8]) -> Result<&'a [u8], StoreError> {
+pub(crate) fn unseal<'a>(
+    place: &str,
+    name: &str,
+    sealed: &'a [u8],
+) -> Result<&'a [u8], StoreError> {
     let Some((value, expected)) = sealed.split_last_chunk() else {
         let detail = "the record is truncated";
         return Err(StoreError::damaged(place, name, &detail));

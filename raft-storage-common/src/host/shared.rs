@@ -1,0 +1,162 @@
+//! The database of a host, and the changes that wait for its next commit.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use raft_core::id::GroupId;
+use raft_core::store::records::{self, StableRecords};
+use raft_core::store::{LogBounds, StoreError, WriteBuffer};
+
+use super::snapshots;
+use crate::database::{Commit, KeyedDatabase, LONE_KEY, Records};
+use crate::directory::mark_as_host;
+use crate::engine::StableUpdate;
+
+#[derive(Debug)]
+pub(super) struct Shared<D> {
+    pub(super) database: D,
+    pub(super) directory: PathBuf,
+    pub(super) snapshots: Arc<Path>,
+    /// The group that has [`LONE_KEY`].
+    pub(super) first: GroupId,
+    /// Locked during a commit, so that changes reach the database in their order.
+    pending: Mutex<Pending>,
+}
+
+/// The next [`Commit`].
+#[derive(Debug, Default)]
+pub(super) struct Pending {
+    logs: Vec<(GroupId, WriteBuffer)>,
+    cleared: Vec<GroupId>,
+    records: Records,
+    /// The keys that have staged writes, or are erased.
+    changed: BTreeSet<GroupId>,
+    /// Whether a commit of this opening has given the directory the format of a host.
+    is_marked: bool,
+    /// A group's own commit may fail on a different thread, and lose the changes of all groups.
+    has_failed: bool,
+}
+
+impl<D: KeyedDatabase> Shared<D> {
+    pub(super) fn new(database: D, directory: &Path, snapshots: PathBuf, first: GroupId) -> Self {
+        Self {
+            database,
+            directory: directory.to_owned(),
+            snapshots: snapshots.into(),
+            first,
+            pending: Mutex::default(),
+        }
+    }
+
+    pub(super) fn key(&self, group: GroupId) -> GroupId {
+        key(self.first, group)
+    }
+
+    /// A panic inside a commit leaves the changes marked as failed, so a poisoned lock says nothing more.
+    pub(super) fn pending(&self) -> MutexGuard<'_, Pending> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Commits the pending changes, and after them `log`. Writes nothing if there is no change.
+    pub(super) fn flush(
+        &self,
+        pending: &mut Pending,
+        operation: &'static str,
+        log: Option<(GroupId, &WriteBuffer)>,
+    ) -> Result<(), StoreError> {
+        if pending.has_failed {
+            let source = io::Error::other("an earlier commit failed, open the store again");
+            return Err(StoreError::io(self.database.name(), operation)(source));
+        }
+        if log.is_none() && pending.logs.is_empty() && pending.records.is_empty() {
+            return Ok(());
+        }
+        pending.has_failed = true;
+        if !pending.is_marked {
+            mark_as_host(&self.directory)?;
+        }
+        let staged = pending.logs.iter().map(|(key, log)| (*key, log));
+        let commit = Commit {
+            logs: staged.chain(log).collect(),
+            cleared: &pending.cleared,
+            records: &pending.records,
+        };
+        self.database.write(operation, &commit)?;
+        // Only now are the records durable that tell the next start to repeat an erasure.
+        snapshots::remove(&self.snapshots, &pending.cleared)?;
+        *pending = Pending {
+            is_marked: true,
+            ..Pending::default()
+        };
+        Ok(())
+    }
+
+    /// Commits if the database is not up to date for this key.
+    pub(super) fn settle(&self, key: GroupId) -> Result<MutexGuard<'_, Pending>, StoreError> {
+        let mut pending = self.pending();
+        if pending.has_failed || pending.changed.contains(&key) {
+            self.flush(&mut pending, "commit", None)?;
+        }
+        Ok(pending)
+    }
+}
+
+/// The key of a group, if `first` has [`LONE_KEY`].
+pub(super) fn key(first: GroupId, group: GroupId) -> GroupId {
+    match group {
+        _ if group == first => LONE_KEY,
+        LONE_KEY => first,
+        _ => group,
+    }
+}
+
+impl Pending {
+    pub(super) fn set(&mut self, (name, sealed): (String, Vec<u8>)) {
+        self.records.insert(name, sealed);
+    }
+
+    /// Gives a key the records of an empty group.
+    pub(super) fn reset(&mut self, place: &str, key: GroupId) -> Result<(), StoreError> {
+        let stable = records::encode_stable(place, key, &StableRecords::new())?;
+        self.set((records::stable_name(key), stable));
+        let log = records::encode_log(key, LogBounds::default());
+        self.set((records::log_name(key), log));
+        Ok(())
+    }
+
+    /// Whether the key waits for the records of an empty group.
+    pub(super) fn is_reset(&self, key: GroupId) -> bool {
+        self.records.contains_key(&records::log_name(key))
+    }
+
+    /// The key's next opening commits, so no later write of it is in the same transaction.
+    pub(super) fn erase(&mut self, place: &str, key: GroupId) -> Result<(), StoreError> {
+        self.changed.insert(key);
+        self.cleared.push(key);
+        self.reset(place, key)
+    }
+
+    /// Notes that the key's log changes, and replaces its stable records if there are new ones.
+    pub(super) fn change(&mut self, key: GroupId, has_log: bool, stable: Option<StableUpdate>) {
+        self.changed.insert(key);
+        if has_log {
+            // The log brings its own bounds, which those of a new group must not overwrite.
+            self.records.remove(&records::log_name(key));
+        }
+        if let Some((_, sealed)) = stable {
+            self.set((records::stable_name(key), sealed));
+        }
+    }
+
+    pub(super) fn stage(
+        &mut self,
+        key: GroupId,
+        log: Option<WriteBuffer>,
+        stable: Option<StableUpdate>,
+    ) {
+        self.change(key, log.is_some(), stable);
+        self.logs.extend(log.map(|log| (key, log)));
+    }
+}

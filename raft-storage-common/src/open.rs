@@ -1,0 +1,117 @@
+//! Opens a data directory with one database, for a lone node or a host.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use raft_core::internal::{WriteSize, lock_host_directory, with_reserve};
+use raft_core::store::{DirectoryLock, FileSnapshotStore, StoreError, Stores, create_directory};
+
+use crate::database::{KeyedDatabase, Layout, Records};
+use crate::directory::{Format, Paths, exists, is_of_host, prepare_locked};
+use crate::engine::stores;
+use crate::host::{HostDatabase, rebuild};
+
+/// A [`Format`] whose directory holds one [`KeyedDatabase`]. A store implements the first two functions.
+pub trait DatabaseFormat: Format {
+    /// The open database.
+    type Database: KeyedDatabase;
+
+    /// Opens and verifies the files of a database that exists.
+    ///
+    /// # Errors
+    /// [`StoreError::Damaged`], [`StoreError::Format`], [`StoreError::Io`].
+    fn open(
+        &self,
+        paths: &Paths,
+        lock: DirectoryLock,
+        layout: Layout,
+    ) -> Result<Self::Database, StoreError>;
+
+    /// Reads the records that are still readable in a corrupt database, without changing it.
+    ///
+    /// # Errors
+    /// [`StoreError`] if they are unreadable.
+    fn salvage_records(&self, paths: &Paths) -> Result<Records, StoreError>;
+
+    /// Opens the stores of a lone node, and creates them if the directory is new. On a full disk it uses the directory's
+    /// reserved space.
+    ///
+    /// # Errors
+    /// Those of [`Format::prepare`] and [`Self::open`].
+    fn open_stores(&self, directory: &Path) -> Result<Stores, StoreError> {
+        let open = || open_lone(self, directory);
+        let (database, snapshots) = with_reserve(directory, WriteSize::Small, open)?;
+        stores(Arc::new(database), Arc::new(snapshots))
+    }
+
+    /// Opens the database of a lone node or of a host, for work that does not change its data.
+    ///
+    /// # Errors
+    /// As [`Self::open_stores`].
+    fn open_database(&self, directory: &Path) -> Result<Self::Database, StoreError> {
+        match is_of_host(directory)? {
+            true => Ok(open_shared(self, directory)?.0),
+            false => Ok(open_lone(self, directory)?.0),
+        }
+    }
+
+    /// As [`Self::open_stores`], for a host.
+    ///
+    /// # Errors
+    /// As [`Self::open_stores`], and those of a lone node's [`MigrationMarker`](raft_core::store::MigrationMarker).
+    fn open_host(&self, directory: &Path) -> Result<HostDatabase<Self::Database>, StoreError> {
+        with_reserve(directory, WriteSize::Small, || {
+            let (database, paths) = open_shared(self, directory)?;
+            create_directory(&paths.snapshots)?;
+            HostDatabase::open(database, directory, paths.snapshots)
+        })
+    }
+
+    /// As [`Self::open_host`], but rebuilds the directory of a host if it is corrupt.
+    ///
+    /// # Errors
+    /// As [`Self::open_host`], and [`StoreError::KeepsFailing`].
+    fn open_host_or_rebuild(
+        &self,
+        directory: &Path,
+    ) -> Result<HostDatabase<Self::Database>, StoreError> {
+        let reason = match self.open_host(directory) {
+            Err(error) if error.is_damage() && is_of_host(directory)? => error.to_string(),
+            opened => return opened,
+        };
+        let (lock, paths) = (
+            lock_host_directory(directory)?,
+            Paths::new::<Self>(directory),
+        );
+        let salvaged = match exists(&paths.main)?.then(|| self.salvage_records(&paths)) {
+            Some(Err(error)) if !error.is_damage() => return Err(error),
+            Some(Ok(records)) => records,
+            Some(Err(_)) | None => Records::new(),
+        };
+        let create = |new: &Path| self.open_host(new);
+        rebuild::begin(directory, (&paths.place(), &salvaged), &reason, create)?;
+        tracing::warn!(%reason, "rebuilding a corrupt store: each group gets its data from its other members");
+        drop(lock);
+        self.open_host(directory)
+    }
+}
+
+fn open_lone<F: DatabaseFormat>(
+    format: &F,
+    directory: &Path,
+) -> Result<(F::Database, FileSnapshotStore), StoreError> {
+    let (paths, lock) = format.prepare(directory)?;
+    let snapshots = FileSnapshotStore::open(&paths.snapshots)?.within(directory);
+    Ok((format.open(&paths, lock, Layout::Lone)?, snapshots))
+}
+
+fn open_shared<F: DatabaseFormat>(
+    format: &F,
+    directory: &Path,
+) -> Result<(F::Database, Paths), StoreError> {
+    create_directory(directory)?;
+    let lock = lock_host_directory(directory)?;
+    rebuild::finish::<F>(directory)?;
+    let paths = prepare_locked(format, directory, &lock)?;
+    Ok((format.open(&paths, lock, Layout::Host)?, paths))
+}
