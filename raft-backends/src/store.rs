@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use raft_core::id::GroupId;
 use raft_core::memory::{MemoryHostStores, MemoryStores};
-use raft_core::store::{DirectoryPerGroup, HostStore, ReadOnlyStores, StoreError, Stores};
+use raft_core::store::{HostStore, ReadOnlyStores, StoreError, Stores};
 
 use crate::kinds::{NotCompiled, StoreKind};
 use crate::sections::{RedbSection, RocksdbSection, WalSection};
@@ -128,8 +128,9 @@ impl StoreConfig {
         rebuilt.map_err(|source| OpenError::of(directory, source))
     }
 
-    /// Opens the store of a [`Host`](raft_core::host::Host), and creates it if the directory is empty. A store in memory
-    /// is new each time, and uses no directory.
+    /// Opens the store of a [`Host`](raft_core::host::Host), and creates it if the directory is empty. Adopts the
+    /// directory of a lone node, which can then no longer open it. A store in memory is new each time, and uses no
+    /// directory.
     ///
     /// # Errors
     /// [`OpenError`].
@@ -137,40 +138,47 @@ impl StoreConfig {
         self.host(false)
     }
 
-    /// As [`Self::open_host`], but [rebuilds](Self::rebuild) the stores of each corrupt group, if this kind of store can.
-    /// Only for a host whose groups all have a quorum without it.
+    /// As [`Self::open_host`], but rebuilds a corrupt store, and keeps its files in `damaged-1` (then `-2`, `-3`) of the
+    /// directory. Each group that has lost data gets it from its other members. Only for a host whose groups all have a
+    /// quorum without it.
     ///
     /// # Errors
-    /// [`OpenError`], also for corruption that this kind of store cannot repair.
+    /// [`OpenError`], also if the store was rebuilt three times already, or is that of a corrupt lone node.
     pub fn open_or_rebuild_host(&self) -> Result<Box<dyn HostStore>, OpenError> {
         self.host(true)
     }
 
     fn host(&self, rebuilds: bool) -> Result<Box<dyn HostStore>, OpenError> {
         self.refuse_other_kind()?;
-        self.kind.compiled()?;
-        if !self.kind.is_durable() {
-            return Ok(Box::new(MemoryHostStores::new().open()));
-        }
-        let mut group = self.clone();
-        let open = move |directory: &Path| {
-            directory.clone_into(&mut group.directory);
-            let opened = match group.open() {
-                Err(error) if rebuilds && error.is_damage() => group.rebuild(&error.to_string()),
-                opened => opened,
-            };
-            opened.map_err(|error| match error {
-                OpenError::Store { source, .. } => source,
-                other => StoreError::Misuse {
-                    place: directory.display().to_string(),
-                    detail: other.to_string(),
-                },
-            })
+        let directory = &self.directory;
+        let opened = match (self.kind, rebuilds) {
+            #[cfg(feature = "redb")]
+            (StoreKind::Redb, false) => {
+                raft_store_redb::open_host(directory, &self.redb).map(boxed)
+            }
+            #[cfg(feature = "redb")]
+            (StoreKind::Redb, true) => {
+                raft_store_redb::open_host_or_rebuild(directory, &self.redb).map(boxed)
+            }
+            #[cfg(feature = "wal")]
+            (StoreKind::Wal, false) => raft_store_wal::open_host(directory, &self.wal).map(boxed),
+            #[cfg(feature = "wal")]
+            (StoreKind::Wal, true) => {
+                raft_store_wal::open_host_or_rebuild(directory, &self.wal).map(boxed)
+            }
+            #[cfg(feature = "rocksdb")]
+            (StoreKind::Rocksdb, false) => {
+                raft_store_rocksdb::open_host(directory, &self.rocksdb).map(boxed)
+            }
+            #[cfg(feature = "rocksdb")]
+            (StoreKind::Rocksdb, true) => {
+                raft_store_rocksdb::open_host_or_rebuild(directory, &self.rocksdb).map(boxed)
+            }
+            (StoreKind::Memory, _) => Ok(boxed(MemoryHostStores::new().open())),
+            #[cfg(not(all(feature = "redb", feature = "wal", feature = "rocksdb")))]
+            (other, _) => return Err(NotCompiled::new(other.as_str()).into()),
         };
-        match DirectoryPerGroup::new(&self.directory, open) {
-            Ok(store) => Ok(Box::new(store)),
-            Err(source) => Err(OpenError::of(&self.directory, source)),
-        }
+        opened.map_err(|source| OpenError::of(directory, source))
     }
 
     /// Opens the store without writing or creating anything.
@@ -236,6 +244,10 @@ impl OpenError {
     }
 }
 
+fn boxed(store: impl HostStore) -> Box<dyn HostStore> {
+    Box::new(store)
+}
+
 /// The kind of store whose files are in `directory`.
 fn kind_in(directory: &Path) -> Option<StoreKind> {
     let mut files = MAIN_FILES.iter();
@@ -288,6 +300,24 @@ mod tests {
             drop(store);
             let catalog = config.open_or_rebuild_host().unwrap().catalog().unwrap();
             assert_eq!(catalog.len(), usize::from(kind.is_durable()), "{kind}");
+        }
+    }
+
+    #[test]
+    fn the_corrupt_store_of_a_host_is_rebuilt_only_on_request_and_only_by_its_kind() {
+        for kind in StoreKind::all_compiled().filter(|kind| kind.is_durable()) {
+            let place = tempfile::tempdir().unwrap();
+            let config = StoreConfig::new(kind, place.path());
+            let mut store = config.open_host().unwrap();
+            store.put(GroupId::new(7), b"orders").unwrap();
+            store.commit().unwrap();
+            drop(store);
+            std::fs::write(place.path().join("floor"), "my notes").unwrap();
+            let other = StoreConfig::new(StoreKind::Memory, place.path()).open_or_rebuild_host();
+            assert!(matches!(other, Err(OpenError::OtherKind { .. })), "{kind}");
+            assert!(config.open_host().is_err_and(|it| it.is_damage()), "{kind}");
+            drop(config.open_or_rebuild_host().unwrap());
+            assert!(place.path().join("damaged-1").exists(), "{kind}");
         }
     }
 
