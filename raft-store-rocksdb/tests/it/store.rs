@@ -39,12 +39,12 @@ pub(crate) fn open_small(directory: &Path) -> Result<Stores, StoreError> {
 }
 
 pub(crate) fn open_host(directory: &Path) -> Result<Box<dyn HostStore>, StoreError> {
-    let store = raft_store_rocksdb::open_host(directory, &RocksdbConfig::default())?;
+    let store = raft_store_rocksdb::open_host(directory, &small())?;
     Ok(Box::new(store))
 }
 
 pub(crate) fn open_host_or_rebuild(directory: &Path) -> Result<Box<dyn HostStore>, StoreError> {
-    let store = raft_store_rocksdb::open_host_or_rebuild(directory, &RocksdbConfig::default())?;
+    let store = raft_store_rocksdb::open_host_or_rebuild(directory, &small())?;
     Ok(Box::new(store))
 }
 
