@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use raft_conformance::{OnDirectory, directory, entries_after, sized};
+use raft_conformance::{HostStoreBackend, directory, entries_after, sized};
 use raft_core::id::{ChainLink, GroupId};
 use raft_core::store::{HostStore, StableKey, StoreError, Stores};
 use raft_core::units::ByteSize;
 use raft_store_wal::{open_groups, open_host};
-use tempfile::TempDir;
 
 use super::model::{Contents, write_snapshot};
 use crate::sampled::sampled;
@@ -26,13 +25,12 @@ fn open(directory: &Path) -> Stores {
     alone(directory).expect("open the stores")
 }
 
-fn backend() -> OnDirectory<TempDir> {
-    OnDirectory::new(directory, alone)
+fn backend() -> impl HostStoreBackend {
+    let place = directory();
+    move || -> Box<dyn HostStore> { Box::new(open_host(place.path(), &small()).expect("open")) }
 }
 
-raft_conformance::stable_conformance!(backend());
-raft_conformance::snapshot_conformance!(backend());
-raft_conformance::log_conformance!(crate::short_log::ShortLog(backend()));
+raft_conformance::host_store_conformance!(backend());
 raft_conformance::kill_conformance!(directory(), open, sampled(8, 100));
 raft_conformance::snapshot_kill_conformance!(directory(), open, sampled(4, 30));
 

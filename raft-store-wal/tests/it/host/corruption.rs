@@ -20,7 +20,7 @@ fn filled() -> Model {
         model.stage(group, |stores, _| {
             identity(group)
                 .save_with_log(stores.stable.as_mut())
-                .expect("save")
+                .expect("save");
         });
         model.vote(group, "first vote");
         model.append(group, 1, 3, 100);
@@ -133,8 +133,8 @@ fn a_lost_end_or_watermark_costs_all_groups() {
         |model| fs::remove_file(segments(model.path()).pop().expect("a segment")).expect("remove"),
         |model| {
             change(&segments(model.path()).pop().expect("a segment"), |bytes| {
-                bytes[9] ^= 1
-            })
+                bytes[9] ^= 1;
+            });
         },
         |model| fs::remove_file(model.path().join("floor")).expect("remove"),
     ];

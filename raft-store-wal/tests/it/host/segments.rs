@@ -149,7 +149,7 @@ fn random_calls_of_many_groups_agree_with_a_model() {
                 16..=19 => model.purge(group, below(4)),
                 20..=21 if found.snapshots.is_empty() => model.truncate(group, below(6)),
                 22..=24 if !found.entries.is_empty() => {
-                    model.snapshot(group, [9, 900, 70_000][below(3)])
+                    model.snapshot(group, [9, 900, 70_000][below(3)]);
                 }
                 25 => model.erase(group),
                 26 => model.put(group, &format!("record {step}")),
