@@ -15,6 +15,7 @@ use raft_admin::failure::{Failure, OrFail};
 use raft_admin::http::{HttpClient, HttpServer};
 use raft_admin::server::{Access, AdminOptions, host_router};
 use raft_admin::signals::stop_signal;
+use raft_core::units::HumanDuration;
 use raft_core::{Config, Host, NodeId};
 use raft_store_wal::WalConfig;
 use raft_transport_tcp::{TcpTransport, TransportConfig};
@@ -48,7 +49,7 @@ pub(crate) struct HttpHosts {
 }
 
 /// Long enough for a debug build on a busy machine.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than a host works on a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const REPLY_BYTES_MAX: usize = 64 << 20;
@@ -62,9 +63,12 @@ pub(crate) async fn serve(path: &Path, stop_with_parent: bool) -> Result<(), Fai
 
     let store = raft_store_wal::open_host(&file.directory, &WalConfig::default())
         .or_fail(|| format!("cannot open {}", file.directory.display()))?;
-    let transport =
-        TcpTransport::bind_plaintext(&address(file.raft_port), TransportConfig::default())
-            .or_fail(|| format!("cannot listen on raft_port {}", file.raft_port))?;
+    // A connection that is given up can end the link between two hosts, so these grow with the election timeout.
+    let mut network = TransportConfig::default();
+    network.answer_timeout = HumanDuration(ELECTION_TIMEOUT);
+    network.connect_timeout = HumanDuration(ELECTION_TIMEOUT);
+    let transport = TcpTransport::bind_plaintext(&address(file.raft_port), network)
+        .or_fail(|| format!("cannot listen on raft_port {}", file.raft_port))?;
     let listener = (TcpListener::bind(address(file.http_port)).await)
         .or_fail(|| format!("cannot listen on http_port {}", file.http_port))?;
     let mut config = Config::default();
