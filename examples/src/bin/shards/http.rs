@@ -21,7 +21,6 @@ use raft_store_wal::WalConfig;
 use raft_transport_tcp::{TcpTransport, TransportConfig};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::store::api::{Error, Reply, Request};
@@ -112,13 +111,7 @@ async fn answer(
 
 /// The standard input ends when the parent process does, in any way.
 async fn end_of_input() {
-    let (reading, ended) = oneshot::channel::<()>();
-    // Not a task, because the runtime would wait for the blocked read when the program ends.
-    std::thread::spawn(move || {
-        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-        drop(reading);
-    });
-    let _ = ended.await;
+    let _ = tokio::io::copy(&mut tokio::io::stdin(), &mut tokio::io::sink()).await;
 }
 
 impl HttpHosts {

@@ -15,7 +15,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
+use raft_admin::failure::OrFail as _;
 use raft_service::logging::{Log, LogFormat};
+use tokio::runtime::Builder;
 
 /// A range-sharded key-value store with one Raft group for each range.
 #[derive(Parser)]
@@ -34,15 +36,20 @@ enum Cli {
     },
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn main() -> ExitCode {
+fn main() -> ExitCode {
     let (cli, log) = (Cli::parse(), Log::start(LogFormat::Text));
-    let result = match cli {
-        Cli::Demo(options) => demo::run(&options).await,
-        Cli::Serve {
-            config,
-            stop_with_parent,
-        } => http::serve(&config, stop_with_parent).await,
-    };
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let result = (runtime.or_fail(|| "cannot start".into())).and_then(|runtime| {
+        let result = match cli {
+            Cli::Demo(options) => runtime.block_on(demo::run(&options)),
+            Cli::Serve {
+                config,
+                stop_with_parent,
+            } => runtime.block_on(http::serve(&config, stop_with_parent)),
+        };
+        // A thread may still wait for the standard input.
+        runtime.shutdown_background();
+        result
+    });
     log.finish("shards", result.map(|()| ExitCode::SUCCESS))
 }

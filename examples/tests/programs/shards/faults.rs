@@ -215,7 +215,7 @@ async fn splits_and_moves_under_partitions_and_crashes_keep_every_key_linearizab
     let both = async {
         tokio::join!(changes, faults);
     };
-    store.under_load(both).await;
+    store.under_load(Box::pin(both)).await;
     store.verify(&[0, 2, 4, 8, 12, 14]).await;
     for host in (1..=4).map(NodeId::new) {
         assert_eq!(store.client.count(host).await.unwrap().stopped, 0);
