@@ -34,6 +34,8 @@ pub(crate) struct Fault {
 pub(crate) enum Finder {
     /// `found by N seeds`: the simulator finds it with one of the seeds below this number.
     Seeds(u64),
+    /// `found by N host seeds`: the same for the simulator of hosts.
+    HostSeeds(u64),
     /// `found by random stories`.
     RandomStories,
     /// `found by story CHAPTER/NAME`: the mutation changes the output of this scenario test.
@@ -137,12 +139,13 @@ fn parse_finder(text: &str) -> Finder {
     };
     match words[..] {
         [count, "seeds"] => Finder::Seeds(number(count)),
+        [count, "host", "seeds"] => Finder::HostSeeds(number(count)),
         ["random", "stories"] => Finder::RandomStories,
         ["story", name] => Finder::Story(name.to_owned()),
         ["model", name] => Finder::Model(name.to_owned()),
         ["unit", name] => Finder::Unit(name.to_owned()),
         _ => panic!(
-            "`found by {text}`: by N seeds, random stories, story NAME, model NAME or unit NAME"
+            "`found by {text}`: by N seeds, N host seeds, random stories, story NAME, model NAME or unit NAME"
         ),
     }
 }

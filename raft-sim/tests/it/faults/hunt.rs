@@ -26,7 +26,7 @@ pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
     let mut tasks: Vec<(&str, &Finder)> = tasks.collect();
     // The longest tests come first, so that nobody waits for them at the end.
     tasks.sort_by_key(|(_, finder)| match finder {
-        Finder::Seeds(count) => u64::MAX - count,
+        Finder::Seeds(count) | Finder::HostSeeds(count) => u64::MAX - count,
         Finder::RandomStories | Finder::Story(_) | Finder::Model(_) | Finder::Unit(_) => u64::MAX,
     });
     let next = AtomicUsize::new(0);
@@ -62,7 +62,7 @@ fn try_one(copy: &Copy, name: &str, finder: &Finder) -> Result<String, String> {
         seed.parse::<u64>().ok()
     });
     if let Some(seed) = seed
-        && !ended_alone(copy, seed).has_passed
+        && !ended_alone(copy, finder, seed).has_passed
     {
         return Err(format!("seed {seed} fails without any fault"));
     }
@@ -85,7 +85,7 @@ fn pass_without_a_fault(copy: &Copy) {
 
 fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
     let mut command = match finder {
-        Finder::Seeds(count) => seeds(copy, 0..*count),
+        Finder::Seeds(count) | Finder::HostSeeds(count) => seeds(copy, finder, 0..*count),
         Finder::RandomStories => {
             let mut command = copy.test("raft-sim", "raft_sim");
             command.args([
@@ -123,14 +123,18 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
 }
 
 /// The run of a seed without a fault.
-fn ended_alone(copy: &Copy, seed: u64) -> Ended {
-    ended(&mut seeds(copy, seed..seed + 1))
+fn ended_alone(copy: &Copy, finder: &Finder, seed: u64) -> Ended {
+    ended(&mut seeds(copy, finder, seed..seed + 1))
 }
 
-fn seeds(copy: &Copy, seeds: Range<u64>) -> Command {
+fn seeds(copy: &Copy, finder: &Finder, seeds: Range<u64>) -> Command {
     let mut command = copy.test("raft-sim", "it");
     command.env("SIM_SEEDS", format!("{}..{}", seeds.start, seeds.end));
-    command.args(["--exact", "simulation::no_seed_breaks_a_promise"]);
+    let module = match finder {
+        Finder::HostSeeds(_) => "hosts",
+        _ => "simulation",
+    };
+    command.args(["--exact", &format!("{module}::no_seed_breaks_a_promise")]);
     command
 }
 
