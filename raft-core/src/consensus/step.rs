@@ -356,8 +356,10 @@ impl Raft {
                 lost_after,
                 command_version,
             } => self.on_reply(sender, Some(round), |leader, state| {
+                let is_full = lost_after == Some(DISK_IS_FULL);
+                leader.doubt_late_reply(from, round, may_lead, is_full);
                 leader.note_may_lead(state, from, may_lead);
-                leader.note_room(from, lost_after == Some(DISK_IS_FULL));
+                leader.note_room(from, is_full);
                 if let Some(last) = lost_after {
                     leader.on_loss(state, from, last, out);
                 }

@@ -6,6 +6,7 @@ use crate::consensus::state::progress::{Progress, Replication};
 use crate::consensus::state::role::Leader;
 use crate::consensus::state::{NodeState, quorum};
 use crate::id::NodeId;
+use crate::message::Round;
 
 impl Leader {
     /// Whether a regular round of heartbeats has any purpose. For a lone node it always has.
@@ -54,6 +55,25 @@ impl Leader {
             if progress.matched == last && progress.informed.is_none_or(|(_, end)| end != last) {
                 progress.informed = Some((self.round, last));
             }
+        }
+    }
+
+    /// A late reply may replace newer facts about its sender. No regular round would correct them on an idle leader, so it
+    /// needs one more.
+    pub(crate) fn doubt_late_reply(
+        &mut self,
+        peer: NodeId,
+        round: Round,
+        may_lead: bool,
+        is_full: bool,
+    ) {
+        if let Some(progress) = self.peers.get_mut(&peer)
+            && progress.informed.is_some()
+            && round <= progress.round
+            && (may_lead == self.preferred.unable_to_lead.contains(&peer)
+                || is_full != self.full_disks.contains(&peer))
+        {
+            progress.informed = None;
         }
     }
 
