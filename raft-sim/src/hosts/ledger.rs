@@ -130,7 +130,7 @@ impl Ledger {
     fn note_effect(&mut self, node: NodeId, effect: &Effect) -> Held {
         match effect {
             Effect::Persist(write) => {
-                for entry in write.append.iter() {
+                for entry in &write.append {
                     if let Payload::Membership { membership, .. } = entry.payload() {
                         self.memberships.insert(entry.id(), Arc::clone(membership));
                     }

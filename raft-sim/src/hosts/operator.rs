@@ -4,6 +4,7 @@ use raft_core::change::MembershipChange;
 use raft_core::consensus::{Event, TransferTarget};
 use raft_core::host::GroupInfo;
 use raft_core::id::{GroupId, NodeId};
+use raft_core::internal::Groups;
 use raft_core::membership::{Membership, Priority};
 use tokio::sync::oneshot;
 
@@ -60,7 +61,7 @@ impl World {
             if let Some(process) = self.process(id) {
                 process.is_leaving = true;
             }
-            self.turn(id, |groups| groups.shut_down())
+            self.turn(id, Groups::shut_down)
         } else {
             Ok(())
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::host::{GroupError, GroupState, HostEvent};
 use raft_core::id::{GroupId, NodeId, Term};
-use raft_core::internal::{Groups, Report};
+use raft_core::internal::{Groups, Replica, Report};
 use raft_core::node::{Applied, Outcome, StartError, StopReason};
 use raft_core::time::Timestamp;
 use raft_core::transport::Inbound;
@@ -159,7 +159,7 @@ impl World {
 
     fn act(&mut self, id: NodeId, action: Action) -> Held {
         match action {
-            Action::Send(to, envelope) => self.send(id, to, envelope)?,
+            Action::Send(to, envelope) => self.send(id, to, &envelope)?,
             Action::Perform(worker, output) => self.perform(id, worker, output),
             Action::Release(worker) => self.release(id, worker),
             Action::Run(chore) => self.run_chore(id, chore),
@@ -238,7 +238,7 @@ impl World {
 
     fn no_lease_excludes(&self, elected: NodeId, group: GroupId, term: Term) -> Held {
         for (id, host) in &self.hosts {
-            if let Some(raft) = self.replica(*id, group).map(|it| it.raft())
+            if let Some(raft) = self.replica(*id, group).map(Replica::raft)
                 && raft.leadership().term < term
                 && raft.has_lease_at(host.clock.local(self.now))
             {

@@ -28,8 +28,8 @@ impl World {
         (self.chance).duration(Duration::ZERO, Duration::from_millis(2))
     }
 
-    pub(super) fn send(&mut self, from: NodeId, to: NodeId, envelope: Envelope) -> Held {
-        if let Envelope::Message { message, .. } = &envelope {
+    pub(super) fn send(&mut self, from: NodeId, to: NodeId, envelope: &Envelope) -> Held {
+        if let Envelope::Message { message, .. } = envelope {
             let (mut books, group) = (self.books(), message.group);
             let store = books.store(from);
             let checks = &mut books.ledger(group).checks;
@@ -37,9 +37,9 @@ impl World {
             books.note(group, held);
         }
         let delays = self.network.delays(&self.plan.common, from, to);
-        self.draw(from, to, &envelope, delays.first().copied());
+        self.draw(from, to, envelope, delays.first().copied());
         for delay in delays {
-            let inbound = match &envelope {
+            let inbound = match envelope {
                 Envelope::Message { epoch, message } => Inbound::Envelope {
                     epoch: *epoch,
                     message: message.clone(),
