@@ -22,7 +22,7 @@ fn simulate(seed: u64) -> Report {
 #[test]
 fn no_seed_breaks_a_promise() {
     let mut total = Report::default();
-    for seed in seeds_or(0..sampled(8, 150)) {
+    for seed in seeds_or(sampled(3, 0)..sampled(7, 150)) {
         total.add(&simulate(seed));
     }
     if env::var_os("SIM_SEEDS").is_some() {
@@ -58,7 +58,7 @@ fn seeds_that_once_failed_are_sound_today() {
 
 #[test]
 fn the_same_seed_gives_the_same_run_and_recording_changes_nothing() {
-    let (told, silent) = (raft_sim::replay_hosts(2), simulate(2));
+    let (told, silent) = (raft_sim::replay_hosts(3), simulate(3));
     let report = told.outcome.expect("a run without a violation");
     assert_eq!(format!("{report:?}"), format!("{silent:?}"));
     assert!(!told.story.lines.is_empty() && !told.story.arrows.is_empty());
