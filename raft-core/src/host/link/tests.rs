@@ -163,7 +163,7 @@ impl Pair {
 
     fn wake(&mut self, end: usize) {
         let (time, link) = (self.time(), &mut self.links[end]);
-        let is_regular = self.now % INTERVAL == 0;
+        let is_regular = self.now.is_multiple_of(INTERVAL);
         if is_regular || link.deadline().is_some_and(|due| due <= time) {
             link.expire(time);
         }

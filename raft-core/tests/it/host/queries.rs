@@ -2,6 +2,7 @@
 
 use raft_core::consensus::RoleName;
 use raft_core::host::{GroupQuery, GroupState, Host, HostEvent, LinkState};
+use raft_core::id::GroupId;
 use raft_core::node::StopReason;
 use tokio::time::sleep;
 
@@ -15,7 +16,7 @@ async fn page(host: &Host, set: impl FnOnce(&mut GroupQuery)) -> (Vec<u64>, Opti
     set(&mut query);
     let page = host.groups(query).await.unwrap();
     let groups = page.groups.iter().map(|it| it.info.id.get());
-    (groups.collect(), page.next.map(|it| it.get()))
+    (groups.collect(), page.next.map(GroupId::get))
 }
 
 #[tokio::test(start_paused = true)]
@@ -27,7 +28,7 @@ async fn groups_are_listed_in_pages_in_the_order_of_their_ids() {
     }
     let after = |after: Option<u64>, limit| {
         page(host, move |it| {
-            (it.after, it.limit) = (after.map(group), limit)
+            (it.after, it.limit) = (after.map(group), limit);
         })
     };
     assert_eq!(after(None, 2).await, (vec![0, 4], Some(4)));
@@ -42,7 +43,11 @@ async fn groups_are_listed_in_pages_in_the_order_of_their_ids() {
 async fn a_search_goes_on_through_more_groups_than_one_turn_looks_at() {
     let hosts = Hosts::with_groups(1, 0).await;
     let create = |number: u64| {
-        let label = if number % 1_050 == 0 { "rare" } else { "" };
+        let label = if number.is_multiple_of(1_050) {
+            "rare"
+        } else {
+            ""
+        };
         let create = hosts.host(1).create(group(number), members(1));
         tokio::spawn(create.label(label).into_future())
     };
@@ -133,7 +138,10 @@ async fn the_events_of_a_host_follow_a_replica_from_its_creation_to_its_deletion
     while let Some(event) = soon(events.next()).await {
         seen.push(match event {
             HostEvent::Started(_) => "started",
-            HostEvent::LinkChanged { link, .. } if link == LinkState::Up => "linked",
+            HostEvent::LinkChanged {
+                link: LinkState::Up,
+                ..
+            } => "linked",
             HostEvent::LeadershipChanged { leadership, .. }
                 if leadership.role == RoleName::Leader =>
             {
