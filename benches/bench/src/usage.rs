@@ -120,10 +120,11 @@ fn switches() -> u64 {
 }
 
 /// The number on the line `name: number`, or zero.
-fn number(text: &str, name: &str) -> u64 {
+pub(crate) fn number(text: &str, name: &str) -> u64 {
     let mut lines = text.lines().filter_map(|line| line.split_once(':'));
     let found = lines.find(|(key, _)| *key == name);
-    found.map_or(0, |(_, value)| value.trim().parse().unwrap_or_default())
+    let word = found.and_then(|(_, value)| value.split_whitespace().next());
+    word.and_then(|word| word.parse().ok()).unwrap_or_default()
 }
 
 /// The column of `/proc/diskstats`.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raft_admin::failure::Failure;
 use raft_core::entry::HEADER_BYTES;
-use raft_core::node::Node;
+use raft_core::node::{Node, ProposeError};
 use tokio::sync::Mutex;
 
 use super::cluster::{Cluster, Shape, counts};
@@ -121,13 +121,17 @@ impl Write {
     }
 }
 
+pub(super) fn call_error(error: &ProposeError) -> CallError {
+    match error.is_retryable() {
+        true => CallError::Retryable(error.to_string()),
+        false => CallError::Final(error.to_string()),
+    }
+}
+
 impl Operation for Write {
     async fn call(&self) -> Result<(), CallError> {
-        match self.leader.propose(self.payload.clone()).await {
-            Ok(_) => Ok(()),
-            Err(error) if error.is_retryable() => Err(CallError::Retryable(error.to_string())),
-            Err(error) => Err(CallError::Final(error.to_string())),
-        }
+        let proposed = self.leader.propose(self.payload.clone()).await;
+        proposed.map(drop).map_err(|error| call_error(&error))
     }
 
     async fn counts(&self) -> Result<Counts, String> {

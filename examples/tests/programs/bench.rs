@@ -81,7 +81,10 @@ fn many_groups_take_writes_and_outlive_a_host() {
     let line = &report["lines"][0];
     assert_eq!(line["kind"], "2 groups");
     assert!(line["figures"]["syncs_a_node"]["median"].as_f64() > Some(0.0));
-    assert!(fact(&report, "threads of a replica") >= 1.0, "{report}");
+    assert!(
+        fact(&report, "restart of a host until it knows all leaders") > 0.0,
+        "{report}"
+    );
     assert!(fact(&report, "loss of a host until all groups are led") > 0.0);
 }
 

@@ -1,28 +1,29 @@
-//! One run of many groups: creates them, lets them idle, writes, and cuts off a host.
+//! One run of many groups: creates them, lets them idle, writes, overloads one, and loses and restarts a host.
 
 use std::fs::{read_dir, read_to_string};
-use std::path::Path;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::{TryStreamExt as _, stream};
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::config::Config;
-use raft_core::consensus::{Leadership, RoleName};
+use raft_core::host::{GroupCounts, GroupInfo, Host, HostLimits};
 use raft_core::id::GroupId;
 use raft_core::membership::Membership;
-use raft_core::node::Node;
+use raft_core::node::{Node, ProposeError};
 use raft_core::transport::Transport as _;
-use raft_store_wal::{WalConfig, WalGroups, open_groups};
+use raft_store_wal::{WalConfig, open_host};
 use raft_transport_tcp::{TcpTransport, TransportConfig};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::counts;
 use crate::load::{CallError, Counts, Load, Measured, Operation, measure};
 use crate::sink::Sink;
-use crate::usage::cpu;
+use crate::usage::{cpu, number};
+use crate::writes::call_error;
 
 /// The circumstances of a run.
 pub(super) struct Plan {
@@ -34,50 +35,52 @@ pub(super) struct Plan {
     pub(super) time: Duration,
 }
 
-/// One member of one group. Its node id is the number of its host.
-struct Member {
-    node: Node,
-    leadership: watch::Receiver<Leadership>,
+/// A host with what its restart needs. Its node id is its position plus one.
+struct Machine {
+    host: Host,
     transport: TcpTransport,
+    directory: PathBuf,
 }
 
-type Group = Vec<Member>;
+/// The replicas of a group, and the position of the one that has led it last.
+struct Group {
+    nodes: Vec<Node>,
+    leader: AtomicUsize,
+}
 
-/// One write at the leader of the next group.
+/// One write at the leader of the next of some groups.
 struct Write {
+    hosts: Vec<Host>,
     groups: Arc<[Group]>,
+    among: Range<usize>,
     next: AtomicUsize,
     payload: Bytes,
 }
 
 pub(super) const HOSTS: u16 = 3;
 const LED_WITHIN: Duration = Duration::from_secs(300);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
+/// The number of creations that are requested at once.
+const CREATIONS_MAX: usize = 8_192;
+/// The writes per second to the groups beside an overloaded one.
+const LIGHT_RATE: u32 = 1_000;
 
-/// Returns the writes, and the facts in the order of the report.
+/// Returns the writes, the facts that the peer has too, and the others, in the order of the report.
 pub(super) async fn measure_here(
     plan: &Plan,
     directory: &Path,
-) -> Result<(Measured, [f64; 6]), Failure> {
-    let open = |host: u16| open_groups(directory.join(host.to_string()), &WalConfig::default());
-    let logs: Result<Vec<WalGroups>, _> = (1..=HOSTS).map(open).collect();
-    let logs = logs.or_fail(|| "cannot open a log".into())?;
-    let (empty, began) = (footprint(), Instant::now());
-    let mut groups = Vec::new();
-    for id in 1..=plan.groups {
-        let group = start_group(GroupId::new(id.into()), &logs, plan).await;
-        let advice = || {
-            format!(
-                "cannot start group {id} (if descriptors or threads have run out, raise `ulimit -n` or `-u`)"
-            )
-        };
-        groups.push(group.or_fail(advice)?);
+) -> Result<(Measured, [f64; 6], [f64; 2]), Failure> {
+    let mut machines = Vec::new();
+    for id in 1..=u64::from(HOSTS) {
+        machines.push(start(id, "127.0.0.1:0", directory.join(id.to_string()), plan).await?);
     }
-    let groups: Arc<[Group]> = groups.into();
-    await_leaders(&groups, None).await?;
+    let hosts: Vec<Host> = machines.iter().map(|it| it.host.clone()).collect();
+    let (empty, began) = (footprint(), Instant::now());
+    create(&machines, plan.groups).await?;
     let created = began.elapsed();
 
-    sleep(plan.time / 2).await;
+    // The links between the hosts are idle after ten election timeouts.
+    sleep((11 * plan.election_timeout).min(3 * plan.time)).await;
     let before = cpu().unwrap_or_default();
     sleep(plan.time).await;
     let cores = (cpu().unwrap_or_default() - before).div_duration_f64(plan.time);
@@ -87,113 +90,176 @@ pub(super) async fn measure_here(
         *used = (*used - empty) / replicas;
     }
 
-    let write = Write {
-        groups: Arc::clone(&groups),
-        next: AtomicUsize::new(0),
-        payload: vec![0x5a; plan.payload].into(),
-    };
-    let writes = measure(write, Load::Callers(plan.writers), plan.time).await;
-    let writes = writes.map_err(Failure::new)?;
-
-    let failover = lose_host(&groups).await?;
+    let (writes, slowdown) = write(&hosts, plan).await?;
+    drop(hosts);
+    let (failover, restart) = lose_host(machines, plan).await?;
     let ([memory, threads, descriptors], idle) = (used, cores * 100.0 / f64::from(HOSTS));
     let (created, failover) = (created.as_secs_f64(), failover.as_secs_f64());
     let facts = [created, memory, threads, descriptors, idle, failover];
-    Ok((writes, facts))
+    Ok((writes, facts, [restart.as_secs_f64(), slowdown]))
 }
 
-async fn start_group(id: GroupId, logs: &[WalGroups], plan: &Plan) -> Result<Group, Failure> {
-    let mut config = Config::default();
+async fn start(
+    id: u64,
+    address: &str,
+    directory: PathBuf,
+    plan: &Plan,
+) -> Result<Machine, Failure> {
+    let (mut config, mut limits) = (Config::default(), HostLimits::default());
     config.election_timeout = plan.election_timeout;
     config.heartbeat_interval = plan.election_timeout / 5;
     config.disk_stall_timeout = plan.election_timeout.saturating_mul(10);
-    let bind = |_| TcpTransport::bind_plaintext("127.0.0.1:0", TransportConfig::default());
-    let transports: Result<Vec<_>, _> = logs.iter().map(bind).collect();
-    let transports = transports.or_fail(|| "no port".into())?;
-    let addresses = transports.iter().map(|it| it.listen_address().to_string());
+    limits.groups_max = plan.groups as usize;
+    let store =
+        open_host(&directory, &WalConfig::default()).or_fail(|| "cannot open a log".into())?;
+    let transport = TcpTransport::bind_plaintext(address, TransportConfig::default());
+    let transport = transport.or_fail(|| "no port".into())?;
+    let host = Host::builder(id, store, transport.clone(), |_: &GroupInfo| {
+        Ok(Sink::default())
+    });
+    let host = host.config(config).limits(limits).start().await;
+    Ok(Machine {
+        host: host.or_fail(|| format!("cannot start host {id}"))?,
+        transport,
+        directory,
+    })
+}
+
+/// The hosts create the groups in turn, and so lead equally many.
+async fn create(machines: &[Machine], groups: u32) -> Result<(), Failure> {
+    let addresses = machines
+        .iter()
+        .map(|it| it.transport.listen_address().to_string());
     let members = Membership::of_voters((1_u64..).zip(addresses)).or_fail(|| "members".into())?;
-    let mut group = Vec::new();
-    for ((host, log), transport) in (1_u64..).zip(logs).zip(transports) {
-        let stores = log.open(id).or_fail(|| "its stores".into())?;
-        let node = Node::builder(host, stores, transport.clone(), Sink::default())
-            .group(id)
-            .config(config.clone())
-            .initial_membership(members.clone());
-        let node = node.start().await.or_fail(|| format!("host {host}"))?;
-        group.push(Member {
-            leadership: node.watch(),
-            node,
-            transport,
+    let creations = (0..groups)
+        .zip(machines.iter().cycle())
+        .map(|(id, machine)| {
+            let creation = machine
+                .host
+                .create(GroupId::new(id.into()), members.clone());
+            Ok(creation.within(LED_WITHIN))
         });
-    }
-    Ok(group)
+    let created = stream::iter(creations)
+        .try_for_each_concurrent(CREATIONS_MAX, |it| async { it.await.map(drop) });
+    created.await.or_fail(|| "cannot create a group".into())
 }
 
-/// Closes the connections of the host that leads the first group, as the end of its process would. Returns the time until
-/// the others lead all groups.
-async fn lose_host(groups: &[Group]) -> Result<Duration, Failure> {
-    let victim = await_leaders(groups, None).await?;
-    let lost = Instant::now();
-    for member in groups.iter().filter_map(|group| group.get(victim)) {
-        member.transport.stop();
-        let node = member.node.clone();
-        tokio::spawn(async move { node.shutdown().await });
-    }
-    await_leaders(groups, Some(victim)).await?;
-    Ok(lost.elapsed())
-}
-
-/// Waits until a different host than `except` leads each group, and returns the one that leads the first.
-async fn await_leaders(groups: &[Group], except: Option<usize>) -> Result<usize, Failure> {
-    let (deadline, mut first) = (Instant::now() + LED_WITHIN, None);
-    for group in groups {
-        let host = loop {
-            match leader_of(group, except) {
-                Some((host, _)) => break host,
-                None if Instant::now() < deadline => sleep(LOOK_AGAIN).await,
-                None => return Err(Failure::new(format!("no leader within {LED_WITHIN:?}"))),
-            }
+/// Returns the writes to all groups, and the factor by which an overloaded group raises the p99 of light writes to the others.
+async fn write(hosts: &[Host], plan: &Plan) -> Result<(Measured, f64), Failure> {
+    let group = |id: u32| {
+        let nodes = hosts
+            .iter()
+            .filter_map(|host| host.node(GroupId::new(id.into())));
+        Group {
+            nodes: nodes.collect(),
+            leader: AtomicUsize::new(id as usize % hosts.len()),
+        }
+    };
+    let groups: Arc<[Group]> = (0..plan.groups).map(group).collect();
+    let to = async |among, load, time| {
+        let write = Write {
+            hosts: hosts.to_vec(),
+            groups: Arc::clone(&groups),
+            among,
+            next: AtomicUsize::new(0),
+            payload: vec![0x5a; plan.payload].into(),
         };
-        first.get_or_insert(host);
-    }
-    Ok(first.unwrap_or_default())
+        measure(write, load, time).await.map_err(Failure::new)
+    };
+    let (heavy, light, time) = (
+        Load::Callers(plan.writers),
+        Load::Rate(LIGHT_RATE),
+        plan.time / 2,
+    );
+    let writes = to(0..groups.len(), heavy, plan.time).await?;
+    let others = 1.min(groups.len() - 1)..groups.len();
+    let alone = to(others.clone(), light, time).await?;
+    let (beside, _) = tokio::try_join!(to(others, light, time), to(0..1, heavy, time))?;
+    Ok((writes, beside.p99.div_duration_f64(alone.p99)))
 }
 
-fn leader_of(group: &Group, except: Option<usize>) -> Option<(usize, &Member)> {
-    let leads = |member: &Member| member.leadership.borrow().role == RoleName::Leader;
-    let mut members = group.iter().enumerate();
-    members.find(|(host, member)| Some(*host) != except && leads(member))
+/// Closes the connections of a host, as the end of its process would. Returns the time until the others lead all groups, and
+/// the time from its next start until it knows the leader of each.
+async fn lose_host(
+    mut machines: Vec<Machine>,
+    plan: &Plan,
+) -> Result<(Duration, Duration), Failure> {
+    let all = plan.groups as usize;
+    await_groups(&machines, all, |it| it.leader).await?;
+    let (victim, lost) = (machines.remove(0), Instant::now());
+    victim.transport.stop();
+    let (stopped, led) = tokio::join!(victim.host.shutdown(), async {
+        await_groups(&machines, all, |it| it.leader).await?;
+        Ok::<_, Failure>(lost.elapsed())
+    });
+    stopped.or_fail(|| "the lost host has failed".into())?;
+    let (address, began) = (
+        victim.transport.listen_address().to_string(),
+        Instant::now(),
+    );
+    drop(victim.transport);
+    let restarted = start(victim.host.id().get(), &address, victim.directory, plan).await?;
+    await_groups(&[restarted], all, |it| it.leader + it.follower).await?;
+    Ok((led?, began.elapsed()))
+}
+
+/// Waits until these hosts together have this many groups of one kind.
+async fn await_groups(
+    machines: &[Machine],
+    wanted: usize,
+    count: impl Fn(&GroupCounts) -> usize,
+) -> Result<(), Failure> {
+    let deadline = Instant::now() + LED_WITHIN;
+    while Instant::now() < deadline {
+        let mut total = 0;
+        for machine in machines {
+            let status = machine.host.status().await;
+            total += count(&status.or_fail(|| "a host has stopped".into())?.groups);
+        }
+        if total >= wanted {
+            return Ok(());
+        }
+        sleep(LOOK_AGAIN).await;
+    }
+    Err(Failure::new(format!("no leader within {LED_WITHIN:?}")))
 }
 
 impl Operation for Write {
     async fn call(&self) -> Result<(), CallError> {
-        let next = self.next.fetch_add(1, Ordering::Relaxed) % self.groups.len();
+        let next = self.among.start + self.next.fetch_add(1, Ordering::Relaxed) % self.among.len();
         let group = self.groups.get(next);
-        let Some((_, leader)) = group.and_then(|group| leader_of(group, None)) else {
-            return Err(CallError::Retryable("a group has no leader".to_owned()));
+        let leader = group.and_then(|it| it.nodes.get(it.leader.load(Ordering::Relaxed)));
+        let Some((group, leader)) = group.zip(leader) else {
+            return Err(CallError::Final("a replica does not run".to_owned()));
         };
-        match leader.node.propose(self.payload.clone()).await {
-            Ok(_) => Ok(()),
-            Err(error) if error.is_retryable() => Err(CallError::Retryable(error.to_string())),
-            Err(error) => Err(CallError::Final(error.to_string())),
+        let proposed = leader.propose(self.payload.clone()).await;
+        if let Err(ProposeError::NotLeader { leader }) = proposed
+            && let Some(at) = group.nodes.iter().position(|it| Some(it.id()) == leader)
+        {
+            group.leader.store(at, Ordering::Relaxed);
         }
+        proposed.map(drop).map_err(|error| call_error(&error))
     }
 
     async fn counts(&self) -> Result<Counts, String> {
-        let members = self.groups.iter().flatten();
-        let nodes: Vec<Node> = members.map(|member| member.node.clone()).collect();
-        Ok(counts(&nodes).await)
+        let mut counts = Counts::default();
+        for host in &self.hosts {
+            let counters = host.status().await.map_err(|it| it.to_string())?.counters;
+            counts.syncs += counters.commits;
+            counts.messages += counters.messages_sent;
+        }
+        Ok(counts)
     }
 }
 
 /// The resident memory in KiB, the threads and the open descriptors of this process.
 fn footprint() -> [f64; 3] {
     let status = read_to_string("/proc/self/status").unwrap_or_default();
-    let number = |name: &str| {
-        let rest = status.lines().find_map(|line| line.strip_prefix(name));
-        let word = rest.and_then(|rest| rest.split_whitespace().next());
-        word.and_then(|word| word.parse().ok()).unwrap_or_default()
-    };
-    let descriptors = read_dir("/proc/self/fd").map_or(0, Iterator::count);
-    [number("VmRSS:"), number("Threads:"), descriptors as f64]
+    let descriptors = read_dir("/proc/self/fd").map_or(0, Iterator::count) as u64;
+    [
+        number(&status, "VmRSS"),
+        number(&status, "Threads"),
+        descriptors,
+    ]
+    .map(|it| it as f64)
 }

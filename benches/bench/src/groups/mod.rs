@@ -21,8 +21,6 @@ use super::report::{OURS, Report, Subject};
 use super::setting::Setting;
 
 /// Measures many groups on three hosts in one process, each host with one write-ahead log, over TCP.
-///
-/// Each replica is a node with its own threads and port. It needs about 12 descriptors, so raise `ulimit -n`.
 #[derive(Clone, Debug, Args)]
 pub struct GroupsOptions {
     /// The number of groups. Each has a replica on every host.
@@ -60,6 +58,8 @@ struct Run {
     writes: Measured,
     /// In the order of [`FACTS`].
     facts: [f64; FACTS.len()],
+    /// In the order of [`OWN_FACTS`]. The peer has none.
+    own_facts: Option<[f64; OWN_FACTS.len()]>,
 }
 
 const FACTS: [(&str, &str); 6] = [
@@ -69,6 +69,10 @@ const FACTS: [(&str, &str); 6] = [
     ("descriptors of a replica", ""),
     ("share of one core of an idle host", "%"),
     ("loss of a host until all groups are led", "s"),
+];
+const OWN_FACTS: [(&str, &str); 2] = [
+    ("restart of a host until it knows all leaders", "s"),
+    ("p99 of light writes beside an overloaded group", "times"),
 ];
 const PEER: &str = "dragonboat";
 
@@ -94,10 +98,15 @@ impl GroupsOptions {
             election_timeout: self.election_timeout.0,
             time: self.general().time(),
         };
-        let (writes, facts) = measure_here(&plan, directory).await?;
-        let json = serde_json::to_string(&Run { writes, facts });
+        let (writes, facts, own_facts) = measure_here(&plan, directory).await?;
+        let own_facts = Some(own_facts);
+        let json = serde_json::to_string(&Run {
+            writes,
+            facts,
+            own_facts,
+        });
         say(format_args!("{}", json.or_fail(|| "the figures".into())?));
-        // To stop each leader would take an election timeout, and the caller removes the data.
+        // To drain the hosts would take time, and the caller removes the data.
         std::process::exit(0)
     }
 
@@ -118,6 +127,7 @@ impl GroupsOptions {
         };
         let peers = Peers::build(self.peers.then_some(subject.clone()).as_slice())?;
         let mut facts = [(OURS, Vec::new()), (PEER, Vec::new())];
+        let mut own_facts = Vec::new();
         for run in 1..=self.runs {
             for (library, facts) in &mut facts {
                 let Some(command) = self.command(library, &peers)? else {
@@ -128,6 +138,7 @@ impl GroupsOptions {
                 let measured = self.run(command, library).map(|run| {
                     report.add(&subject, library, run.writes);
                     facts.push(run.facts);
+                    own_facts.extend(run.own_facts);
                 });
                 report.note(&about, measured);
             }
@@ -135,6 +146,9 @@ impl GroupsOptions {
         for (library, facts) in facts.iter().filter(|(_, facts)| !facts.is_empty()) {
             let about = format!("{}, {library}", subject.kind);
             report.add_facts(&about, subject.setting, FACTS, facts);
+            if *library == OURS {
+                report.add_facts(&about, subject.setting, OWN_FACTS, &own_facts);
+            }
         }
         Ok(())
     }
