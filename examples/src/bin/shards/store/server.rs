@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::host::{GroupError, GroupQuery, GroupState, GroupSummary, HostLimits};
+use raft_core::host::{GroupError, GroupQuery, GroupState, GroupSummary};
 use raft_core::id::GroupId;
 use raft_core::node::{Outcome, ProposeOptions, StartError};
 use raft_core::store::HostStore;
@@ -32,10 +32,7 @@ impl Server {
     ) -> Result<Self, StartError> {
         let replicas = Replicas::default();
         let builder = TypedHost::builder(id, store, transport, replicas.clone());
-        // Few elections at once, so that a debug build on a busy machine still answers heartbeats in time.
-        let mut limits = HostLimits::default();
-        limits.campaigns_max = 128;
-        let host = builder.config(config).limits(limits).start().await?;
+        let host = builder.config(config).start().await?;
         Ok(Self { host, replicas })
     }
 
