@@ -43,7 +43,7 @@ async fn an_operator_creates_a_group_changes_it_through_any_host_and_destroys_it
     says(&run("add 3 c:1 --group 7").await, 0, "node 3 is a member");
     says(&run("snapshot --group 9").await, 1, "no replica of group 9");
     says(&run("snapshot").await, 1, "--group");
-    says(&run("groups --group 7").await, 1, "omit --group");
+    says(&run("groups --group 7").await, 2, "--group");
     says(&run("restart-group 7 --host 2").await, 0, "on host 2 runs");
     says(&run("discard-group 7 --yes").await, 2, "--host");
     says(&run("destroy-group 7").await, 1, "add --yes");
@@ -172,4 +172,18 @@ async fn the_replacement_of_a_dead_host_goes_on_where_it_was_interrupted() {
     let voters = page.to_string().matches(r#""voter":true"#).count();
     assert_eq!(voters, 7 * 3, "{page}");
     says(&run(&hosts, 2, "wait").await, 0, "healthy: 3 of 3 hosts");
+}
+
+#[test]
+fn a_program_that_flattens_the_client_keeps_its_own_group_flag() {
+    #[derive(clap::Parser)]
+    struct Options {
+        #[arg(long)]
+        group: String,
+        #[command(flatten)]
+        _client: raft_admin::online::AdminClient,
+    }
+    let words = ["program", "--nodes", "http://a:1", "--group", "orders"];
+    let options = <Options as clap::Parser>::parse_from(words);
+    assert_eq!(options.group, "orders");
 }

@@ -38,9 +38,6 @@ pub struct AdminClient {
     /// The admin API of any nodes: http://HOST:PORT/PATH,... Several are tried one after the other.
     #[arg(long, env = "RAFT_NODES", value_delimiter = ',', required = true)]
     nodes: Vec<String>,
-    /// The group, if the nodes are hosts with many groups. Any host finds its members.
-    #[arg(long, value_name = "ID")]
-    group: Option<u64>,
     #[command(flatten)]
     proof: ClientProof,
     /// The timeout. By default the command waits 30s for a leader, and without limit for the operation to complete.
@@ -139,7 +136,6 @@ impl AdminClient {
     pub fn new(nodes: Vec<String>, proof: ClientProof, within: Duration) -> Self {
         Self {
             nodes,
-            group: None,
             proof,
             within: Some(HumanDuration(within)),
             json: false,
@@ -157,14 +153,14 @@ impl AdminClient {
     /// Addresses one group of the hosts, as `--group` does.
     #[must_use]
     pub fn group(mut self, group: GroupId) -> Self {
-        self.group = Some(group.get());
+        self.flags.group = Some(group.get());
         self
     }
 
     /// Opens a session with the given nodes, or with the chosen group on their hosts.
     pub(super) async fn open(&self) -> Result<Session<'_>, Failure> {
         let mut session = self.session()?;
-        if let Some(group) = self.group {
+        if let Some(group) = self.flags.group {
             session.nodes = session.urls_of_group(group).await;
         }
         Ok(session)
@@ -172,7 +168,7 @@ impl AdminClient {
 
     /// Opens a session for a command that only hosts have.
     pub(super) fn open_hosts(&self) -> Result<Session<'_>, Failure> {
-        match self.group {
+        match self.flags.group {
             Some(_) => Err(Failure::new(
                 "this command is for whole hosts: omit --group",
             )),
@@ -298,7 +294,10 @@ impl Session<'_> {
 
     /// Whether the command is for whole hosts. The first node that responds decides, so a frozen one delays nothing.
     pub(super) async fn is_for_hosts(&self) -> bool {
-        let asked = self.nodes.iter().filter(|_| self.options.group.is_none());
+        let asked = self
+            .nodes
+            .iter()
+            .filter(|_| self.options.flags.group.is_none());
         let asked = asked.map(|node| self.get::<HostReport>(node, "/host"));
         let mut answers = FuturesUnordered::from_iter(asked);
         while let Some(answer) = answers.next().await {

@@ -30,12 +30,14 @@ pub enum OnlineCommand {
     /// Show the members and the health of the group, and how to fix each problem. Fails if the group cannot commit
     /// anything. On hosts, without --group: the same as `hosts`.
     #[command(visible_alias = "members", arg = ExtraFlags::of_status())]
+    #[command(arg = ExtraFlags::of_group())]
     Status {
         /// The nodes to ask.
         #[command(flatten)]
         client: AdminClient,
     },
     /// Add a member. It votes as soon as it has caught up, and the command waits for that.
+    #[command(arg = ExtraFlags::of_group())]
     Add {
         /// The new member. It should be running, without an initial membership.
         id: u64,
@@ -49,6 +51,7 @@ pub enum OnlineCommand {
         client: ChangeClient,
     },
     /// Remove a member. Fails if the remaining voters would not form a quorum.
+    #[command(arg = ExtraFlags::of_group())]
     Remove {
         /// The member to remove.
         id: u64,
@@ -58,7 +61,7 @@ pub enum OnlineCommand {
     },
     /// Replace a member with a new one, in one change. On hosts, without --group: move all replicas of a host, which may
     /// be dead. Repeat the command after an interruption.
-    #[command(arg = ExtraFlags::of_replace())]
+    #[command(arg = ExtraFlags::of_replace(), arg = ExtraFlags::of_group())]
     Replace {
         /// The member to remove.
         old: u64,
@@ -72,6 +75,7 @@ pub enum OnlineCommand {
         client: ChangeClient,
     },
     /// Promote a learner to a voter.
+    #[command(arg = ExtraFlags::of_group())]
     Promote {
         /// The learner.
         id: u64,
@@ -80,6 +84,7 @@ pub enum OnlineCommand {
         client: ChangeClient,
     },
     /// Demote a voter to a learner.
+    #[command(arg = ExtraFlags::of_group())]
     Demote {
         /// The voter.
         id: u64,
@@ -89,6 +94,7 @@ pub enum OnlineCommand {
     },
     /// Change the address where the other nodes reach a member. A node with a configured address of its own
     /// changes it by itself.
+    #[command(arg = ExtraFlags::of_group())]
     SetAddress {
         /// The member.
         id: u64,
@@ -99,6 +105,7 @@ pub enum OnlineCommand {
         client: ChangeClient,
     },
     /// Set how strongly a voter is preferred as leader. A node of low priority leads if no better one can.
+    #[command(arg = ExtraFlags::of_group())]
     Priority {
         /// The voter.
         id: u64,
@@ -111,6 +118,7 @@ pub enum OnlineCommand {
     /// Prepare a node for maintenance: transfer the leadership away from it, and give it the lowest
     /// priority. It still votes. Warns if the node is not safe to stop; scripts should use `can-stop`. On hosts,
     /// without --group: transfer all leaderships of a host, until `resume` or its restart.
+    #[command(arg = ExtraFlags::of_group())]
     Drain {
         /// The node.
         id: u64,
@@ -120,6 +128,7 @@ pub enum OnlineCommand {
     },
     /// Abort the change of the membership that is in progress, for instance because the new member never
     /// catches up.
+    #[command(arg = ExtraFlags::of_group())]
     Abort {
         /// The nodes to ask.
         #[command(flatten)]
@@ -129,12 +138,14 @@ pub enum OnlineCommand {
     /// node has no peer to ask whether the group already exists.
     #[doc(alias = "bootstrap")]
     #[command(visible_alias = "bootstrap")]
+    #[command(arg = ExtraFlags::of_group())]
     Found {
         /// The node.
         #[command(flatten)]
         client: AdminClient,
     },
     /// Transfer the leadership.
+    #[command(arg = ExtraFlags::of_group())]
     Transfer {
         /// The next leader. Without it, the leader chooses the most suitable node.
         to: Option<u64>,
@@ -145,6 +156,7 @@ pub enum OnlineCommand {
     /// Show the settings of a node, or change some while it runs.
     ///
     /// A change lasts until the node restarts, unless its configuration file is changed, too.
+    #[command(arg = ExtraFlags::of_group())]
     Settings {
         /// New values, as in the configuration file: election_timeout=500ms. Optional ones can be `off`.
         #[arg(value_name = "NAME=VALUE")]
@@ -157,12 +169,14 @@ pub enum OnlineCommand {
         client: AdminClient,
     },
     /// Take a snapshot on the first of the nodes, so that its log gets shorter. Nodes do this by themselves.
+    #[command(arg = ExtraFlags::of_group())]
     Snapshot {
         /// The nodes to ask.
         #[command(flatten)]
         client: AdminClient,
     },
     /// Write the state of the group to a file.
+    #[command(arg = ExtraFlags::of_group())]
     Backup {
         /// The file, which must not exist yet, or - for standard output.
         file: PathBuf,
@@ -171,7 +185,7 @@ pub enum OnlineCommand {
         client: AdminClient,
     },
     /// Replace the state of the group with a backup. Without --yes, only verify the file and describe it.
-    #[command(args = ExtraFlags::of_restore())]
+    #[command(args = ExtraFlags::of_restore(), arg = ExtraFlags::of_group())]
     Restore {
         /// The file, or - for standard input.
         file: PathBuf,
@@ -184,6 +198,7 @@ pub enum OnlineCommand {
     },
     /// Print the last events of all nodes: elections with their reasons, changes of the members, faults, and the
     /// autopilot's decisions.
+    #[command(arg = ExtraFlags::of_group())]
     Events {
         /// Also print the events to come, until you interrupt the command.
         #[arg(short, long)]

@@ -8,6 +8,7 @@ use futures_util::future::{join_all, join3};
 use serde_json::{Value, json};
 
 use super::client::{AdminClient, NEEDS_GROUP, Session, block_on};
+use super::flags::ExtraFlags;
 use crate::api::{NodeReport, now};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::private_file;
@@ -18,6 +19,7 @@ use crate::cli::terminal::say_text;
 /// The file has no token, key, certificate, log entry or application data. It has host names and addresses. The
 /// command needs only the read permission, and works without a quorum.
 #[derive(Clone, Debug, Args)]
+#[command(arg = ExtraFlags::of_group())]
 pub struct DebugBundle {
     /// The file, which must not exist yet, or - for the standard output.
     file: PathBuf,

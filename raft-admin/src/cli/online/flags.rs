@@ -13,6 +13,8 @@ pub(super) struct ExtraFlags {
     pub(super) raw_above: Option<u64>,
     pub(super) watch: bool,
     concurrency: Option<u16>,
+    /// A program that flattens `AdminClient` may have its own `--group`, so the client does not declare it either.
+    pub(super) group: Option<u64>,
 }
 
 const ANY_CLUSTER: &str = "any-cluster";
@@ -20,6 +22,7 @@ const ANY_KIND: &str = "any-kind";
 const RAW: &str = "raw";
 const ABOVE: &str = "above";
 const CONCURRENCY: &str = "concurrency";
+const GROUP: &str = "raft-group";
 const WATCH: &str = "watch";
 
 impl ExtraFlags {
@@ -60,6 +63,14 @@ impl ExtraFlags {
             .help("For a host: the number of groups that are changed at the same time. Default: 32")
     }
 
+    pub(super) fn of_group() -> Arg {
+        Arg::new(GROUP)
+            .long("group")
+            .value_name("ID")
+            .value_parser(value_parser!(u64))
+            .help("The group, if the nodes are hosts with many groups. Any host finds its members")
+    }
+
     /// The number of groups that `replace` changes at the same time.
     pub(super) fn concurrency(self) -> usize {
         self.concurrency.unwrap_or(32).into()
@@ -90,6 +101,7 @@ impl FromArgMatches for ExtraFlags {
             raw_above: matches.try_get_one(ABOVE).ok().flatten().copied(),
             watch: is_set(WATCH),
             concurrency: matches.try_get_one(CONCURRENCY).ok().flatten().copied(),
+            group: matches.try_get_one(GROUP).ok().flatten().copied(),
         })
     }
 

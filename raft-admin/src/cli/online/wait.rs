@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 use tokio::time::{Instant, sleep};
 
 use super::client::{AdminClient, LEADER_WITHIN, NEEDS_GROUP, PAUSE, Session, block_on};
+use super::flags::ExtraFlags;
 use super::hosts;
 use crate::cli::failure::Failure;
 use crate::health::{ClusterReport, HealthState, StopVerdict, Verdict};
@@ -14,6 +15,7 @@ use crate::health::{ClusterReport, HealthState, StopVerdict, Verdict};
 ///
 /// With --within, wait that long for it to become safe. The answer holds for one node at a time.
 #[derive(Clone, Debug, Args)]
+#[command(arg = ExtraFlags::of_group())]
 pub struct CanStop {
     /// The node.
     id: u64,
@@ -26,6 +28,7 @@ pub struct CanStop {
 ///
 /// The nodes need not be running yet.
 #[derive(Clone, Debug, Args)]
+#[command(arg = ExtraFlags::of_group())]
 pub struct Wait {
     #[command(flatten)]
     goal: Goal,
