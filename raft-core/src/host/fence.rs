@@ -81,11 +81,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl SnapshotStore for Fence {
     fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
-        pass(&self.0, |store| store.list())?
+        pass(&self.0, SnapshotStore::list)?
     }
 
     fn damaged(&self) -> Result<Vec<StoreError>, StoreError> {
-        pass(&self.0, |store| store.damaged())?
+        pass(&self.0, SnapshotStore::damaged)?
     }
 
     fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
@@ -101,11 +101,11 @@ impl SnapshotStore for Fence {
     }
 
     fn free_bytes(&self) -> Result<Option<u64>, StoreError> {
-        pass(&self.0, |store| store.free_bytes())?
+        pass(&self.0, SnapshotStore::free_bytes)?
     }
 
     fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {
-        pass(&self.0, |store| store.stored_bytes())?
+        pass(&self.0, SnapshotStore::stored_bytes)?
     }
 
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {

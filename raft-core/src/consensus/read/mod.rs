@@ -81,7 +81,7 @@ impl UnconfirmedReads {
         self.queue.is_empty()
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.queue.len() + self.uncommitted.len()
     }
 
@@ -375,7 +375,7 @@ impl Leader {
             }
             return state.answer_read(from, read, Some(state.committed), out);
         }
-        if self.unconfirmed_reads.len() >= state.config.reads_max {
+        if self.unconfirmed_reads.count() >= state.config.reads_max {
             return; // Overload. The follower asks again.
         }
         if let Some(index) = self.ensure_recent_time(state, time_within, out) {

@@ -17,7 +17,7 @@ impl Leader {
         };
         state.hosting.is_none()
             || state.committed < state.log.last().id.index
-            || self.unconfirmed_reads.len() > 0
+            || self.unconfirmed_reads.count() > 0
             || state.transfer.is_some()
             || state.membership().goal().is_some()
             || !self.peers.iter().all(is_served)

@@ -193,7 +193,7 @@ impl<D: Driver> Groups<D> {
             };
             if let Some((key, output)) = self.neighbor(peer).throttle(is_fetch).held.pop_front() {
                 self.visit(key, |groups, hosted| {
-                    groups.begin_catch_up(hosted, peer, output)
+                    groups.begin_catch_up(hosted, peer, output);
                 });
             }
         }

@@ -453,7 +453,7 @@ impl<D: Driver> Groups<D> {
         match self.slots.get(key).map(|slot| &slot.stage) {
             Some(Stage::Queued | Stage::Stopped(_)) => self.proceed(key),
             _ => drop(self.visit(key, |groups, hosted| {
-                groups.delete_running(hosted, tombstone)
+                groups.delete_running(hosted, tombstone);
             })),
         }
     }

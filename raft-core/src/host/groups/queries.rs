@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::driver::Driver;
 use super::slots::{Slot, Stage};
 use super::state::{Groups, Queue};
+use crate::consensus::Raft;
 use crate::host::status::{
     GroupCounts, GroupPage, GroupQuery, GroupSummary, HostCounters, HostStatus, PeerHost,
 };
@@ -156,8 +157,8 @@ fn summary<W>(slot: &Slot<W>) -> GroupSummary {
             Stage::Stopped(stopped) => Some(stopped.0.clone()),
             _ => None,
         },
-        leadership: raft.map(|raft| raft.leadership()),
-        membership: raft.map(|raft| raft.membership()),
+        leadership: raft.map(Raft::leadership),
+        membership: raft.map(Raft::membership),
         committed: raft.map_or(LogIndex::ZERO, |raft| raft.term_and_commit().1),
         applied: replica.map_or(LogIndex::ZERO, Replica::applied),
         behind: raft.iter().flat_map(|raft| raft.members_behind()).collect(),

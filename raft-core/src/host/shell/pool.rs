@@ -206,7 +206,9 @@ mod tests {
             pool.push(Arc::new(move || done.send(together.wait()).unwrap()));
         }
         pool.hand_off();
-        (0..16).for_each(|_| drop(ended.recv_timeout(PATIENCE).unwrap()));
+        for _ in 0..16 {
+            ended.recv_timeout(PATIENCE).unwrap();
+        }
         assert_eq!(pool.shared.state().threads, 8);
         drop(pool);
         threads.join();
@@ -218,7 +220,7 @@ mod tests {
         let mut pool = Pool::start("test", 2, &threads).unwrap();
         let hangs = Arc::new(Barrier::new(2));
         let hung = Arc::clone(&hangs);
-        pool.push(Arc::new(move || drop(hung.wait())));
+        pool.push(Arc::new(move || _ = hung.wait()));
         for _ in 0..100 {
             let done = done.clone();
             pool.push(Arc::new(move || done.send(()).unwrap()));

@@ -171,7 +171,7 @@ impl Driver for Shell {
             Output::Write(write) => self.log.push(LogJob::Write(workers.shared.key, write)),
             Output::Fetch(fetch) => workers.reads.push(ReadJob::Core(fetch)),
             Output::ReadLog(read, through) => {
-                workers.reads.push(ReadJob::Subscriber(read, through))
+                workers.reads.push(ReadJob::Subscriber(read, through));
             }
             Output::Apply(job) => workers.jobs.push(job),
             Output::WriteSnapshot(frozen) => self.post(workers, SnapshotJob::Write(frozen)),
