@@ -102,7 +102,7 @@ pub enum Inbound {
     SnapshotSent {
         /// The receiver.
         to: NodeId,
-        /// The term in which it was sent ([`OutboundSnapshot::term`]).
+        /// The term in which it was sent ([`term`](super::OutboundSnapshot::term)).
         term: Term,
         /// The last entry of the snapshot.
         last: LogId,

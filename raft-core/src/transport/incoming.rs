@@ -21,7 +21,7 @@ pub enum SnapshotReceiver {
 }
 
 /// Receives one snapshot, then tells the node. If it is dropped unfinished, the next attempt continues with
-/// the bytes that have arrived, provided that the store [can keep them](SnapshotStore::receive).
+/// the bytes that have arrived, provided that the store [can keep them](crate::store::SnapshotStore::receive).
 pub struct IncomingSnapshot {
     from: NodeId,
     term: Term,
