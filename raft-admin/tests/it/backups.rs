@@ -250,5 +250,7 @@ async fn a_backup_is_rejected_if_a_different_member_has_no_space_for_it() {
         "{said:?}"
     );
     with_reserve(1).await;
-    service.restore(&service.backup, "--yes").await.unwrap();
+    // The leader learns of the room with the learner's next response.
+    let restore = async || service.restore(&service.backup, "--yes").await;
+    until(restore, Result::is_ok).await.unwrap();
 }

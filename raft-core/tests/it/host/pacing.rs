@@ -71,13 +71,18 @@ async fn crashed(groups: u64) -> Hosts {
 async fn a_cold_start_has_a_bounded_number_of_elections_under_way() {
     let mut hosts = crashed(40).await;
     hosts.limits.campaigns_max = 4;
-    hosts.start_all().await;
     // No election ends, so each keeps its permit for an election timeout.
     hosts.network.lose_when(|_| true);
+    // A blocking task stops the paused clock. Elections before the other hosts are up would need no permit.
+    let (release, held) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || held.recv());
+    hosts.start_all().await;
+    drop(release);
     sleep(3 * TIMEOUT).await;
     let status = hosts.status(1).await;
     assert_eq!(status.campaigns, 4);
-    assert!(status.campaigns_waiting >= 30 && status.counters.election_timeouts <= 3 * 4);
+    assert!(status.campaigns_waiting >= 30, "{status:?}");
+    assert!(status.counters.election_timeouts <= 3 * 4, "{status:?}");
     hosts.network.heal();
     hosts.lead(1..=3, 40).await;
     hosts.become_idle().await;
