@@ -45,8 +45,9 @@ async fn a_group_on_own_backends_keeps_what_it_was_told_over_a_restart() {
         for id in [1, 2, 3] {
             nodes.push(start(directory.path(), id).await);
         }
-        nodes[0].0.campaign();
-        let mut leader = nodes[0].0.id();
+        // The node that stops last has the whole log, so it wins. After a lost election two others might compete.
+        nodes[2].0.campaign();
+        let mut leader = nodes[2].0.id();
         for (node, state) in &nodes {
             let mut leadership = node.watch();
             let led = soon(leadership.wait_for(|now| now.leader.is_some())).await;
