@@ -103,6 +103,10 @@ impl LogView {
         if index < self.base.id.index || index > self.last.id.index {
             return None;
         }
+        // Nearly every lookup is in the last term.
+        if let Some((_, term)) = self.terms.back().filter(|(first, _)| *first <= index) {
+            return Some(*term);
+        }
         let run = self.terms.partition_point(|(first, _)| *first <= index);
         self.terms.get(run.checked_sub(1)?).map(|(_, term)| *term)
     }
