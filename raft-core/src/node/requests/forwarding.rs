@@ -33,6 +33,8 @@ pub(crate) struct Forwarding {
     recent: BTreeMap<LogId, Bytes>,
     recent_bytes: usize,
     applied: LogIndex,
+    /// The highest term that was applied since the start.
+    applied_term: Term,
     /// The time since which no leader is known; `None` if there is one.
     leaderless: Option<Timestamp>,
     patience: Duration,
@@ -55,6 +57,7 @@ impl Forwarding {
             recent: BTreeMap::new(),
             recent_bytes: 0,
             applied,
+            applied_term: Term::new(0),
             leaderless: None,
             patience,
         }
@@ -108,6 +111,9 @@ impl Forwarding {
                 self.answer(number, Ok(Applied { id, response }));
             } else if id.index <= self.applied {
                 self.answer(number, Err(ProposeError::ResponseLost { appended: id }));
+            } else if id.term < self.applied_term {
+                // In an idle group no further entry is applied, so nothing else would answer.
+                self.answer(number, Err(ProposeError::Overwritten { appended: id }));
             } else if let Some((_, place)) = self.slots.get_mut(&number) {
                 *place = Some(id);
                 self.placed.insert(id, number);
@@ -146,6 +152,7 @@ impl Forwarding {
     /// not available.
     pub(crate) fn applied_through(&mut self, last: LogId, restored: bool) {
         self.applied = self.applied.max(last.index);
+        self.applied_term = self.applied_term.max(last.term);
         while let Some(first) = self.placed.first_entry()
             && *first.key() <= last
         {
@@ -303,6 +310,15 @@ mod tests {
         assert!(matches!(lost, ProposeError::ResponseLost { appended } if appended == id(6, 2)));
         assert_eq!(lost.outcome(), Outcome::Unknown);
         assert!(forwarding.recent.is_empty());
+    }
+
+    #[test]
+    fn an_answer_after_a_later_term_was_applied_ends_the_wait() {
+        let (mut forwarding, mut answers) = sent(2, None);
+        forwarding.applied_through(id(5, 3), false);
+        forwarding.answered(FORWARD, Term::new(2), &range(5, 7), None);
+        assert_eq!(error(&mut answers[1]).outcome(), Outcome::NeverApplied);
+        assert_eq!(forwarding.count(), 0);
     }
 
     #[test]
