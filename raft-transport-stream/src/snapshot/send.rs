@@ -338,7 +338,7 @@ impl Sending<'_, '_> {
     }
 }
 
-/// Waits for the receiver's next message. A busy receiver sends signs of life.
+/// Waits for the receiver's next message. A busy receiver sends keepalives.
 async fn answer(context: &Context, link: &mut Connection<'_>) -> Result<Answer, LinkError> {
     loop {
         let frame = timeout(context.config.idle_timeout.0, link.next_frame()).await;
