@@ -185,11 +185,32 @@ fn decode_as<T: DeserializeOwned>(
     bytes: &[u8],
     layout: impl bincode::config::Config,
 ) -> Result<T, CodecError> {
-    let (value, used) = bincode::serde::decode_from_slice(bytes, layout).map_err(|source| {
-        CodecError::Malformed {
-            what,
-            source: Box::new(source),
-        }
+    whole(
+        what,
+        bytes,
+        bincode::serde::decode_from_slice(bytes, layout),
+    )
+}
+
+/// As [`decode`], for a value that borrows its texts and bytes.
+pub(crate) fn decode_borrowed<'a, T: serde::Deserialize<'a>>(
+    what: &'static str,
+    bytes: &'a [u8],
+) -> Result<T, CodecError> {
+    let decoded = bincode::serde::borrow_decode_from_slice(bytes, layout());
+    whole(what, bytes, decoded)
+}
+
+/// The decoded value, if it has used all of `bytes`.
+#[inline]
+fn whole<T>(
+    what: &'static str,
+    bytes: &[u8],
+    decoded: Result<(T, usize), bincode::error::DecodeError>,
+) -> Result<T, CodecError> {
+    let (value, used) = decoded.map_err(|source| CodecError::Malformed {
+        what,
+        source: Box::new(source),
     })?;
     match bytes.len() - used {
         0 => Ok(value),

@@ -118,3 +118,17 @@ pub fn unseal_record<'a>(
 ) -> Result<&'a [u8], StoreError> {
     crate::store::records::unseal(place, name, sealed)
 }
+
+/// One of the encoded stable records of a group, without copying the others.
+///
+/// # Errors
+/// [`StoreError::Damaged`].
+pub fn stable_value<'a>(
+    place: &str,
+    group: crate::id::GroupId,
+    sealed: &'a [u8],
+    key: crate::store::StableKey,
+) -> Result<Option<&'a [u8]>, StoreError> {
+    let values = crate::store::records::stable_values(place, group, sealed)?;
+    Ok(values.get(key.name()).copied())
+}

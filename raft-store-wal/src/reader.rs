@@ -234,7 +234,7 @@ pub(crate) fn entries_in(body: &[u8], group: GroupId) -> Vec<(LogIndex, Range<us
 }
 
 /// The length of the entry's record at the beginning of `bytes`.
-fn record_bytes(bytes: &[u8]) -> Option<usize> {
+pub(crate) fn record_bytes(bytes: &[u8]) -> Option<usize> {
     let header = bytes.first_chunk::<{ entry::HEADER_BYTES }>()?;
     let length = entry::HEADER_BYTES + Entry::payload_length(header).ok()?;
     (length <= bytes.len()).then_some(length)

@@ -186,24 +186,33 @@ pub(crate) fn put_record(
 /// The records of a body. `None` if it does not consist of complete records of known kinds. Its checksum is
 /// right, so another build has written it.
 pub(crate) fn records(body: &[u8]) -> Option<Vec<Record<'_>>> {
-    let mut found = Vec::new();
+    each_record(body).collect()
+}
+
+/// As [`records`], one at a time. The last item is `None` if the rest of the body is not a record.
+pub(crate) fn each_record(body: &[u8]) -> impl Iterator<Item = Option<Record<'_>>> + Clone {
     let mut left = body;
-    while !left.is_empty() {
-        let (header, rest) = left.split_at_checked(RECORD_HEADER_BYTES)?;
-        let at = body.len() - rest.len();
-        let mut fields = Fields(header);
-        let kind = Kind::from_number(fields.u32()?)?;
-        let (bytes, rest) = rest.split_at_checked(fields.u32()? as usize)?;
-        let group = GroupId::new(fields.u64()?);
-        found.push(Record {
-            kind,
-            group,
-            bytes,
-            at,
-        });
-        left = rest;
-    }
-    Some(found)
+    std::iter::from_fn(move || {
+        let bytes = Some(std::mem::take(&mut left)).filter(|it| !it.is_empty())?;
+        let found = first_record(bytes, body.len() - bytes.len());
+        left = found.map(|(_, rest)| rest).unwrap_or_default();
+        Some(found.map(|(record, _)| record))
+    })
+}
+
+/// The record that begins at position `start` of its body, and the bytes after it.
+fn first_record(bytes: &[u8], start: usize) -> Option<(Record<'_>, &[u8])> {
+    let (header, rest) = bytes.split_at_checked(RECORD_HEADER_BYTES)?;
+    let mut fields = Fields(header);
+    let kind = Kind::from_number(fields.u32()?)?;
+    let (bytes, rest) = rest.split_at_checked(fields.u32()? as usize)?;
+    let record = Record {
+        kind,
+        group: GroupId::new(fields.u64()?),
+        bytes,
+        at: start + RECORD_HEADER_BYTES,
+    };
+    Some((record, rest))
 }
 
 impl Kind {

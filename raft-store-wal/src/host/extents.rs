@@ -68,13 +68,22 @@ impl Extents {
             self.list.reserve_exact(1);
         }
         self.bytes += extent.place.length;
-        self.list.insert(self.ending_by(extent.first), extent);
+        match self.list.back().is_none_or(|last| last.end <= extent.first) {
+            true => self.list.push_back(extent),
+            false => self.list.insert(self.ending_by(extent.first), extent),
+        }
     }
 
     fn remove(&mut self, range: Range<LogIndex>) -> bool {
+        // An append removes nothing, and must not pay for searches in a long list.
+        let is_outside = self.list.back().is_none_or(|it| it.end <= range.start)
+            || self.list.front().is_some_and(|it| it.first >= range.end);
+        if range.is_empty() || is_outside {
+            return false;
+        }
         let from = self.ending_by(range.start);
         let to = self.list.partition_point(|it| it.first < range.end);
-        if range.is_empty() || from >= to {
+        if from >= to {
             return false;
         }
         let ends = [from, to - 1].map(|at| self.list.get(at).copied());

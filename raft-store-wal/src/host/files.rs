@@ -1,6 +1,6 @@
 //! Reads the durable data of a host's log. No read waits for an fsync, and no reader owns a file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -115,6 +115,24 @@ impl Files {
         Ok(read.into_entries())
     }
 
+    /// The records of the groups that have a record or data, or are in `others`.
+    pub(super) fn catalog(
+        &self,
+        mut others: BTreeSet<GroupId>,
+    ) -> Result<Vec<(GroupId, Bytes)>, StoreError> {
+        let mut groups = Vec::new();
+        for (group, it) in self.state().groups() {
+            if others.remove(&group) || it.record.is_some() || !it.is_empty() {
+                groups.push((it.record.map(|it| (it.segment, it.offset)), group));
+            }
+        }
+        groups.extend(others.into_iter().map(|group| (None, group)));
+        // In the order of the log, each segment is opened once, and read from front to back.
+        groups.sort_unstable();
+        let read = |(_, group)| Ok((group, self.catalog_record(group)?));
+        groups.into_iter().map(read).collect()
+    }
+
     /// The record of a group in the catalog; empty if it has none.
     pub(super) fn catalog_record(&self, group: GroupId) -> Result<Bytes, StoreError> {
         let found = self.record(group, Kind::Catalog, |it| it.record)?;
@@ -139,8 +157,9 @@ impl Files {
                 Err(_) if self.look(group, &locate) != Some(place) => continue,
                 read => read?,
             };
-            let records = frame::records(&body).unwrap_or_default();
-            let found = records.iter().find(|record| record.kind == kind);
+            let found = frame::each_record(&body)
+                .flatten()
+                .find(|record| record.kind == kind);
             return Ok(found.map(|record| body.slice_ref(record.bytes)));
         }
         Ok(None)

@@ -41,6 +41,7 @@ pub(super) struct CommitStart {
     pub(super) previous: Vec<GroupId>,
 }
 
+const KEPT_BYTES_MAX: usize = 2 << 20;
 const ID_BYTES: usize = 16;
 const SNAPSHOT: &str = "snapshot description";
 
@@ -51,6 +52,17 @@ impl Frames {
 
     pub(super) fn is_empty(&self) -> bool {
         self.parts.is_empty()
+    }
+
+    /// No frames, in the same memory unless that is large.
+    pub(super) fn emptied(mut self) -> Self {
+        if self.bytes.capacity() > KEPT_BYTES_MAX {
+            return Self::default();
+        }
+        self.bytes.clear();
+        self.parts.clear();
+        self.has_data = false;
+        self
     }
 
     /// Adds a frame with one record.

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use raft_core::entry::{Entries, Entry};
 use raft_core::id::{ChainLink, GroupId, LogIndex};
+use raft_core::internal::stable_value;
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     LogBounds, LogReader, LogStore, SnapshotStore, StableKey, StableStore, StoreError, Stores,
@@ -73,12 +74,12 @@ impl Group {
         }))
     }
 
-    fn stable(&self) -> Result<StableRecords, StoreError> {
+    /// The encoded stable records; empty if there are none.
+    fn stable(&self) -> Arc<[u8]> {
         let unstaged = lock(&self.unstaged)
             .as_ref()
             .and_then(|it| it.stable.clone());
-        let encoded = unstaged.unwrap_or_else(|| self.log.view(self.id).stable);
-        decode_stable(self.place(), self.id, &encoded)
+        unstaged.unwrap_or_else(|| self.log.view(self.id).stable)
     }
 
     /// The link of a staged or durable entry.
@@ -167,7 +168,12 @@ impl LogStore for Handle {
 
 impl StableStore for Handle {
     fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
-        Ok(self.0.stable()?.remove(key.name()))
+        let encoded = self.0.stable();
+        if encoded.is_empty() {
+            return Ok(None);
+        }
+        let value = stable_value(self.0.place(), self.0.id, &encoded, key)?;
+        Ok(value.map(<[u8]>::to_vec))
     }
 
     fn set(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
@@ -176,7 +182,7 @@ impl StableStore for Handle {
     }
 
     fn set_with_log(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
-        let mut stable = self.0.stable()?;
+        let mut stable = decode_stable(self.0.place(), self.0.id, &self.0.stable())?;
         stable.insert(key.name().to_owned(), value.to_vec());
         let encoded = records::encode_stable(self.0.place(), self.0.id, &stable)?;
         self.0.change(|it| it.stable = Some(encoded.into()));

@@ -1,6 +1,7 @@
 //! The open log of a host: collects the staged changes of all groups, and commits them together.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::mem;
 use std::sync::{Arc, Mutex};
 
@@ -33,6 +34,8 @@ struct Committer {
     upkeep: Upkeep,
     /// The number of batches that are durable.
     durable: u64,
+    /// The memory of the last batch, for the next one but one.
+    spare: Frames,
 }
 
 /// The changes that are not durable yet.
@@ -42,8 +45,10 @@ struct Staged {
     frames: Frames,
     /// The number of batches that commits have taken.
     taken: u64,
-    /// The groups that have such changes, and the last batch with any.
-    views: BTreeMap<GroupId, (u64, View)>,
+    /// The groups that have changes in the next batch.
+    views: HashMap<GroupId, View>,
+    /// The groups that have changes in the batch that is being written.
+    writing: HashMap<GroupId, View>,
 }
 
 /// The state of a group, including its staged changes.
@@ -70,6 +75,7 @@ impl Log {
             start,
             upkeep,
             durable: 0,
+            spare: Frames::default(),
         };
         Self {
             committer: Mutex::new(committer),
@@ -80,12 +86,16 @@ impl Log {
     }
 
     pub(super) fn view(&self, group: GroupId) -> View {
-        self.view_in(&lock(&self.staged), group).unwrap_or_default()
+        let staged = lock(&self.staged);
+        let found = staged.views.get(&group).cloned();
+        found
+            .or_else(|| self.view_before(&staged.writing, group))
+            .unwrap_or_default()
     }
 
-    /// `None` if the group was never in this log.
-    fn view_in(&self, staged: &Staged, group: GroupId) -> Option<View> {
-        if let Some((_, view)) = staged.views.get(&group) {
+    /// The view without the next batch. `None` if the group was never in this log.
+    fn view_before(&self, writing: &HashMap<GroupId, View>, group: GroupId) -> Option<View> {
+        if let Some(view) = writing.get(&group) {
             return Some(view.clone());
         }
         self.files.state().get(group).map(|it| View {
@@ -101,19 +111,27 @@ impl Log {
         change: impl FnOnce(&mut Frames, &mut View) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let staged = &mut *lock(&self.staged);
-        let known = self.view_in(staged, group);
-        if known.is_none() {
-            staged.frames.restate(group, &Restatement::default())?;
-        }
-        let mut view = known.unwrap_or_default();
-        let changed = change(&mut staged.frames, &mut view);
-        staged.views.insert(group, (staged.taken + 1, view));
-        changed
+        let view = match staged.views.entry(group) {
+            Entry::Occupied(view) => view.into_mut(),
+            Entry::Vacant(place) => {
+                let known = self.view_before(&staged.writing, group);
+                if known.is_none() {
+                    staged.frames.restate(group, &Restatement::default())?;
+                }
+                place.insert(known.unwrap_or_default())
+            }
+        };
+        change(&mut staged.frames, view)
     }
 
     /// Makes the staged changes of a group durable, together with all others.
     pub(super) fn commit_group(&self, group: GroupId) -> Result<(), StoreError> {
-        let batch = lock(&self.staged).views.get(&group).map(|it| it.0);
+        let staged = lock(&self.staged);
+        let batch = match staged.views.contains_key(&group) {
+            true => Some(staged.taken + 1),
+            false => staged.writing.contains_key(&group).then_some(staged.taken),
+        };
+        drop(staged);
         batch.map_or(Ok(()), |batch| self.commit_through(batch))
     }
 
@@ -132,15 +150,19 @@ impl Log {
         let (frames, batch) = {
             let staged = &mut *lock(&self.staged);
             staged.taken += 1;
-            (mem::take(&mut staged.frames), staged.taken)
+            mem::swap(&mut staged.views, &mut staged.writing);
+            let spare = mem::take(&mut committer.spare);
+            (mem::replace(&mut staged.frames, spare), staged.taken)
         };
         if !frames.is_empty() {
             committer.write_and_tidy(&self.files, &frames)?;
         }
-        committer.durable = batch;
-        lock(&self.staged)
-            .views
-            .retain(|_, (last, _)| *last > batch);
+        (committer.durable, committer.spare) = (batch, frames.emptied());
+        // Clearing a table visits all its room, so a large batch must not leave that to small ones.
+        let writing = &mut lock(&self.staged).writing;
+        let count = writing.len();
+        writing.clear();
+        writing.shrink_to(4 * count);
         Ok(())
     }
 
@@ -149,16 +171,6 @@ impl Log {
         lock(&self.committer)
             .upkeep
             .oldest_groups(&self.files, log_bytes_max)
-    }
-
-    /// The groups with a record or with data, or that are in `others`.
-    pub(super) fn listed(&self, mut others: BTreeSet<GroupId>) -> BTreeSet<GroupId> {
-        let state = self.files.state();
-        let used = state
-            .groups()
-            .filter(|(_, it)| it.record.is_some() || !it.is_empty());
-        others.extend(used.map(|(group, _)| group));
-        others
     }
 }
 

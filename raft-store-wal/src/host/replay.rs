@@ -66,14 +66,15 @@ pub(super) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
         .rev()
         .filter_map(|it| Head::at(directory, *it).ok().flatten());
     let store = heads.next().map(|head| head.store);
+    let mut memory = Vec::new();
     for number in &numbers {
-        let read = match Segment::read_for(directory, *number, Vec::new(), true) {
+        let read = match Segment::read_for(directory, *number, mem::take(&mut memory), true) {
             Err(error) if error.is_damage() => None,
             read => read?,
         };
         // The commits of an unreadable segment are missed when the next one is read.
         if let Some(segment) = read.filter(|it| it.head.is_host && Some(it.head.store) == store) {
-            replay.segment(segment)?;
+            memory = replay.segment(segment)?;
         }
     }
     // A segment gets its name when its first commit is durable.
@@ -91,7 +92,8 @@ pub(super) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
 }
 
 impl Replay<'_> {
-    fn segment(&mut self, segment: Segment) -> Result<(), StoreError> {
+    /// Returns the memory of the segment, unless an incomplete commit is in it.
+    fn segment(&mut self, segment: Segment) -> Result<Vec<u8>, StoreError> {
         let (head, bytes, mut offset) = (segment.head, Bytes::from(segment.bytes), HEAD_BYTES);
         while let Some(rest) = bytes.get(offset..) {
             // The rest of a torn commit has the number of the commit that was written over it.
@@ -113,7 +115,7 @@ impl Replay<'_> {
             }
             self.frame(head, place, header, bytes.slice_ref(body))?;
         }
-        Ok(())
+        Ok(bytes.try_into_mut().map(Vec::from).unwrap_or_default())
     }
 
     fn frame(
@@ -246,9 +248,10 @@ impl Replayed {
             let detail = format!("segment {first:016x} is missing, or its header is corrupt");
             return Some(StoreError::damaged(place, "the segments", &detail));
         }
-        let (group, _) = self.state.groups().find(|(_, it)| {
+        let incomplete = self.state.groups().filter(|(_, it)| {
             !it.has_whole_log() || it.snapshots.iter().any(|(_, place)| place.is_none())
-        })?;
+        });
+        let group = incomplete.map(|(group, _)| group).min()?;
         Some(StoreError::damaged(
             place,
             format!("group {group}"),

@@ -1,23 +1,23 @@
 //! The state that results from the frames of a host's log. A commit and a replay compute it in the same way.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use raft_core::id::{GroupId, LogId};
+use raft_core::id::{GroupId, LogId, LogIndex};
 use raft_core::store::{LogBounds, StoreError, records};
 
 use super::extents::{Extent, Extents};
 use super::frames::ids;
 use crate::format::frame::{self, Kind, Record};
 use crate::format::segment::Head;
-use crate::reader::entries_in;
-use crate::state::Place;
+use crate::reader::record_bytes;
+use crate::state::{Place, split_first_index};
 
 /// The durable state of all groups, and the places of their data.
 #[derive(Debug, Default)]
 pub(super) struct State {
-    /// Boxed, because the nodes of the map may be half empty.
-    groups: BTreeMap<GroupId, Box<GroupState>>,
+    /// Boxed, because the table may be half empty.
+    groups: HashMap<GroupId, Box<GroupState>>,
     /// The groups by the segment in which each was last restated.
     pub(super) by_state: BTreeSet<(u64, GroupId)>,
     /// The groups that have entries or snapshots, by the oldest segment with any of them.
@@ -43,7 +43,8 @@ pub(super) struct GroupState {
     pub(super) changes: u64,
     /// The frame that last restated the group. `None` until a replay has reached one.
     pub(super) restated: Option<Place>,
-    oldest_data: Option<u64>,
+    /// The oldest segment with any of its entries.
+    oldest_entries: Option<u64>,
 }
 
 impl State {
@@ -51,6 +52,7 @@ impl State {
         self.groups.get(&group).map(AsRef::as_ref)
     }
 
+    /// All groups, in no order.
     pub(super) fn groups(&self) -> impl Iterator<Item = (GroupId, &GroupState)> {
         self.groups.iter().map(|(id, group)| (*id, group.as_ref()))
     }
@@ -88,37 +90,44 @@ impl State {
             ),
             known: "the records of `raftwal4`".to_owned(),
         };
-        let found = frame::records(body).ok_or_else(unknown)?;
-        let Some(id) = found
-            .first()
-            .filter(|it| it.kind != Kind::Commit)
-            .map(|it| it.group)
-        else {
+        let found = frame::each_record(body);
+        let first = found.clone().next().map(|it| it.ok_or_else(unknown));
+        let Some(first) = first.transpose()? else {
             return Ok(None);
         };
-        if found
-            .iter()
-            .any(|it| it.group != id || it.kind == Kind::Commit)
-        {
+        let (id, is_start) = (first.group, first.kind == Kind::Commit);
+        let fits = |it: Record<'_>| is_start || (it.group == id && it.kind != Kind::Commit);
+        if !found.clone().all(|it| it.is_some_and(fits)) {
             return Err(unknown());
+        }
+        if is_start {
+            return Ok(None);
         }
         let group = self.groups.entry(id).or_default();
         let restated = |group: &GroupState| group.restated.map(|it| it.segment);
-        let before = (restated(group), group.oldest_data, group.needed_bytes());
-        let (changes, mut is_append) = (group.changes, true);
-        for record in &found {
-            group.apply(log, record, place, body)?;
-            is_append &= matches!(record.kind, Kind::Log | Kind::Entries | Kind::Stable);
+        let before = (restated(group), group.oldest_data(), group.needed_bytes());
+        let changes = group.changes;
+        for record in found.flatten() {
+            group.apply(log, &record, place)?;
         }
-        // The cost of an append must not grow with the log.
-        if !is_append || group.changes != changes || group.oldest_data.is_none() {
-            group.oldest_data = group.data().map(|it| it.segment).min();
+        // The cost of an append or a restatement must not grow with the log.
+        if group.changes != changes || group.oldest_entries.is_none() {
+            group.oldest_entries = group.extents.iter().map(|it| it.place.segment).min();
         }
         self.needed_bytes = self.needed_bytes - before.2 + group.needed_bytes();
         relist(&mut self.by_state, id, before.0, restated(group));
-        relist(&mut self.by_data, id, before.1, group.oldest_data);
+        relist(&mut self.by_data, id, before.1, group.oldest_data());
         Ok(Some(id))
     }
+}
+
+/// The index after these encoded entries, which begin with `first`.
+fn end_of(first: LogIndex, mut entries: &[u8]) -> LogIndex {
+    let mut end = first;
+    while let Some(length) = record_bytes(entries) {
+        (end, entries) = (end.next(), entries.get(length..).unwrap_or_default());
+    }
+    end
 }
 
 fn relist(list: &mut BTreeSet<(u64, GroupId)>, group: GroupId, old: Option<u64>, new: Option<u64>) {
@@ -146,9 +155,11 @@ impl GroupState {
         self.snapshots.iter().find(|(other, _)| *other == id)?.1
     }
 
-    fn data(&self) -> impl Iterator<Item = Place> {
+    /// The oldest segment with any of its entries or snapshots.
+    fn oldest_data(&self) -> Option<u64> {
         let snapshots = self.snapshots.iter().filter_map(|(_, place)| *place);
-        self.extents.iter().map(|it| it.place).chain(snapshots)
+        let segments = snapshots.map(|place| place.segment);
+        segments.chain(self.oldest_entries).min()
     }
 
     fn needed_bytes(&self) -> u64 {
@@ -157,20 +168,13 @@ impl GroupState {
         self.extents.bytes() + places.map(|it| it.length).sum::<u64>()
     }
 
-    fn apply(
-        &mut self,
-        log: &str,
-        record: &Record<'_>,
-        place: Place,
-        body: &[u8],
-    ) -> Result<(), StoreError> {
+    fn apply(&mut self, log: &str, record: &Record<'_>, place: Place) -> Result<(), StoreError> {
         let Record { group, bytes, .. } = *record;
         match record.kind {
             Kind::Log => self.set_bounds(records::decode_log(log, group, bytes)?),
             Kind::Entries => {
-                let entries = entries_in(body, group);
-                if let (Some((first, _)), Some((last, _))) = (entries.first(), entries.last()) {
-                    let (first, end) = (*first, last.next());
+                if let Some((first, entries)) = split_first_index(bytes) {
+                    let end = end_of(first, entries);
                     self.changes += u64::from(self.extents.insert(Extent { first, end, place }));
                 }
             }

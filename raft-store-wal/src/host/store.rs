@@ -41,10 +41,7 @@ impl WalHostStore {
 
 impl HostStore for WalHostStore {
     fn catalog(&self) -> Result<Vec<(GroupId, Bytes)>, StoreError> {
-        let groups = self.log.listed(self.snapshots.groups()).into_iter();
-        groups
-            .map(|group| Ok((group, self.log.files.catalog_record(group)?)))
-            .collect()
+        self.log.files.catalog(self.snapshots.groups())
     }
 
     fn put(&mut self, group: GroupId, record: &[u8]) -> Result<(), StoreError> {

@@ -27,12 +27,45 @@ pub const STORE: &str = "store";
 
 /// The name of the record of a group's log.
 pub fn log_name(group: GroupId) -> String {
-    format!("log/{:020}", group.get())
+    Name::of_log(group).as_str().to_owned()
 }
 
 /// The name of the record of a group's stable values.
 pub fn stable_name(group: GroupId) -> String {
-    format!("stable/{:020}", group.get())
+    Name::of_stable(group).as_str().to_owned()
+}
+
+/// A prefix and the 20 digits of a group. A host needs one for each write, so it is not allocated.
+struct Name<const BYTES: usize>([u8; BYTES]);
+
+impl Name<24> {
+    fn of_log(group: GroupId) -> Self {
+        Self::new(*b"log/00000000000000000000", group)
+    }
+}
+
+impl Name<27> {
+    fn of_stable(group: GroupId) -> Self {
+        Self::new(*b"stable/00000000000000000000", group)
+    }
+}
+
+impl<const BYTES: usize> Name<BYTES> {
+    fn new(mut name: [u8; BYTES], group: GroupId) -> Self {
+        let mut rest = group.get();
+        for digit in name.iter_mut().rev() {
+            if rest == 0 {
+                break;
+            }
+            *digit += (rest % 10) as u8;
+            rest /= 10;
+        }
+        Self(name)
+    }
+
+    fn as_str(&self) -> &str {
+        str::from_utf8(&self.0).expect("it is ASCII")
+    }
 }
 
 /// Unwraps the record that the database has under `name`.
@@ -71,21 +104,25 @@ pub fn decode_store(place: &str, known: u32, sealed: &[u8]) -> Result<u64, Store
 
 /// The value of [`log_name`], with its checksum.
 pub fn encode_log(group: GroupId, bounds: LogBounds) -> Vec<u8> {
-    let mut value = Vec::new();
+    let mut value = Vec::with_capacity(LOG_BYTES);
     put_link(&mut value, bounds.purged);
     put_link(&mut value, bounds.last);
-    seal(&log_name(group), value)
+    seal(Name::of_log(group).as_str(), value)
 }
+
+/// Two links and the checksum.
+const LOG_BYTES: usize = 44;
 
 /// The bounds of the log, from the value of [`log_name`].
 ///
 /// # Errors
 /// [`StoreError::Damaged`].
 pub fn decode_log(place: &str, group: GroupId, sealed: &[u8]) -> Result<LogBounds, StoreError> {
-    let name = log_name(group);
-    let mut rest = unseal(place, &name, sealed)?;
+    let name = Name::of_log(group);
+    let name = name.as_str();
+    let mut rest = unseal(place, name, sealed)?;
     let (Some(purged), Some(last), []) = (take_link(&mut rest), take_link(&mut rest), rest) else {
-        return Err(wrong_size(place, &name));
+        return Err(wrong_size(place, name));
     };
     // The range of a log ends with the index after its last entry, so that index must exist.
     let has_end = last.id.index < last.id.index.next();
@@ -93,7 +130,7 @@ pub fn decode_log(place: &str, group: GroupId, sealed: &[u8]) -> Result<LogBound
         return Ok(LogBounds { purged, last });
     }
     let detail = format!("no log begins after {purged} and ends with {last}");
-    Err(StoreError::damaged(place, &name, &detail))
+    Err(StoreError::damaged(place, name, &detail))
 }
 
 /// The value of [`stable_name`], with its checksum.
@@ -107,7 +144,7 @@ pub fn encode_stable(
 ) -> Result<Vec<u8>, StoreError> {
     let value = codec::encode("stable records", records);
     let value = value.map_err(|error| StoreError::misuse(place, &error))?;
-    Ok(seal(&stable_name(group), value))
+    Ok(seal(Name::of_stable(group).as_str(), value))
 }
 
 /// The stable records, from the value of [`stable_name`].
@@ -119,10 +156,22 @@ pub fn decode_stable(
     group: GroupId,
     sealed: &[u8],
 ) -> Result<StableRecords, StoreError> {
-    let name = stable_name(group);
-    let value = unseal(place, &name, sealed)?;
-    codec::decode("stable records", value)
-        .map_err(|error| StoreError::damaged(place, &name, &error))
+    let values = stable_values(place, group, sealed)?.into_iter();
+    Ok(values
+        .map(|(name, value)| (name.to_owned(), value.to_vec()))
+        .collect())
+}
+
+/// As [`decode_stable`], without copying the records.
+pub(crate) fn stable_values<'a>(
+    place: &str,
+    group: GroupId,
+    sealed: &'a [u8],
+) -> Result<BTreeMap<&'a str, &'a [u8]>, StoreError> {
+    let name = Name::of_stable(group);
+    let value = unseal(place, name.as_str(), sealed)?;
+    codec::decode_borrowed("stable records", value)
+        .map_err(|error| StoreError::damaged(place, name.as_str(), &error))
 }
 
 /// Appends the checksum to a value.
@@ -234,6 +283,9 @@ mod records_tests {
         assert_eq!(encode_store(1, 77), store);
         assert_eq!(log_name(GroupId::new(3)), "log/00000000000000000003");
         assert_eq!(stable_name(GroupId::new(3)), "stable/00000000000000000003");
+        for id in [0, 10, 1_234_567_890, u64::MAX] {
+            assert_eq!(log_name(GroupId::new(id)), format!("log/{id:020}"));
+        }
         let bounds = LogBounds {
             purged: link(7),
             last: link(900),
