@@ -19,7 +19,7 @@ fn fails((status, problem): (u16, Value), expected: u16, words: &str) {
 
 #[tokio::test]
 async fn groups_are_listed_in_pages_and_by_filters() {
-    let mut hosts = Hosts::start(3).await;
+    let mut hosts = Hosts::steady(3).await;
     hosts.create(1..=3, 3).await;
     hosts.create([10, u64::MAX], 1).await;
     let (_, page) = hosts.get(1, "/groups?limit=2&after=1").await;
@@ -44,6 +44,10 @@ async fn groups_are_listed_in_pages_and_by_filters() {
     hosts.await_ids(1, "behind", &[1, 2, 3]).await;
     assert_eq!(hosts.get(2, "/readyz").await.0, 200);
     hosts.stop(1).await;
+    // A follower forgets its leader when it campaigns, which spares the wait for an election timeout.
+    for group in (1..=3).map(GroupId::new) {
+        hosts.host(2).node(group).unwrap().campaign();
+    }
     hosts.await_ids(2, "state=leaderless", &[1, 2, 3]).await;
     fails(hosts.get(2, "/readyz").await, 503, "knows a leader");
     assert_eq!(hosts.get(2, "/healthz").await.0, 200);
@@ -98,9 +102,11 @@ async fn a_group_is_created_restarted_discarded_and_destroyed() {
 
 #[tokio::test]
 async fn every_member_answers_for_a_group_and_a_host_is_drained() {
-    let hosts = Hosts::start(4).await;
+    let hosts = Hosts::steady(4).await;
     hosts.create(1..=6, 3).await;
-    let has_three = |it: &Value| it["health"]["tolerance"] == 1;
+    // A survey leaves out a member that answers late.
+    let has_three =
+        |it: &Value| it["health"]["tolerance"] == 1 && it["nodes"][2]["report"].is_object();
     let cluster = until(
         async || hosts.get(2, "/groups/5/cluster").await.1,
         has_three,
@@ -120,7 +126,8 @@ async fn every_member_answers_for_a_group_and_a_host_is_drained() {
         |it| *it == drained,
     )
     .await;
-    let (_, all) = hosts.get(3, "/hosts").await;
+    let has_both = |it: &Value| (0..2).all(|at| it["hosts"][at]["report"].is_object());
+    let all = until(async || hosts.get(3, "/hosts").await.1, has_both).await;
     assert_eq!(all["hosts"][0]["report"]["is_draining"], true);
     assert_eq!(all["hosts"][1]["report"]["is_draining"], false);
     assert_eq!(hosts.post(1, "/resume", "").await.0, 200);
@@ -224,7 +231,7 @@ async fn a_request_to_a_group_leaves_no_task() {
 
 #[tokio::test]
 async fn a_lone_node_and_hosts_of_one_group_find_each_others_apis() {
-    let hosts = Hosts::start(2).await;
+    let hosts = Hosts::steady(2).await;
     hosts.create([7], 2).await;
     let lone = in_memory(&hosts.network, 3, 0, Last::default()).group(GroupId::new(7));
     let lone = lone.cluster(ClusterId::from_name("orders")).start();

@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use raft_admin::host_router;
 use raft_admin::http::{HttpClient, HttpServer};
 use raft_admin::server::{Access, AdminOptions};
+use raft_core::config::Config;
 use raft_core::host::{GroupInfo, Host};
 use raft_core::id::{ClusterId, GroupId};
 use raft_core::membership::Membership;
@@ -27,7 +28,20 @@ pub(crate) struct Hosts {
 
 impl Hosts {
     pub(crate) async fn start(count: usize) -> Self {
-        let hosts = Self::with_access(count, &Access::Loopback).await;
+        Self::acquainted(count, unhurried()).await
+    }
+
+    /// Hosts whose leaders and links outlast any stall of the machine, for tests that wait for no election timeout. A host
+    /// that stops is still noticed at once.
+    pub(crate) async fn steady(count: usize) -> Self {
+        let mut config = Config::default();
+        (config.election_timeout, config.disk_stall_timeout) = (PATIENCE / 2, PATIENCE);
+        Self::acquainted(count, config).await
+    }
+
+    /// Waits until each host knows the APIs of all others.
+    async fn acquainted(count: usize, config: Config) -> Self {
+        let hosts = Self::launch(count, &Access::Loopback, config).await;
         for id in 1..=count {
             let knows_all = |all: &Value| all["hosts"].as_array().unwrap().len() == count;
             until(async || hosts.get(id, "/hosts").await.1, knows_all).await;
@@ -36,6 +50,10 @@ impl Hosts {
     }
 
     pub(crate) async fn with_access(count: usize, access: &Access) -> Self {
+        Self::launch(count, access, unhurried()).await
+    }
+
+    async fn launch(count: usize, access: &Access, config: Config) -> Self {
         let listening = (0..count).map(|_| listen("http", "/raft"));
         let (listeners, urls): (Vec<_>, Vec<_>) = join_all(listening).await.into_iter().unzip();
         let (network, mut hosts, mut servers) = (Network::new(), Vec::new(), Vec::new());
@@ -44,7 +62,7 @@ impl Hosts {
             let store = MemoryHostStores::new().open();
             let builder = Host::builder(id, store, network.transport(id), machines);
             let builder = builder.cluster(ClusterId::from_name("orders"));
-            let host = builder.config(unhurried()).start().await.unwrap();
+            let host = builder.config(config.clone()).start().await.unwrap();
             let options = AdminOptions::new(access.clone()).cluster_name("orders");
             let api = host_router(host.clone(), options.url(url).others(&urls));
             servers.push(serve(listener, api));

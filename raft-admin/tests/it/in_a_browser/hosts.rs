@@ -11,7 +11,7 @@ use crate::hosts::Hosts;
 pub(super) fn groups_are_searched_and_opened(browser: &Browser) {
     let label = r#"<b>bold</b> & {"id":1"#;
     let mut hosts = Handle::current().block_on(async {
-        let hosts = Hosts::start(3).await;
+        let hosts = Hosts::steady(3).await;
         hosts.create(1..=3, 3).await;
         hosts.create(4..=60, 1).await;
         let create = hosts.host(1).create(GroupId::new(u64::MAX), voters(1));

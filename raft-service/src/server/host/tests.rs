@@ -25,6 +25,9 @@ use crate::{Failure, Replicated, Service, TypedReplicas};
 
 const DEADLINE: Duration = Duration::from_secs(120);
 const GROUP: GroupId = GroupId::new(7);
+/// No stall of the machine lasts this long, so none changes a leader, ends a link or makes a host seem dead.
+const TIMEOUTS: &str = "raft.tuning = { election_timeout = '30s', disk_stall_timeout = '60s' }\n\
+                        raft.network = { connect_timeout = '30s', handshake_timeout = '30s', answer_timeout = '30s' }";
 
 #[derive(Default, serde::Serialize, serde::Deserialize)]
 struct Tickets(u64);
@@ -92,7 +95,7 @@ impl Cluster {
             let [raft, http] = cluster.addresses(id);
             let file = format!(
                 "cluster = 'orders'\nid = {id}\nhttp = '{http}'\n{peers}raft.listen = '{raft}'\nraft.transport = 'tcp'\n\
-                 raft.directory = 'data-{id}'\nraft.tuning.election_timeout = '2s'\n{keys}"
+                 raft.directory = 'data-{id}'\n{TIMEOUTS}\n{keys}"
             );
             fs::write(cluster.file(id), file).unwrap();
         }
@@ -198,13 +201,25 @@ async fn hosts_serve_their_groups_over_tcp_and_one_that_stops_transfers_its_lead
         assert!(answer.0 == status && answer.1.contains(words), "{answer:?}");
     }
 
-    let leadership = two.queues.get(GROUP).await.unwrap().node().watch();
-    let before = *leadership.borrow();
+    let leadership = async |server: &Server| {
+        let node = server.queues.host().node(GROUP).unwrap();
+        node.status().await.unwrap().raft.leadership
+    };
+    let before = leadership(&one).await;
+    assert_eq!(before.leader, Some(NodeId::new(1)));
     one.stop().await;
-    assert!(before.leader != Some(NodeId::new(1)) || leadership.borrow().term > before.term);
+    // Only the successor is sure to know of its election by now.
+    let terms = [leadership(&two).await.term, leadership(&three).await.term];
+    assert!(terms.iter().any(|term| *term > before.term));
     two.stop().await;
     three.stop().await;
 
+    // The election after a restart waits for a timeout.
+    for path in [1, 2].map(|id| cluster.file(id)) {
+        let file = fs::read_to_string(&path).unwrap();
+        let file = file.replace("election_timeout = '30s'", "election_timeout = '1s'");
+        fs::write(path, file).unwrap();
+    }
     let (one, _two) = tokio::join!(start(1), start(2));
     let queue = one.queues.get(GROUP).await.unwrap().with_timeout(DEADLINE);
     assert_eq!(queue.read(|tickets| tickets.0).await.unwrap(), 2);
@@ -237,7 +252,7 @@ async fn the_file_turns_on_backups_and_the_autopilot_which_asks_the_other_hosts(
                 backup = { directory = 'backups', every = '1s' }";
     let cluster = Cluster::new(4, keys);
     let start = async |id| cluster.start(id).await;
-    let (one, two, three, _four) = tokio::join!(start(1), start(2), start(3), start(4));
+    let (one, _two, three, _four) = tokio::join!(start(1), start(2), start(3), start(4));
     let address = |id| cluster.addresses(id)[0].clone();
     let voters = Membership::of_voters([(1, address(1)), (2, address(2)), (3, address(3))]);
     let node = one
@@ -246,18 +261,8 @@ async fn the_file_turns_on_backups_and_the_autopilot_which_asks_the_other_hosts(
         .create(GROUP, voters.unwrap())
         .await
         .unwrap();
-    until(async || {
-        let mut is_added = false;
-        for node in [&one, &two, &three]
-            .iter()
-            .filter_map(|it| it.queues.host().node(GROUP))
-        {
-            let spare = MembershipChange::new().add_learner(4, address(4));
-            is_added |= node.change_membership(spare).await.is_ok();
-        }
-        is_added
-    })
-    .await;
+    let spare = MembershipChange::new().add_learner(4, address(4));
+    node.change_membership(spare).await.unwrap();
     three.stop().await;
     until(async || {
         let membership = node.status().await.unwrap().raft.membership;

@@ -1,4 +1,5 @@
-//! The tests call each look and each round themselves, so they wait for no interval.
+//! The tests call each look and each round themselves, so they wait for no interval. Those without files run in simulated
+//! time, in which no stall of the machine changes a leader or ends a link.
 
 use std::fs::{self, File};
 use std::io::{BufReader, Read};
@@ -11,10 +12,11 @@ use raft_core::host::{GroupInfo, GroupQuery, Host};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryHostStores, Network};
-use raft_core::typed::TypedHost;
+use raft_core::typed::{TypedHost, TypedStateMachines};
 use raft_core::units::HumanDuration;
 use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedAdapter, TypedStateMachine};
 use tempfile::{TempDir, tempdir};
+use tokio::runtime::Handle;
 use tokio::time::{interval, timeout};
 
 use super::*;
@@ -45,20 +47,44 @@ impl TypedStateMachine for Sum {
         self.0 = (io::read_to_string(from)?.parse()).map_err(StateMachineError::new)?;
         Ok(())
     }
+
+    fn may_block(&self) -> bool {
+        false
+    }
+}
+
+/// Needs no thread, for which simulated time would not wait.
+struct Machines;
+
+impl TypedStateMachines for Machines {
+    type Machine = TypedAdapter<Sum>;
+
+    fn open(&self, _: &GroupInfo) -> Result<Self::Machine, StateMachineError> {
+        Ok(TypedAdapter(Sum(0)))
+    }
+
+    fn may_block(&self) -> bool {
+        false
+    }
 }
 
 type Sums = TypedHost<TypedAdapter<Sum>>;
 
-/// Hosts with ids from 1. Host 1 has created the groups from 0, with the first three hosts as voters.
+/// For tests in real time: no stall of the machine lasts for an election timeout.
 async fn start(hosts: u64, groups: u64) -> (Network, Vec<Sums>) {
-    let (network, mut all) = (Network::new(), Vec::new());
     let mut config = Config::default();
-    config.election_timeout = Duration::from_secs(2);
+    (config.election_timeout, config.disk_stall_timeout) = (DEADLINE / 4, DEADLINE);
+    start_with(hosts, groups, config).await
+}
+
+/// Hosts with ids from 1. Host 1 has created the groups from 0, with the first three hosts as voters.
+async fn start_with(hosts: u64, groups: u64, config: Config) -> (Network, Vec<Sums>) {
+    let (network, mut all) = (Network::new(), Vec::new());
     for id in 1..=hosts {
-        let machines = |_: &GroupInfo| Ok(TypedAdapter(Sum(0)));
         let store = MemoryHostStores::new().open();
-        let builder = TypedHost::builder(id, store, network.transport(id), machines);
-        all.push(builder.config(config.clone()).start().await.unwrap());
+        let builder = TypedHost::builder(id, store, network.transport(id), Machines);
+        let builder = builder.config(config.clone()).runtime(Handle::current());
+        all.push(builder.start().await.unwrap());
     }
     let voters = (1..=hosts.min(3)).map(|id| (id, format!("host-{id}:1")));
     let voters = Membership::of_voters(voters).unwrap();
@@ -86,19 +112,11 @@ async fn add(host: &Sums, group: u64, number: u64) -> u64 {
 
 /// Four hosts. Host 4 is a learner in the groups below `spares`.
 async fn with_spares(spares: u64) -> (Network, Vec<Sums>) {
-    let (network, hosts) = start(4, GROUPS).await;
+    let (network, hosts) = start_with(4, GROUPS, Config::default()).await;
     for group in (0..spares).map(GroupId::new) {
-        until(async || {
-            let leader = hosts[0].node(group).unwrap().watch().borrow().leader;
-            let Some(node) =
-                leader.and_then(|id| hosts[usize::try_from(id.get()).unwrap() - 1].node(group))
-            else {
-                return false;
-            };
-            let change = MembershipChange::new().add_learner(4, "host-4:1");
-            node.change_membership(change).await.is_ok()
-        })
-        .await;
+        let change = MembershipChange::new().add_learner(4, "host-4:1");
+        let leader = hosts[0].node(group).unwrap();
+        leader.change_membership(change).await.unwrap();
     }
     (network, hosts)
 }
@@ -129,28 +147,17 @@ async fn looks(hosts: &[Sums], pilots: &mut [Sweep; 2], seconds: u64) -> Vec<Str
     news
 }
 
-/// Waits until every group is led by host 1 or 2, and each that host 1 leads counts host 3 as silent.
+/// Waits until the leader of every group, which is host 1, counts host 3 as silent.
 async fn until_silent(hosts: &[Sums]) {
-    until(async || {
-        let mut silent = 0;
-        for (host, group) in hosts[..2]
-            .iter()
-            .flat_map(|it| (0..GROUPS).map(move |group| (it, group)))
-        {
-            let status = host
-                .node(GroupId::new(group))
-                .unwrap()
-                .status()
-                .await
-                .unwrap();
-            let peer = status.raft.peers.iter().find(|peer| peer.id.get() == 3);
-            let time = Duration::from_millis(SILENT_MILLIS);
-            silent +=
-                u64::from(peer.is_some_and(|it| host.id().get() == 2 || it.last_contact >= time));
-        }
-        silent == GROUPS
-    })
-    .await;
+    for group in (0..GROUPS).map(GroupId::new) {
+        let leader = hosts[0].node(group).unwrap();
+        until(async || {
+            let peers = leader.status().await.unwrap().raft.peers;
+            let peer = peers.iter().find(|peer| peer.id.get() == 3);
+            peer.unwrap().last_contact >= Duration::from_millis(SILENT_MILLIS)
+        })
+        .await;
+    }
 }
 
 /// The number of groups in which host 3 is a member.
@@ -160,7 +167,7 @@ async fn with_host_3(host: &Host) -> usize {
     host.groups(query).await.unwrap().groups.len()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dead_host_is_replaced_in_each_group_with_a_spare_unless_the_autopilot_only_advises() {
     let (network, hosts) = with_spares(3).await;
     network.isolate(3);
@@ -195,7 +202,7 @@ async fn a_dead_host_is_replaced_in_each_group_with_a_spare_unless_the_autopilot
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_host_that_only_the_leaders_host_does_not_hear_stays_in_its_groups() {
     let (network, hosts) = with_spares(GROUPS).await;
     network.cut(1, 3);
@@ -206,7 +213,7 @@ async fn a_host_that_only_the_leaders_host_does_not_hear_stays_in_its_groups() {
     assert_eq!(with_host_3(&hosts[0]).await, 5);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_spare_with_a_full_disk_replaces_nobody() {
     let (network, hosts) = with_spares(GROUPS).await;
     network.isolate(3);
@@ -224,9 +231,10 @@ async fn a_spare_with_a_full_disk_replaces_nobody() {
     assert_eq!(with_host_3(&hosts[0]).await, 5);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_host_that_rebalances_at_an_interval_gives_leaderships_away() {
-    let (_network, hosts) = start(3, 12).await;
+    let (_network, hosts) = start_with(3, 12, Config::default()).await;
+    assert_eq!(hosts[0].status().await.unwrap().groups.leader, 12);
     let options = AdminOptions::new(Access::Loopback).rebalance_every(Duration::ZERO);
     let _api = host_router(Host::clone(&hosts[0]), options);
     until(async || hosts[0].status().await.unwrap().groups.leader < 12).await;
