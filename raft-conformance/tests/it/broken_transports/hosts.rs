@@ -51,26 +51,39 @@ const ROWS: &[(Fault, &str, Property, &str)] = rows! {
     HidesLoneNodes => a_host_message_finds_a_lone_node: "told of the lone node",
 };
 
-struct Backend(Network, Fault);
+struct Backend {
+    network: Network,
+    fault: Fault,
+    is_paused: bool,
+}
+
+impl Backend {
+    fn new(fault: Fault) -> Self {
+        Self {
+            network: Network::new(),
+            fault,
+            is_paused: false,
+        }
+    }
+}
 
 impl TransportBackend for Backend {
     fn open(&mut self, local: Identity, _listen: Option<&str>) -> Endpoint {
+        // The property's time limit then expires only when nothing more can happen, however slow the machine is.
+        if !std::mem::replace(&mut self.is_paused, true) {
+            tokio::time::pause();
+        }
         Endpoint::new(Arc::new(Faulty {
-            inner: self.0.transport(local.node),
-            fault: self.1,
+            inner: self.network.transport(local.node),
+            fault: self.fault,
             inbox: OnceLock::new(),
             first_group: OnceLock::new(),
             messages: AtomicUsize::new(0),
         }))
     }
 
-    /// Before its fault shows, a property waits for nothing: this network delivers messages within the call that sends them.
     fn patience(&self) -> Duration {
-        match self.1 {
-            // This one waits for a task.
-            Fault::AlwaysTellsSuccess => Duration::from_secs(60),
-            _ => Duration::from_millis(200),
-        }
+        Duration::from_millis(200)
     }
 }
 
@@ -154,7 +167,7 @@ impl Transport for Faulty {
 #[test]
 fn a_property_of_hosts_fails_on_what_breaks_it() {
     let checks = ROWS.iter().map(|(fault, name, property, says)| {
-        move || match quietly(|| property(&mut Backend(Network::new(), *fault))) {
+        move || match quietly(|| property(&mut Backend::new(*fault))) {
             Err(panicked) if panicked.contains(says) => None,
             outcome => Some(format!("`{name}` says of {fault:?}: {outcome:?}")),
         }
