@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use raft_core::config::Config;
 use raft_core::membership::Membership;
-use raft_core::node::{Node, ReadMode};
+use raft_core::node::{Node, ProposeOptions, ReadMode};
 use raft_examples::kv::{Change, Command, KvMachine, SharedState};
 use raft_examples::own::{file_store, unix_transport};
 use raft_transport_stream::TransportConfig;
 use tempfile::TempDir;
-use tokio::time::timeout;
+use tokio::time::{interval, timeout};
 
 use crate::common::PATIENCE;
 
@@ -21,7 +21,7 @@ async fn start(directory: &Path, id: u64) -> (Node, SharedState) {
     let (machine, state) = KvMachine::new();
     let members = Membership::of_voters([1, 2, 3].map(|id| (id, socket(id)))).unwrap();
     let mut config = Config::default();
-    // The election timeout is long, so that a stall of the test machine changes no leader.
+    // The election timeout is long, so that a stall of the test machine seldom changes the leader.
     config.election_timeout = Duration::from_secs(2);
     config.disk_stall_timeout = Duration::from_secs(20);
     let node = Node::builder(id, stores, transport, machine)
@@ -37,6 +37,17 @@ async fn soon<T>(what: impl Future<Output = T>) -> T {
     timeout(PATIENCE, what).await.expect("it never happened")
 }
 
+/// Repeats an idempotent request until it succeeds, because the leader may change at any time.
+async fn retry<T, E>(request: impl AsyncFn() -> Result<T, E>) {
+    let mut ticks = interval(Duration::from_millis(20));
+    soon(async {
+        while request().await.is_err() {
+            ticks.tick().await;
+        }
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_on_own_backends_keeps_what_it_was_told_over_a_restart() {
     let directory = TempDir::new().unwrap();
@@ -45,24 +56,19 @@ async fn a_group_on_own_backends_keeps_what_it_was_told_over_a_restart() {
         for id in [1, 2, 3] {
             nodes.push(start(directory.path(), id).await);
         }
-        // The node that stops last has the whole log, so it wins. After a lost election two others might compete.
+        // The node that stops last has the whole log, so it wins.
         nodes[2].0.campaign();
-        let mut leader = nodes[2].0.id();
         for (node, state) in &nodes {
-            let mut leadership = node.watch();
-            let led = soon(leadership.wait_for(|now| now.leader.is_some())).await;
-            leader = led.unwrap().leader.unwrap();
-            soon(node.read_barrier(ReadMode::Linearizable))
-                .await
-                .unwrap();
+            retry(async || node.read_barrier(ReadMode::Linearizable).await).await;
             assert_eq!(state.read().len() as u64, round * 100);
         }
-        let (leader, _) = nodes.iter().find(|(node, _)| node.id() == leader).unwrap();
+        let (writer, _) = &nodes[2];
         for number in 0..100 {
             let key = format!("{round}/{number}");
             let command = Command(vec![Change::put(key, "value")]);
             let command = command.encode().unwrap();
-            soon(leader.propose(command)).await.unwrap();
+            let options = || ProposeOptions::new().forward();
+            retry(async || writer.propose_with(command.clone(), options()).await).await;
         }
         for (node, _) in nodes {
             soon(node.shutdown()).await.unwrap();
