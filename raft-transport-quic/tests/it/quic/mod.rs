@@ -47,4 +47,4 @@ mod strangers;
 #[path = "../../../../raft-transport-tcp/tests/it/loopback/streams.rs"]
 mod streams;
 
-pub(crate) use end::{End, PATIENCE, Setup, append, heartbeat, identity};
+pub(crate) use end::{End, PATIENCE, Setup, append, heartbeat, identity, unhurried};

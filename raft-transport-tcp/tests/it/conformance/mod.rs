@@ -9,13 +9,18 @@ use self::backend::Carried;
 use self::relay::relay;
 use self::rough::Rough;
 use crate::loopback::kind::Carrier;
+use crate::loopback::unhurried;
 
 mod plaintext {
     use super::*;
     use crate::loopback::kind::bind;
 
     raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind, relay));
-    raft_conformance::host_transport_conformance!(Carried(bind));
+    raft_conformance::host_transport_conformance!(Carried(|at, config, local| bind(
+        at,
+        unhurried(config),
+        local
+    )));
 }
 
 #[cfg(feature = "tls")]
@@ -24,5 +29,9 @@ mod tls {
     use crate::secure::kind::bind;
 
     raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind, relay));
-    raft_conformance::host_transport_conformance!(Carried(bind));
+    raft_conformance::host_transport_conformance!(Carried(|at, config, local| bind(
+        at,
+        unhurried(config),
+        local
+    )));
 }

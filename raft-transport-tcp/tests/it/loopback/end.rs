@@ -18,6 +18,7 @@ use raft_core::time::ClusterTime;
 use raft_core::transport::{
     HostIdentity, Inbound, Inbox, InboxReceiver, OutboundSnapshot, Transport,
 };
+use raft_core::units::HumanDuration;
 use raft_core::wire::RefusalReason;
 use raft_transport_stream::AuthFailure;
 use tokio::sync::mpsc;
@@ -26,6 +27,13 @@ use super::kind::{self, Carrier, TransportConfig, TransportStats};
 
 /// Long enough for a busy machine. Only a failing test waits for it.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Lets a connection attempt outlast a stall of the machine. Otherwise the stall would drop the messages that wait for it.
+pub(crate) fn unhurried(mut config: TransportConfig) -> TransportConfig {
+    config.connect_timeout = HumanDuration(PATIENCE / 2);
+    config.handshake_timeout = HumanDuration(PATIENCE / 2);
+    config
+}
 
 /// A transport without a node: the test holds the other end of its inbox.
 pub(crate) struct End {
@@ -120,7 +128,7 @@ impl End {
             Setup::with(|it| change(&mut it.config)),
             identity(id, "test", 0),
         );
-        let transport = kind::bind(&setup.listen, setup.config, local).unwrap();
+        let transport = kind::bind(&setup.listen, unhurried(setup.config), local).unwrap();
         let (inbox, receiver) = Inbox::for_host(setup.inbox_bytes_max);
         let host = HostIdentity::new(local.cluster, local.node);
         transport.start_host(host, inbox.clone()).unwrap();

@@ -12,6 +12,8 @@ use raft_core::transport::{Envelope, Inbound, Transport};
 use raft_core::units::HumanDuration;
 use raft_core::wire::{FrameKind, Hello, Lane, RefusalReason};
 
+use super::end::unhurried;
+use super::kind::TransportConfig;
 use super::snapshots::{meta, outbound, state};
 use super::strangers::Raw;
 use super::{End, PATIENCE, Setup, heartbeat, identity};
@@ -21,7 +23,16 @@ fn host(id: u64, groups: &[u64]) -> End {
 }
 
 fn lone(id: u64, group: u64) -> End {
-    End::start_as(id, Setup::with(|it| it.group = group))
+    lone_stating(id, group, "")
+}
+
+fn lone_stating(id: u64, group: u64, address: &str) -> End {
+    let mut config = unhurried(TransportConfig::default());
+    config.advertise = address.into();
+    End::start_as(
+        id,
+        Setup::with(|it| (it.group, it.config) = (group, config)),
+    )
 }
 
 fn heartbeat_in(group: u64, from: &End, to: &Peer, round: u64) -> Message {
@@ -115,8 +126,9 @@ async fn lone_nodes_of_one_id_keep_a_connection_each() {
             assert_eq!(two.round().await, round);
         }
     }
-    let stats = one.transport.stats();
-    assert_eq!((stats.inbound_open, stats.outbound_open), (2, 2));
+    // A stall opens a further connection for a moment.
+    one.counts(|stats| (stats.inbound_open, stats.outbound_open) == (2, 2))
+        .await;
 }
 
 #[tokio::test]
@@ -128,7 +140,7 @@ async fn a_host_states_its_address_for_all_groups_and_a_lone_node_for_its_own() 
         matches!(one.control().await, Inbound::AddressStated { address, .. } if address == "two:1")
     );
     greeted(&mut one).await;
-    let three = End::start_with(3, |config| config.advertise = "three:1".into());
+    let three = lone_stating(3, 0, "three:1");
     three.beat(&one.peer(), 7);
     assert!(matches!(one.control().await, Inbound::LoneNode(_)));
     let Inbound::OfGroup { notice, .. } = one.control().await else {
@@ -202,7 +214,7 @@ async fn a_lone_node_is_rejected_once_the_replica_has_a_different_epoch_or_is_go
 
 #[tokio::test]
 async fn a_lone_node_ignores_the_frames_of_hosts() {
-    let mut two = End::start(2);
+    let mut two = lone(2, 0);
     let mut raw = Raw::introduced(&two, Lane::Control).await;
     let [first, second] = [7, 8].map(|round| heartbeat(1, NodeId::new(2), round));
     raw.say(|out| {

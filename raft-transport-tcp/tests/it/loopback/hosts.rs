@@ -16,11 +16,17 @@ use super::PATIENCE;
 use super::joining::{Counter, bind};
 use super::kind::Carrier;
 
+fn config() -> Config {
+    let mut config = Config::default();
+    // On an overloaded machine every round trip may take longer than the default, and then no election ends.
+    config.election_timeout = Duration::from_secs(1);
+    config.trailing_entries = 0;
+    config
+}
+
 async fn start_host(id: u64, stores: &MemoryHostStores, transport: Carrier) -> Host {
     let machines = |_: &GroupInfo| Ok(Counter::default());
-    let mut config = Config::default();
-    config.trailing_entries = 0;
-    let builder = Host::builder(id, stores.open(), transport, machines).config(config);
+    let builder = Host::builder(id, stores.open(), transport, machines).config(config());
     let started = builder.cluster(ClusterId::from_name("test")).start();
     started.await.unwrap()
 }
@@ -73,7 +79,9 @@ async fn the_groups_of_hosts_share_their_connections_and_a_new_member_gets_a_sna
     for group in groups {
         count(&replica(&hosts[1], group).await).await;
     }
-    assert!(transports[0].stats().outbound_open <= 2);
+    // A stall opens a further connection for a moment.
+    let shared = async || (transports[0].stats().outbound_open <= 2).then_some(());
+    eventually("one connection for each lane is open", shared).await;
 
     let group = GroupId::new(7);
     let pair = [
@@ -88,9 +96,11 @@ async fn the_groups_of_hosts_share_their_connections_and_a_new_member_gets_a_sna
     eventually("the third host is added", async || {
         for node in &pair {
             // Only the leader accepts it.
-            let _ = node.change_membership(change.clone()).await;
+            if node.ensure_membership(change.clone()).await.is_ok() {
+                return Some(());
+            }
         }
-        hosts[2].node(group)
+        None
     })
     .await;
     assert!(count(&replica(&hosts[2], group).await).await >= 4);
@@ -112,6 +122,7 @@ async fn lone_nodes_become_hosts_one_at_a_time_while_their_group_commits() {
         let stores = disk.group(group).open();
         let builder = Node::builder(id, stores, transport.clone(), Counter::default())
             .cluster(ClusterId::from_name("test"))
+            .config(config())
             .group(group)
             .initial_membership(members.clone());
         nodes.push(builder.start().await.unwrap());

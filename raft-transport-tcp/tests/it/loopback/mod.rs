@@ -25,4 +25,4 @@ mod sockets;
 mod strangers;
 mod streams;
 
-pub(crate) use end::{End, PATIENCE, Setup, append, heartbeat, identity};
+pub(crate) use end::{End, PATIENCE, Setup, append, heartbeat, identity, unhurried};
