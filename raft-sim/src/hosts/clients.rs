@@ -58,7 +58,7 @@ impl World {
         })
     }
 
-    fn read(&mut self, id: NodeId, group: GroupId, mode: ReadMode) -> Held {
+    pub(super) fn read(&mut self, id: NodeId, group: GroupId, mode: ReadMode) -> Held {
         self.request(id, group, |replica, callers, caller| {
             replica.read(mode, callers.reads.open(caller).into());
         })

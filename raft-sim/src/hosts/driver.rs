@@ -20,7 +20,7 @@ use raft_core::state_machine::{StateMachine, StateMachineError};
 use raft_core::time::Timestamp;
 use raft_core::transport::{Envelope, Inbox};
 
-use super::ledger::{Books, Ledger};
+use super::ledger::{Books, LONE_GROUP, Ledger};
 use crate::check::{Held, Moment, Step};
 use crate::node::calls::Lines;
 use crate::node::own_machine::OwnMachine;
@@ -38,17 +38,28 @@ pub(super) struct Io {
     pub(super) inbox: Inbox,
     pub(super) machines: Machines,
     pub(super) callers: Callers,
+    /// The messages that the group of the lone nodes has sent.
+    pub(super) lone_messages: u64,
     /// The work of the turn.
     pub(super) actions: Vec<Action>,
 }
 
 pub(super) enum Action {
-    Send(NodeId, Envelope),
+    Send(Destination, Envelope),
+    /// A lone node connects without a message.
+    Connect(Destination),
     Perform(Worker, Output),
     Release(Worker),
     Run(Chore),
     Publish(HostEvent),
     Elected(GroupId, Term),
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Destination {
+    pub(super) id: NodeId,
+    /// Whether the sender has an address that the receiver has left.
+    pub(super) is_outdated: bool,
 }
 
 /// Jobs keep their replica's parts, as threads do.
@@ -87,6 +98,8 @@ pub(super) struct Caller {
 pub(super) struct Machines {
     /// The newest machine of each group.
     opened: Mutex<BTreeMap<GroupId, OwnMachine>>,
+    /// The groups whose machines were deleted since the world last looked.
+    deleted: Mutex<Vec<GroupId>>,
     /// Whether calls fail now.
     pub(super) fails: AtomicBool,
 }
@@ -96,6 +109,7 @@ impl Driver for Io {
 
     fn attach(&mut self, key: ReplicaKey, _: &Replica, parts: Parts) -> Worker {
         let (identity, snapshots) = (parts.identity, Arc::clone(&parts.snapshots));
+        (self.books.borrow_mut().machines).insert((self.id, identity.group));
         let opened = self.machines.opened.get_mut();
         let opened = opened.unwrap_or_else(PoisonError::into_inner);
         Rc::new(Workers {
@@ -146,9 +160,19 @@ impl Driver for Io {
         }
     }
 
-    fn perform(&mut self, worker: &mut Worker, _: &Replica, output: Output) {
+    fn perform(&mut self, worker: &mut Worker, replica: &Replica, output: Output) {
+        let epoch = worker.identity.epoch;
         match output {
-            Output::Apply(job) if self.applies_in_place => worker.jobs.borrow_mut().push(job),
+            Output::Apply(job) if self.is_in_place(worker) => worker.jobs.borrow_mut().push(job),
+            // Only a lone node gives these to its driver.
+            Output::Send(message) => replica.with_peer(message.to, |to| {
+                self.send(to, Envelope::Message { epoch, message });
+            }),
+            Output::Connect(to) => {
+                let to = replica.with_peer(to, |to| Destination::of(to, &self.books.borrow()));
+                self.actions.push(Action::Connect(to));
+            }
+            Output::Members(_) => {}
             // No disk is full but by a fault, and nobody listens to a replica.
             Output::ClaimSpace(_) | Output::Event(_) => {}
             output => (self.actions).push(Action::Perform(Rc::clone(worker), output)),
@@ -172,7 +196,11 @@ impl Driver for Io {
     }
 
     fn send(&mut self, to: &Peer, envelope: Envelope) {
-        self.actions.push(Action::Send(to.id, envelope));
+        if let Envelope::Message { message, .. } = &envelope {
+            self.lone_messages += u64::from(message.group == LONE_GROUP);
+        }
+        let to = Destination::of(to, &self.books.borrow());
+        self.actions.push(Action::Send(to, envelope));
     }
 
     fn log(&mut self, job: LogJob) {
@@ -185,6 +213,23 @@ impl Driver for Io {
 
     fn publish(&mut self, event: HostEvent) {
         self.actions.push(Action::Publish(event));
+    }
+}
+
+impl Io {
+    /// A machine that hangs has a thread, and its later jobs wait for that.
+    fn is_in_place(&self, worker: &Worker) -> bool {
+        let hung = self.books.borrow().hung;
+        self.applies_in_place && hung.is_none_or(|(group, _)| group != worker.identity.group)
+    }
+}
+
+impl Destination {
+    pub(super) fn of(peer: &Peer, books: &Books) -> Self {
+        Self {
+            id: peer.id,
+            is_outdated: books.has_left(peer.id, &peer.address),
+        }
     }
 }
 
@@ -216,6 +261,10 @@ impl Workers {
 }
 
 impl Machines {
+    pub(super) fn take_deleted(&self) -> Vec<GroupId> {
+        std::mem::take(&mut self.deleted.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     fn fail_if_told(&self) -> Result<(), StateMachineError> {
         match self.fails.load(Ordering::Relaxed) {
             true => Err(StateMachineError::new("a simulated failure")),
@@ -233,7 +282,10 @@ impl StateMachines for Machines {
         Ok(Box::new(machine))
     }
 
-    fn delete(&self, _: &GroupInfo) -> Result<(), StateMachineError> {
-        self.fail_if_told()
+    fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
+        self.fail_if_told()?;
+        let mut deleted = self.deleted.lock().unwrap_or_else(PoisonError::into_inner);
+        deleted.push(group.id);
+        Ok(())
     }
 }

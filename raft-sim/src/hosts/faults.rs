@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::id::NodeId;
+use raft_core::id::{GroupId, NodeId};
 use raft_core::transport::Inbound;
 
 use super::world::{Input, World};
@@ -56,6 +56,66 @@ impl World {
             let peer = NodeId::new(self.chance.between(1, self.plan.common.nodes));
             self.announce(Some(id), "broken connections", peer);
             self.give(id, Input::Inbound(Inbound::Unreachable(peer)));
+        } else if self.is_lone(id) && self.is_time_in_variant(self.plan.variant.upgrade) {
+            self.upgrade(id);
+        } else if self.is_time_in_variant(self.plan.variant.corruption) {
+            self.corrupt(id);
+        } else if self.is_time_in_variant(self.plan.variant.moving) {
+            self.relocate(id);
+        }
+    }
+
+    fn is_time_in_variant(&mut self, rate: u64) -> bool {
+        rate > 0 && self.is_time_for(rate)
+    }
+
+    /// Corrupts the data of some groups of a host or of all, as far as they keep a quorum. The store is then rebuilt.
+    fn corrupt(&mut self, id: NodeId) {
+        let hits_all = self.chance.coin();
+        let store = self.books().store(id);
+        let mut groups = self.group_ids();
+        groups.retain(|group| store.incarnation(*group).is_some());
+        let stored = groups.len();
+        groups.retain(|group| {
+            let is_hit = hits_all || self.chance.coin();
+            let mut books = self.books();
+            let ledger = books.ledger(*group);
+            is_hit && ledger.doom.is_none() && ledger.can_lose(id)
+        });
+        let what = match groups.len() {
+            0 => return,
+            count if count == stored => "disks corrupt in all groups",
+            _ => "disks corrupt in some groups",
+        };
+        self.announce(Some(id), what, format_args!("{groups:?}"));
+        self.crash(id);
+        for group in groups {
+            self.books()
+                .ledger(group)
+                .lose(id, store.incarnation(group));
+            if self.chance.below(4) == 0 {
+                self.books().machines.remove(&(id, group));
+                store.forget(group);
+            } else {
+                store.rebuild(group, &mut self.chance);
+            }
+        }
+    }
+
+    /// Starts a host again at a different address. An operator does that only when the earlier moves are recorded, because
+    /// two hosts that have both moved cannot find each other.
+    fn relocate(&mut self, id: NodeId) {
+        let is_ready = |group: GroupId| {
+            let is_doomed = self.books().ledger(group).doom.is_some();
+            is_doomed || self.flaw_of(group).is_none()
+        };
+        if self.group_ids().into_iter().all(is_ready) {
+            let start = self.host(id).starts + 1;
+            let address = format!("host-{id}.{start}");
+            self.announce(Some(id), "hosts moved", &address);
+            self.crash(id);
+            self.host(id).moved_in = start;
+            self.books().moved.insert(id, address);
         }
     }
 
@@ -89,6 +149,7 @@ impl World {
             for (group, ledger) in &mut self.books().ledgers {
                 ledger.lose(id, store.incarnation(*group));
             }
+            self.books().machines.retain(|(host, _)| *host != id);
             store.wipe();
         }
     }

@@ -14,11 +14,20 @@ use crate::check::{Broken, Checks, Held, Step, broken};
 use crate::report::Report;
 use crate::report::trace::{Line, Mark, Story};
 
+/// The group of the lone nodes, in a run that has any.
+pub(super) const LONE_GROUP: GroupId = GroupId::new(1);
+
 #[derive(Default)]
 pub(super) struct Books {
     pub(super) now: Timestamp,
     pub(super) ledgers: BTreeMap<GroupId, Ledger>,
     pub(super) stores: BTreeMap<NodeId, Store>,
+    /// The addresses of the hosts that have moved.
+    pub(super) moved: BTreeMap<NodeId, String>,
+    /// The state machines that have run, and that their hosts have not deleted.
+    pub(super) machines: BTreeSet<(NodeId, GroupId)>,
+    /// A group whose state machines do nothing until this time.
+    pub(super) hung: Option<(GroupId, Timestamp)>,
     pub(super) report: Report,
     pub(super) story: Option<Story>,
     /// The first violation during a turn, which cannot return it.
@@ -32,7 +41,7 @@ pub(super) struct Ledger {
     pub(super) initial: Arc<Membership>,
     /// Every membership that any replica has appended.
     memberships: BTreeMap<LogId, Arc<Membership>>,
-    /// The replicas that were discarded or wiped.
+    /// The replicas that were discarded, wiped or corrupt.
     pub(super) lost: BTreeSet<(NodeId, Incarnation)>,
     /// Whether a replica was lost, and the group has not been whole since.
     pub(super) is_hurt: bool,
@@ -58,6 +67,29 @@ impl Books {
 
     pub(super) fn store(&self, host: NodeId) -> Store {
         self.stores.get(&host).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn address(&self, host: NodeId) -> String {
+        let moved = self.moved.get(&host).cloned();
+        moved.unwrap_or_else(|| format!("host-{host}"))
+    }
+
+    /// Whether `host` has moved away from this address.
+    pub(super) fn has_left(&self, host: NodeId, address: &str) -> bool {
+        self.moved.get(&host).is_some_and(|it| it != address)
+    }
+
+    /// The members that are no longer at their address in this membership.
+    pub(super) fn misplaced(&self, membership: &Membership) -> Vec<NodeId> {
+        let members = membership.members().iter();
+        let moved = members.filter(|(id, it)| self.has_left(**id, &it.address));
+        moved.map(|(id, _)| *id).collect()
+    }
+
+    /// The time until which the state machines of a group hang, if they do.
+    pub(super) fn hangs_until(&self, group: GroupId) -> Option<Timestamp> {
+        let hung = self.hung.filter(|it| it.0 == group && self.now < it.1);
+        hung.map(|(_, until)| until)
     }
 
     pub(super) fn count(&mut self, what: &'static str) {

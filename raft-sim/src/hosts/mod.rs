@@ -6,9 +6,10 @@
 //! | file | contents |
 //! |---|---|
 //! | `phases` | the order of a run, and the liveness checks after its faults |
+//! | `tidying` | what the operator must do for a recovery |
 //! | `faults`, `operator`, `clients` | what goes wrong, and what is requested |
 //! | `watch` | the checks that compare hosts |
-//! | `turn`, `work` | a turn of a host, and the work of its threads and its transport |
+//! | `turn`, `work`, `transport` | a turn of a host, the work of its threads, and its messages |
 //! | `world` | the hosts and the network on one timeline |
 //! | `driver` | the driver of one host, which checks every step |
 //! | `ledger` | the facts about each group |
@@ -22,6 +23,8 @@ mod operator;
 mod phases;
 mod plan;
 mod store;
+mod tidying;
+mod transport;
 mod turn;
 mod watch;
 mod work;

@@ -8,7 +8,7 @@ use raft_core::internal::Groups;
 use raft_core::membership::{Membership, Priority};
 use tokio::sync::oneshot;
 
-use super::ledger::{Doom, Ledger};
+use super::ledger::{Doom, LONE_GROUP, Ledger};
 use super::world::World;
 use crate::check::Held;
 
@@ -17,14 +17,11 @@ const CREATIONS: u64 = 10_000;
 /// A run uses at most so many ids.
 const GROUPS_MAX: u64 = 20;
 
-fn address(id: NodeId) -> String {
-    format!("host-{id}")
-}
-
 impl World {
     pub(super) fn operate(&mut self) -> Held {
         if self.is_time_for(CREATIONS) {
             self.create()?;
+            self.bootstrap_sole_node()?;
         }
         let Some((id, group)) = self.pick_replica() else {
             return Ok(());
@@ -47,6 +44,8 @@ impl World {
             self.request(id, group, |replica, _, _| {
                 replica.snapshot(oneshot::channel().0);
             })
+        } else if self.is_lone(id) {
+            Ok(())
         } else if self.is_time_for(self.plan.restart) {
             self.announce(Some(id), "replicas restarted", group);
             self.turn(id, |groups| drop(groups.restart(group)))
@@ -67,13 +66,46 @@ impl World {
         }
     }
 
+    /// Enters the group that the lone nodes bootstrap when they start, if there are any.
+    pub(super) fn plan_lone_group(&mut self) {
+        let lone = self.ids().into_iter().filter(|id| self.is_lone(*id));
+        let voters: Vec<_> = lone.map(|id| (id, self.books().address(id))).collect();
+        if let Ok(membership) = Membership::of_voters(voters) {
+            let ledger = Ledger::new(NodeId::new(1), membership);
+            self.books().ledgers.insert(LONE_GROUP, ledger);
+        }
+    }
+
+    /// A lone node that is the only initial voter waits for the operator's request, also after it has become a host.
+    pub(super) fn bootstrap_sole_node(&mut self) -> Held {
+        let id = NodeId::new(1);
+        if self.plan.variant.lone_nodes != 1
+            || self.books().ledger(LONE_GROUP).checks.has_begun()
+            || !self.awake().contains(&id)
+        {
+            return Ok(());
+        }
+        self.request(id, LONE_GROUP, |replica, _, _| {
+            replica.push_event(Event::CampaignRequested);
+        })
+    }
+
+    /// Stops a lone node. It starts again as a host, which adopts its data.
+    pub(super) fn upgrade(&mut self, id: NodeId) {
+        self.announce(Some(id), "lone nodes upgraded", "");
+        self.crash(id);
+        self.host(id).is_lone = false;
+    }
+
     /// Creates a new group, or repeats a creation that a failure may have undone.
     fn create(&mut self) -> Held {
         let used = self.group_ids().len() as u64;
         let mut alive = self.group_ids();
         alive.retain(|group| self.books().ledger(*group).doom.is_none());
-        if (alive.len() as u64) < self.plan.groups && used < GROUPS_MAX {
-            let (founder, membership) = self.initial_membership();
+        if (alive.len() as u64) < self.plan.groups
+            && used < GROUPS_MAX
+            && let Some((founder, membership)) = self.initial_membership()
+        {
             let group = GroupId::new(used + 1);
             (self.books().ledgers).insert(group, Ledger::new(founder, membership));
             alive.push(group);
@@ -89,7 +121,8 @@ impl World {
                 )
             };
             let lacks = self.state_of(founder, group).is_none();
-            if !has_begun && lacks && self.awake().contains(&founder) {
+            let is_of_hosts = group != LONE_GROUP || self.plan.variant.lone_nodes == 0;
+            if !has_begun && lacks && is_of_hosts && self.awake().contains(&founder) {
                 self.announce(
                     Some(founder),
                     "creations",
@@ -102,18 +135,22 @@ impl World {
         Ok(())
     }
 
-    fn initial_membership(&mut self) -> (NodeId, Membership) {
+    fn initial_membership(&mut self) -> Option<(NodeId, Membership)> {
         let founder = NodeId::new(self.chance.between(1, self.plan.common.nodes));
         let (mut voters, mut learners) = (Vec::new(), Vec::new());
         for id in self.ids() {
+            let member = (id, self.books().address(id));
             match self.chance.below(8) {
-                kind if kind < 6 || id == founder => voters.push((id, address(id))),
-                6 => learners.push((id, address(id))),
+                _ if self.is_lone(id) => {}
+                kind if kind < 6 || id == founder => voters.push(member),
+                6 => learners.push(member),
                 _ => {}
             }
         }
-        let membership = Membership::new(voters, learners);
-        (founder, membership.expect("it has a voter"))
+        let membership = Membership::new(voters, learners).ok()?;
+        membership
+            .is_voter(founder)
+            .then_some((founder, membership))
     }
 
     /// Changes the roles of one or two hosts. While a replica is lost, a change could take the quorum away.
@@ -128,9 +165,11 @@ impl World {
         for _ in 0..=self.chance.below(2) {
             let id = NodeId::new(self.chance.between(1, self.plan.common.nodes));
             let priority = Priority::new(u8::try_from(50 * self.chance.below(4)).unwrap_or(0));
+            let address = self.books().address(id);
             change = match (membership.contains(id), self.chance.below(8)) {
-                (false, 0) => change.add_learner(id, address(id)),
-                (false, _) => change.add_voter(id, address(id)),
+                (false, _) if self.is_lone(id) && group != LONE_GROUP => change,
+                (false, 0) => change.add_learner(id, address),
+                (false, _) => change.add_voter(id, address),
                 (true, 0..3) => change.remove(id),
                 (true, 3) => change.set_priority(id, priority),
                 (true, _) if !membership.is_voter(id) => change.promote(id),
@@ -138,6 +177,15 @@ impl World {
                 (true, _) => change,
             };
         }
+        self.request_change(leader, group, change)
+    }
+
+    pub(super) fn request_change(
+        &mut self,
+        leader: NodeId,
+        group: GroupId,
+        change: MembershipChange,
+    ) -> Held {
         self.announce(
             Some(leader),
             "changes requested",

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use raft_core::id::{GroupId, NodeId};
+use raft_core::node::ReadMode;
 use raft_core::time::Timestamp;
 
 use super::faults::TICK;
-use super::ledger::Doom;
+use super::ledger::LONE_GROUP;
 use super::world::World;
 use crate::check::{Held, broken};
 use crate::report::trace::Mark;
@@ -15,19 +16,28 @@ use crate::report::trace::Mark;
 const RECOVERY_TIMEOUTS: u32 = 300;
 /// The election timeouts for which they must then stay idle. The heartbeats of links slow down meanwhile.
 const IDLE_TIMEOUTS: u32 = 13;
+/// The election timeouts in which the groups beside a hung one must serve, one after the other.
+const HUNG_TIMEOUTS: u32 = 15;
+/// So many writes take all that a low `unapplied_bytes_max` allows.
+const HUNG_WRITES: usize = 50;
 
 impl World {
     pub(super) fn run_phases(&mut self) -> Held {
         let plan = self.plan.clone();
         (self.books()).tell(None, Mark::Fault, || format!("{plan:?}"));
+        self.plan_lone_group();
         self.ids().into_iter().try_for_each(|id| self.start(id))?;
         self.after(Duration::ZERO, Self::use_a_group);
         self.after(Duration::ZERO, Self::tick);
         self.after(Duration::ZERO, Self::watch);
         self.run_for(plan.common.length)?;
         self.recover()?;
-        self.bear_a_lasting_fault()?;
-        self.recover()
+        match plan.variant.hangs {
+            true => self.bear_a_hung_group()?,
+            false => self.bear_a_lasting_fault()?,
+        }
+        self.recover()?;
+        self.force_heartbeats()
     }
 
     fn tick(&mut self) -> Held {
@@ -88,48 +98,64 @@ impl World {
         broken(property, last)
     }
 
+    /// The messages and the writes of each host. A group with a lone node never stops its heartbeats.
     fn work_done(&self) -> Vec<(u64, u64)> {
-        let counters = self.processes().map(|(_, it)| it.groups.status().counters);
-        counters.map(|it| (it.messages_sent, it.writes)).collect()
+        let excused = u64::from(self.has_lone_nodes(LONE_GROUP));
+        let done = self.processes().map(|(_, it)| {
+            let (counters, io) = (it.groups.status().counters, &it.groups.driver);
+            (
+                counters.messages_sent - excused * io.lone_messages,
+                counters.writes,
+            )
+        });
+        done.collect()
     }
 
-    /// The operator's part of a recovery: resumes drained hosts, and deletes the replicas that cannot find out.
-    fn tidy_up(&mut self) -> Held {
-        for id in self.awake() {
-            if (self.process(id)).is_some_and(|it| !it.is_leaving && it.groups.status().is_draining)
-            {
-                self.turn(id, |groups| groups.set_draining(false))?;
+    /// An idle leader has withheld nothing: a round of heartbeats, which a read forces, changes no replica and no disk.
+    fn force_heartbeats(&mut self) -> Held {
+        let facts = |world: &Self| {
+            let mut facts = Vec::new();
+            for (id, process) in world.processes() {
+                facts.push(format!(
+                    "host {id} has made {} writes",
+                    process.groups.status().counters.writes
+                ));
+                let replicas = world
+                    .group_ids()
+                    .into_iter()
+                    .filter_map(|group| Some((group, world.replica(id, group)?)));
+                facts.extend(replicas.map(|(group, replica)| {
+                    let it = replica.raft().status();
+                    let peers: Vec<_> = it
+                        .peers
+                        .iter()
+                        .map(|it| (it.id, it.matched, it.incarnation, it.counts))
+                        .collect();
+                    let own = (it.leadership, it.last, it.committed, it.applied);
+                    format!("group {group} on host {id} has {own:?}, and knows {peers:?}")
+                }));
             }
-            for group in self.group_ids() {
-                if self.replica(id, group).is_none() {
-                    continue;
-                }
-                if self.books().ledger(group).doom == Some(Doom::Unsure) {
-                    self.destroy(id, group)?;
-                } else if self.is_orphan(id, group) {
-                    self.announce(Some(id), "orphans discarded", group);
-                    let own = self.books().store(id).incarnation(group);
-                    self.books().ledger(group).lose(id, own);
-                    self.turn(id, |groups| drop(groups.discard(group)))?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether no member needs this replica, and it may know no host that can tell it so.
-    fn is_orphan(&self, id: NodeId, group: GroupId) -> bool {
-        let Some(known) = self.replica(id, group).map(|it| it.raft().membership()) else {
-            return false;
+            facts
         };
-        let mut books = self.books();
-        let ledger = books.ledger(group);
-        let membership = ledger.membership();
-        if ledger.doom.is_some() {
-            return known != membership;
+        let before = facts(self);
+        for group in self.living_groups() {
+            if let Some(leader) = self.leader_of(group) {
+                self.books().count("heartbeats forced");
+                self.read(leader, group, ReadMode::Linearizable)?;
+            }
         }
-        let knows_a_member = (known.members().keys()).any(|it| membership.contains(*it));
-        ledger.is_settled() && !membership.contains(id) && !(known.contains(id) && knows_a_member)
+        self.run_for(self.plan.election_timeout())?;
+        match before
+            .iter()
+            .zip(facts(self))
+            .find(|(old, new)| **old != *new)
+        {
+            Some((old, new)) => broken(
+                "a forced heartbeat changes nothing",
+                format!("{old}; then {new}"),
+            ),
+            None => Ok(()),
+        }
     }
 
     /// The reason why the replicas of a group are not those that should exist, or are not complete.
@@ -143,6 +169,7 @@ impl World {
         holders.retain(|id| {
             self.state_of(*id, group).is_some()
                 || self.books().store(*id).incarnation(group).is_some()
+                || self.books().machines.contains(&(*id, group))
         });
         let surplus = holders
             .iter()
@@ -172,7 +199,7 @@ impl World {
         let timer = self.group_ids().into_iter().find_map(|group| {
             let replica = self
                 .replica(id, group)
-                .filter(|it| it.deadline().is_some())?;
+                .filter(|it| it.deadline().is_some() && !self.has_lone_nodes(group))?;
             Some(format!(
                 "group {group} has a deadline: {:?}",
                 replica.raft().status()
@@ -199,6 +226,7 @@ impl World {
             3 => others
                 .iter()
                 .for_each(|id| self.network.cut_link(victim, *id)),
+            _ if self.is_lone(victim) => self.kill(victim),
             _ => return self.be_drained(victim),
         }
         self.announce(Some(victim), "lasting partitions", self.cuts());
@@ -215,7 +243,7 @@ impl World {
             groups.iter().find_map(flaw)
         };
         self.await_end("a quorum elects without a request", led)?;
-        self.serve(&groups)?;
+        self.serve(&groups, ("a quorum serves", RECOVERY_TIMEOUTS))?;
         self.await_end("a quorum serves", led)
     }
 
@@ -232,7 +260,25 @@ impl World {
                 "group {kept} is not led by a different host than {victim}"
             ))
         })?;
-        self.serve(&[])
+        self.run_clients()
+    }
+
+    /// The state machines of one group hang while its clients go on. The other groups must not wait for them.
+    fn bear_a_hung_group(&mut self) -> Held {
+        let mut groups = self.living_groups();
+        let Some(&hung) = self.chance.pick(&groups) else {
+            return Ok(());
+        };
+        groups.retain(|group| *group != hung);
+        self.announce(None, "hung groups", hung);
+        let until = self.now + (HUNG_TIMEOUTS + 1) * self.plan.election_timeout();
+        self.books().hung = Some((hung, until));
+        for _ in 0..HUNG_WRITES {
+            if let Some(leader) = self.leader_of(hung) {
+                self.write(leader, hung)?;
+            }
+        }
+        self.serve(&groups, ("a hung group delays no other", HUNG_TIMEOUTS))
     }
 
     fn living_groups(&self) -> Vec<GroupId> {
@@ -241,17 +287,22 @@ impl World {
         groups
     }
 
-    /// Lets the clients work for a while. Each of these groups must commit a write.
-    fn serve(&mut self, groups: &[GroupId]) -> Held {
-        let began: Timestamp = self.now;
+    fn run_clients(&mut self) -> Held {
         self.has_clients = true;
         self.run_for(3 * self.plan.election_timeout())?;
         self.has_clients = false;
+        Ok(())
+    }
+
+    /// Lets the clients work for a while. Each of these groups must then commit a write, within so many timeouts in all.
+    fn serve(&mut self, groups: &[GroupId], (property, timeouts): (&'static str, u32)) -> Held {
+        let began: Timestamp = self.now;
+        self.run_clients()?;
         for group in groups {
             let floor = self.books().ledger(*group).checks.floor();
             while self.books().ledger(*group).checks.floor() == floor {
-                if self.now.since(began) > RECOVERY_TIMEOUTS * self.plan.election_timeout() {
-                    return broken("a quorum serves", format!("group {group} commits nothing"));
+                if self.now.since(began) > timeouts * self.plan.election_timeout() {
+                    return broken(property, format!("group {group} commits nothing"));
                 }
                 if let Some(leader) = self.leader_of(*group) {
                     self.write(leader, *group)?;

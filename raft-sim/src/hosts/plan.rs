@@ -37,6 +37,47 @@ pub(super) struct HostPlan {
     pub(super) discard: u64,
     pub(super) restart: u64,
     pub(super) handover: u64,
+    pub(super) variant: Variant,
+}
+
+/// The circumstances that only some runs have. Without any, a run draws no random number for them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Variant {
+    /// The machines with ids up to this one begin as the lone nodes of one group.
+    pub(super) lone_nodes: u64,
+    pub(super) upgrade: u64,
+    /// The rate at which hosts start again at a different address.
+    pub(super) moving: u64,
+    pub(super) corruption: u64,
+    /// `groups_max`, if it is low.
+    pub(super) groups_max: Option<usize>,
+    /// Whether the lasting fault is that the state machines of one group hang.
+    pub(super) hangs: bool,
+}
+
+impl Variant {
+    fn from_seed(seed: u64, nodes: u64) -> Self {
+        let (mut chance, mut variant) = (Chance::new(seed, 82), Self::default());
+        // Two seeds in five stay plain. The first ones in `host-seeds.txt` are among them.
+        if matches!(seed % 5, 0 | 3) {
+            return variant;
+        }
+        if chance.below(5) < 2 {
+            variant.lone_nodes = chance.between(1, nodes);
+            variant.upgrade = 50 << chance.below(5);
+        }
+        if chance.below(5) < 2 {
+            variant.moving = 250 << chance.below(4);
+        }
+        if chance.below(5) < 2 {
+            variant.corruption = 125 << chance.below(5);
+        }
+        if chance.below(5) < 2 {
+            variant.groups_max = usize::try_from(chance.between(1, 4)).ok();
+        }
+        variant.hangs = chance.below(4) == 0;
+        variant
+    }
 }
 
 impl HostPlan {
@@ -67,7 +108,10 @@ impl HostPlan {
         if chance.coin() {
             limits.log_bytes_max = chance.between(1, 5_000);
         }
+        let variant = Variant::from_seed(seed, common.nodes);
+        limits.groups_max = variant.groups_max.unwrap_or(limits.groups_max);
         Self {
+            variant,
             groups: chance.between(1, 8),
             limits,
             slice: low_or(&mut chance, 3, 256),

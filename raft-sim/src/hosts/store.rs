@@ -12,7 +12,7 @@ use raft_core::store::{
     HostStore, LogBounds, LogReader, LogStore, SnapshotRead, SnapshotSink, SnapshotStore,
     StableKey, StableRecord, StableStore, StoreError, Stores,
 };
-use raft_core::{HardState, Identity};
+use raft_core::{FormerIncarnations, HardState, Identity};
 
 use crate::node::disk::Image;
 use crate::node::stores::LentDisk;
@@ -92,10 +92,66 @@ impl Store {
 
     /// Replaces the disk by an empty one.
     pub(super) fn wipe(&self) {
-        let Contents { groups, former, .. } = &mut *self.contents();
-        for (group, stored) in std::mem::take(groups) {
-            former.extend(stored.incarnation().map(|it| (group, it, stored.disk)));
+        let groups: Vec<GroupId> = self.contents().groups.keys().copied().collect();
+        for group in groups {
+            self.forget(group);
         }
+    }
+
+    /// Does what the rebuild of a corrupt store does to a group that has lost data. It keeps the group's record, and
+    /// perhaps its snapshots and the knowledge of its last incarnation.
+    pub(super) fn rebuild(&self, group: GroupId, chance: &mut Chance) {
+        let (identity, before) = {
+            let own = OfGroup(self.clone(), group);
+            let before = FormerIncarnations::load(&own).expect("it is in memory");
+            (Identity::load(&own).expect("it is in memory"), before)
+        };
+        let Some(identity) = identity else { return };
+        let mut former = match chance.below(4) {
+            0 => FormerIncarnations::new(None, None, "simulated"),
+            _ => FormerIncarnations::new(Some(identity), before, "simulated"),
+        };
+        former.unknown |= chance.coin();
+        let keeps_snapshots = former.identity.is_some() && chance.coin();
+        let lost = self.lose(group);
+        let disk = LentDisk::default();
+        *disk.disk() = lost
+            .disk
+            .disk()
+            .durable()
+            .rebuilt(former.clone(), keeps_snapshots);
+        let rebuilt = Stored {
+            record: lost.record,
+            disk,
+            ..Stored::default()
+        };
+        self.contents().groups.insert(group, rebuilt);
+        let incarnation = Incarnation::new(chance.number().max(1));
+        let identity = Identity {
+            incarnation,
+            ..identity
+        };
+        self.claim(identity, &former);
+    }
+
+    /// Removes everything of one group, also its record, and returns it.
+    fn lose(&self, group: GroupId) -> Stored {
+        let Contents { groups, former, .. } = &mut *self.contents();
+        let lost = groups.remove(&group).unwrap_or_default();
+        former.extend(lost.incarnation().map(|it| (group, it, lost.disk.clone())));
+        lost
+    }
+
+    /// Corruption has taken the record of a group, so the rebuilt store lacks the group.
+    pub(super) fn forget(&self, group: GroupId) {
+        self.lose(group);
+    }
+
+    /// Gives stores their owner. The start of a replica would do that, with an incarnation that no seed determines.
+    pub(super) fn claim(&self, identity: Identity, former: &FormerIncarnations) {
+        let mut own = OfGroup(self.clone(), identity.group);
+        let saved = former.save(&mut own).and_then(|()| identity.save(&mut own));
+        saved.expect("it is in memory");
     }
 
     /// The incarnation of the group's durable data, if it has any.
@@ -154,7 +210,9 @@ impl HostStore for Store {
     fn catalog(&self) -> Result<Vec<(GroupId, Bytes)>, StoreError> {
         let contents = self.contents();
         let groups = contents.groups.iter();
-        let records = groups.filter_map(|(group, it)| Some((*group, it.record.clone()?)));
+        // The data of a lone node have no record.
+        let record = |it: &Stored| (it.record.clone()).or(it.incarnation().map(|_| Bytes::new()));
+        let records = groups.filter_map(|(group, it)| Some((*group, record(it)?)));
         Ok(records.collect())
     }
 

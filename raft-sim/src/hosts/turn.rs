@@ -20,6 +20,18 @@ const SPINS_MAX: u32 = 500;
 /// The time of a turn that follows another one at once.
 const TURN: Duration = Duration::from_micros(20);
 
+/// Gives a host input from its transport. Only a notice of a different host may create a replica (rule 197).
+fn receive(groups: &mut Groups<Io>, inbound: Inbound) -> Held {
+    let may_create = matches!(inbound, Inbound::HostMessage { .. });
+    let before = groups.counts().total();
+    groups.receive(inbound);
+    if !may_create && groups.counts().total() > before {
+        let detail = format!("host {} has a new one", groups.driver.id);
+        return broken("no message of a group creates a replica", detail);
+    }
+    Ok(())
+}
+
 impl World {
     pub(super) fn start(&mut self, id: NodeId) -> Held {
         if self.process(id).is_some() {
@@ -110,13 +122,17 @@ impl World {
         let mut inputs = std::mem::take(&mut process.inputs);
         let had_input = !inputs.is_empty();
         inputs.sort_by_key(|input| match input {
-            Input::Inbound(Inbound::Envelope { message, .. }) if !message.body.is_control() => 2,
+            Input::Inbound(Inbound::Envelope { message, .. } | Inbound::Message(message, _))
+                if !message.body.is_control() =>
+            {
+                2
+            }
             Input::Inbound(_) => 0,
             Input::Report(_) => 1,
         });
         for input in inputs {
             match input {
-                Input::Inbound(inbound) => groups.receive(inbound),
+                Input::Inbound(inbound) => receive(groups, inbound)?,
                 Input::Report(report) => groups.report(report),
             }
         }
@@ -160,6 +176,7 @@ impl World {
     fn act(&mut self, id: NodeId, action: Action) -> Held {
         match action {
             Action::Send(to, envelope) => self.send(id, to, &envelope)?,
+            Action::Connect(to) => self.connect(id, to),
             Action::Perform(worker, output) => self.perform(id, worker, output),
             Action::Release(worker) => self.release(id, worker),
             Action::Run(chore) => self.run_chore(id, chore),

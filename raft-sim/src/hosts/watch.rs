@@ -60,10 +60,17 @@ impl World {
 
     /// The sums that a host keeps are those of its replicas.
     pub(super) fn check_sums(&self, id: NodeId) -> Held {
-        let Some((_, process)) = self.processes().find(|(it, _)| *it == id) else {
+        let Some((_, process)) = self
+            .processes()
+            .find(|(it, _)| *it == id && !self.is_lone(id))
+        else {
             return Ok(());
         };
         let (status, groups) = (process.groups.status(), self.group_ids());
+        if status.groups.total() > self.plan.limits.groups_max {
+            let detail = format!("host {id} has {:?}", status.groups);
+            return broken("no host has more than groups_max replicas", detail);
+        }
         let replicas = groups.iter().filter_map(|group| self.replica(id, *group));
         let replicas: Vec<_> = replicas.map(|it| it.raft().status()).collect();
         let led_by = |leader| (replicas.iter().filter(|it| it.leadership.leader == leader)).count();
@@ -124,6 +131,9 @@ impl World {
             let membership = books.ledger(group).membership();
             if !books.ledger(group).is_settled() {
                 return Some(format!("its membership is still changing: {membership}"));
+            }
+            if let Some(id) = books.misplaced(&membership).first() {
+                return Some(format!("its membership has a former address of host {id}"));
             }
             let mut voters = membership.voters().iter();
             let lost = voters

@@ -1,4 +1,4 @@
-//! The work of a host's threads and of its transport. Each job takes a random time.
+//! The work of a host's threads, and the transfer of snapshots. Each job takes a random time.
 
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -9,12 +9,11 @@ use raft_core::id::{GroupId, NodeId, Term};
 use raft_core::internal::{self, Chore, Completion, Delivery, Output, Report, SnapshotKeeper};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::SnapshotStore;
-use raft_core::transport::{Envelope, Inbound, SnapshotReceiver};
+use raft_core::transport::{Inbound, SnapshotReceiver};
 
-use super::driver::Worker;
+use super::driver::{Destination, Worker};
 use super::world::{Input, World};
 use crate::check::{Held, broken};
-use crate::report::trace::{Arrow, Mark};
 
 /// No snapshot is large enough to be interrupted.
 static NEVER: AtomicBool = AtomicBool::new(false);
@@ -26,60 +25,6 @@ impl World {
             return self.a_while(10);
         }
         (self.chance).duration(Duration::ZERO, Duration::from_millis(2))
-    }
-
-    pub(super) fn send(&mut self, from: NodeId, to: NodeId, envelope: &Envelope) -> Held {
-        if let Envelope::Message { message, .. } = envelope {
-            let (mut books, group) = (self.books(), message.group);
-            let store = books.store(from);
-            let checks = &mut books.ledger(group).checks;
-            let held = store.with_image(group, |image| checks.leaves(message, image));
-            books.note(group, held);
-        }
-        let delays = self.network.delays(&self.plan.common, from, to);
-        self.draw(from, to, envelope, delays.first().copied());
-        for delay in delays {
-            let inbound = match envelope {
-                Envelope::Message { epoch, message } => Inbound::Envelope {
-                    epoch: *epoch,
-                    message: message.clone(),
-                    share: None,
-                },
-                Envelope::Host(data) => Inbound::HostMessage {
-                    from,
-                    data: data.clone(),
-                },
-                other => return broken("the simulator sends everything", format!("{other:?}")),
-            };
-            self.after(delay, move |world| {
-                if let Inbound::HostMessage { data, .. } = &inbound {
-                    let text = || format!("from {from}: {}", internal::describe_host_message(data));
-                    world.books().tell(Some(to), Mark::Event, text);
-                }
-                world.give(to, Input::Inbound(inbound));
-                Ok(())
-            });
-        }
-        Ok(())
-    }
-
-    fn draw(&self, from: NodeId, to: NodeId, envelope: &Envelope, delay: Option<Duration>) {
-        let Some(story) = &mut self.books().story else {
-            return;
-        };
-        let (name, text) = match envelope {
-            Envelope::Message { message, .. } => (message.body.name(), format!("{message:?}")),
-            Envelope::Host(data) => ("host heartbeat", internal::describe_host_message(data)),
-            _ => return,
-        };
-        story.draw(Arrow {
-            from,
-            to,
-            sent: self.now,
-            arrives: delay.map(|delay| self.now + delay),
-            name,
-            text,
-        });
     }
 
     /// Lets the log thread begin a commit, if it is free and has work.
@@ -135,6 +80,9 @@ impl World {
             if let Some(io) = world.process(id).map(|it| &it.groups.driver) {
                 io.machines.fails.store(fails, Ordering::Relaxed);
                 let report = chore.perform(&io.machines, &io.config);
+                for group in io.machines.take_deleted() {
+                    world.books().machines.remove(&(id, group));
+                }
                 world.give(id, Input::Report(report));
             }
             Ok(())
@@ -144,6 +92,8 @@ impl World {
     /// Queues a job. Those of one worker stay in order.
     pub(super) fn perform(&mut self, id: NodeId, worker: Worker, output: Output) {
         let took = self.time_of_work();
+        let hung = self.books().hangs_until(worker.identity.group);
+        let hung = hung.filter(|_| matches!(output, Output::Apply(_)));
         let end = {
             let [reader, applier, snapshots] = &mut *worker.busy_until.borrow_mut();
             let busy_until = match output {
@@ -151,7 +101,7 @@ impl World {
                 Output::Apply(_) => applier,
                 _ => snapshots,
             };
-            *busy_until = self.now.max(*busy_until) + took;
+            *busy_until = hung.unwrap_or(self.now).max(*busy_until) + took;
             *busy_until
         };
         self.in_process(id, end, move |world| {
@@ -212,8 +162,10 @@ impl World {
         let (to, term, last) = (delivery.to.id, delivery.term, meta.id());
         let plan = &self.plan.common;
         let [offer, data, answer] = [(); 3].map(|()| self.network.delay(plan));
-        let is_lost =
-            self.network.is_cut(from, to) || self.strikes(self.plan.common.snapshot_failure);
+        let destination = Destination::of(&delivery.to, &self.books());
+        let is_lost = !self.finds(from, destination)
+            || self.network.is_cut(from, to)
+            || self.strikes(self.plan.common.snapshot_failure);
         let (sender, outcome) = std::sync::mpsc::channel();
         if is_lost {
             self.books().count("snapshots lost");
@@ -267,14 +219,5 @@ impl World {
                 });
             }
         }
-    }
-
-    fn tell_replica(&mut self, id: NodeId, (group, serial): (GroupId, u32), notice: Inbound) {
-        let addressed = Inbound::OfGroup {
-            group,
-            serial,
-            notice: Box::new(notice),
-        };
-        self.give(id, Input::Inbound(addressed));
     }
 }

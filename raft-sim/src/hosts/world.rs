@@ -6,14 +6,20 @@ use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
-use raft_core::host::GroupState;
-use raft_core::id::{ClusterId, GroupId, NodeId, Term};
-use raft_core::internal::{Catalog, Groups, HostLog, Replica, Report, Settings};
+use raft_core::host::{GroupInfo, GroupState, StateMachines};
+use raft_core::id::{ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch, Term};
+use raft_core::internal::{
+    self, Catalog, Groups, HostLog, Recovered, Replica, Report, Settings, Who,
+};
+use raft_core::membership::Membership;
+use raft_core::node::StartError;
+use raft_core::store::HostStore;
 use raft_core::time::Timestamp;
 use raft_core::transport::{HostIdentity, Inbound, Inbox};
+use raft_core::{FormerIncarnations, Identity};
 
 use super::driver::{Callers, Io, Machines};
-use super::ledger::Books;
+use super::ledger::{Books, LONE_GROUP};
 use super::plan::HostPlan;
 use super::store::Store;
 use crate::check::{Broken, Held};
@@ -21,6 +27,8 @@ use crate::node::clock::Clock;
 use crate::report::trace::Mark;
 use crate::rng::Chance;
 use crate::world::{Network, Timeline};
+
+const CLUSTER: ClusterId = ClusterId::new(1);
 
 pub(super) struct World {
     pub(super) plan: HostPlan,
@@ -45,7 +53,11 @@ pub(super) struct Host {
     pub(super) clock: Clock,
     pub(super) process: Option<Process>,
     /// The number of starts.
-    starts: u64,
+    pub(super) starts: u64,
+    /// The number of the first start at its current address.
+    pub(super) moved_in: u64,
+    /// Whether the machine runs a lone node in place of a host.
+    pub(super) is_lone: bool,
     pub(super) disk_is_full: bool,
     /// No commit ends before this time.
     pub(super) stalled_until: Timestamp,
@@ -60,6 +72,8 @@ pub(super) struct Process {
     /// The turns in a row that had no input, and left a deadline in the past.
     pub(super) spins: u32,
     pub(super) is_leaving: bool,
+    /// For each machine that has connected and stated its address: the number of its start.
+    pub(super) contacts: BTreeMap<NodeId, u64>,
 }
 
 pub(super) enum Input {
@@ -78,6 +92,8 @@ impl World {
                 clock: Clock::new(chance.below(1 << 40), own),
                 process: None,
                 starts: 0,
+                moved_in: 0,
+                is_lone: id.get() <= plan.variant.lone_nodes,
                 disk_is_full: false,
                 stalled_until: Timestamp::ZERO,
             };
@@ -120,6 +136,15 @@ impl World {
 
     pub(super) fn process(&mut self, id: NodeId) -> Option<&mut Process> {
         self.hosts.get_mut(&id)?.process.as_mut()
+    }
+
+    pub(super) fn is_lone(&self, id: NodeId) -> bool {
+        self.hosts.get(&id).is_some_and(|host| host.is_lone)
+    }
+
+    /// Whether the group has a member, or a former one, that needs its heartbeats.
+    pub(super) fn has_lone_nodes(&self, group: GroupId) -> bool {
+        group == LONE_GROUP && self.hosts.values().any(|host| host.is_lone)
     }
 
     /// The hosts that are up.
@@ -206,30 +231,37 @@ impl World {
     /// Makes the process of a host, which has had no turn yet.
     pub(super) fn launch(&mut self, id: NodeId) -> Held {
         let mut store = self.books().store(id);
-        let identity = HostIdentity::new(ClusterId::new(1), id);
-        let catalog = Catalog::load(&mut store, identity).map_err(|error| Broken {
-            property: "a host starts",
-            detail: format!("host {id}: {error}"),
-        })?;
+        let identity = HostIdentity::new(CLUSTER, id);
         let (now, seed) = (self.now, self.chance.number());
         let local = self.host(id).clock.local(now);
         let (plan, config) = (&self.plan, &self.plan.common.config);
         let mut settings = Settings::new(identity, config.clone(), plan.limits.clone());
         (settings.slice, settings.notices_max) = (plan.slice, plan.notices_max);
+        settings.stated_address = (plan.variant.moving > 0).then(|| self.books().address(id));
         let io = Io {
             id,
             books: Rc::clone(&self.books),
             config: config.clone(),
             applies_in_place: plan.applies_in_place,
             local,
-            log: HostLog::new(Box::new(store), plan.limits.log_bytes_max),
+            log: HostLog::new(Box::new(store.clone()), plan.limits.log_bytes_max),
             inbox: Inbox::for_host(1).0,
             machines: Machines::default(),
             callers: Callers::default(),
+            lone_messages: 0,
             actions: Vec::new(),
         };
         let mut groups = Groups::new(io, settings, seed, local);
-        groups.open(catalog);
+        let opened = match self.is_lone(id) {
+            true => (self.recover_lone(&groups.driver)).map(|it| drop(groups.run_alone(it))),
+            false => Catalog::load(&mut store, identity).map(|it| groups.open(it)),
+        };
+        opened.map_err(|error| Broken {
+            property: "a host starts",
+            detail: format!("host {id}: {error}"),
+        })?;
+        // The start has waited for the commit of the groups that it has adopted.
+        store.end_commit();
         let host = self.host(id);
         host.starts += 1;
         host.process = Some(Process {
@@ -240,8 +272,36 @@ impl World {
             is_committing: false,
             spins: 0,
             is_leaving: false,
+            contacts: BTreeMap::new(),
         });
         Ok(())
+    }
+
+    /// Reads the stores of a lone node. Only its first start has the initial membership.
+    fn recover_lone(&mut self, io: &Io) -> Result<Recovered, StartError> {
+        let (node, group, epoch) = (io.id, LONE_GROUP, RecoveryEpoch::default());
+        let mut store = self.books().store(node);
+        if store.incarnation(group).is_none() {
+            let identity = Identity {
+                cluster: CLUSTER,
+                group,
+                node,
+                incarnation: Incarnation::new(self.chance.number().max(1)),
+                epoch,
+            };
+            store.claim(identity, &FormerIncarnations::of_empty_stores());
+        }
+        let initial = Membership::clone(&self.books().ledger(group).initial);
+        let who = Who {
+            cluster: CLUSTER,
+            group,
+            node,
+            initial_membership: (self.host(node).starts == 0).then_some(initial),
+            epoch,
+        };
+        let machine = io.machines.open(&GroupInfo::new(group, ""));
+        let machine = machine.map_err(StartError::MachineNotOpened)?;
+        internal::recover(&who, &io.config, store.open(group)?, machine)
     }
 
     /// The figures of the run.

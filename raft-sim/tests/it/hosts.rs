@@ -43,6 +43,15 @@ fn no_seed_breaks_a_promise() {
         "changes settled",
         "snapshots restored",
         "drains",
+        "heartbeats forced",
+        "hung groups",
+        "messages between a host and a lone node",
+        "lone nodes upgraded",
+        "groups destroyed to make room",
+        "hosts moved",
+        "messages to former addresses",
+        "disks corrupt in some groups",
+        "disks corrupt in all groups",
     ] {
         assert!(total.counts.contains_key(what), "there were no {what}");
     }

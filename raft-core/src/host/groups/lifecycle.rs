@@ -62,7 +62,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// Makes this a lone node with this replica, and returns its members. Its first step is in the first turn.
-    pub(in crate::host) fn run_alone(&mut self, recovered: Recovered) -> Vec<Peer> {
+    pub fn run_alone(&mut self, recovered: Recovered) -> Vec<Peer> {
         let info = GroupInfo::new(recovered.identity.group, "");
         let key = *self.lone.insert(self.slots.insert(info, Bytes::new()).key);
         self.run(key, recovered, None);
