@@ -64,6 +64,13 @@ impl<D: Driver> Groups<D> {
             if epoch > hosted.epoch {
                 hosted.replica.receive(Inbound::LaterEpoch(epoch));
             } else if epoch == hosted.epoch {
+                // A replica that has caught up since the member stated its address has forgotten that, and would take
+                // the report for one about a copy.
+                if let Body::MemberMoved { node, address } = &message.body
+                    && groups.has_stated(*node, address)
+                {
+                    groups.tell_stated_address(hosted, *node);
+                }
                 hosted.replica.receive(Inbound::Message(message, None));
                 groups.advance(hosted);
                 if is_heartbeat {

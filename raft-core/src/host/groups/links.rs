@@ -144,19 +144,21 @@ impl<D: Driver> Groups<D> {
     }
 
     pub(super) fn on_address_stated(&mut self, node: NodeId, address: String) {
-        let is_news = |it: &Neighbor| {
-            it.stated
-                .as_ref()
-                .is_none_or(|(known, _)| *known != address)
-        };
-        let is_valid = self.settings.address_form.check(&address).is_ok();
-        if is_valid && self.neighbors.get(&node).is_some_and(is_news) {
-            let news = self.announce();
-            let neighbor = self.neighbor(node);
-            let has_moved = neighbor.move_to(&address);
-            neighbor.stated = Some((address, news));
-            self.has_new_addresses |= has_moved;
+        if self.has_stated(node, &address) || self.settings.address_form.check(&address).is_err() {
+            return;
         }
+        if let Some(neighbor) = self.neighbors.get_mut(&node) {
+            self.has_new_addresses |= neighbor.move_to(&address);
+            let news = self.announce();
+            self.stated.insert(node, (address, news));
+        } else if self.stated.len() < NEIGHBORS_MAX || self.stated.contains_key(&node) {
+            self.stated.insert(node, (address, 0));
+        }
+    }
+
+    /// Whether this is the last address that the host has stated here.
+    pub(super) fn has_stated(&self, node: NodeId, address: &str) -> bool {
+        (self.stated.get(&node)).is_some_and(|(known, _)| known == address)
     }
 
     /// Makes news of a link that has come up, or has ended.

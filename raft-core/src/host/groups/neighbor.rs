@@ -28,8 +28,6 @@ pub(super) struct Neighbor {
     pub(super) changed: (u64, Timestamp),
     /// The news in which a connection with a lone node broke.
     pub(super) broken: u64,
-    /// The address that it states itself, and the news in which that changed.
-    pub(super) stated: Option<(String, u64)>,
     /// The flags of its last heartbeat.
     pub(super) needs_link: bool,
     pub(super) is_draining: bool,
@@ -65,7 +63,6 @@ impl Neighbor {
             told: (LinkState::Down, None),
             changed: (0, now),
             broken: 0,
-            stated: None,
             needs_link: false,
             is_draining: false,
             groups: 0,

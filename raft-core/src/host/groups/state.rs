@@ -49,6 +49,9 @@ pub struct Groups<D: Driver> {
     pub(super) effects: Effects,
 
     pub(super) neighbors: BTreeMap<NodeId, Neighbor>,
+    /// The address that each host has stated, and the news in which that changed. A host states it only when it connects,
+    /// which may be long before it is a neighbor.
+    pub(super) stated: BTreeMap<NodeId, (String, u64)>,
     pub(super) next_heartbeat: Timestamp,
     /// The time at which a link last changed, or carried a notice.
     pub(super) links_busy_at: Timestamp,
@@ -194,6 +197,7 @@ impl<D: Driver> Groups<D> {
             queues: Queues::default(),
             effects: Effects::new(),
             neighbors: BTreeMap::new(),
+            stated: BTreeMap::new(),
             next_heartbeat: now,
             links_busy_at: now,
             has_new_addresses: false,

@@ -167,8 +167,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    fn tell_stated_address(&mut self, hosted: &mut Hosted<D::Workers>, node: NodeId) {
-        if let Some((address, _)) = &self.neighbor(node).stated {
+    pub(super) fn tell_stated_address(&self, hosted: &mut Hosted<D::Workers>, node: NodeId) {
+        if let Some((address, _)) = self.stated.get(&node) {
             hosted.replica.state_address(node, address);
         }
     }
@@ -197,11 +197,7 @@ impl<D: Driver> Groups<D> {
             if neighbor.broken > seen {
                 hosted.replica.receive(Inbound::Unreachable(peer));
             }
-            if neighbor
-                .stated
-                .as_ref()
-                .is_some_and(|(_, news)| *news > seen)
-            {
+            if self.stated.get(&peer).is_some_and(|(_, news)| *news > seen) {
                 self.tell_stated_address(hosted, peer);
             }
             if changed > seen {
