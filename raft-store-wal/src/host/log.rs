@@ -1,5 +1,7 @@
 //! The open log of a host: collects the staged changes of all groups, and commits them together.
 
+#![expect(clippy::disallowed_types, reason = "the tables are never iterated")]
+
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::mem;

@@ -1,5 +1,10 @@
 //! The state that results from the frames of a host's log. A commit and a replay compute it in the same way.
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "each user of `State::groups` sorts, or needs no order"
+)]
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
