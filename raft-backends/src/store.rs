@@ -304,6 +304,20 @@ mod tests {
     }
 
     #[test]
+    fn no_store_of_a_host_is_created_among_directories_of_groups() {
+        use raft_core::store::DirectoryPerGroup;
+        for kind in StoreKind::all_compiled().filter(|kind| kind.is_durable()) {
+            let place = tempfile::tempdir().unwrap();
+            let open = || DirectoryPerGroup::new(place.path(), |_| Ok(MemoryStores::new().open()));
+            drop(open().unwrap());
+            let opened = StoreConfig::new(kind, place.path()).open_or_rebuild_host();
+            let error = opened.map(drop).unwrap_err().to_string();
+            assert!(error.contains("DirectoryPerGroup"), "{kind}: {error}");
+            drop(open().unwrap());
+        }
+    }
+
+    #[test]
     fn the_corrupt_store_of_a_host_is_rebuilt_only_on_request_and_only_by_its_kind() {
         for kind in StoreKind::all_compiled().filter(|kind| kind.is_durable()) {
             let place = tempfile::tempdir().unwrap();

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use raft_core::internal::{WriteSize, host_format_files, record_format, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
-    DirectoryLock, FileSnapshotStore, Rebuild, SnapshotStore, StoreError, Watermark,
-    WatermarkRecord, create_directory, publish, sync_directory,
+    DirectoryLock, DirectoryPerGroup, FileSnapshotStore, Rebuild, SnapshotStore, StoreError,
+    Watermark, WatermarkRecord, create_directory, publish, sync_directory,
 };
 
 /// The name of the watermark's file.
@@ -174,13 +174,37 @@ pub(crate) fn prepare_locked<F: Format>(
 }
 
 /// Whether the directory has the format of a host.
-pub(crate) fn is_of_host(directory: &Path) -> Result<bool, StoreError> {
+///
+/// # Errors
+/// [`StoreError::Io`].
+pub fn is_of_host(directory: &Path) -> Result<bool, StoreError> {
     let [host, _] = host_format_files(directory);
     exists(&host)
 }
 
-/// Gives a locked directory the format of a host, durably.
-pub(crate) fn mark_as_host(directory: &Path) -> Result<(), StoreError> {
+/// Rejects a directory of [`DirectoryPerGroup`]. A new store in it would hide the groups that are there.
+///
+/// # Errors
+/// [`StoreError::Misuse`], [`StoreError::Io`].
+pub fn reject_directory_per_group<F: Format>(directory: &Path) -> Result<(), StoreError> {
+    // A store that exists may have a state machine with directories of those names beside it.
+    if !DirectoryPerGroup::is_in(directory)
+        || is_of_host(directory)?
+        || exists(&directory.join(F::NAME))?
+    {
+        return Ok(());
+    }
+    Err(StoreError::Misuse {
+        place: directory.display().to_string(),
+        detail: "it has a directory for each group: open it with `DirectoryPerGroup`, or choose an empty directory".to_owned(),
+    })
+}
+
+/// Gives a locked directory the format of a host, durably. From then on, only a host opens it.
+///
+/// # Errors
+/// [`StoreError::Io`].
+pub fn mark_as_host(directory: &Path) -> Result<(), StoreError> {
     let [host, lone] = host_format_files(directory);
     let place = |path: &Path| path.display().to_string();
     with_reserve(directory, WriteSize::Small, || {

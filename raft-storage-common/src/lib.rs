@@ -15,7 +15,9 @@ mod host;
 mod open;
 
 pub use database::{ALL_RECORDS, Commit, KeyedDatabase, LONE_KEY, Layout, Records};
-pub use directory::{Format, Paths, WATERMARK, exists};
+pub use directory::{
+    Format, Paths, WATERMARK, exists, is_of_host, mark_as_host, reject_directory_per_group,
+};
 pub use engine::{Engine, StableUpdate, by_key, stores, upgrade};
 pub use host::HostDatabase;
 pub use open::DatabaseFormat;

@@ -7,7 +7,9 @@ use raft_core::internal::{WriteSize, lock_host_directory, with_reserve};
 use raft_core::store::{DirectoryLock, FileSnapshotStore, StoreError, Stores, create_directory};
 
 use crate::database::{KeyedDatabase, Layout, Records};
-use crate::directory::{Format, Paths, exists, is_of_host, prepare_locked};
+use crate::directory::{
+    Format, Paths, exists, is_of_host, prepare_locked, reject_directory_per_group,
+};
 use crate::engine::stores;
 use crate::host::{HostDatabase, rebuild};
 
@@ -109,6 +111,7 @@ fn open_shared<F: DatabaseFormat>(
     format: &F,
     directory: &Path,
 ) -> Result<(F::Database, Paths), StoreError> {
+    reject_directory_per_group::<F>(directory)?;
     create_directory(directory)?;
     let lock = lock_host_directory(directory)?;
     rebuild::finish::<F>(directory)?;

@@ -78,6 +78,14 @@ impl DirectoryPerGroup {
         })
     }
 
+    /// Whether `directory` has the layout of this store. Each `groups/ID` in it is then the directory of a lone node to the
+    /// offline tools.
+    pub fn is_in(directory: &Path) -> bool {
+        [CATALOG, GROUPS]
+            .iter()
+            .all(|it| directory.join(it).is_dir())
+    }
+
     fn path(&self, folder: &str, group: GroupId) -> PathBuf {
         self.root.join(folder).join(group.get().to_string())
     }

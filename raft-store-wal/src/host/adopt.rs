@@ -4,18 +4,15 @@
 //! and the new log replaces the old one. After a crash before that, the next start repeats the adoption.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use raft_core::Identity;
 use raft_core::id::GroupId;
-use raft_core::internal::host_format_files;
 use raft_core::store::{
-    DirectoryLock, LogBounds, ReadOnlySnapshots, SnapshotStore, StableKey, StableRecord,
-    StoreError, records, sync_directory,
+    DirectoryLock, LogBounds, MigrationMarker, ReadOnlySnapshots, SnapshotStore, StableKey,
+    StableRecord, StoreError, records,
 };
-use raft_storage_common::{Paths, exists};
+use raft_storage_common::{Paths, mark_as_host};
 
 use super::frames::Restatement;
 use super::rewrite::{Rewrite, remove_directory, rename, replace};
@@ -45,6 +42,10 @@ pub(super) fn adopt(
         .mark()
         .check(&place, mark_of(&found))?;
     let keys = keys_by_group(&place, &found.state)?;
+    check_not_migrated(&found.state, &keys)?;
+    for (key, _) in found.state.groups() {
+        check_movable(directory, &snapshots_of(directory, key))?;
+    }
     if !keys.is_empty() {
         tracing::info!(
             place,
@@ -80,7 +81,7 @@ pub(super) fn adopt(
         let group = groups.get(&key).unwrap_or(&key);
         moves.push((from, (!is_empty).then(|| directory_of(directory, *group))));
     }
-    record_host_format(directory)?;
+    mark_as_host(directory)?;
     for (from, to) in moves {
         match to {
             Some(to) => rename(&from, &to)?,
@@ -121,16 +122,37 @@ fn keys_by_group(place: &str, state: &State) -> Result<BTreeMap<GroupId, GroupId
     Ok(keys)
 }
 
-/// From now on, only a host opens the directory.
-fn record_host_format(directory: &Path) -> Result<(), StoreError> {
-    let [new, old] = host_format_files(directory);
-    if !exists(&new)? {
-        let created = File::create(&new).and_then(|file| file.sync_all());
-        created.map_err(StoreError::io(new.display().to_string(), "create"))?;
+/// Rejects the stores of a lone node that were migrated away, or are an unfinished copy. `migrate` could not use them again.
+fn check_not_migrated(state: &State, keys: &BTreeMap<GroupId, GroupId>) -> Result<(), StoreError> {
+    // Beside other groups, the marker keeps only its own replica from starting.
+    let (Some(key), 1) = (keys.values().next(), keys.len()) else {
+        return Ok(());
+    };
+    state.of(*key, |it| {
+        let marker = it.stable.get(StableKey::MigrationMarker.name());
+        marker.map_or(Ok(()), |it| MigrationMarker::from_record(it)?.permit())
+    })
+}
+
+/// Rejects snapshots that a rename cannot move. It would fail, or break the link, when no lone node can start any more.
+fn check_movable(directory: &Path, snapshots: &Path) -> Result<(), StoreError> {
+    let (Ok(outer), Ok(inner)) = (directory.metadata(), snapshots.symlink_metadata()) else {
+        return Ok(());
+    };
+    #[cfg(unix)]
+    let is_elsewhere = {
+        use std::os::unix::fs::MetadataExt as _;
+        outer.dev() != inner.dev()
+    };
+    #[cfg(not(unix))]
+    let is_elsewhere = !outer.is_dir();
+    if !is_elsewhere && !inner.is_symlink() {
+        return Ok(());
     }
-    sync_directory(directory)?;
-    match fs::remove_file(&old) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(StoreError::io(old.display().to_string(), "remove")),
-    }
+    Err(StoreError::Misuse {
+        place: snapshots.display().to_string(),
+        detail: "it is a link or a mount point, and a host must move it. Replace it by an ordinary directory with the same \
+                 files; the data is unchanged"
+            .to_owned(),
+    })
 }

@@ -2,9 +2,11 @@
 
 use std::path::Path;
 
-use raft_core::internal::{WriteSize, host_format_files, lock_host_directory, with_reserve};
+use raft_core::internal::{WriteSize, lock_host_directory, with_reserve};
 use raft_core::store::{DirectoryLock, StoreError, SyncCounter, Watermark, WatermarkRecord};
-use raft_storage_common::{Format, Paths, exists};
+use raft_storage_common::{
+    Format, Paths, exists, is_of_host, mark_as_host, reject_directory_per_group,
+};
 
 use super::adopt::{adopt, replaced};
 use super::files::Files;
@@ -35,8 +37,9 @@ use crate::writer::Writer;
 ///
 /// # Errors
 /// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a file in it has changed or is
-/// missing, [`StoreError::Misuse`] if it holds a different kind of store, or two lone nodes of the same group,
-/// [`StoreError::Io`].
+/// missing, [`StoreError::Misuse`] if it holds a different kind of store, two lone nodes of the same group, or a lone node's
+/// snapshots behind a link or a mount point, [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone node's stores whose
+/// data was moved away or did not arrive completely, [`StoreError::Io`].
 pub fn open_host(
     directory: impl AsRef<Path>,
     config: &WalConfig,
@@ -107,27 +110,25 @@ fn open(
     let files = Files::new(&paths.main, found.state);
     files.release_before(start.first_segment);
     let log = Log::new(files, writer, commits, start, lock);
-    Ok(WalHostStore::new(log, SnapshotFiles::find(directory)?))
+    Ok(WalHostStore::new(log, SnapshotFiles::open_all(directory)?))
 }
 
 /// Locks the directory, and makes it that of a host.
 fn prepare(directory: &Path, config: &WalConfig) -> Result<(Paths, DirectoryLock), StoreError> {
-    let [format, _] = host_format_files(directory);
+    reject_directory_per_group::<Segments>(directory)?;
     let paths = Paths::new::<Segments>(directory);
-    let lock = if exists(&format)? {
-        lock_host_directory(directory)?
-    } else if directory.join("catalog").is_dir() && directory.join("groups").is_dir() {
-        return Err(StoreError::Misuse {
-            place: directory.display().to_string(),
-            detail: "it has a directory for each group: open it with `DirectoryPerGroup`, or choose an empty directory".to_owned(),
-        });
-    } else {
-        Segments.prepare(directory)?.1
+    let lock = match is_of_host(directory)? {
+        true => lock_host_directory(directory)?,
+        false => Segments.prepare(directory)?.1,
     };
     finish_replacing(&paths.main)?;
-    if newest_head(&paths.main)?.map_or(!exists(&format)?, |head| !head.is_host) {
+    let is_marked = is_of_host(directory)?;
+    if newest_head(&paths.main)?.map_or(!is_marked, |head| !head.is_host) {
         settle_newest_segment(&paths.main)?;
         adopt(directory, &paths, config, &lock).inspect_err(|_| abandon(&paths.main))?;
+    } else if !is_marked {
+        // A copy may have left the empty file out. Without it, a corrupt log would pass for that of a lone node.
+        mark_as_host(directory)?;
     }
     Ok((paths, lock))
 }

@@ -41,7 +41,7 @@ pub(super) fn rebuild(
     let mut rebuild = Rebuild {
         old: Files::new(main, found.state),
         new: Rewrite::begin(main, found.commits, config)?,
-        snapshots: SnapshotFiles::find(directory)?,
+        snapshots: SnapshotFiles::open_all(directory)?,
         aside: &aside,
         reason,
     };

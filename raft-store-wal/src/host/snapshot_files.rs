@@ -21,8 +21,13 @@ pub(super) struct SnapshotFiles {
     groups: Mutex<BTreeMap<GroupId, Arc<Slot>>>,
 }
 
-/// Empty until the directory is used. Opening it blocks only its own group.
-type Slot = Mutex<Option<Arc<FileSnapshotStore>>>;
+#[derive(Debug, Default)]
+struct Slot {
+    /// Empty until the directory is used. Opening it blocks only its own group.
+    store: Mutex<Option<Arc<FileSnapshotStore>>>,
+    /// Whether the directory was there when the host started, so that its name is durable.
+    was_found: bool,
+}
 
 const ROOT: &str = "host-snapshots";
 
@@ -33,21 +38,34 @@ pub(super) fn directory_of(data: &Path, group: GroupId) -> PathBuf {
         .join(group.get().to_string())
 }
 
+/// The directories that hold those of groups, and the groups that have one. Ignores every other name. Changes nothing.
+pub(super) fn find(data: &Path) -> Result<(Vec<PathBuf>, BTreeSet<GroupId>), StoreError> {
+    let (root, mut parents, mut groups) = (data.join(ROOT), Vec::new(), BTreeSet::new());
+    if !exists(&root)? {
+        return Ok((parents, groups));
+    }
+    let number = |name: &str| name.parse().ok().filter(|it: &u64| it.to_string() == name);
+    for bucket in list_by(&root, |name| number(name).filter(|it| *it < 256))? {
+        let path = root.join(bucket.to_string());
+        let found = list_by(&path, |name| number(name).filter(|id| id % 256 == bucket))?;
+        groups.extend(found.into_iter().map(GroupId::new));
+        parents.push(path);
+    }
+    parents.extend([root, data.to_path_buf()]);
+    Ok((parents, groups))
+}
+
 impl SnapshotFiles {
-    pub(super) fn find(data: &Path) -> Result<Self, StoreError> {
-        let (root, mut groups) = (data.join(ROOT), BTreeMap::new());
-        let numbers = |directory: &Path| list_by(directory, |name| name.parse::<u64>().ok());
-        if exists(&root)? {
-            for bucket in numbers(&root)? {
-                let found = numbers(&root.join(bucket.to_string()))?;
-                groups.extend(
-                    found
-                        .into_iter()
-                        .map(|id| (GroupId::new(id), Arc::default())),
-                );
-            }
-        }
-        let (data, groups) = (data.to_path_buf(), Mutex::new(groups));
+    pub(super) fn open_all(data: &Path) -> Result<Self, StoreError> {
+        let (parents, groups) = find(data)?;
+        // A killed process may have created or removed a directory without the fsync.
+        parents.iter().try_for_each(|it| sync_directory(it))?;
+        let found = || Slot {
+            was_found: true,
+            ..Slot::default()
+        };
+        let groups = groups.into_iter().map(|group| (group, Arc::new(found())));
+        let (data, groups) = (data.to_path_buf(), Mutex::new(groups.collect()));
         Ok(Self { data, groups })
     }
 
@@ -67,30 +85,32 @@ impl SnapshotFiles {
     /// The store of a group. Creates its directory if it is missing.
     pub(super) fn open(&self, group: GroupId) -> Result<Arc<FileSnapshotStore>, StoreError> {
         let slot = Arc::clone(lock(&self.groups).entry(group).or_default());
-        let mut slot = lock(&slot);
-        if let Some(store) = &*slot {
+        let mut opened = lock(&slot.store);
+        if let Some(store) = &*opened {
             return Ok(Arc::clone(store));
         }
         let path = directory_of(&self.data, group);
         let store = open_inner_snapshots(path.clone())?;
-        // A different thread, or a killed process, may have created the directories without having synced their names.
-        path.ancestors()
-            .skip(1)
-            .take(3)
-            .try_for_each(sync_directory)?;
-        Ok(Arc::clone(slot.insert(Arc::new(store))))
+        if !slot.was_found {
+            // A different thread may have created the directories, and not have synced their names yet.
+            let mut parents = path.ancestors().skip(1).take(3);
+            parents.try_for_each(sync_directory)?;
+        }
+        Ok(Arc::clone(opened.insert(Arc::new(store))))
     }
 
     /// Removes the directory of a group durably, if it has one.
     pub(super) fn erase(&self, group: GroupId) -> Result<(), StoreError> {
-        if lock(&self.groups).remove(&group).is_none() {
+        if !lock(&self.groups).contains_key(&group) {
             return Ok(());
         }
         let path = directory_of(&self.data, group);
         match fs::remove_dir_all(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(StoreError::io(path.display().to_string(), "remove")(error)),
-            Ok(()) => path.parent().map_or(Ok(()), sync_directory),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(StoreError::io(path.display().to_string(), "remove")(error)),
+            Ok(()) => path.parent().map_or(Ok(()), sync_directory)?,
         }
+        lock(&self.groups).remove(&group);
+        Ok(())
     }
 }

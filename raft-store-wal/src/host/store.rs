@@ -69,8 +69,12 @@ impl HostStore for WalHostStore {
 
     fn commit(&mut self) -> Result<(), StoreError> {
         self.log.commit()?;
-        let mut erased = std::mem::take(&mut self.erased).into_iter();
-        erased.try_for_each(|group| self.snapshots.erase(group))
+        // A group stays listed after a failure, so that no later commit reports its erasure as done.
+        while let Some(group) = self.erased.first().copied() {
+            self.snapshots.erase(group)?;
+            self.erased.remove(&group);
+        }
+        Ok(())
     }
 
     fn oldest_groups(&mut self, log_bytes_max: u64) -> Vec<GroupId> {

@@ -107,7 +107,7 @@ impl Upkeep {
         };
         // A copy is useless while the state of a group keeps an older segment.
         let stated = self.next(&files.state().by_state, None);
-        let stated = stated.map_or(u64::MAX, |(segment, _)| segment + 1);
+        let stated = stated.map_or(u64::MAX, |(segment, _)| segment.saturating_add(1));
         let before = wasted_before.max(self.due_before).min(stated);
         let mut last = None;
         while self.credit > 0 && frames.len() < COMMIT_BYTES_MAX {

@@ -107,6 +107,55 @@ fn a_directory_that_cannot_be_adopted_is_unchanged() {
 }
 
 #[test]
+fn stores_that_were_migrated_away_are_not_adopted() {
+    use raft_core::migrate::{MigrationPaths, migrate};
+    let (old, new) = (directory(), directory());
+    let filled = fill(open_small(old.path()).expect("open"), 7);
+    let [mut from, mut to] = [&old, &new].map(|it| open_small(it.path()).expect("open"));
+    let places = MigrationPaths {
+        from: "old",
+        to: "new",
+    };
+    migrate(&mut from, &mut to, places, &mut |_| {}).expect("migrate");
+    drop((from, to));
+    let before = read_files(old.path()).expect("the files");
+    let opened = open_host(old.path(), &small());
+    assert!(
+        matches!(opened, Err(StoreError::Moved { .. })),
+        "{opened:?}"
+    );
+    assert!(read_files(old.path()).expect("the files") == before);
+    let found = contents(&mut open_host(new.path(), &small()).expect("open"));
+    assert_eq!(found, BTreeMap::from([(7, filled)]));
+}
+
+#[cfg(unix)]
+#[test]
+fn a_lone_node_with_snapshots_behind_a_link_is_not_adopted_and_still_starts() {
+    let directory = directory();
+    let filled = fill(open_small(directory.path()).expect("open"), 7);
+    let snapshots = directory.path().join("snapshots");
+    fs::rename(&snapshots, directory.path().join("elsewhere")).expect("rename");
+    std::os::unix::fs::symlink("elsewhere", &snapshots).expect("link");
+    let error = open_host(directory.path(), &small()).expect_err("rejected");
+    assert!(error.to_string().contains("a link or a mount"), "{error}");
+    let stores = open_small(directory.path()).expect("open");
+    assert_eq!(Contents::of(&stores).expect("read"), filled);
+}
+
+#[test]
+fn a_host_restores_its_missing_format_file() {
+    let mut model = Model::new(SMALL);
+    model.append(1, 1, 1, 10);
+    model.verify();
+    model.close();
+    fs::remove_file(model.path().join("raft-format-3")).expect("remove");
+    model.verify();
+    let exists = |name| model.path().join(name).exists();
+    assert!(exists("raft-format-3") && !exists("raft-format-2"));
+}
+
+#[test]
 fn lone_nodes_reject_the_directory_of_a_host_and_leave_it_alone() {
     let mut model = Model::new(SMALL);
     model.append(0, 1, 3, 10);

@@ -240,3 +240,25 @@ fn a_crash_before_the_corrupt_log_is_moved_repeats_the_rebuild() {
     flip(&model, b"a corrupt vote");
     assert_eq!(affected(&mut model), [1]);
 }
+
+#[test]
+fn foreign_names_among_the_snapshots_are_not_groups() {
+    let mut model = filled();
+    for name in ["007", "5/+5", "5/6", "300/300"] {
+        fs::create_dir_all(model.path().join("host-snapshots").join(name)).expect("create");
+    }
+    model.verify();
+}
+
+#[test]
+fn an_erasure_that_fails_is_never_reported_as_done() {
+    let mut model = filled();
+    model.snapshot(1, 65 << 10);
+    let files = model.path().join("host-snapshots/1/1");
+    fs::remove_dir_all(&files).expect("remove");
+    fs::write(&files, "not a directory").expect("write");
+    model.erase(1);
+    // An error of `open` stops only the replica, and the host commits afterwards.
+    assert!(model.store().open(GroupId::new(1)).is_err());
+    assert!(model.store().commit().is_err());
+}
