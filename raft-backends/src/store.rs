@@ -330,7 +330,11 @@ mod tests {
             let other = StoreConfig::new(StoreKind::Memory, place.path()).open_or_rebuild_host();
             assert!(matches!(other, Err(OpenError::OtherKind { .. })), "{kind}");
             assert!(config.open_host().is_err_and(|it| it.is_damage()), "{kind}");
-            drop(config.open_or_rebuild_host().unwrap());
+            assert!(
+                config.open_or_rebuild_host().unwrap().may_repair(),
+                "{kind}"
+            );
+            assert!(!config.open_host().unwrap().may_repair(), "{kind}");
             assert!(place.path().join("damaged-1").exists(), "{kind}");
         }
     }

@@ -77,7 +77,12 @@ pub trait DatabaseFormat: Format {
         &self,
         directory: &Path,
     ) -> Result<HostDatabase<Self::Database>, StoreError> {
-        let reason = match self.open_host(directory) {
+        let open = || {
+            let mut store = self.open_host(directory)?;
+            store.may_repair = true;
+            Ok::<_, StoreError>(store)
+        };
+        let reason = match open() {
             Err(error) if error.is_damage() && is_of_host(directory)? => error.to_string(),
             opened => return opened,
         };
@@ -94,7 +99,7 @@ pub trait DatabaseFormat: Format {
         rebuild::begin(directory, (&paths.place(), &salvaged), &reason, create)?;
         tracing::warn!(%reason, "rebuilding a corrupt store: each group gets its data from its other members");
         drop(lock);
-        self.open_host(directory)
+        open()
     }
 }
 

@@ -70,6 +70,9 @@ pub fn open_host(
 /// incarnation, and is repaired from its other members; without them it stays unavailable. A group whose record is unreadable
 /// is missing until its leader creates the replica again. After a crash, the next opening completes the rebuild.
 ///
+/// Corruption that a replica finds later, such as in its snapshot, costs only that replica: the host
+/// [replaces](HostStore::may_repair) it.
+///
 /// # Errors
 /// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. The corrupt directory of a
 /// lone node is not adopted, and stays [`StoreError::Damaged`].

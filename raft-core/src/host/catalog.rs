@@ -23,7 +23,11 @@ use crate::transport::HostIdentity;
 
 /// The groups in a host's store when it starts.
 #[derive(Debug, Default)]
-pub struct Catalog(pub(super) Vec<(GroupId, Entry)>);
+pub struct Catalog {
+    pub(super) entries: Vec<(GroupId, Entry)>,
+    /// As [`HostStore::may_repair`].
+    pub(super) may_repair: bool,
+}
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Record {
@@ -115,7 +119,10 @@ impl Catalog {
             tracing::info!(groups = adopted.len(), "adopted the groups of lone nodes");
         }
         entries.sort_by_key(|(group, _)| *group);
-        Ok(Self(entries))
+        Ok(Self {
+            entries,
+            may_repair: store.may_repair(),
+        })
     }
 }
 
@@ -342,7 +349,7 @@ mod tests {
         let loaded = Catalog::load(&mut store, different);
         assert!(matches!(loaded, Err(StartError::WrongIdentity { .. })));
         assert_eq!(store.catalog().unwrap(), before);
-        assert_eq!(Catalog::load(&mut store, owner()).unwrap().0.len(), 2);
+        assert_eq!(Catalog::load(&mut store, owner()).unwrap().entries.len(), 2);
         assert!(
             store
                 .catalog()

@@ -72,6 +72,13 @@ pub trait HostStore: Send + 'static {
         Vec::new()
     }
 
+    /// Whether the host may delete a replica whose data is corrupt, such as its only snapshot, so that the group's leader
+    /// creates it again. The host does that only while the group has a leader, and at most three times for a group until it
+    /// restarts. By default the replica stays stopped until [`Host::discard`](crate::host::Host::discard) is called.
+    fn may_repair(&self) -> bool {
+        false
+    }
+
     /// The directory that holds the data, whose disk the host watches
     /// ([`disk_reserve`](crate::config::Config::disk_reserve)). `None` if the data is not on a disk.
     fn directory(&self) -> Option<PathBuf> {

@@ -40,6 +40,7 @@ pub struct HostDatabase<D> {
     groups: BTreeSet<GroupId>,
     /// Whether the opening has found the data of a lone node.
     adopts: bool,
+    pub(crate) may_repair: bool,
 }
 
 impl<D: KeyedDatabase> HostDatabase<D> {
@@ -60,6 +61,7 @@ impl<D: KeyedDatabase> HostDatabase<D> {
         };
         let store = Self {
             shared: Arc::new(Shared::new(database, directory, snapshots, first)),
+            may_repair: false,
             adopts: found == Layout::Lone && !groups.is_empty(),
             groups: groups.into_iter().map(|(group, _)| group).collect(),
         };
@@ -120,6 +122,10 @@ impl<D: KeyedDatabase> HostStore for HostDatabase<D> {
         self.shared.flush(&mut pending, "commit", None)?;
         self.adopts = false;
         Ok(())
+    }
+
+    fn may_repair(&self) -> bool {
+        self.may_repair
     }
 
     fn directory(&self) -> Option<PathBuf> {

@@ -56,6 +56,9 @@ pub fn open_host(
 /// incarnation, and is repaired from its other members; without them it stays unavailable. The corrupt log moves to
 /// `damaged-N` in the directory. The rebuild needs disk space for a copy of the intact groups.
 ///
+/// Snapshots of more than 64 KiB are not read here. A replica verifies its own when it starts, and the host
+/// [replaces](raft_core::store::HostStore::may_repair) a replica that has found corruption.
+///
 /// # Errors
 /// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. A corrupt directory of lone
 /// nodes is not adopted, and stays [`StoreError::Damaged`].
@@ -110,7 +113,8 @@ fn open(
     let files = Files::new(&paths.main, found.state);
     files.release_before(start.first_segment);
     let log = Log::new(files, writer, commits, start, lock);
-    Ok(WalHostStore::new(log, SnapshotFiles::open_all(directory)?))
+    let snapshots = SnapshotFiles::open_all(directory)?;
+    Ok(WalHostStore::new(log, snapshots, may_rebuild))
 }
 
 /// Locks the directory, and makes it that of a host.

@@ -27,14 +27,16 @@ pub struct WalHostStore {
     snapshots: Arc<SnapshotFiles>,
     /// The groups whose erasure waits for the next commit.
     erased: BTreeSet<GroupId>,
+    may_repair: bool,
 }
 
 impl WalHostStore {
-    pub(super) fn new(log: Log, snapshots: SnapshotFiles) -> Self {
+    pub(super) fn new(log: Log, snapshots: SnapshotFiles, may_repair: bool) -> Self {
         Self {
             log: Arc::new(log),
             snapshots: Arc::new(snapshots),
             erased: BTreeSet::new(),
+            may_repair,
         }
     }
 }
@@ -79,6 +81,10 @@ impl HostStore for WalHostStore {
 
     fn oldest_groups(&mut self, log_bytes_max: u64) -> Vec<GroupId> {
         self.log.oldest_groups(log_bytes_max)
+    }
+
+    fn may_repair(&self) -> bool {
+        self.may_repair
     }
 
     fn directory(&self) -> Option<PathBuf> {

@@ -38,7 +38,8 @@ use crate::store::Stores;
 impl<D: Driver> Groups<D> {
     /// Begins to start the stored replicas, and to repeat the deletions that a crash has interrupted.
     pub fn open(&mut self, catalog: Catalog) {
-        for (group, entry) in catalog.0 {
+        self.repairs.is_allowed = catalog.may_repair;
+        for (group, entry) in catalog.entries {
             match entry {
                 Entry::Replica(origin) => {
                     let label = Origin::decode(&origin).unwrap_or_default().label;
@@ -305,6 +306,9 @@ impl<D: Driver> Groups<D> {
         let (group, problem) = (slot.info.id, error.to_string());
         if slot.is_stored || slot.tombstone.is_some() {
             tracing::error!(%group, %error, "a replica did not start");
+            if error.is_damage() {
+                self.repairs.note(group, key);
+            }
             self.slots
                 .set_stage(key, Stage::Stopped(Box::new((problem, None))));
         } else {
@@ -409,6 +413,9 @@ impl<D: Driver> Groups<D> {
         if *awaited == 0 {
             let (group, reason) = (slot.info.id, StopReason::clone(reason));
             slot.stage = Stage::Stopped(Box::new((reason.to_string(), Some(reason.clone()))));
+            if reason.is_damage() {
+                self.repairs.note(group, key);
+            }
             self.driver.publish(HostEvent::Stopped { group, reason });
             self.proceed(key);
         }

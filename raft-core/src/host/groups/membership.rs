@@ -22,6 +22,7 @@ use crate::host::machines::GroupInfo;
 use crate::id::{FoundingId, GroupId, LogId, NodeId, RecoveryEpoch};
 use crate::membership::Membership;
 use crate::node::replica::check_initial_membership;
+use crate::node::requests::request::ReplicaKey;
 
 impl<D: Driver> Groups<D> {
     /// Begins to create a group, whose first leader this host becomes.
@@ -140,6 +141,7 @@ impl<D: Driver> Groups<D> {
 
     pub(super) fn on_create(&mut self, from: NodeId, group: GroupId, encoded: Bytes) {
         if let Some(key) = self.slots.key_of(group) {
+            self.discard_if_corrupt(group, key, &encoded);
             let runs = self.slots.get(key).is_some_and(|it| it.hosted().is_some());
             let answer = self.destruction(group).or(runs.then_some(Notice::Present));
             return answer.map_or((), |notice| self.notify(from, group, notice));
@@ -165,6 +167,18 @@ impl<D: Driver> Groups<D> {
         if self.leaves_at.is_none() && self.check_room().is_ok() {
             let key = self.slots.insert(info, encoded).key;
             self.start(key);
+        }
+    }
+
+    /// Deletes a corrupt replica that its leader has invited. The leader's next invitation creates it again.
+    fn discard_if_corrupt(&mut self, group: GroupId, key: ReplicaKey, invitation: &[u8]) {
+        if self.repairs.awaits(group, key)
+            && let Some(origin) = Origin::decode(invitation)
+            && let Some(own) = self.tombstone_of(key, Cause::Discarded)
+            && self.repairs.begin(group, self.id(), &own, &origin)
+        {
+            tracing::warn!(%group, "deleting a corrupt replica: the group's leader creates it again");
+            self.delete(key, own);
         }
     }
 

@@ -20,6 +20,7 @@
 //! | `ties` | when a follower delegates its election timer to the link |
 //! | `lifecycle` | how a replica is started, stopped and deleted |
 //! | `membership` | when a replica is created or deleted because of its group's membership |
+//! | `repair` | when a replica with corrupt data is replaced |
 //! | `pacing` | when an election, a creation or a retry has its turn |
 //! | `handover` | which host should lead a group |
 //! | `budget` | each group's share of memory and bandwidth |
@@ -35,6 +36,7 @@ mod neighbor;
 mod pacing;
 mod permits;
 mod queries;
+mod repair;
 mod slots;
 mod state;
 mod ties;

@@ -10,6 +10,7 @@ use rand_pcg::Pcg64Mcg;
 use super::driver::Driver;
 use super::neighbor::Neighbor;
 use super::permits::Permits;
+use super::repair::Repairs;
 use super::slots::Slots;
 use crate::address::AddressForm;
 use crate::config::Config;
@@ -36,6 +37,7 @@ pub struct Groups<D: Driver> {
     pub(super) rng: Pcg64Mcg,
     pub(super) slots: Slots<D::Workers>,
     pub(super) tombstones: BTreeMap<GroupId, Tombstone>,
+    pub(super) repairs: Repairs,
     /// The number of stored replicas that the start still waits for. Until it is zero the host has no links.
     pub(super) opening: usize,
 
@@ -190,6 +192,7 @@ impl<D: Driver> Groups<D> {
             rng: Pcg64Mcg::seed_from_u64(seed),
             slots: Slots::new(),
             tombstones: BTreeMap::new(),
+            repairs: Repairs::default(),
             opening: 0,
             unsettled: VecDeque::new(),
             touched: Vec::new(),

@@ -4,15 +4,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use raft_core::ReadMode;
-use raft_core::host::{GroupInfo, Host};
+use raft_core::host::{GroupInfo, GroupQuery, GroupState, Host};
 use raft_core::id::GroupId;
 use raft_core::membership::Membership;
 use raft_core::memory::Network;
 use raft_core::node::{Node, ProposeOptions};
+use raft_core::store::HostStore as _;
 use raft_store_wal::open_host_or_rebuild;
 
 use crate::shared::rejoin::Book;
-use crate::used::{open_small, small};
+use crate::used::{change, open_small, small};
 
 async fn soon<T>(what: impl Future<Output = T>) -> T {
     let ended = tokio::time::timeout(Duration::from_secs(120), what);
@@ -86,6 +87,66 @@ async fn hosts_keep_their_groups_through_a_restart_and_repair_a_corrupt_one() {
         }
     }
     assert!(directories[2].path().join("damaged-1").exists());
+}
+
+/// Proposes until this host's replica has applied the command, and has a snapshot of it.
+async fn apply_and_snapshot(host: &Host, group: u64, command: &'static str) {
+    propose(host, group, command).await;
+    let node = host.node(GroupId::new(group)).expect("it runs");
+    soon(async { while node.read_barrier(ReadMode::Linearizable).await.is_err() {} }).await;
+    soon(node.snapshot()).await.expect("a snapshot");
+}
+
+#[tokio::test]
+async fn a_corrupt_snapshot_file_costs_its_replica_once_the_group_has_a_leader() {
+    let directories = [(); 3].map(|()| raft_conformance::directory());
+    let path = |id: u64| directories[id as usize - 1].path();
+    let (network, mut hosts) = (Network::new(), Vec::new());
+    for id in 1..=3 {
+        hosts.push(start(id, path(id), &network).await);
+    }
+    for (group, command) in [(1, &*"a".repeat(65 << 10).leak()), (2, "a")] {
+        let members = Membership::of_voters([(1, "a"), (2, "b"), (3, "c")]).expect("voters");
+        let created = hosts[0].create(GroupId::new(group), members);
+        soon(created.into_future()).await.expect("created");
+        apply_and_snapshot(&hosts[2], group, command).await;
+    }
+    for host in hosts {
+        soon(host.shutdown()).await.expect("an orderly end");
+    }
+    // Without the beginning of the log, the snapshot is the only source of the state.
+    let mut store = raft_store_wal::open_host(path(3), &small()).expect("open");
+    let mut stores = store.open(GroupId::new(1)).expect("open");
+    let last = stores.snapshots.list().expect("list")[0].header.last;
+    stores.log.purge_prefix(last).expect("purge");
+    stores.log.sync().expect("sync");
+    assert!(!store.may_repair());
+    drop((stores, store));
+    let files = std::fs::read_dir(path(3).join("host-snapshots/1/1")).expect("list");
+    let files: Vec<_> = files.map(|it| it.expect("a file").path()).collect();
+    for file in &files {
+        change(file, |bytes| bytes[30_000] ^= 1);
+    }
+
+    let network = Network::new();
+    let third = start(3, path(3), &network).await;
+    let page = soon(third.groups(GroupQuery::default()))
+        .await
+        .expect("runs");
+    assert_eq!(page.groups[0].state, GroupState::Stopped);
+    assert!(third.node(GroupId::new(2)).is_some() && files[0].exists());
+    let others = [
+        start(1, path(1), &network).await,
+        start(2, path(2), &network).await,
+    ];
+    apply_and_snapshot(&third, 1, "b").await;
+    assert_eq!(propose(&third, 1, "c").await, "abc");
+    assert_eq!(propose(&third, 2, "b").await, "ab");
+    let counters = soon(third.status()).await.expect("runs").counters;
+    assert_eq!(counters.groups_deleted, 1);
+    for host in others.into_iter().chain([third]) {
+        soon(host.shutdown()).await.expect("an orderly end");
+    }
 }
 
 #[tokio::test]
