@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use raft_core::id::GroupId;
 use raft_core::memory::{MemoryHostStores, MemoryStores};
-use raft_core::store::{HostStore, ReadOnlyStores, StoreError, Stores};
+use raft_core::store::{HostStore, ReadOnlyHostStore, ReadOnlyStores, StoreError, Stores};
 
 use crate::kinds::{NotCompiled, StoreKind};
 use crate::sections::{RedbSection, RocksdbSection, WalSection};
@@ -220,6 +220,37 @@ impl StoreConfig {
         }
     }
 
+    /// Whether the directory is that of a [`Host`](raft_core::host::Host), and not of a lone node.
+    pub fn is_of_host(&self) -> bool {
+        let [host, _] = raft_core::internal::host_format_files(&self.directory);
+        host.exists()
+    }
+
+    /// As [`Self::open_read_only`], for the directory of a host.
+    ///
+    /// # Errors
+    /// [`OpenError`], also if the host is running.
+    pub fn open_host_read_only(&self) -> Result<ReadOnlyHostStore, OpenError> {
+        self.refuse_other_kind()?;
+        let directory = &self.directory;
+        let opened: Option<Result<_, StoreError>> = match self.kind {
+            #[cfg(feature = "redb")]
+            StoreKind::Redb => Some(raft_store_redb::open_host_read_only(directory, &self.redb)),
+            #[cfg(feature = "wal")]
+            StoreKind::Wal => Some(raft_store_wal::open_host_read_only(directory)),
+            #[cfg(feature = "rocksdb")]
+            StoreKind::Rocksdb => Some(raft_store_rocksdb::open_host_read_only(
+                directory,
+                &self.rocksdb,
+            )),
+            StoreKind::Memory => None,
+            #[cfg(not(all(feature = "redb", feature = "wal", feature = "rocksdb")))]
+            other => return Err(NotCompiled::new(other.as_str()).into()),
+        };
+        let opened = opened.ok_or(OpenError::NothingKept)?;
+        opened.map_err(|source| OpenError::of(directory, source))
+    }
+
     fn refuse_other_kind(&self) -> Result<(), OpenError> {
         match kind_in(&self.directory) {
             Some(found) if found != self.kind => Err(OpenError::OtherKind {
@@ -300,6 +331,14 @@ mod tests {
             drop(store);
             let catalog = config.open_or_rebuild_host().unwrap().catalog().unwrap();
             assert_eq!(catalog.len(), usize::from(kind.is_durable()), "{kind}");
+            if kind.is_durable() {
+                let reader = config.open_host_read_only().unwrap();
+                assert_eq!(Vec::from_iter(reader.catalog().clone()), catalog, "{kind}");
+                let stores = reader.open(group).unwrap();
+                drop(reader);
+                assert!(config.is_of_host() && config.open_host().is_err(), "{kind}");
+                assert!(stores.bounds().is_empty(), "{kind}");
+            }
         }
     }
 

@@ -43,7 +43,7 @@ pub use crate::store::error::unreadable_as_invalid;
 pub use crate::store::file_snapshot::{open_inner_snapshots, remove_snapshot};
 pub use crate::store::marks::{Found, MARK_BYTES, encode_mark, marks_head};
 pub use crate::store::rebuild::{former_incarnations, move_unsound_snapshots, name_for_damaged};
-pub use crate::store::support::directory::lock_host_directory;
+pub use crate::store::support::directory::{lock_host_directory, share_host_directory};
 pub use crate::store::support::directory_format::{host_format_files, record_format};
 pub use crate::store::support::reserve::{LackOfSpace, WriteSize, is_reserve_in_use, with_reserve};
 

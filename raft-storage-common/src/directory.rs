@@ -4,7 +4,9 @@ use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use raft_core::internal::{WriteSize, host_format_files, record_format, with_reserve};
+use raft_core::internal::{
+    WriteSize, host_format_files, record_format, share_host_directory, with_reserve,
+};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     DirectoryLock, DirectoryPerGroup, FileSnapshotStore, Rebuild, SnapshotStore, StoreError,
@@ -180,6 +182,22 @@ pub(crate) fn prepare_locked<F: Format>(
 pub fn is_of_host(directory: &Path) -> Result<bool, StoreError> {
     let [host, _] = host_format_files(directory);
     exists(&host)
+}
+
+/// Keeps a host out of its directory while a tool reads it.
+///
+/// # Errors
+/// As [`DirectoryLock::share`], and [`StoreError::Misuse`] if it is not the directory of a host.
+pub fn share_with_readers(directory: &Path) -> Result<DirectoryLock, StoreError> {
+    let lock = share_host_directory(directory)?;
+    match is_of_host(directory)? {
+        true => Ok(lock),
+        false => Err(StoreError::Misuse {
+            place: directory.display().to_string(),
+            detail: "it is not the directory of a host: `open_read_only` opens that of a lone node"
+                .to_owned(),
+        }),
+    }
 }
 
 /// Rejects a directory of [`DirectoryPerGroup`]. A new store in it would hide the groups that are there.

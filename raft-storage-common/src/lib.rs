@@ -17,7 +17,9 @@ mod open;
 pub use database::{ALL_RECORDS, Commit, KeyedDatabase, LONE_KEY, Layout, Records};
 pub use directory::{
     Format, Paths, WATERMARK, exists, is_of_host, mark_as_host, reject_directory_per_group,
+    share_with_readers,
 };
 pub use engine::{Engine, StableUpdate, by_key, stores, upgrade};
 pub use host::HostDatabase;
+pub use host::read_only::read_only_host;
 pub use open::DatabaseFormat;

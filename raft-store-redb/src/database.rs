@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use raft_core::entry::{Entry, LogOutline};
 use raft_core::id::{GroupId, LogIndex};
@@ -11,7 +11,7 @@ use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     DirectoryLock, LogBounds, StoreError, SyncCounter, Watermark, WatermarkRecord,
 };
-use raft_storage_common::{Commit, KeyedDatabase, LONE_KEY, Layout, Records};
+use raft_storage_common::{Commit, KeyedDatabase, LONE_KEY, Layout, Paths, Records};
 use redb::{Durability, ReadTransaction, ReadableDatabase, StorageBackend};
 
 use crate::config::RedbConfig;
@@ -24,8 +24,8 @@ pub(crate) struct Database {
     place: String,
     layout: Layout,
     redb: redb::Database,
-    /// Used only by the thread that commits.
-    commits: Mutex<SyncCounter>,
+    /// Used only by the thread that commits. `None` if the database is open for reading only.
+    commits: Option<Mutex<SyncCounter>>,
     _lock: DirectoryLock,
 }
 
@@ -76,15 +76,43 @@ impl Database {
             place,
             layout,
             redb,
-            commits: Mutex::new(commits),
+            commits: Some(Mutex::new(commits)),
             _lock: lock,
         })
     }
 
+    /// Opens and verifies the database of a host, and leaves its watermark as it is.
+    pub(crate) fn open_host_read_only(
+        paths: &Paths,
+        backend: impl StorageBackend,
+        config: &RedbConfig,
+        lock: DirectoryLock,
+    ) -> Result<Self, StoreError> {
+        let (place, layout) = (paths.place(), Layout::Host);
+        let (redb, commits, bounds) = open_checked(&place, backend, config, layout)?;
+        let last = bounds.last;
+        paths.check_watermark(WatermarkRecord { commits, last })?;
+        Ok(Self {
+            place,
+            layout,
+            redb,
+            commits: None,
+            _lock: lock,
+        })
+    }
+
+    /// A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing more.
+    fn commits(&self) -> Result<MutexGuard<'_, SyncCounter>, StoreError> {
+        let commits = self.commits.as_ref().ok_or_else(|| StoreError::Misuse {
+            place: self.place.clone(),
+            detail: "the database is open for reading only".to_owned(),
+        })?;
+        Ok(commits.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Lets commits fail once the database is no longer the file at `path`.
     pub(crate) fn watch(&self, path: &Path) -> Result<(), StoreError> {
-        let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
-        commits.watch(path)
+        self.commits()?.watch(path)
     }
 
     /// Reads from one consistent state, the latest commit.
@@ -170,9 +198,7 @@ impl KeyedDatabase for Database {
     }
 
     fn write(&self, operation: &'static str, commit: &Commit<'_>) -> Result<(), StoreError> {
-        // A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing
-        // more.
-        let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut commits = self.commits()?;
         commits.commit(operation, commit.mark(), |number| {
             guarded(&self.place, operation, || {
                 let mut transaction = self.redb.begin_write()?;

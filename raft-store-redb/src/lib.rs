@@ -122,6 +122,6 @@ mod tests;
 pub use config::RedbConfig;
 pub use deprecated::*;
 pub use open::{
-    compact, open, open_host, open_host_or_rebuild, open_or_rebuild, open_read_only, open_with,
-    rebuild,
+    compact, open, open_host, open_host_or_rebuild, open_host_read_only, open_or_rebuild,
+    open_read_only, open_with, rebuild,
 };

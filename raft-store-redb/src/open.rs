@@ -9,11 +9,12 @@ use raft_core::entry::Entry;
 use raft_core::id::LogIndex;
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
-    DirectoryLock, HostStore, LogReader, ReadOnlySnapshots, ReadOnlyStores, StoreError, Stores,
-    WatermarkRecord,
+    DirectoryLock, HostStore, LogReader, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores,
+    StoreError, Stores, WatermarkRecord,
 };
 use raft_storage_common::{
-    ALL_RECORDS, DatabaseFormat, Format, LONE_KEY, Layout, Paths, Records, by_key,
+    ALL_RECORDS, DatabaseFormat, Format, LONE_KEY, Layout, Paths, Records, by_key, read_only_host,
+    share_with_readers,
 };
 use redb::backends::FileBackend;
 use redb::{ReadTransaction, ReadableDatabase};
@@ -118,6 +119,20 @@ pub fn open_read_only(
         by_key(records),
         snapshots,
     ))
+}
+
+/// As [`open_read_only`], for the directory of a stopped [`Host`](raft_core::host::Host).
+///
+/// # Errors
+/// As [`open_read_only`], and [`StoreError::Misuse`] for the directory of a lone node.
+pub fn open_host_read_only(
+    directory: impl AsRef<Path>,
+    config: &RedbConfig,
+) -> Result<ReadOnlyHostStore, StoreError> {
+    let lock = share_with_readers(directory.as_ref())?;
+    let paths = Paths::new::<Redb<'_>>(directory.as_ref());
+    let database = Database::open_host_read_only(&paths, overlay(&paths)?, config, lock)?;
+    read_only_host(database, &paths.snapshots, ())
 }
 
 raft_storage_common::rebuild_functions!(RedbConfig, Redb);

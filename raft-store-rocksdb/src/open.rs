@@ -6,10 +6,12 @@ use std::{fs, io};
 
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
-    DirectoryLock, HostStore, ReadOnlySnapshots, ReadOnlyStores, StoreError, Stores,
+    DirectoryLock, HostStore, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores, StoreError,
+    Stores,
 };
 use raft_storage_common::{
-    ALL_RECORDS, DatabaseFormat, Format, Layout, Paths, Records, WATERMARK, exists, stores,
+    ALL_RECORDS, DatabaseFormat, Format, Layout, Paths, Records, WATERMARK, exists, read_only_host,
+    share_with_readers, stores,
 };
 use tempfile::TempDir;
 
@@ -104,6 +106,24 @@ pub fn open_read_only(
     let database = opened.map_err(|error| named(error, aside.path(), directory))?;
     let snapshots = ReadOnlySnapshots::open(&original.snapshots)?;
     Ok(ReadOnlyStores::of(stores(Arc::new(database), Arc::new(snapshots))?)?.keeping(aside))
+}
+
+/// As [`open_read_only`], for the directory of a stopped [`Host`](raft_core::host::Host).
+///
+/// # Errors
+/// As [`open_read_only`], and [`StoreError::Misuse`] for the directory of a lone node.
+pub fn open_host_read_only(
+    directory: impl AsRef<Path>,
+    config: &RocksdbConfig,
+) -> Result<ReadOnlyHostStore, StoreError> {
+    let directory = directory.as_ref();
+    let lock = share_with_readers(directory)?;
+    let original = Paths::new::<Rocksdb<'_>>(directory);
+    let (aside, copied) = copy(&original)?;
+    let copy = aside.path().to_owned();
+    let opened = Rocksdb(config).open(&copied, lock, Layout::Host);
+    let host = opened.and_then(|database| read_only_host(database, &original.snapshots, aside));
+    host.map_err(|error| named(error, &copy, directory))
 }
 
 raft_storage_common::rebuild_functions!(RocksdbConfig, Rocksdb);

@@ -30,10 +30,10 @@ pub struct Catalog {
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Record {
-    cluster: ClusterId,
-    node: NodeId,
-    entry: Entry,
+pub(super) struct Record {
+    pub(super) cluster: ClusterId,
+    pub(super) node: NodeId,
+    pub(super) entry: Entry,
 }
 
 /// The state of one group on this host.
@@ -85,7 +85,7 @@ pub(super) const INITIAL: LogId = LogId::new(Term::new(1), LogIndex::FIRST);
 /// An origin must fit into one message between hosts, and into a record.
 const ORIGIN_BYTES_MAX: usize = 512 << 10;
 const VERSION: u8 = 1;
-const PLACE: &str = "the host's catalog";
+pub(super) const PLACE: &str = "the host's catalog";
 
 impl Catalog {
     /// Reads the catalog, and gives a record to each group that a lone node has written. Blocks.
@@ -171,7 +171,7 @@ impl Entry {
 }
 
 impl Record {
-    fn decode(group: GroupId, stored: &[u8]) -> Result<Self, StoreError> {
+    pub(super) fn decode(group: GroupId, stored: &[u8]) -> Result<Self, StoreError> {
         let what = || format!("the record of group {group}");
         let intact = stored.split_last_chunk();
         let intact = intact.filter(|(checked, sum)| **sum == checksum(group, checked));

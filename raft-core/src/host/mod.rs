@@ -80,6 +80,7 @@ pub(crate) mod lone;
 mod machines;
 mod shell;
 mod status;
+mod stored;
 pub(crate) mod work;
 
 pub use builder::HostBuilder;
@@ -92,3 +93,4 @@ pub use status::{
     GroupCounts, GroupPage, GroupQuery, GroupState, GroupSummary, HostCounters, HostEvent,
     HostStatus, LinkState, PeerHost,
 };
+pub use stored::{StoredGroup, StoredState};

@@ -5,13 +5,13 @@ use std::path::Path;
 use bytes::Bytes;
 use raft_core::id::GroupId;
 use raft_core::internal::{seal_record, unseal_record};
-use raft_core::store::records::StableRecords;
+use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     LogBounds, MigrationMarker, ReadOnlySnapshots, SnapshotStore, StableRecord, StoreError,
 };
 use raft_core::{FormerIncarnations, Identity};
 
-use crate::database::{KeyedDatabase, LONE_KEY, Records, load};
+use crate::database::{KeyedDatabase, LONE_KEY, Layout, Records, load};
 
 pub(super) const HEAD: &str = "host";
 const PREFIX: &str = "group/";
@@ -32,9 +32,24 @@ pub(super) fn entry(group: GroupId, record: &[u8]) -> (String, Vec<u8>) {
 }
 
 /// The group that has [`LONE_KEY`], and all groups with their records.
-pub(super) fn read(
+type Listed = (GroupId, Vec<(GroupId, Bytes)>);
+
+/// The layout of a database and its groups, also if a lone node has written it. `snapshots` is the directory of that node's.
+pub(super) fn find(
     database: &impl KeyedDatabase,
-) -> Result<(GroupId, Vec<(GroupId, Bytes)>), StoreError> {
+    snapshots: &Path,
+) -> Result<(Layout, Listed), StoreError> {
+    let (layout, _) = Layout::Host.decode(database.name(), &database.record(records::STORE)?)?;
+    if layout == Layout::Host {
+        return Ok((layout, read(database)?));
+    }
+    let owner = lone_group(database, snapshots)?;
+    let groups = owner.map(|group| (group, Bytes::new())).into_iter();
+    Ok((layout, (owner.unwrap_or(LONE_KEY), groups.collect())))
+}
+
+/// The groups in the database of a host.
+pub(super) fn read(database: &impl KeyedDatabase) -> Result<Listed, StoreError> {
     let place = database.name();
     let (first, count) = decode_head(place, &database.record(HEAD)?)?;
     let mut groups = Vec::new();
@@ -76,7 +91,7 @@ fn decode_entry(place: &str, name: &str, sealed: &[u8]) -> Result<(GroupId, Byte
 ///
 /// # Errors
 /// Also fails for data that no node may start on, because they were moved or are an unfinished copy.
-pub(super) fn lone_group(
+fn lone_group(
     database: &impl KeyedDatabase,
     snapshots: &Path,
 ) -> Result<Option<GroupId>, StoreError> {

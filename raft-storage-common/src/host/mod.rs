@@ -14,6 +14,7 @@
 
 mod catalog;
 mod member;
+pub(crate) mod read_only;
 pub(crate) mod rebuild;
 mod shared;
 mod snapshots;
@@ -24,12 +25,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::id::GroupId;
-use raft_core::store::{HostStore, StoreError, Stores, records};
+use raft_core::store::{HostStore, StoreError, Stores};
 
 use self::member::Member;
 use self::shared::Shared;
 use self::snapshots::GroupSnapshots;
-use crate::database::{KeyedDatabase, LONE_KEY, Layout};
+use crate::database::{KeyedDatabase, Layout};
 use crate::engine::stores;
 
 /// A [`HostStore`] on a [`KeyedDatabase`].
@@ -50,15 +51,7 @@ impl<D: KeyedDatabase> HostDatabase<D> {
         directory: &Path,
         snapshots: PathBuf,
     ) -> Result<Self, StoreError> {
-        let (found, _) = Layout::Host.decode(database.name(), &database.record(records::STORE)?)?;
-        let (first, groups) = match found {
-            Layout::Host => catalog::read(&database)?,
-            Layout::Lone => {
-                let owner = catalog::lone_group(&database, &snapshots)?;
-                let groups = owner.map(|group| (group, Bytes::new()));
-                (owner.unwrap_or(LONE_KEY), groups.into_iter().collect())
-            }
-        };
+        let (found, (first, groups)) = catalog::find(&database, &snapshots)?;
         let store = Self {
             shared: Arc::new(Shared::new(database, directory, snapshots, first)),
             may_repair: false,

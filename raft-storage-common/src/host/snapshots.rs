@@ -141,7 +141,7 @@ fn remove_files(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn directory(root: &Path, key: GroupId) -> PathBuf {
+pub(super) fn directory(root: &Path, key: GroupId) -> PathBuf {
     match key {
         LONE_KEY => root.to_owned(),
         _ => root.join(format!("{}/{}", key.get() % 256, key.get())),

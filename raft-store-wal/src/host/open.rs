@@ -138,7 +138,7 @@ fn prepare(directory: &Path, config: &WalConfig) -> Result<(Paths, DirectoryLock
 }
 
 /// The newest intact header of a segment.
-fn newest_head(main: &Path) -> Result<Option<Head>, StoreError> {
+pub(super) fn newest_head(main: &Path) -> Result<Option<Head>, StoreError> {
     let numbers = if main.is_dir() {
         segment::list(main)?
     } else {
@@ -150,11 +150,18 @@ fn newest_head(main: &Path) -> Result<Option<Head>, StoreError> {
         .find_map(|number| Head::at(main, number).ok().flatten()))
 }
 
-/// Reads the log, and compares it with the watermark. Returns what was found, and the corruption in it.
+/// As [`read`], after it has made the log durable.
 fn verify(paths: &Paths) -> Result<(Replayed, Option<StoreError>), StoreError> {
-    let (place, mut found) = (paths.place(), Replayed::default());
     if paths.main.is_dir() {
         settle_newest_segment(&paths.main)?;
+    }
+    read(paths)
+}
+
+/// Reads the log, and compares it with the watermark. Returns what was found, and the corruption in it. Changes nothing.
+pub(super) fn read(paths: &Paths) -> Result<(Replayed, Option<StoreError>), StoreError> {
+    let (place, mut found) = (paths.place(), Replayed::default());
+    if paths.main.is_dir() {
         found = replay(&paths.main)?;
     }
     let checked = read_watermark(paths).and_then(|mark| {

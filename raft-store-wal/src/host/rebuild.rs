@@ -2,6 +2,7 @@
 //!
 //! The corrupt log stays in its place until the new one is durable, and then moves to `damaged-N` as a whole.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use raft_core::FormerIncarnations;
@@ -49,10 +50,8 @@ pub(super) fn rebuild(
     groups.extend(rebuild.old.state().groups().map(|(group, _)| group));
     let mut affected = 0_u64;
     for group in &groups {
-        let doubt = found.doubted.get(group).copied();
-        let is_current =
-            doubt != Some(false) && rebuild.old.look(*group, |it| it.restated.is_some());
-        if is_current && rebuild.is_intact(*group)? {
+        let is_current = is_current(&rebuild.old, &found.doubted, *group);
+        if is_current && is_intact(&rebuild.old, *group)? {
             rebuild.copy(*group)?;
         } else {
             tracing::debug!(%group, "the group has lost data, and begins a new incarnation");
@@ -89,34 +88,35 @@ fn unless_damaged<T>(result: Result<T, StoreError>) -> Result<Option<T>, StoreEr
     }
 }
 
-impl Rebuild<'_> {
-    /// Whether the entries of a group are the chain that its bounds name, and it has the snapshots that it needs.
-    fn is_intact(&self, group: GroupId) -> Result<bool, StoreError> {
-        let (bounds, snapshots) = self.old.look(group, |it| (it.bounds, it.snapshots.clone()));
-        let is_needed = |id: raft_core::id::LogId| id.index >= bounds.purged.id.index;
-        if snapshots
-            .iter()
-            .any(|(id, place)| place.is_none() && is_needed(*id))
-        {
-            return Ok(false);
-        }
-        // A lost frame may have replaced entries that are still there.
-        let (mut last, end) = (bounds.purged, bounds.range().end);
-        while last.id.index.next() < end {
-            let read = unless_damaged(self.old.entries(
-                group,
-                last.id.index.next()..end,
-                READ_BYTES,
-            ))?;
-            let entries = read.unwrap_or_default();
-            match (entries.first(), entries.last()) {
-                (Some(first), Some(next)) if first.follows(last) => last = next.link(),
-                _ => return Ok(false),
-            }
-        }
-        Ok(last == bounds.last)
-    }
+/// Whether no lost frame may have changed the state of a group. `doubted` is [`Replayed::doubted`].
+pub(super) fn is_current(files: &Files, doubted: &BTreeMap<GroupId, bool>, group: GroupId) -> bool {
+    doubted.get(&group) != Some(&false) && files.look(group, |it| it.restated.is_some())
+}
 
+/// Whether the entries of a group are the chain that its bounds name, and it has the snapshots that it needs.
+pub(super) fn is_intact(files: &Files, group: GroupId) -> Result<bool, StoreError> {
+    let (bounds, snapshots) = files.look(group, |it| (it.bounds, it.snapshots.clone()));
+    let is_needed = |id: raft_core::id::LogId| id.index >= bounds.purged.id.index;
+    if snapshots
+        .iter()
+        .any(|(id, place)| place.is_none() && is_needed(*id))
+    {
+        return Ok(false);
+    }
+    // A lost frame may have replaced entries that are still there.
+    let (mut last, end) = (bounds.purged, bounds.range().end);
+    while last.id.index.next() < end {
+        let read = unless_damaged(files.entries(group, last.id.index.next()..end, READ_BYTES))?;
+        let entries = read.unwrap_or_default();
+        match (entries.first(), entries.last()) {
+            (Some(first), Some(next)) if first.follows(last) => last = next.link(),
+            _ => return Ok(false),
+        }
+    }
+    Ok(last == bounds.last)
+}
+
+impl Rebuild<'_> {
     fn copy(&mut self, group: GroupId) -> Result<(), StoreError> {
         let (bounds, stable) = self.old.look(group, |it| (it.bounds, it.stable.clone()));
         let state = Restatement {

@@ -100,7 +100,8 @@ impl Rewrite {
     }
 }
 
-fn complete(main: &Path) -> PathBuf {
+/// The new log, once it is complete.
+pub(super) fn complete(main: &Path) -> PathBuf {
     main.with_extension("wal.new")
 }
 

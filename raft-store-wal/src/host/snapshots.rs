@@ -1,18 +1,17 @@
 //! The snapshot store of one group of a host. Small snapshots are records of the log, and larger ones are files.
 
-use std::cmp::Reverse;
-use std::io::{self, Cursor, Write};
+use std::io::{self, Write};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use raft_core::id::{GroupId, LogId, LogIndex};
 use raft_core::internal::remove_snapshot;
 use raft_core::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, free_bytes};
 
-use super::frames::{decode_snapshot, encode_id, encode_snapshot};
+use super::frames::{encode_id, encode_snapshot};
 use super::log::Log;
 use super::snapshot_files::SnapshotFiles;
+use super::snapshot_view::SnapshotView;
 use crate::format::frame::Kind;
 
 #[derive(Clone, Debug)]
@@ -36,36 +35,12 @@ struct Sink {
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
 impl Snapshots {
-    /// A snapshot in the log.
-    fn small(&self, id: LogId) -> Result<Option<(SnapshotMeta, Bytes)>, StoreError> {
-        let Some(record) = self.log.files.snapshot(self.group, id)? else {
-            return Ok(None);
-        };
-        let (meta, data) = decode_snapshot(&record).ok_or_else(|| {
-            let what = format!("snapshot {id} of group {}", self.group);
-            StoreError::damaged(
-                &self.log.files.place,
-                what,
-                &"its description does not fit its data",
-            )
-        })?;
-        Ok(Some((meta, record.slice_ref(data))))
-    }
-
-    /// The descriptions of the intact snapshots in the log, and the errors of the corrupt ones.
-    fn describe_small(&self) -> Result<(Vec<SnapshotMeta>, Vec<StoreError>), StoreError> {
-        let (mut intact, mut damaged) = (Vec::new(), Vec::new());
-        let mut ids: Vec<LogId> = self.log.files.look(self.group, |it| {
-            it.snapshots.iter().map(|(id, _)| *id).collect()
-        });
-        ids.sort_by_key(|id| Reverse((id.index, id.term)));
-        for id in ids {
-            match self.small(id) {
-                Err(error) if error.is_damage() => damaged.push(error),
-                read => intact.extend(read?.map(|(meta, _)| meta)),
-            }
-        }
-        Ok((intact, damaged))
+    fn view(&self) -> Result<SnapshotView<'_>, StoreError> {
+        Ok(SnapshotView {
+            log: &self.log.files,
+            group: self.group,
+            large: self.files.existing(self.group)?.map(|it| it as _),
+        })
     }
 
     /// Writes a record of this group durably. Other groups that wait share the fsync.
@@ -108,22 +83,11 @@ impl Snapshots {
 
 impl SnapshotStore for Snapshots {
     fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
-        let (mut found, _) = self.describe_small()?;
-        if let Some(files) = self.files.existing(self.group)? {
-            found.extend(files.list()?);
-        }
-        found.sort_by_key(|meta| Reverse((meta.id().index, meta.id().term)));
-        // A crash may leave both a snapshot and the one that replaces it. The one in the log counts.
-        found.dedup_by_key(|meta| meta.id());
-        Ok(found)
+        self.view()?.list()
     }
 
     fn damaged(&self) -> Result<Vec<StoreError>, StoreError> {
-        let (_, mut found) = self.describe_small()?;
-        if let Some(files) = self.files.existing(self.group)? {
-            found.extend(files.damaged()?);
-        }
-        Ok(found)
+        self.view()?.damaged()
     }
 
     fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
@@ -137,16 +101,7 @@ impl SnapshotStore for Snapshots {
     }
 
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
-        if let Some((meta, data)) = self.small(last)? {
-            return Ok((meta, Box::new(Cursor::new(data))));
-        }
-        match self.files.existing(self.group)? {
-            Some(files) => SnapshotStore::open(files.as_ref(), last),
-            None => Err(StoreError::Misuse {
-                place: self.log.files.place.clone(),
-                detail: format!("there is no snapshot {last} of group {}", self.group),
-            }),
-        }
+        self.view()?.open(last)
     }
 
     fn free_bytes(&self) -> Result<Option<u64>, StoreError> {

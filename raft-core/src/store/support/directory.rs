@@ -181,6 +181,10 @@ impl DirectoryLock {
     /// As [`DirectoryLock::acquire`].
     pub fn share(directory: &Path) -> Result<Self, StoreError> {
         directory_format::check(directory, false)?;
+        Self::take_shared(directory)
+    }
+
+    fn take_shared(directory: &Path) -> Result<Self, StoreError> {
         let path = directory.join("lock");
         let place = path.display().to_string();
         let file = match File::open(&path) {
@@ -206,6 +210,15 @@ impl DirectoryLock {
 pub fn lock_host_directory(directory: &Path) -> Result<DirectoryLock, StoreError> {
     directory_format::check(directory, true)?;
     DirectoryLock::take(directory)
+}
+
+/// As [`DirectoryLock::share`], and also accepts the directory of a host.
+///
+/// # Errors
+/// As [`DirectoryLock::acquire`].
+pub fn share_host_directory(directory: &Path) -> Result<DirectoryLock, StoreError> {
+    directory_format::check(directory, true)?;
+    DirectoryLock::take_shared(directory)
 }
 
 impl Drop for DirectoryLock {

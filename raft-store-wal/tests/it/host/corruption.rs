@@ -7,7 +7,7 @@ use raft_conformance::files::{read_files, write_files};
 use raft_core::FormerIncarnations;
 use raft_core::id::GroupId;
 use raft_core::store::{HostStore, StableRecord, StoreError};
-use raft_store_wal::{open_host, open_host_or_rebuild};
+use raft_store_wal::{open_host, open_host_or_rebuild, open_host_read_only};
 
 use super::adoption::identity;
 use super::model::{BUSY, Model, contents};
@@ -55,6 +55,11 @@ fn affected(model: &mut Model) -> Vec<u64> {
     let before = read_files(model.path()).expect("the files");
     let error = open_host(model.path(), &model.config).expect_err("it is corrupt");
     assert!(error.is_damage(), "{error}");
+    let reader = open_host_read_only(model.path()).expect("open");
+    assert!(reader.damage().is_some());
+    let mut unreadable: Vec<u64> = model.groups.keys().copied().collect();
+    unreadable.retain(|group| reader.open(GroupId::new(*group)).is_err());
+    drop(reader);
     assert!(read_files(model.path()).expect("the files") == before);
     let log = read_files(&model.path().join("raft.wal")).expect("the log");
     drop(open_host_or_rebuild(model.path(), &model.config).expect("rebuild"));
@@ -77,6 +82,7 @@ fn affected(model: &mut Model) -> Vec<u64> {
             (None, _) => affected.push(group),
         }
     }
+    assert_eq!(unreadable, affected, "a reader foretells the rebuild");
     model.groups = found;
     model.append(BUSY, 9, 1, 10);
     model.verify();
@@ -216,6 +222,8 @@ fn an_interrupted_rebuild_is_completed_and_the_fourth_is_rejected() {
         model.groups = rebuilt.expect("rebuild");
         // A crash between the renames needs no permission to rebuild.
         fs::rename(path.join("raft.wal"), path.join("raft.wal.new")).expect("rename");
+        let error = open_host_read_only(&path).expect_err("it is unfinished");
+        assert!(error.to_string().contains("start the host"), "{error}");
         model.verify();
         assert!(
             read_files(&path.join(format!("damaged-{time}/raft.wal"))).expect("it is kept")
