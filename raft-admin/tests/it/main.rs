@@ -14,6 +14,7 @@ mod common;
 mod group;
 mod host_api;
 mod host_commands;
+mod host_directories;
 mod hosts;
 mod http;
 mod in_a_browser;

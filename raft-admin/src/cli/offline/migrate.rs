@@ -7,6 +7,7 @@ use indicatif::ProgressBar;
 use raft_core::migrate::{MigrationPaths, Progress, Stage, migrate};
 use serde::Serialize;
 
+use super::hosted::reject_directory_per_group;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::terminal::{progress, say, say_json};
 use raft_backends::{StoreConfig, StoreKind};
@@ -63,6 +64,23 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
         return Err(Failure::new(
             "a store in memory is gone with its process: move to a durable one",
         ));
+    }
+    for directory in [&from, &to] {
+        reject_directory_per_group(directory)?;
+    }
+    let is_of_host = |it: &Path| StoreConfig::detect(it).is_some_and(|it| it.is_of_host());
+    if is_of_host(&from) {
+        return Err(Failure::new(format!(
+            "{} is the directory of a host, which `migrate` cannot move; nothing was changed. Start a new host with the \
+             other store, and move the replicas to it with `raftctl replace OLD NEW`",
+            from.display()
+        )));
+    }
+    if is_of_host(&to) {
+        return Err(Failure::new(format!(
+            "{} is the directory of a host; nothing was changed. Give --to a new directory",
+            to.display()
+        )));
     }
     let Some(source) = StoreConfig::detect(&from) else {
         return Err(Failure::new(format!(

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "certs")]
 pub mod certs;
+mod hosted;
 pub mod inspect;
 pub mod migrate;
 pub mod recover;
@@ -19,7 +20,7 @@ use crate::cli::failure::Failure;
 /// Commands for the directory of a stopped node.
 #[derive(Clone, Debug, Subcommand)]
 pub enum OfflineCommand {
-    /// Show the data of a stopped node, or describe and verify a backup file. Changes nothing.
+    /// Show the data of a stopped node or host, or describe and verify a backup file. Changes nothing.
     Inspect(InspectOptions),
     /// Move a stopped node's data to a different store backend, and verify it. If it is interrupted, repeat it
     /// to continue.

@@ -8,17 +8,18 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use raft_backends::{StoreConfig, StoreKind};
 use raft_core::address::AddressForm;
-use raft_core::id::{LogIndex, NodeId};
+use raft_core::id::{GroupId, LogIndex, NodeId};
 use raft_core::membership::Membership;
 use raft_core::recover::{
     JoinedLog, MembershipFile, RecoverError, RecoveryPlan, Remains, follow, force_membership, join,
     plan, plan_read_only,
 };
-use raft_core::store::{ProtectiveStop, StableRecord as _, Stores};
+use raft_core::store::{ProtectiveStop, ReadOnlyStores, StableRecord as _, Stores};
 use raft_core::{FormerIncarnations, Identity};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::hosted::{self, Replica};
 use super::salvage;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::terminal::{program, say_text};
@@ -27,8 +28,11 @@ use crate::printable;
 /// The node to recover, and the new members.
 #[derive(Clone, Debug, Args)]
 pub struct RecoverOptions {
-    /// The directory of the node that survived. The node must be stopped.
+    /// The directory of the node or host that survived. It must be stopped.
     directory: PathBuf,
+    /// In the directory of a host: the group to recover. The other groups stay as they are.
+    #[arg(long)]
+    group: Option<u64>,
     /// The new members: [{"id": 1, "address": "host:port", "voter": true}, ...]. Without it, this node
     /// continues alone. Name only nodes that you are going to start.
     #[arg(long)]
@@ -76,6 +80,17 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
             options.directory.display()
         )));
     }
+    hosted::reject_directory_per_group(&options.directory)?;
+    match StoreConfig::detect(&options.directory).filter(StoreConfig::is_of_host) {
+        Some(store) => return on_host(options, &store),
+        None if options.group.is_some() => {
+            return Err(Failure::new(format!(
+                "{} is not the directory of a host: leave --group out",
+                options.directory.display()
+            )));
+        }
+        None => {}
+    }
     if let Some(path) = &options.follow {
         return follow_plan(options, &read(path)?);
     }
@@ -86,7 +101,7 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
         )));
     };
     if options.resume {
-        return resume(options, &store);
+        return resume(options, || open(&store));
     }
     let membership = options.membership.as_deref().map(membership).transpose()?;
     let joined = joined_log(options, &store)?;
@@ -106,10 +121,105 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
         return carry_out(options, &store, joined, &preview, membership);
     }
     print(&preview, joined.as_ref(), options.json)?;
-    told(
-        options.json,
-        "nothing was changed: repeat with --yes to do it. That chooses a new epoch",
-    )
+    told(options.json, DRY_RUN)
+}
+
+const DRY_RUN: &str = "nothing was changed: repeat with --yes to do it. That chooses a new epoch";
+
+/// As [`run`], for one group of a host.
+fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure> {
+    let followed: Option<RecoveryPlan> = options.follow.as_deref().map(read).transpose()?;
+    let group = hosted_group(options, followed.as_ref())?;
+    let (node, mut stores) = intact_replica(store, group)?;
+    if options.resume {
+        drop(stores);
+        return resume(options, || Ok(Replica::open(store, group)?.stores));
+    }
+    if let Some(plan) = &followed {
+        drop(stores);
+        if !options.yes {
+            return would_follow(plan);
+        }
+        let mut replica = Replica::open(store, group)?;
+        let words = follow_or_join(&mut replica.stores, plan, node)?;
+        replica.record_epoch().or_fail(not_recovered)?;
+        return told(false, &words);
+    }
+    let former = stores
+        .record::<FormerIncarnations>()
+        .or_fail(cannot_recover)?;
+    if former.is_some_and(|former| former.is_rebuilding()) {
+        return Err(Failure::new(format!(
+            "this replica of group {group} has lost its data, and was not repaired; nothing was changed. Recover a \
+             different member, or restore a backup into a new group"
+        )));
+    }
+    let membership = options.membership.as_deref().map(membership).transpose()?;
+    let preview = plan_read_only(&mut stores, membership.clone()).or_fail(cannot_recover)?;
+    drop(stores);
+    // Only a leader creates replicas, and the first leader needs every voter.
+    let mut voters = preview.membership.voters().iter();
+    if let Some(new) = voters.find(|it| !preview.found.membership.contains(**it)) {
+        return Err(Failure::new(format!(
+            "host {new} has no replica of group {group}; nothing was changed. {ADD_LATER}"
+        )));
+    }
+    if !options.yes {
+        print(&preview, None, options.json)?;
+        return told(options.json, DRY_RUN);
+    }
+    preview
+        .check_lost()
+        .or_fail(|| "nothing was changed".into())?;
+    let mut replica = Replica::open(store, group)?;
+    let plan = plan(&replica.stores, membership).or_fail(cannot_recover)?;
+    let name = format!("recovery-group-{group}-{}.json", plan.epoch);
+    let file = force(options, &mut replica.stores, &plan, &name)?;
+    let recorded = replica.record_epoch();
+    recorded.or_fail(|| "the group is recovered, but the host's store has failed since".into())?;
+    print(&plan, None, options.json)?;
+    told(options.json, &next_steps_on_hosts(&plan, &file))
+}
+
+const ADD_LATER: &str =
+    "Name only hosts that have the group's data, and add the others when the group has a leader";
+
+/// The group that the options name in the directory of a host. Rejects the options that only a lone node has.
+fn hosted_group(options: &RecoverOptions, plan: Option<&RecoveryPlan>) -> Result<GroupId, Failure> {
+    let planned = plan.map(|plan| plan.found.identity.group);
+    let problem = match (options.group.map(GroupId::new), planned) {
+        _ if !options.from.is_empty() || options.accept_loss => {
+            "Its logs cannot be joined (--from, --accept-loss): recover a member whose replica is intact".to_owned()
+        }
+        _ if !options.new_disks.is_empty() || options.node.is_some() || options.store.is_some() => {
+            format!("It takes no --new-disks, --node or --store. {ADD_LATER}")
+        }
+        (Some(named), Some(planned)) if named != planned => {
+            format!("The plan is for group {planned}, not {named}")
+        }
+        (Some(group), _) | (None, Some(group)) => return Ok(group),
+        (None, None) => "Name one of its groups with --group; `inspect` lists them".to_owned(),
+    };
+    Err(Failure::new(format!(
+        "{} is the directory of a host; nothing was changed. {problem}",
+        options.directory.display()
+    )))
+}
+
+/// The host's id and its replica, in a store that it can open.
+fn intact_replica(
+    store: &StoreConfig,
+    group: GroupId,
+) -> Result<(Option<NodeId>, ReadOnlyStores), Failure> {
+    let host = hosted::read(store)?;
+    if let Some(damage) = host.damage() {
+        return Err(Failure::new(format!(
+            "{damage}; nothing was changed. Recover a different member, or first repair this host: {}",
+            hosted::REPAIR
+        )));
+    }
+    let (found, stores) = hosted::read_replica(&host, group)?;
+    Ok((found.node, stores))
 }
 
 fn membership(file: &Path) -> Result<Membership, Failure> {
@@ -172,29 +282,36 @@ fn carry_out(
     };
     let plan = plan(&stores, membership).or_fail(cannot_recover)?;
     let plan = plan.with_new_disks(preview.new_disks.iter().copied());
+    let name = format!("recovery-{}.json", plan.epoch);
+    let file = force(options, &mut stores, &plan, &name)?;
+    print(&plan, joined.as_ref(), options.json)?;
+    told(options.json, &next_steps(&plan, &file, store.kind))
+}
+
+/// Carries out a plan, and returns its file. That is beside the directory, which belongs to the store.
+fn force(
+    options: &RecoverOptions,
+    stores: &mut Stores,
+    plan: &RecoveryPlan,
+    name: &str,
+) -> Result<PathBuf, Failure> {
+    let directory = std::path::absolute(&options.directory);
+    let directory = directory.or_fail(|| "cannot tell where the plan goes".into())?;
     // The other members need the plan, so it is written before the epoch begins.
-    let file = plan_file(&options.directory, &plan)?;
-    let written = fs::write(&file, json(&plan, None)?);
+    let file = directory.with_file_name(name);
+    let written = fs::write(&file, json(plan, None)?);
     written.or_fail(|| {
         format!(
             "the group is not recovered: cannot write {}",
             file.display()
         )
     })?;
-    force_membership(&mut stores, &plan).or_fail(not_recovered)?;
-    print(&plan, joined.as_ref(), options.json)?;
-    told(options.json, &next_steps(&plan, &file, store.kind))
+    force_membership(stores, plan).or_fail(not_recovered)?;
+    Ok(file)
 }
 
 fn not_recovered() -> String {
     "the group is not recovered: repeat the command".into()
-}
-
-/// The file for the plan. It is beside the node's directory, which belongs to the store.
-fn plan_file(directory: &Path, plan: &RecoveryPlan) -> Result<PathBuf, Failure> {
-    let directory = std::path::absolute(directory);
-    let directory = directory.or_fail(|| "cannot tell where the plan goes".into())?;
-    Ok(directory.with_file_name(format!("recovery-{}.json", plan.epoch)))
 }
 
 /// The next steps for the operator, each with its command.
@@ -228,6 +345,34 @@ fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreKind) -> String {
     steps
 }
 
+/// As [`next_steps`], for a group of hosts.
+fn next_steps_on_hosts(plan: &RecoveryPlan, file: &Path) -> String {
+    let (identity, program) = (plan.found.identity, program());
+    let (own, group, epoch) = (identity.node, identity.group, plan.epoch);
+    let mut steps = vec![format!(
+        "done: group {group} begins recovery epoch {epoch} on host {own}. Next:"
+    )];
+    for (lost, address) in &plan.lost {
+        steps.push(format!(
+            "keep host {lost} ({address}) off, or move its directory aside: it may not run with its old data"
+        ));
+    }
+    let old = &plan.found.membership;
+    let others = plan.membership.members().iter();
+    for (node, member) in others.filter(|(node, _)| **node != own && old.contains(**node)) {
+        steps.push(format!(
+            "on host {node} ({}), stopped: {program} recover ITS-DIRECTORY --follow {} --yes",
+            member.address,
+            file.display()
+        ));
+    }
+    steps.push("start every member".into());
+    steps.push(format!(
+        "add further hosts as usual. If one still has an old replica, first: {program} discard-group {group} --host NUMBER --yes"
+    ));
+    steps.join("\n  ")
+}
+
 fn cannot_recover() -> String {
     "cannot recover".into()
 }
@@ -257,7 +402,6 @@ fn json(plan: &RecoveryPlan, joined: Option<&JoinedLog>) -> Result<Vec<u8>, Fail
 }
 
 fn follow_plan(options: &RecoverOptions, plan: &RecoveryPlan) -> Result<(), Failure> {
-    let (first, epoch) = (plan.found.identity.node, plan.epoch);
     let store = match (StoreConfig::detect(&options.directory), options.store) {
         (Some(there), _) => there,
         (None, Some(kind)) if kind.is_durable() => StoreConfig::new(kind, &options.directory),
@@ -269,20 +413,36 @@ fn follow_plan(options: &RecoverOptions, plan: &RecoveryPlan) -> Result<(), Fail
         }
     };
     if !options.yes {
-        let words = format!(
-            "this node would follow node {first} into recovery epoch {epoch}. Nothing was changed: repeat \
-             with --yes to do it"
-        );
-        return told(false, &words);
+        return would_follow(plan);
     }
     let stores = match store.open() {
         Err(error) if error.is_damage() => store.rebuild(&error.to_string()),
         opened => opened,
     };
     let mut stores = stores.map_err(|error| Failure::of(&error))?;
-    let node = options.node.map(NodeId::new).or_else(|| owner(&stores));
-    let followed = match (follow(&mut stores, plan), node) {
-        (Err(RecoverError::Empty), Some(node)) => join(&mut stores, plan, node),
+    let node = options.node.map(NodeId::new);
+    told(false, &follow_or_join(&mut stores, plan, node)?)
+}
+
+fn would_follow(plan: &RecoveryPlan) -> Result<(), Failure> {
+    let (first, epoch) = (plan.found.identity.node, plan.epoch);
+    let words = format!(
+        "this node would follow node {first} into recovery epoch {epoch}. Nothing was changed: repeat \
+         with --yes to do it"
+    );
+    told(false, &words)
+}
+
+/// Lets stores take part in a recovery, and describes the result. Empty ones become those of `node`.
+fn follow_or_join(
+    stores: &mut Stores,
+    plan: &RecoveryPlan,
+    node: Option<NodeId>,
+) -> Result<String, Failure> {
+    let (first, epoch) = (plan.found.identity.node, plan.epoch);
+    let node = node.or_else(|| owner(stores));
+    let followed = match (follow(stores, plan), node) {
+        (Err(RecoverError::Empty), Some(node)) => join(stores, plan, node),
         (Err(RecoverError::Empty), None) => {
             let text = "the store is empty: say with --node which node begins there";
             return Err(Failure::new(text));
@@ -290,10 +450,10 @@ fn follow_plan(options: &RecoverOptions, plan: &RecoveryPlan) -> Result<(), Fail
         (followed, _) => followed,
     };
     followed.or_fail(|| format!("cannot follow node {first}"))?;
-    let own = name(&stores);
-    let words =
-        format!("done: {own} follows node {first} into recovery epoch {epoch}. Next: start it");
-    told(false, &words)
+    let own = name(stores);
+    Ok(format!(
+        "done: {own} follows node {first} into recovery epoch {epoch}. Next: start it"
+    ))
 }
 
 /// The owner of these stores, or of the corrupt ones that they replace.
@@ -309,12 +469,15 @@ fn name(stores: &Stores) -> String {
 }
 
 /// Lets a node start again that had stopped to protect its data.
-fn resume(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure> {
+fn resume(
+    options: &RecoverOptions,
+    open: impl FnOnce() -> Result<Stores, Failure>,
+) -> Result<(), Failure> {
     if !options.yes {
         let words = "the node would start again as it is: repeat with --yes to allow it";
         return told(false, words);
     }
-    let mut stores = open(store)?;
+    let mut stores = open()?;
     let own = name(&stores);
     let settled = ProtectiveStop::settle(stores.stable.as_mut());
     let words = match settled.or_fail(|| format!("{own} may not start yet"))? {

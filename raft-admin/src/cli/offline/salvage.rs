@@ -37,6 +37,13 @@ pub(crate) fn read_with_set_aside(directory: &Path) -> Result<Vec<Remains>, Fail
 pub(crate) fn join(own: Vec<Remains>, others: &[PathBuf]) -> Result<JoinedLog, Failure> {
     let mut remains = Vec::new();
     for directory in others {
+        if StoreConfig::detect(directory).is_some_and(|it| it.is_of_host()) {
+            return Err(Failure::new(format!(
+                "{} is the directory of a host, which --from cannot read; nothing was changed. If its replica is \
+                 intact, recover that one with --group",
+                directory.display()
+            )));
+        }
         if StoreConfig::detect(directory).is_none() && !directory.join("snapshots").exists() {
             return Err(Failure::new(format!(
                 "{} holds no store: give --from a copy of a member's whole directory",

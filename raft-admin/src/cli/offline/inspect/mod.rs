@@ -2,6 +2,7 @@
 
 mod backup;
 pub(super) mod entries;
+mod groups;
 mod report;
 mod scan;
 
@@ -14,23 +15,26 @@ use raft_core::store::{MigrationMarker, ReadOnlyStores, WatermarkRecord};
 use raft_core::{HardState, Identity};
 
 use self::entries::{DescribeCommand, Range, say_entries};
+use self::groups::{HostReport, WithGroups, check_snapshot_reaches};
 use self::report::{Damage, Report, Whose};
-use self::scan::{look_at_snapshots, scan};
+use self::scan::{kept, look_at_snapshots, scan};
+use super::hosted;
 use crate::cli::backup_input::is_standard_stream;
 use crate::cli::failure::{Failure, OrFail};
-use crate::cli::terminal::{say_json, say_text};
+use crate::cli::terminal::{progress, say_json, say_text};
 use raft_backends::{OpenError, StoreConfig, StoreKind};
 
 /// The directory, and what to show.
 #[derive(Clone, Debug, Args)]
 pub struct InspectOptions {
-    /// The node's directory, or a store that was set aside in it (damaged-1). The node must be stopped; it cannot start
+    /// The directory of a node or a host, or a store that was set aside in it (damaged-1). The node must be stopped; it cannot start
     /// while this runs. Or a backup file, which is verified; - reads one from standard input.
     pub directory: PathBuf,
     /// The store backend. Default: detected from the directory's files.
     #[arg(long)]
     pub store: Option<StoreKind>,
-    /// The group, if several groups of a process share the log.
+    /// The group, in the directory of a host or of nodes that share a log. For a host, the default lists all groups, and
+    /// describes group 0 if there is one.
     #[arg(long, default_value_t = 0)]
     pub group: u64,
     /// Read the snapshots too, and verify every checksum. The log is always read and verified.
@@ -59,6 +63,7 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
             false => backup::inspect(directory, options.json),
         };
     }
+    hosted::reject_directory_per_group(directory)?;
     let named = options.store.map(|kind| StoreConfig::new(kind, directory));
     let Some(store) = named.or_else(|| StoreConfig::detect(directory)) else {
         return Err(Failure::new(format!(
@@ -66,6 +71,9 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
             directory.display()
         )));
     };
+    if store.is_of_host() {
+        return inspect_host(options, &store, describe);
+    }
     let mut damage = Vec::new();
     let mut stores = match store.open_group_read_only(GroupId::new(options.group)) {
         Err(OpenError::Store { source, .. }) if source.is_damage() && options.group == 0 => {
@@ -78,7 +86,7 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
     if let Some(range) = &options.entries {
         return say_entries(&mut stores, range, describe, options.json);
     }
-    let report = look(options, store.kind, &mut stores, damage)?;
+    let report = look(options, &store, &mut stores, damage)?;
     match options.json {
         true => say_json(&report)?,
         false => say_text(&report),
@@ -92,9 +100,58 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
     }
 }
 
+fn inspect_host(
+    options: &InspectOptions,
+    store: &StoreConfig,
+    describe: DescribeCommand,
+) -> Result<(), Failure> {
+    let (host, group) = (hosted::read(store)?, GroupId::new(options.group));
+    if let Some(range) = &options.entries {
+        let (_, mut stores) = hosted::read_replica(&host, group)?;
+        return say_entries(&mut stores, range, describe, options.json);
+    }
+    let one = || {
+        let (found, mut stores) = hosted::read_replica(&host, group)?;
+        let damage = host.damage().map(Damage::of).into_iter().collect();
+        let mut report = look(options, store, &mut stores, damage)?;
+        report.label = Some(found.label);
+        let newest = report.snapshots.first().map(|it| &it.last);
+        check_snapshot_reaches(&report.purged, newest, &mut report.damage);
+        Ok::<_, Failure>(report)
+    };
+    let count = if options.group != 0 {
+        let report = one()?;
+        match options.json {
+            true => say_json(&report)?,
+            false => say_text(&report),
+        }
+        report.damage.len()
+    } else {
+        let all = HostReport::of(store, &host, options.verify);
+        let all = all.or_fail(|| format!("cannot inspect {}", store.directory.display()))?;
+        let count = all.damage.len();
+        // `--group 0` cannot be told from no `--group`, so it gets both reports.
+        let first = all.has_intact_replica(group).then(one).transpose()?;
+        match (options.json, first) {
+            (true, Some(first)) => say_json(&WithGroups::new(first, all))?,
+            (true, None) => say_json(&all)?,
+            (false, Some(first)) => say_text(&format_args!("{all}\n\ngroup 0\n{first}")),
+            (false, None) => say_text(&all),
+        }
+        count
+    };
+    match count {
+        0 => Ok(()),
+        count => Err(Failure::new(format!(
+            "corrupt places: {count}; {}",
+            hosted::REPAIR
+        ))),
+    }
+}
+
 fn look(
     options: &InspectOptions,
-    kind: StoreKind,
+    store: &StoreConfig,
     stores: &mut ReadOnlyStores,
     mut damage: Vec<Damage>,
 ) -> Result<Report, Failure> {
@@ -103,18 +160,21 @@ fn look(
     let identity = kept(stores.record::<Identity>(), &mut damage).or_fail(cannot)?;
     let vote = kept(stores.record::<HardState>(), &mut damage).or_fail(cannot)?;
     let moved = kept(stores.record::<MigrationMarker>(), &mut damage).or_fail(cannot)?;
-    let snapshots = look_at_snapshots(stores, options.verify, &mut damage).or_fail(cannot)?;
+    let snapshots =
+        look_at_snapshots(stores, options.verify, progress, &mut damage).or_fail(cannot)?;
     let floor = options.directory.join("floor");
-    let floor = match floor.exists() {
+    // The watermark of a host says nothing about one group.
+    let floor = match floor.exists() && !store.is_of_host() {
         true => kept(WatermarkRecord::read(&floor).map(Some), &mut damage).or_fail(cannot)?,
         false => None,
     };
     let bounds = stores.bounds();
-    let scan = scan(stores, &mut damage).or_fail(cannot)?;
+    let scan = scan(stores, progress, &mut damage).or_fail(cannot)?;
     let newest = snapshots.first().map(|snapshot| snapshot.members.clone());
     Ok(Report {
         directory: options.directory.clone(),
-        store: kind.as_str(),
+        store: store.kind.as_str(),
+        label: None,
         whose: identity.map(Whose::of),
         term: vote.map(|vote| vote.term.get()),
         vote: vote.and_then(|vote| vote.vote).map(NodeId::get),
@@ -129,18 +189,4 @@ fn look(
         verified: options.verify,
         damage,
     })
-}
-
-/// Records damage, and returns other errors.
-fn kept<T>(
-    read: Result<Option<T>, raft_core::store::StoreError>,
-    damage: &mut Vec<Damage>,
-) -> Result<Option<T>, raft_core::store::StoreError> {
-    match read {
-        Err(error) if error.is_damage() => {
-            damage.push(Damage::of(&error));
-            Ok(None)
-        }
-        read => read,
-    }
 }

@@ -17,6 +17,9 @@ use crate::cli::terminal::{Table, thousands};
 pub(super) struct Report {
     pub(super) directory: PathBuf,
     pub(super) store: &'static str,
+    /// The label of a host's group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) label: Option<String>,
     /// `None` if no node was ever started on these stores, or the record is damaged.
     pub(super) whose: Option<Whose>,
     pub(super) term: Option<u64>,
@@ -111,6 +114,9 @@ pub(super) struct Damage {
     place: String,
     what: String,
     detail: String,
+    /// In a list of a host's groups: the group, if the damage concerns only one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) group: Option<u64>,
 }
 
 impl Whose {
@@ -122,6 +128,12 @@ impl Whose {
             incarnation: identity.incarnation.get(),
             recovery_epoch: identity.epoch.get(),
         }
+    }
+}
+
+impl Link {
+    pub(super) fn index(&self) -> u64 {
+        self.index
     }
 }
 
@@ -167,6 +179,7 @@ impl Damage {
             place: place.to_owned(),
             what,
             detail,
+            group: None,
         }
     }
 
@@ -204,6 +217,16 @@ impl fmt::Display for Link {
     }
 }
 
+impl fmt::Display for Damage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("CORRUPT: ")?;
+        if let Some(group) = self.group {
+            write!(f, "group {group}, ")?;
+        }
+        write!(f, "{}, {}: {}", self.place, self.what, self.detail)
+    }
+}
+
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut table = Table::plain();
@@ -217,6 +240,9 @@ impl fmt::Display for Report {
             None => "unknown: none was ever started here, or its record is corrupt".to_owned(),
         };
         table.row(["node", &whose]);
+        if let Some(label) = self.label.as_ref().filter(|label| !label.is_empty()) {
+            table.row(["label", label]);
+        }
         if let Some(whose) = &self.whose {
             table.row(["incarnation", &whose.incarnation.to_string()]);
             table.row(["recovery epoch", &whose.recovery_epoch.to_string()]);
@@ -317,11 +343,7 @@ impl Report {
 
     fn fmt_damage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for damage in &self.damage {
-            writeln!(
-                f,
-                "\nCORRUPT: {}, {}: {}",
-                damage.place, damage.what, damage.detail
-            )?;
+            writeln!(f, "\n{damage}")?;
         }
         match (self.damage.is_empty(), self.verified) {
             (true, true) => write!(f, "\neverything was read, and every checksum matches"),

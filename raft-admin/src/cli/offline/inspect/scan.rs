@@ -9,7 +9,9 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{ReadOnlyStores, StoreError};
 
 use super::report::{Counts, Damage, Members, SnapshotReport, TermRange};
-use crate::cli::terminal::progress;
+
+/// Makes a progress bar with this message and this number of steps.
+pub(super) type Bars = fn(&'static str, u64) -> ProgressBar;
 
 /// The contents of the log.
 #[derive(Default)]
@@ -23,6 +25,7 @@ pub(super) struct Scan {
 /// Reads and verifies every entry and the chain between them, and records damage.
 pub(super) fn scan(
     stores: &mut ReadOnlyStores,
+    progress: Bars,
     damage: &mut Vec<Damage>,
 ) -> Result<Scan, StoreError> {
     let bounds = stores.bounds();
@@ -128,10 +131,25 @@ fn is_about_entry(error: &StoreError) -> bool {
     )
 }
 
+/// Records damage, and returns other errors.
+pub(super) fn kept<T>(
+    read: Result<Option<T>, StoreError>,
+    damage: &mut Vec<Damage>,
+) -> Result<Option<T>, StoreError> {
+    match read {
+        Err(error) if error.is_damage() => {
+            damage.push(Damage::of(&error));
+            Ok(None)
+        }
+        read => read,
+    }
+}
+
 /// Describes every snapshot. With `verify`, also reads each to its end.
 pub(super) fn look_at_snapshots(
     stores: &ReadOnlyStores,
     verify: bool,
+    progress: Bars,
     damage: &mut Vec<Damage>,
 ) -> Result<Vec<SnapshotReport>, StoreError> {
     damage.extend(stores.damaged_snapshots()?.iter().map(Damage::of));

@@ -1,0 +1,235 @@
+//! The groups in the directory of a host, as a table for people and as JSON for programs.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use indicatif::ProgressBar;
+use raft_backends::StoreConfig;
+use raft_core::host::{StoredGroup, StoredState};
+use raft_core::id::{GroupId, NodeId};
+use raft_core::store::{ReadOnlyHostStore, ReadOnlyStores, StoreError};
+use raft_core::{HardState, Identity};
+use serde::Serialize;
+
+use super::report::{Damage, Link, Report};
+use super::scan::{Bars, kept, look_at_snapshots, scan};
+use crate::cli::terminal::{Table, progress, thousands};
+
+#[derive(Debug, Serialize)]
+pub(super) struct HostReport {
+    directory: PathBuf,
+    store: &'static str,
+    /// `None` if no group tells it.
+    host: Option<u64>,
+    groups: Vec<Line>,
+    /// Whether all entries and snapshots were read completely.
+    verified: bool,
+    pub(super) damage: Vec<Damage>,
+}
+
+/// The fields of a [`HostReport`] together with those of one group's report.
+#[derive(Debug, Serialize)]
+pub(super) struct WithGroups {
+    #[serde(flatten)]
+    first: Report,
+    host: Option<u64>,
+    groups: Vec<Line>,
+}
+
+#[derive(Debug, Serialize)]
+struct Line {
+    group: u64,
+    label: String,
+    /// A [`StoredState`], or `unknown` if the group's record is corrupt.
+    state: &'static str,
+    corrupt: bool,
+    /// `None` for a tombstone, and for a replica that cannot be read.
+    replica: Option<Replica>,
+}
+
+#[derive(Debug, Serialize)]
+struct Replica {
+    recovery_epoch: Option<u64>,
+    term: Option<u64>,
+    last: Link,
+    entries: u64,
+    /// The last entry of the newest snapshot.
+    snapshot: Option<Link>,
+}
+
+impl HostReport {
+    pub(super) fn of(
+        store: &StoreConfig,
+        host: &ReadOnlyHostStore,
+        verify: bool,
+    ) -> Result<Self, StoreError> {
+        let mut report = Self {
+            directory: store.directory.clone(),
+            store: store.kind.as_str(),
+            host: None,
+            groups: Vec::with_capacity(host.catalog().len()),
+            verified: verify,
+            damage: host.damage().map(Damage::of).into_iter().collect(),
+        };
+        let bar = progress("reading groups", host.catalog().len() as u64);
+        for (group, record) in bar.wrap_iter(host.catalog().iter()) {
+            report.add(host, *group, record)?;
+        }
+        bar.finish_and_clear();
+        Ok(report)
+    }
+
+    fn add(
+        &mut self,
+        host: &ReadOnlyHostStore,
+        group: GroupId,
+        record: &[u8],
+    ) -> Result<(), StoreError> {
+        let (mut damage, mut is_affected) = (Vec::new(), false);
+        let found = kept(StoredGroup::decode(group, record).map(Some), &mut damage)?;
+        let (node, state) = found.as_ref().map(|it| (it.node, it.state)).unzip();
+        self.host = self.host.or(node.flatten().map(NodeId::get));
+        let stores = match (state == Some(StoredState::Replica)).then(|| host.open(group)) {
+            // The store's own corruption is reported once, and not for each of its groups.
+            Some(Err(error)) if error.is_damage() && host.damage().is_some() => {
+                is_affected = true;
+                None
+            }
+            opened => kept(opened.transpose(), &mut damage)?,
+        };
+        let replica = stores.map(|stores| Replica::of(stores, self.verified, &mut damage));
+        self.groups.push(Line {
+            group: group.get(),
+            label: found.map(|it| it.label).unwrap_or_default(),
+            state: state.map_or("unknown", StoredState::as_str),
+            replica: replica.transpose()?,
+            corrupt: is_affected || !damage.is_empty(),
+        });
+        damage
+            .iter_mut()
+            .for_each(|it| it.group = Some(group.get()));
+        self.damage.append(&mut damage);
+        Ok(())
+    }
+
+    /// Whether the stores of a replica could be opened.
+    pub(super) fn has_intact_replica(&self, group: GroupId) -> bool {
+        let mut lines = self.groups.iter();
+        lines.any(|it| it.group == group.get() && it.replica.is_some())
+    }
+}
+
+impl WithGroups {
+    pub(super) fn new(mut first: Report, all: HostReport) -> Self {
+        first.damage = all.damage;
+        Self {
+            first,
+            host: all.host,
+            groups: all.groups,
+        }
+    }
+}
+
+impl Replica {
+    fn of(
+        mut stores: ReadOnlyStores,
+        verify: bool,
+        damage: &mut Vec<Damage>,
+    ) -> Result<Self, StoreError> {
+        let hidden: Bars = |_, _| ProgressBar::hidden();
+        let identity = kept(stores.record::<Identity>(), damage)?;
+        let vote = kept(stores.record::<HardState>(), damage)?;
+        let snapshots = look_at_snapshots(&stores, verify, hidden, damage)?;
+        if verify {
+            scan(&mut stores, hidden, damage)?;
+        }
+        let bounds = stores.bounds();
+        let (purged, snapshot) = (bounds.purged.id.index, snapshots.into_iter().next());
+        let snapshot = snapshot.map(|it| it.last);
+        check_snapshot_reaches(&bounds.purged.into(), snapshot.as_ref(), damage);
+        Ok(Self {
+            recovery_epoch: identity.map(|it| it.epoch.get()),
+            term: vote.map(|it| it.term.get()),
+            last: bounds.last.into(),
+            entries: bounds.last.id.index.distance_from(purged),
+            snapshot,
+        })
+    }
+}
+
+/// Records damage if a replica lacks the snapshot that its log needs. A file that is gone leaves no other trace.
+pub(super) fn check_snapshot_reaches(
+    purged: &Link,
+    newest: Option<&Link>,
+    damage: &mut Vec<Damage>,
+) {
+    if newest.map_or(0, Link::index) < purged.index() && damage.is_empty() {
+        let detail = format!(
+            "none reaches entry {}, after which the log begins",
+            purged.index()
+        );
+        damage.push(Damage::new("the store", "its snapshots".into(), detail));
+    }
+}
+
+impl fmt::Display for HostReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let or_none = |number: Option<u64>| number.map_or("none".to_owned(), |it| it.to_string());
+        let count = |counts: fn(&Line) -> bool| {
+            thousands(self.groups.iter().filter(|it| counts(it)).count() as u64)
+        };
+        let mut table = Table::plain();
+        table.row(["directory", &self.directory.display().to_string()]);
+        table.row(["store", self.store]);
+        table.row([
+            "host",
+            &self.host.map_or("unknown".into(), |it| it.to_string()),
+        ]);
+        let replicas = count(|it| it.state == StoredState::Replica.as_str());
+        let (all, corrupt) = (count(|_| true), count(|it| it.corrupt));
+        table.row([
+            "groups",
+            &format!("{all} ({replicas} with a replica, {corrupt} corrupt)"),
+        ]);
+        writeln!(f, "{table}")?;
+        let mut table = Table::new([
+            "group",
+            "state",
+            "epoch",
+            "term",
+            "last entry",
+            "entries",
+            "snapshot",
+            "label",
+        ]);
+        for line in &self.groups {
+            let state = if line.corrupt { "CORRUPT" } else { line.state };
+            let stored = line.replica.as_ref().map(|it| {
+                [
+                    or_none(it.recovery_epoch),
+                    or_none(it.term),
+                    it.last.to_string(),
+                    thousands(it.entries),
+                    or_none(it.snapshot.as_ref().map(Link::index)),
+                ]
+            });
+            let cells = [line.group.to_string(), state.to_owned()].into_iter();
+            let cells = cells.chain(stored.unwrap_or_default());
+            table.row(cells.chain([line.label.clone()]));
+        }
+        if !self.groups.is_empty() {
+            writeln!(f, "\n{table}")?;
+        }
+        for damage in &self.damage {
+            writeln!(f, "\n{damage}")?;
+        }
+        match (self.damage.is_empty(), self.verified) {
+            (true, true) => write!(f, "\neverything was read, and every checksum matches"),
+            (true, false) => write!(
+                f,
+                "\nno corruption was found; --verify reads all entries and snapshots, and --group N shows one group"
+            ),
+            (false, _) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! The offline tools on the directories of stopped hosts.
+
+#![cfg(all(feature = "redb", feature = "wal"))]
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+
+use raft_backends::{StoreConfig, StoreKind};
+use raft_conformance::files::read_files;
+use raft_core::host::{GroupInfo, Host, StoredGroup};
+use raft_core::id::{GroupId, RecoveryEpoch};
+use raft_core::memory::Network;
+use raft_core::node::{Node, ProposeOptions};
+use raft_core::store::DirectoryPerGroup;
+use raft_core::units::ByteSize;
+use raft_core::{MembershipChange, ReadMode};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::common::{Last, raftctl, says, until, voters};
+
+/// The directories of hosts, named by their ids.
+struct Place {
+    root: TempDir,
+    kind: StoreKind,
+}
+
+impl Place {
+    fn new(kind: StoreKind) -> Self {
+        let root = raft_conformance::directory();
+        Self { root, kind }
+    }
+
+    fn path(&self, name: impl std::fmt::Display) -> PathBuf {
+        self.root.path().join(name.to_string())
+    }
+
+    fn store(&self, id: u64) -> StoreConfig {
+        let mut store = StoreConfig::new(self.kind, self.path(id));
+        store.wal.segment = ByteSize(256 << 10);
+        store
+    }
+
+    async fn start(&self, ids: &[u64]) -> Vec<Host> {
+        let (network, mut hosts) = (Network::new(), Vec::new());
+        for id in ids.iter().copied() {
+            let (store, transport) = (self.store(id).open_host().unwrap(), network.transport(id));
+            let machines = Box::new(|_: &GroupInfo| Ok(Last::default()));
+            let host = Host::builder_boxed(id, store, Box::new(transport), machines);
+            hosts.push(host.start().await.unwrap());
+        }
+        hosts
+    }
+
+    /// Host 1 with the group 0, the group 7 with a snapshot in a file, the group 8 with a small one, and a tombstone of 9.
+    async fn with_one_host(kind: StoreKind) -> Self {
+        let place = Self::new(kind);
+        let hosts = place.start(&[1]).await;
+        for (group, bytes) in [(0, 1), (7, 70_000), (8, 1), (9, 1)] {
+            create(&hosts[0], group, 1).await;
+            let command = format!("write of {group}{}", ".".repeat(bytes));
+            let node = write(&hosts[0], group, command).await;
+            node.snapshot().await.unwrap();
+        }
+        hosts[0].destroy(GroupId::new(9)).await.unwrap();
+        stop(hosts).await;
+        // Its size would make each comparison of the files slow.
+        drop(fs::remove_dir_all(place.path("1/reserve")));
+        place
+    }
+
+    /// Runs `raftctl`. It must end with this code, and print these words.
+    #[track_caller]
+    fn run(&self, command: &str, code: i32, words: &str) -> String {
+        let output = raftctl(command).current_dir(self.root.path()).output();
+        says(&output.unwrap(), code, words)
+    }
+
+    fn json(&self, command: &str) -> Value {
+        let output = raftctl(command).current_dir(self.root.path()).output();
+        serde_json::from_slice(&output.unwrap().stdout).unwrap()
+    }
+
+    fn files(&self) -> BTreeMap<String, Vec<u8>> {
+        read_files(self.root.path()).unwrap()
+    }
+
+    /// Flips a bit in every copy of `text` in the files with this ending.
+    fn flip(&self, ending: &str, text: &str) {
+        let files = self.files().into_iter();
+        for (name, mut bytes) in files.filter(|(name, _)| name.ends_with(ending)) {
+            while let Some(at) = bytes
+                .windows(text.len())
+                .position(|it| it == text.as_bytes())
+            {
+                bytes[at] ^= 1;
+                fs::write(self.path(&name), &bytes).unwrap();
+            }
+        }
+    }
+
+    /// The groups that `inspect` calls corrupt.
+    fn corrupt(&self, flags: &str) -> Vec<u64> {
+        let report = self.json(&format!("inspect 1 {flags}"));
+        let groups = report["groups"].as_array().unwrap().iter();
+        let corrupt = groups.filter(|it| it["corrupt"] == true);
+        corrupt.map(|it| it["group"].as_u64().unwrap()).collect()
+    }
+}
+
+async fn create(host: &Host, group: u64, count: u64) {
+    let created = host.create(GroupId::new(group), voters(count));
+    created.label(format!("shard\u{a0}{group}")).await.unwrap();
+}
+
+/// Proposes a command until this host's replica has applied it.
+async fn write(host: &Host, group: u64, command: String) -> Node {
+    let write = async || {
+        let node = host.node(GroupId::new(group))?;
+        let options = ProposeOptions::new().forward();
+        node.propose_with(command.clone(), options).await.ok()?;
+        node.read_barrier(ReadMode::Linearizable).await.ok()?;
+        Some(node)
+    };
+    until(write, Option::is_some).await.unwrap()
+}
+
+async fn stop(hosts: Vec<Host>) {
+    for host in hosts {
+        host.shutdown().await.unwrap();
+    }
+}
+
+async fn inspect_lists_and_verifies_the_groups(kind: StoreKind) {
+    let place = Place::with_one_host(kind).await;
+    let before = place.files();
+    let text = place.run("inspect 1 --verify", 0, "4 (3 with a replica, 0 corrupt)");
+    assert!(
+        text.contains("destroyed") && text.contains("1 of group 0"),
+        "{text}"
+    );
+    let report = place.json("inspect 1 --json");
+    let line = &report["groups"][1];
+    assert_eq!(
+        (&report["host"], &report["whose"]["group"]),
+        (&1.into(), &0.into())
+    );
+    let one = place.json("inspect 1 --group 7 --json");
+    assert_eq!(
+        (&one["label"], &one["last"]),
+        (&line["label"], &line["replica"]["last"])
+    );
+    assert_eq!(one["label"], "shard\u{a0}7");
+    assert_eq!(one["snapshots"][0]["last"], line["replica"]["snapshot"]);
+    place.run("inspect 1 --group 8 --entries 1", 0, "voters");
+    place.run(
+        "inspect 1 --group 9",
+        1,
+        "only a tombstone of group 9 (destroyed)",
+    );
+    place.run("inspect 1 --group 5", 1, "no replica of group 5");
+    assert!(place.files() == before);
+
+    place.flip(".snap", "write of 7");
+    assert!(place.corrupt("--json").is_empty());
+    assert_eq!(place.corrupt("--json --verify"), [7]);
+    place.run("inspect 1 --group 7 --verify", 1, "self_repair");
+    place.run("inspect 1 --group 8 --verify", 0, "every checksum matches");
+}
+
+#[tokio::test]
+async fn inspect_lists_and_verifies_the_groups_in_a_wal() {
+    inspect_lists_and_verifies_the_groups(StoreKind::Wal).await;
+}
+
+#[tokio::test]
+async fn inspect_lists_and_verifies_the_groups_in_redb() {
+    inspect_lists_and_verifies_the_groups(StoreKind::Redb).await;
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+async fn inspect_lists_and_verifies_the_groups_in_rocksdb() {
+    inspect_lists_and_verifies_the_groups(StoreKind::Rocksdb).await;
+}
+
+#[tokio::test]
+async fn inspect_names_the_groups_that_a_corrupt_log_or_a_missing_snapshot_costs() {
+    let place = Place::with_one_host(StoreKind::Wal).await;
+    let mut host = place.store(1).open_host().unwrap();
+    let mut stores = host.open(GroupId::new(7)).unwrap();
+    let last = stores.snapshots.list().unwrap()[0].header.last;
+    stores.log.purge_prefix(last).unwrap();
+    stores.log.sync().unwrap();
+    place.run("inspect 1", 1, "in use");
+    drop((stores, host));
+    fs::remove_dir_all(place.path("1/host-snapshots")).unwrap();
+    place.run(
+        "inspect 1",
+        1,
+        "group 7, the store, its snapshots: none reaches",
+    );
+    place.run("inspect 1 --group 7", 1, "none reaches");
+    place.flip(".segment", "shard\u{a0}8");
+    let before = place.files();
+    assert_eq!(place.corrupt("--json"), [7, 8]);
+    place.run("inspect 1 --group 8", 1, "may have cost it a vote");
+    place.run("recover 1 --group 0 --yes", 1, "first repair this host");
+    assert!(place.files() == before);
+}
+
+#[tokio::test]
+async fn a_tool_that_cannot_use_a_host_changes_nothing_and_names_the_alternative() {
+    let place = Place::with_one_host(StoreKind::Wal).await;
+    drop(place.store(2).open().unwrap());
+    drop(DirectoryPerGroup::new(place.path(3), |_| unreachable!()).unwrap());
+    let new = r#"[{"id": 1, "address": "a:1"}, {"id": 5, "address": "e:1"}]"#;
+    fs::write(place.path("new.json"), new).unwrap();
+    let before = place.files();
+    for (command, words) in [
+        ("migrate --from 1 --to 4 --to-store redb", "raftctl replace"),
+        ("migrate --from 2 --to 1 --to-store wal", "a new directory"),
+        ("migrate --from 2 --to 3 --to-store wal", "for each group"),
+        ("inspect 3", "for each group"),
+        ("recover 3 --yes", "for each group"),
+        ("recover 1 --yes", "with --group"),
+        ("recover 1 --group 7 --from 2 --yes", "cannot be joined"),
+        ("recover 1 --group 7 --new-disks 2 --yes", "add the others"),
+        (
+            "recover 1 --group 7 --membership new.json --yes",
+            "host 5 has no",
+        ),
+        ("recover 1 --group 7 --yes", "not lost"),
+        ("recover 1 --group 9 --yes", "tombstone"),
+        ("recover 2 --group 7 --yes", "leave --group out"),
+        ("recover 2 --from 1 --yes", "--from cannot read"),
+    ] {
+        place.run(command, 1, words);
+    }
+    assert!(place.files() == before && !place.path(4).exists());
+    place.run("recover 1 --group 7 --resume --yes", 0, "had not stopped");
+}
+
+async fn two_survivors_recover_one_group(kind: StoreKind) {
+    let place = Place::new(kind);
+    let hosts = place.start(&[1, 2, 3, 4]).await;
+    create(&hosts[0], 7, 4).await;
+    create(&hosts[0], 8, 2).await;
+    for host in &hosts {
+        write(host, 7, "before".into()).await;
+    }
+    stop(hosts).await;
+    fs::remove_dir_all(place.path(3)).unwrap();
+
+    let last = |id| {
+        let last = &place.json(&format!("inspect {id} --group 7 --json"))["last"];
+        (last["term"].as_u64(), last["index"].as_u64())
+    };
+    let (first, second) = if last(1) >= last(2) { (1, 2) } else { (2, 1) };
+    let members = r#"[{"id": 1, "address": "a:1"}, {"id": 2, "address": "b:1"}]"#;
+    fs::write(place.path("members.json"), members).unwrap();
+    let recover = format!("recover {first} --group 7 --membership members.json");
+    place.run(&recover, 0, "nothing was changed");
+    let epoch = place.json(&format!("{recover} --yes --json"))["epoch"]
+        .as_u64()
+        .unwrap();
+    let follow = format!("recover {second} --follow recovery-group-7-{epoch}.json --yes");
+    place.run(&format!("{follow} --group 8"), 1, "is for group 7");
+    place.run(&follow, 0, "done");
+    for id in [1, 2] {
+        let host = place.store(id).open_host_read_only().unwrap();
+        let is_behind = |(group, record): (&GroupId, &bytes::Bytes)| {
+            let epoch = RecoveryEpoch::new(epoch);
+            StoredGroup::record_in_epoch(*group, record, epoch)
+                .unwrap()
+                .is_some()
+        };
+        assert_eq!(
+            Vec::from_iter(host.catalog().iter().map(is_behind)),
+            [false, true]
+        );
+    }
+
+    // Host 3 is empty, and host 4 still has its replica of the old epoch.
+    let hosts = place.start(&[1, 2, 3, 4]).await;
+    hosts[3].discard(GroupId::new(7)).await.unwrap();
+    let add = async || {
+        for host in &hosts[..2] {
+            let change = MembershipChange::new()
+                .add_voter(3, "c:1")
+                .add_voter(4, "d:1");
+            drop(host.node(GroupId::new(7))?.change_membership(change).await);
+        }
+        hosts[2]
+            .node(GroupId::new(7))
+            .and(hosts[3].node(GroupId::new(7)))
+    };
+    until(add, Option::is_some).await;
+    for host in &hosts {
+        let node = write(host, 7, "after".into()).await;
+        assert_eq!(node.status().await.unwrap().identity.epoch.get(), epoch);
+    }
+    write(&hosts[1], 8, "undisturbed".into()).await;
+    stop(hosts).await;
+    place.run("inspect 1 --verify", 0, "every checksum matches");
+}
+
+#[tokio::test]
+async fn two_survivors_recover_one_group_in_a_wal() {
+    two_survivors_recover_one_group(StoreKind::Wal).await;
+}
+
+#[tokio::test]
+async fn two_survivors_recover_one_group_in_redb() {
+    two_survivors_recover_one_group(StoreKind::Redb).await;
+}
