@@ -100,7 +100,7 @@ async fn apply_and_snapshot(host: &Host, group: u64, command: &'static str) {
 #[tokio::test]
 async fn a_corrupt_snapshot_file_costs_its_replica_once_the_group_has_a_leader() {
     let directories = [(); 3].map(|()| raft_conformance::directory());
-    let path = |id: u64| directories[id as usize - 1].path();
+    let path = |id: u64| directories[usize::try_from(id).expect("it is small") - 1].path();
     let (network, mut hosts) = (Network::new(), Vec::new());
     for id in 1..=3 {
         hosts.push(start(id, path(id), &network).await);
