@@ -164,7 +164,8 @@ async fn the_replacement_of_a_dead_host_goes_on_where_it_was_interrupted() {
     hosts.network.heal();
     let first = run(&hosts, 2, "replace 1 4 --json").await;
     says(&first, 1, "group 7: host 4 is already a member");
-    assert_eq!(json_of(&first)["failed"].as_object().unwrap().len(), 1);
+    let failed = &json_of(&first)["failed"];
+    assert_eq!(failed.as_object().unwrap().len(), 1, "{failed}");
     says(&run(&hosts, 2, "remove 1 --group 7").await, 0, "is removed");
     says(&run(&hosts, 2, "replace 1 4").await, 0, "replicas moved");
     hosts.await_ids(4, "member=1", &[]).await;
@@ -172,6 +173,18 @@ async fn the_replacement_of_a_dead_host_goes_on_where_it_was_interrupted() {
     let voters = page.to_string().matches(r#""voter":true"#).count();
     assert_eq!(voters, 7 * 3, "{page}");
     says(&run(&hosts, 2, "wait").await, 0, "healthy: 3 of 3 hosts");
+}
+
+#[tokio::test]
+async fn a_replacement_finds_the_leader_of_a_group_that_only_a_lagging_replica_lists() {
+    let hosts = Hosts::start(4).await;
+    let members = Membership::new([(2, "b:1")], [(1, "a:1"), (3, "c:1")]).unwrap();
+    hosts.create_on(2, [1], &members).await;
+    hosts.await_ids(3, "member=1", &[1]).await;
+    hosts.network.isolate(3);
+    says(&run(&hosts, 2, "remove 1 --group 1").await, 0, "is removed");
+    assert_eq!(hosts.ids(3, "member=1").await, [1]);
+    says(&run(&hosts, 2, "replace 1 4").await, 0, "replicas moved");
 }
 
 #[test]

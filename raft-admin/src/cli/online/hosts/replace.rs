@@ -11,7 +11,7 @@ use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::fleet::{Fleet, some_of};
+use super::fleet::{Fleet, Listed, some_of};
 use crate::api::{ChangeRequest, Changed, NewMember, NodeReport};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{LEADER_WITHIN, Miss, PAUSE, Session};
@@ -106,7 +106,7 @@ impl Replacement<'_> {
             let query = format!("member={}", self.old);
             let groups = self.fleet.list(self.session, &query).await?;
             let groups = groups.into_iter().filter(|(id, _)| seen.insert(*id));
-            let groups = groups.map(|(id, it)| (it.report.leader.is_none(), id, it.hosts));
+            let groups = groups.map(|(id, it)| (it.report.leader.is_none(), id, self.may_lead(it)));
             let mut groups: Vec<_> = groups.collect();
             if groups.is_empty() {
                 return Ok(outcome);
@@ -197,10 +197,23 @@ impl Replacement<'_> {
         }
     }
 
-    /// The report of the group's leader, and the group's URL there. The new host may lead by now.
+    /// The hosts that may lead a group, the likeliest first. The leader need not have listed it: it is the first member
+    /// to learn that the old host has left.
+    fn may_lead(&self, listed: Listed) -> Vec<u64> {
+        let mut hosts = listed.hosts;
+        let members = listed.report.members.iter().map(|it| it.id);
+        for host in members.chain([self.new.id]) {
+            if !hosts.contains(&host) {
+                hosts.push(host);
+            }
+        }
+        hosts
+    }
+
+    /// The report of the group's leader, and the group's URL there.
     async fn find_leader(&self, group: u64, hosts: &[u64]) -> Option<(NodeReport, String)> {
-        for host in hosts.iter().chain([&self.new.id]) {
-            let url = format!("{}/groups/{group}", self.fleet.host(*host).ok()?.1);
+        for (_, url) in hosts.iter().filter_map(|it| self.fleet.host(*it).ok()) {
+            let url = format!("{url}/groups/{group}");
             let report = self.session.look::<NodeReport>(&url, "/status").await;
             if let Some(leader) = report.ok().filter(|it| it.role == "leader") {
                 return Some((leader, url));
