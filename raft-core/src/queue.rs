@@ -1,4 +1,4 @@
-//! `VecDeque::pop_front_if` and `pop_back_if`. Rust has them since 1.93, and this crate builds with 1.90.
+//! Functions of a `VecDeque`. Rust has `pop_front_if` and `pop_back_if` since 1.93, and this crate builds with 1.90.
 
 use std::collections::VecDeque;
 
@@ -19,4 +19,11 @@ pub(crate) fn pop_back_if<T>(
     is_due: impl FnOnce(&T) -> bool,
 ) -> Option<T> {
     queue.back().is_some_and(is_due).then(|| queue.pop_back())?
+}
+
+/// Frees the memory of a queue that has no elements.
+pub(crate) fn free_if_empty<T>(queue: &mut VecDeque<T>) {
+    if queue.is_empty() {
+        *queue = VecDeque::new();
+    }
 }

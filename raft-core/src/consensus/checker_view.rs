@@ -119,7 +119,7 @@ impl Raft {
 
     /// Whether its stores were rebuilt, and the repair is not over.
     pub fn is_repairing(&self) -> bool {
-        let repair = self.state.repair.as_ref();
+        let repair = self.state.repair.as_deref();
         repair.and_then(Repair::in_progress).is_some()
     }
 

@@ -22,7 +22,7 @@ impl Raft {
         let changes = self.state.config.changes_to(&config);
         let fixed = changes.iter().find(|change| change.needs_restart);
         assert!(fixed.is_none(), "{fixed:?} needs a restart");
-        let former = std::mem::replace(&mut self.state.config, config);
+        let former = std::mem::replace(&mut self.state.config, config.into());
         let state = &mut self.state;
         if former.election_timeout != state.config.election_timeout {
             match &mut self.role {

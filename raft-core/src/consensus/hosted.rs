@@ -6,13 +6,17 @@
 //! Safety depends on none of this (rule 195). These inputs have no effects: they only move timers, withhold messages, and
 //! make a follower reject votes for longer. Commits, read rounds and leases count only the group's own messages.
 
+use std::sync::Arc;
+
 use super::Raft;
 use super::state::progress::{Progress, Replication};
 use super::state::role::Role;
 use super::state::timer::Timer;
 use super::state::{Hosting, quorum};
+use crate::config::Config;
 use crate::id::{FoundingId, LogId, LogIndex, NodeId};
 use crate::membership::Membership;
+use crate::queue::free_if_empty;
 use crate::time::Timestamp;
 
 /// How a core knows that a member is alive.
@@ -182,6 +186,12 @@ impl Raft {
         self.settle_hosted();
     }
 
+    /// Refers to the host's settings, which are equal to this core's, in place of a copy.
+    pub(crate) fn share_config(&mut self, config: &Arc<Config>) {
+        debug_assert_eq!(self.state.config, *config);
+        self.state.config = Arc::clone(config);
+    }
+
     /// This core replaces `former`, which has stored nothing.
     pub(crate) fn keep_hosting(&mut self, former: Self) {
         self.state.hosting = former.state.hosting;
@@ -192,14 +202,22 @@ impl Raft {
         self.hosting().unapplied_bytes_max = Some(bytes_max);
     }
 
-    /// Frees the memory that an idle core does not need.
-    pub(crate) fn shrink(&mut self) {
+    /// Frees the memory that an idle core does not need. Returns whether it is idle.
+    pub(crate) fn shrink(&mut self) -> bool {
         let state = &mut self.state;
-        if state.apply.applied == state.log.last().id.index {
-            state.pending.shrink();
-            // No truncation brings back a membership from before the committed one.
-            state.memberships.forget_before(state.committed);
+        if state.apply.applied < state.log.last().id.index {
+            return false;
         }
+        state.pending.shrink();
+        state.log.shrink();
+        free_if_empty(&mut state.apply.outstanding);
+        // No truncation brings back a membership from before the committed one.
+        state.memberships.forget_before(state.committed);
+        if let Role::Leader(leader) = &mut self.role {
+            free_if_empty(&mut leader.unapplied);
+            leader.peers.values_mut().for_each(Progress::shrink);
+        }
+        true
     }
 
     /// Removes all entries from memory that are on disk.

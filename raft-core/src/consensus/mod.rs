@@ -60,6 +60,7 @@ pub use status::{PeerStatus, RaftStatus};
 pub use stored_state::{Recovery, RecoveryError};
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use self::state::pending::Pending;
 use self::state::role::{Follower, Role};
@@ -120,10 +121,10 @@ impl Raft {
             id: setup.id,
             incarnation: setup.incarnation,
             superseded_by: None,
-            repair: recovery.former.and_then(Repair::after),
+            repair: recovery.former.and_then(Repair::after).map(Box::new),
             epoch: recovery.epoch,
             group: setup.group,
-            config: setup.config,
+            config: Arc::new(setup.config),
             command_version: setup.command_version,
             hard_state,
             log,
@@ -160,6 +161,24 @@ impl Raft {
         Self {
             state,
             role: Role::Follower(Follower::default()),
+        }
+    }
+
+    /// The present settings.
+    pub(crate) fn config(&self) -> &Arc<Config> {
+        &self.state.config
+    }
+
+    /// The setup of a core that replaces this one.
+    pub(crate) fn setup(&self, seed: u64) -> Setup {
+        let state = &self.state;
+        Setup {
+            id: state.id,
+            incarnation: state.incarnation,
+            group: state.group,
+            config: Config::clone(&state.config),
+            command_version: state.command_version,
+            seed,
         }
     }
 

@@ -164,7 +164,11 @@ impl Raft {
             snapshot: state.compaction.snapshot,
             incarnation: state.incarnation,
             superseded_by: state.other_incarnation_with_vote(),
-            rebuilding: state.repair.as_ref().and_then(Repair::in_progress).cloned(),
+            rebuilding: state
+                .repair
+                .as_deref()
+                .and_then(Repair::in_progress)
+                .cloned(),
             obstacle: state.obstacle.clone(),
             command_version: state.log.command_version(),
             membership: Arc::clone(state.membership()),

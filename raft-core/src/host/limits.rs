@@ -29,9 +29,9 @@ pub struct HostLimits {
     pub in_flight_bytes_max: usize,
     /// The largest number of reads from the log, and of snapshots, that are under way for a different host. Default 64.
     pub catch_ups_max: usize,
-    /// The largest number of elections, creations and leadership transfers that this host has under way. One that takes
-    /// longer than an election timeout no longer counts, so a limit that the host cannot work off in that time makes
-    /// elections fail. Default 128.
+    /// The largest number of elections, creations and leadership transfers that this host has under way. While they take
+    /// longer than a quarter of an election timeout it begins fewer, down to an eighth of this. One that takes a whole
+    /// timeout no longer counts. Default 1,024.
     pub campaigns_max: usize,
     /// The rate of work that can wait, per second: elections that have failed three times, invitations to a host that has
     /// declined a replica, and the transfers of a [rebalance](super::Host::rebalance). Default 1,000.
@@ -51,7 +51,7 @@ impl Default for HostLimits {
             unapplied_bytes_max: 256 * MIB,
             in_flight_bytes_max: 64 * MIB,
             catch_ups_max: 64,
-            campaigns_max: 128,
+            campaigns_max: 1_024,
             retries_per_second: 1_000,
             log_bytes_max: 4 << 30,
         }

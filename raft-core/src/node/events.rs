@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::sync::{broadcast, watch};
 
 use super::error::StopReason;
+use super::watched::Watched;
 use crate::config::SettingChange;
 use crate::consensus::{InvalidMessage, Leadership, LeadershipReason, Obstacle};
 use crate::id::{Incarnation, LogId, LogIndex, NodeId};
@@ -173,7 +174,7 @@ pub(crate) struct Signals<E> {
     /// Made for the first listener, because it takes far more memory than an idle replica.
     events: OnceLock<broadcast::Sender<E>>,
     /// `None` until it has stopped.
-    stopped: watch::Sender<Option<StopReason>>,
+    stopped: Watched<Option<StopReason>>,
 }
 
 /// The number of events of a node that a reader may lag behind.
@@ -183,7 +184,7 @@ impl<E: Clone> Signals<E> {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             events: OnceLock::new(),
-            stopped: watch::Sender::new(None),
+            stopped: Watched::new(None),
         })
     }
 
@@ -207,11 +208,11 @@ impl<E: Clone> Signals<E> {
     }
 
     pub(crate) fn stop(&self, reason: StopReason) {
-        self.stopped.send_replace(Some(reason));
+        self.stopped.replace(Some(reason));
     }
 
     pub(crate) fn stop_reason(&self) -> Option<StopReason> {
-        self.stopped.borrow().clone()
+        self.stopped.get()
     }
 
     pub(crate) async fn stopped(&self) -> StopReason {

@@ -21,6 +21,7 @@ use super::requests::reply_queue::ReplyQueues;
 use super::requests::request::{ProposalLimit, ReplicaKey, Request, Requests};
 use super::results::{ReadMode, ReadPoint};
 use super::status::{SessionMeter, Status};
+use super::watched::Watched;
 use crate::change::MembershipChange;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::config::{Config, SettingChange};
@@ -62,7 +63,7 @@ pub(crate) struct Shared {
     pub(crate) key: ReplicaKey,
     pub(crate) identity: Identity,
     pub(crate) host: Arc<Surroundings>,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) leadership: Arc<Watched<Leadership>>,
     /// The present settings. Only the event loop changes them.
     pub(crate) config: Mutex<Arc<Config>>,
     /// Whether the replica takes no more requests.
@@ -187,7 +188,7 @@ impl Node {
         let heard = self.shared.published.leader_heard.load(Ordering::Relaxed);
         let heard = match heard {
             DELEGATED => {
-                let leader = self.shared.leadership.borrow().leader?;
+                let leader = self.shared.leadership.get().leader?;
                 let links = self.shared.host.links_heard.lock();
                 *links.unwrap_or_else(PoisonError::into_inner).get(&leader)?
             }
@@ -212,7 +213,7 @@ impl Node {
     /// is a follower and knows no leader. Then the channel closes.
     #[doc(alias("LeaderCh", "current_leader", "is_leader"))]
     pub fn watch(&self) -> watch::Receiver<Leadership> {
-        self.shared.leadership.clone()
+        self.shared.leadership.subscribe()
     }
 
     /// The events of the node from now on.
@@ -469,7 +470,7 @@ impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node")
             .field("id", &self.id())
-            .field("leadership", &*self.shared.leadership.borrow())
+            .field("leadership", &self.shared.leadership.get())
             .finish_non_exhaustive()
     }
 }

@@ -10,7 +10,7 @@ use crate::id::{LogIndex, NodeId};
 use crate::membership::Membership;
 use crate::message::Round;
 use crate::node_map::NodeMap;
-use crate::queue::pop_front_if;
+use crate::queue::{free_if_empty, pop_front_if};
 use crate::time::Timestamp;
 
 /// Durations since the node started. In a host they are those of all its groups.
@@ -136,6 +136,12 @@ impl LatencyMeter {
     pub(super) fn leadership_lost(&mut self) {
         self.uncommitted.clear();
         self.heartbeats = NodeMap::default();
+    }
+
+    /// Frees the memory of the measurements that have ended.
+    pub(super) fn shrink(&mut self) {
+        free_if_empty(&mut self.uncommitted);
+        free_if_empty(&mut self.unapplied);
     }
 
     /// The state machine gets `count` entries.

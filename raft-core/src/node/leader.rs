@@ -48,7 +48,7 @@ impl Node {
     /// [`ReadError::NotLeader`] on every other node, and the errors of [`Node::read_barrier`].
     #[doc(alias("VerifyLeader", "ensure_leader"))]
     pub async fn verify_leader(&self) -> Result<Term, ReadError> {
-        let term = self.shared.leadership.borrow().term;
+        let term = self.shared.leadership.get().term;
         self.read_as_leader(term, ReadMode::Linearizable).await?;
         Ok(term)
     }
@@ -72,7 +72,7 @@ impl Node {
     /// A read barrier that fails unless this node leads `term` from its start to its end.
     async fn read_as_leader(&self, term: Term, mode: ReadMode) -> Result<LogIndex, ReadError> {
         let read = self.during(term, self.read_barrier(mode)).await;
-        let now = *self.shared.leadership.borrow();
+        let now = self.shared.leadership.get();
         match read {
             // A node that has stepped down meanwhile may have asked the next leader.
             Some(read) if leads(&now, term) => read,

@@ -31,6 +31,7 @@ pub(crate) mod results;
 pub(crate) mod startup;
 mod status;
 mod subscription;
+pub(crate) mod watched;
 pub(crate) mod workers;
 
 pub use crate::host::lone::NodeBuilder;

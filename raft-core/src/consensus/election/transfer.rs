@@ -174,9 +174,9 @@ impl Raft {
         };
         // The leader repeats its request with every heartbeat, and the count of the answers continues. After
         // a while it begins again, because old answers may no longer be valid.
-        let is_recent = |(since, _): &(Timestamp, VoteTally)| now.since(*since) < patience;
+        let is_recent = |(since, _): &(Timestamp, Box<VoteTally>)| now.since(*since) < patience;
         let known = follower.readiness.take().filter(is_recent);
-        follower.readiness = Some(known.unwrap_or_else(|| (now, VoteTally::default())));
+        follower.readiness = Some(known.unwrap_or_else(|| (now, Box::default())));
         self.solicit_pre_votes(true, out);
         self.count_readiness(self.state.own(), out);
     }

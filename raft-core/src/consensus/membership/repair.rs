@@ -54,7 +54,11 @@ impl NodeState {
     /// vote could count in the founding of a group, or in the first election after a recovery, in place of
     /// the lost data (`bootstrap`).
     pub(crate) fn refuses_foundings(&self) -> bool {
-        let is_repairing = self.repair.as_ref().and_then(Repair::in_progress).is_some();
+        let is_repairing = self
+            .repair
+            .as_deref()
+            .and_then(Repair::in_progress)
+            .is_some();
         let is_founding = self.memberships.current_at() == LogId::ORIGIN
             || self.lacks_recovery()
             || self.membership().is_founding();
@@ -79,7 +83,7 @@ impl NodeState {
         let is_wanted = |repair: &&mut Repair| {
             !repair.is_announced && (is_superseded || !repair.former.stores_were_empty)
         };
-        if let Some(repair) = self.repair.as_mut().filter(is_wanted) {
+        if let Some(repair) = self.repair.as_deref_mut().filter(is_wanted) {
             repair.is_announced = true;
             let reason = repair.former.reason.clone();
             out.push(Effect::Rebuilding { reason });

@@ -130,7 +130,7 @@ impl NodeState {
             trailing_bytes,
             catch_up_bytes,
             ..
-        } = self.config;
+        } = *self.config;
         self.compaction.purge_through = self.log.purge_end(end, trailing_entries, trailing_bytes);
         // The part for followers that are catching up is limited too.
         let needed_at_most = self.log.purge_end(end, u64::MAX, catch_up_bytes);

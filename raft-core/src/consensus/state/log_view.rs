@@ -314,6 +314,13 @@ impl LogView {
         self.newest.shrink(0, index.min(self.durable));
     }
 
+    /// Frees the memory that holds no entries.
+    pub(crate) fn shrink(&mut self) {
+        if self.newest.bytes() == 0 {
+            self.newest = Batches::default();
+        }
+    }
+
     /// Checks the relations between the parts.
     pub(crate) fn check(&self) {
         let entries = self.last.id.index.distance_from(self.base.id.index);

@@ -1,6 +1,6 @@
 //! The memberships in the log. The newest one is in force, whether it is committed or not (thesis §4.1).
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use crate::id::{LogId, LogIndex};
 use crate::membership::Membership;
@@ -10,16 +10,16 @@ use crate::membership::Membership;
 pub(crate) struct Memberships {
     /// The memberships with their entries, the oldest first.
     history: Vec<(LogId, Arc<Membership>)>,
-    /// The membership without members. In force while `history` is empty.
-    none: Arc<Membership>,
 }
+
+/// The membership of a node that knows none.
+static NOBODY: LazyLock<Arc<Membership>> = LazyLock::new(|| Arc::new(Membership::nobody()));
 
 impl Memberships {
     /// A history that begins with the membership of a snapshot, if there is one.
     pub(crate) fn new(base: Option<(LogId, Arc<Membership>)>) -> Self {
         Self {
             history: base.into_iter().collect(),
-            none: Arc::new(Membership::nobody()),
         }
     }
 
@@ -27,7 +27,7 @@ impl Memberships {
     pub(crate) fn current(&self) -> &Arc<Membership> {
         self.history
             .last()
-            .map_or(&self.none, |(_, membership)| membership)
+            .map_or_else(|| &*NOBODY, |(_, membership)| membership)
     }
 
     /// The entry of the membership in force.
@@ -56,6 +56,7 @@ impl Memberships {
     /// A membership was appended with the entry `at`.
     pub(crate) fn push(&mut self, at: LogId, membership: Arc<Membership>) {
         self.history.retain(|(known, _)| known.index < at.index);
+        self.history.reserve_exact(1);
         self.history.push((at, membership));
     }
 

@@ -41,7 +41,8 @@ pub(crate) struct NodeState {
     /// The incarnation of this node. A node whose disk was wiped has another one.
     pub(crate) incarnation: Incarnation,
     pub(crate) group: GroupId,
-    pub(crate) config: Config,
+    /// The groups of a host share it until one of them changes it.
+    pub(crate) config: Arc<Config>,
     /// The latest version of commands that this node's state machine knows.
     pub(crate) command_version: u16,
 
@@ -101,7 +102,7 @@ pub(crate) struct NodeState {
     /// The incarnation of this node that has the vote in place of the present one, as it was last reported.
     pub(crate) superseded_by: Option<Incarnation>,
     /// The repair of damaged or empty stores. `None` when the group counts this incarnation.
-    pub(crate) repair: Option<Repair>,
+    pub(crate) repair: Option<Box<Repair>>,
 
     /// `None` for a lone node.
     pub(crate) hosting: Option<Hosting>,

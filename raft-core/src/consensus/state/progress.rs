@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::id::{Incarnation, LogIndex};
 use crate::message::Round;
-use crate::queue::pop_front_if;
+use crate::queue::{free_if_empty, pop_front_if};
 use crate::time::Timestamp;
 
 /// One follower, as its leader sees it.
@@ -117,6 +117,13 @@ impl Progress {
             last_contact: now,
             snapshot_at: now,
             ..Self::default()
+        }
+    }
+
+    /// Frees the memory of the window if nothing is in flight.
+    pub(crate) fn shrink(&mut self) {
+        if let Replication::Replicate(in_flight) = &mut self.state {
+            free_if_empty(&mut in_flight.messages);
         }
     }
 

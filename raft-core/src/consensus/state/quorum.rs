@@ -30,7 +30,17 @@ fn majority<T: Ord + Copy>(
     voters: &BTreeSet<NodeId>,
     value_of: &impl Fn(NodeId) -> T,
 ) -> Option<T> {
-    let mut values: Vec<T> = voters.iter().map(|voter| value_of(*voter)).collect();
+    let mut each = voters.iter().map(|voter| value_of(*voter));
+    // Groups of the usual sizes need no allocation.
+    let (mut few, mut many);
+    let values = if voters.len() <= 7 {
+        few = [each.next()?; 7];
+        (few.iter_mut().skip(1).zip(each)).for_each(|(place, value)| *place = value);
+        few.get_mut(..voters.len())?
+    } else {
+        many = Vec::from_iter(each);
+        &mut many
+    };
     values.sort_unstable_by(|a, b| b.cmp(a));
     // Of n voters, n / 2 + 1 are a majority, and all voters before this rank have reached its value.
     values.get(voters.len() / 2).copied()

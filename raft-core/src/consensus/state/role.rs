@@ -39,7 +39,7 @@ pub(crate) struct Follower {
     pub(crate) lost: Option<LogIndex>,
     /// Set while the leader wants to transfer its leadership to this node: the time at which this node began
     /// to ask the voters, and their answers.
-    pub(crate) readiness: Option<(Timestamp, VoteTally)>,
+    pub(crate) readiness: Option<(Timestamp, Box<VoteTally>)>,
     /// Whether the host watches the leader, in place of the election timer (`hosted`).
     pub(crate) is_delegated: bool,
 }

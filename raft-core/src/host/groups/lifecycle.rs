@@ -225,7 +225,7 @@ impl<D: Driver> Groups<D> {
             self.now,
         );
         if self.lone.is_none() {
-            replica.join_host(self.latencies.clone());
+            replica.join_host(&self.settings.config, self.latencies.clone());
         }
         replica.set_addressing(
             self.settings.address_form,
@@ -302,7 +302,9 @@ impl<D: Driver> Groups<D> {
         let Some(slot) = self.slots.get_mut(key) else {
             return;
         };
-        self.pacing.campaigns.give_back(key, &mut slot.permit);
+        self.pacing
+            .campaigns
+            .give_back(key, &mut slot.permit, self.now);
         let (group, problem) = (slot.info.id, error.to_string());
         if slot.is_stored || slot.tombstone.is_some() {
             tracing::error!(%group, %error, "a replica did not start");
@@ -348,10 +350,10 @@ impl<D: Driver> Groups<D> {
         self.recount(&mut hosted, Counted::default());
         self.pacing
             .campaigns
-            .give_back(key, &mut hosted.pace.permit);
+            .give_back(key, &mut hosted.pace.permit, self.now);
         self.pacing
             .rounds
-            .give_back(key, &mut hosted.pace.round_permit);
+            .give_back(key, &mut hosted.pace.round_permit, self.now);
         let tombstone = self.slots.get_mut(key).and_then(|slot| {
             slot.founding = hosted.founding();
             slot.tombstone.as_deref().copied()

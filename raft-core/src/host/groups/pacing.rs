@@ -88,7 +88,7 @@ impl<D: Driver> Groups<D> {
     /// At the end of a turn: gives back the permits for work that is over, and queues the work that is due.
     pub(super) fn review_pace(&mut self, hosted: &mut Hosted<D::Workers>) {
         if hosted.pace.round_permit.is_some() && !self.awaits_followers(hosted) {
-            (self.pacing.rounds).give_back(hosted.key, &mut hosted.pace.round_permit);
+            (self.pacing.rounds).give_back(hosted.key, &mut hosted.pace.round_permit, self.now);
         }
         let (raft, pace) = (hosted.replica.raft(), &mut hosted.pace);
         let (now, is_held) = (raft.leadership(), raft.is_election_held());
@@ -103,7 +103,7 @@ impl<D: Driver> Groups<D> {
         if !(campaigns || pace.is_founder || raft.hands_over()) {
             self.pacing
                 .campaigns
-                .give_back(hosted.key, &mut pace.permit);
+                .give_back(hosted.key, &mut pace.permit, self.now);
         }
         let is_retried = pace.queued & bit(Queue::Retries) != 0;
         let has_absent = hosted.ties.iter().any(|tie| tie.bond == Bond::Absent);
@@ -216,8 +216,7 @@ impl<D: Driver> Groups<D> {
         let Some(slot) = slot.filter(|slot| matches!(slot.stage, Stage::Queued)) else {
             return false;
         };
-        let until = self.now + self.settings.config.election_timeout;
-        self.pacing.campaigns.take(key, &mut slot.permit, until);
+        self.pacing.campaigns.take(key, &mut slot.permit, self.now);
         self.start(key);
         true
     }
@@ -236,8 +235,7 @@ impl<D: Driver> Groups<D> {
         };
         // An election that cannot reach a quorum sends next to nothing.
         if has_worked && hosted.replica.raft().reaches_quorum() {
-            let until = self.now + self.settings.config.election_timeout;
-            (self.pacing.campaigns).take(hosted.key, &mut hosted.pace.permit, until);
+            (self.pacing.campaigns).take(hosted.key, &mut hosted.pace.permit, self.now);
         }
         has_worked
     }

@@ -1,6 +1,10 @@
 //! A bounded number of permits, each of which expires. So work that hangs delays other work only for a while.
+//!
+//! Their number follows the speed of the hosts. With a fixed one, a slow host would begin further work for each permit that
+//! expires, and so become slower still, and a fast one would wait for its disk and the network in vain.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use crate::node::requests::request::ReplicaKey;
 use crate::time::Timestamp;
@@ -9,13 +13,25 @@ use crate::time::Timestamp;
 #[derive(Debug)]
 pub(super) struct Permits {
     held: BTreeSet<(Timestamp, usize)>,
+    lifetime: Duration,
+    /// The number of permits now. Each that comes back promptly adds one, and each other takes one away.
+    count: usize,
     max: usize,
 }
 
+/// There is always at least this part of the largest number of permits.
+const LEAST_PART: usize = 8;
+/// A permit comes back promptly within this part of its lifetime.
+const PROMPT_PART: u32 = 4;
+
 impl Permits {
-    pub(super) fn new(max: usize) -> Self {
-        let held = BTreeSet::new();
-        Self { held, max }
+    pub(super) fn new(max: usize, lifetime: Duration) -> Self {
+        Self {
+            held: BTreeSet::new(),
+            lifetime,
+            count: max.div_ceil(LEAST_PART),
+            max,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -23,35 +39,48 @@ impl Permits {
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.held.len() < self.max
+        self.held.len() < self.count
     }
 
-    /// The time at which there is room at the latest.
+    /// The time at which to look for room again.
     pub(super) fn room_at(&self) -> Timestamp {
         let first = self.held.first().filter(|_| !self.has_room());
         first.map_or(Timestamp::ZERO, |(expires, _)| *expires)
     }
 
-    /// Replaces the holder's permit by one that expires at this time.
-    pub(super) fn take(&mut self, key: ReplicaKey, permit: &mut Option<Timestamp>, at: Timestamp) {
-        self.give_back(key, permit);
-        self.held.insert((*permit.insert(at), key.index()));
+    /// Replaces the holder's permit by a new one.
+    pub(super) fn take(&mut self, key: ReplicaKey, permit: &mut Option<Timestamp>, now: Timestamp) {
+        self.give_back(key, permit, now);
+        let expires = *permit.insert(now + self.lifetime);
+        self.held.insert((expires, key.index()));
     }
 
-    pub(super) fn give_back(&mut self, key: ReplicaKey, permit: &mut Option<Timestamp>) {
-        if let Some(expires) = permit.take() {
-            self.held.remove(&(expires, key.index()));
+    pub(super) fn give_back(
+        &mut self,
+        key: ReplicaKey,
+        permit: &mut Option<Timestamp>,
+        now: Timestamp,
+    ) {
+        if let Some(expires) = permit.take()
+            && self.held.remove(&(expires, key.index()))
+        {
+            let took = now.since(expires.before(self.lifetime));
+            self.adapt(took <= self.lifetime / PROMPT_PART);
         }
     }
 
     pub(super) fn expire(&mut self, now: Timestamp) {
-        while self
-            .held
-            .first()
-            .is_some_and(|(expires, _)| *expires <= now)
-        {
+        while (self.held.first()).is_some_and(|(expires, _)| *expires <= now) {
             self.held.pop_first();
+            self.adapt(false);
         }
+    }
+
+    fn adapt(&mut self, was_prompt: bool) {
+        self.count = match was_prompt {
+            true => self.max.min(self.count.saturating_add(1)),
+            false => self.max.div_ceil(LEAST_PART).max(self.count - 1),
+        };
     }
 }
 
@@ -59,22 +88,45 @@ impl Permits {
 mod tests {
     use super::*;
 
+    const LIFETIME: Duration = Duration::from_millis(100);
+
     #[test]
     fn a_holder_has_one_permit_until_it_is_given_back_or_expires() {
-        let (mut permits, at) = (Permits::new(2), Timestamp::from_millis);
+        let (mut permits, at) = (Permits::new(16, LIFETIME), Timestamp::from_millis);
         let [one, other] = [0, 1].map(ReplicaKey::first_at);
         let (mut of_one, mut of_other) = (None, None);
-        permits.take(one, &mut of_one, at(10));
-        permits.take(one, &mut of_one, at(20));
+        permits.take(one, &mut of_one, at(0));
+        permits.take(one, &mut of_one, at(50));
         assert_eq!((permits.len(), permits.room_at()), (1, Timestamp::ZERO));
-        permits.take(other, &mut of_other, at(30));
-        permits.expire(at(19));
-        assert_eq!((permits.has_room(), permits.room_at()), (false, at(20)));
-        permits.expire(at(20));
+        permits.take(other, &mut of_other, at(60));
+        permits.expire(at(149));
+        assert_eq!((permits.has_room(), permits.room_at()), (false, at(150)));
+        permits.expire(at(150));
         // A permit that has expired frees nothing a second time.
-        permits.give_back(one, &mut of_one);
+        permits.give_back(one, &mut of_one, at(150));
         assert_eq!((permits.len(), of_one), (1, None));
-        permits.give_back(other, &mut of_other);
+        permits.give_back(other, &mut of_other, at(150));
         assert_eq!(permits.len(), 0);
+    }
+
+    #[test]
+    fn prompt_work_gets_more_permits_and_slow_work_fewer() {
+        let (mut permits, mut now) = (Permits::new(32, LIFETIME), Timestamp::ZERO);
+        let mut round = |millis| {
+            let mut holders = Vec::new();
+            while permits.has_room() {
+                let (key, mut permit) = (ReplicaKey::first_at(holders.len()), None);
+                permits.take(key, &mut permit, now);
+                holders.push((key, permit));
+            }
+            now = now + Duration::from_millis(millis);
+            permits.expire(now);
+            for (key, permit) in &mut holders {
+                permits.give_back(*key, permit, now);
+            }
+            holders.len()
+        };
+        let counts = [25, 25, 25, 25, 26, 1, 100, 100, 1].map(&mut round);
+        assert_eq!(counts, [4, 8, 16, 32, 32, 4, 8, 4, 4]);
     }
 }

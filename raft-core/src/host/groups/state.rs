@@ -183,7 +183,10 @@ impl Settings {
 impl<D: Driver> Groups<D> {
     /// A host without groups. `seed` must differ between hosts, and between the starts of one host.
     pub fn new(driver: D, settings: Settings, seed: u64, now: Timestamp) -> Self {
-        let campaigns_max = settings.limits.campaigns_max;
+        let (campaigns_max, timeout) = (
+            settings.limits.campaigns_max,
+            settings.config.election_timeout,
+        );
         Self {
             driver,
             settings,
@@ -208,8 +211,8 @@ impl<D: Driver> Groups<D> {
             sweep: Sweep::default(),
             pacing: Pacing {
                 queues: Default::default(),
-                campaigns: Permits::new(campaigns_max),
-                rounds: Permits::new(campaigns_max),
+                campaigns: Permits::new(campaigns_max, timeout),
+                rounds: Permits::new(campaigns_max, timeout),
                 next_slow: now,
             },
             disk: Disk::default(),

@@ -235,8 +235,7 @@ impl<D: Driver> Groups<D> {
             if let Some(key) = hosted.filter(|it| it.news != self.news).map(|it| it.key) {
                 self.visit(key, |groups, hosted| {
                     if groups.awaits_followers(hosted) {
-                        let until = groups.now + groups.settings.config.election_timeout;
-                        (groups.pacing.rounds).take(key, &mut hosted.pace.round_permit, until);
+                        (groups.pacing.rounds).take(key, &mut hosted.pace.round_permit, groups.now);
                     }
                 });
             }

@@ -44,12 +44,18 @@ impl<D: Driver> Groups<D> {
     /// Lets each replica that has had input do everything that needs no thread. So its proposals of a turn become one write.
     pub fn settle(&mut self) {
         while let Some(key) = self.unsettled.pop_front() {
-            self.enter(key, Self::settle_replica);
-            // Also after a panic, so that the replica resigns.
-            self.enter(key, |groups, hosted| {
+            let end = |groups: &mut Self, hosted: &mut Hosted<D::Workers>| {
                 hosted.is_unsettled = false;
                 groups.resign_if_stopped(hosted);
+            };
+            let settled = self.enter(key, |groups, hosted| {
+                groups.settle_replica(hosted);
+                end(groups, hosted);
             });
+            if settled.is_none() {
+                // After a panic the replica resigns.
+                self.enter(key, end);
+            }
         }
     }
 
@@ -159,7 +165,14 @@ impl<D: Driver> Groups<D> {
     }
 
     /// Steps the core until the last input is handled, and performs the outputs.
+    #[inline]
     pub(super) fn advance(&mut self, hosted: &mut Hosted<D::Workers>) {
+        if hosted.replica.has_work() {
+            self.step_and_perform(hosted);
+        }
+    }
+
+    fn step_and_perform(&mut self, hosted: &mut Hosted<D::Workers>) {
         loop {
             let event = hosted.replica.next_event();
             while let Some(output) = hosted.replica.next_output() {
@@ -262,7 +275,7 @@ impl<D: Driver> Groups<D> {
         let due = [hosted.replica.deadline(), hosted.pace.invites_at];
         self.set_deadline(hosted, due.into_iter().flatten().min());
         if hosted.due.is_none() && self.lone.is_none() {
-            hosted.replica.raft_mut().shrink();
+            hosted.replica.shrink();
         }
     }
 

@@ -120,7 +120,7 @@ impl Driver for Shell {
             key,
             identity,
             host: Arc::clone(&self.common.surroundings),
-            leadership: replica.leadership.subscribe(),
+            leadership: Arc::clone(&replica.leadership),
             config: Mutex::new(Arc::clone(config)),
             is_closed: AtomicBool::new(false),
             clock: self.clock.clone(),

@@ -57,7 +57,7 @@ impl Replica {
             }
             return;
         }
-        let (status, silence) = (self.raft.status(), self.setup.config.election_timeout);
+        let (status, silence) = (self.raft.status(), self.raft.config().election_timeout);
         self.stated_addresses.doubt_hearsay(|node| {
             let mut peers = status.peers.iter();
             node == status.id || peers.any(|peer| peer.id == node && peer.last_contact < silence)
@@ -97,13 +97,13 @@ impl Replica {
     pub(super) fn on_later_epoch(&mut self, epoch: RecoveryEpoch) {
         let status = self.raft.status();
         let is_empty = status.last.index <= LogIndex::FIRST && status.snapshot.is_none();
-        if is_empty && *self.published.later_epoch.borrow() < Some(epoch) {
+        if is_empty && self.published.later_epoch.get() < Some(epoch) {
             log!(self, warn,
                 %epoch,
                 "this node has no data, and its group was recovered: it joins when it starts again with this \
                  recovery epoch (NodeBuilder::recovery_epoch)"
             );
-            self.published.later_epoch.send_replace(Some(epoch));
+            self.published.later_epoch.replace(Some(epoch));
         }
     }
 }

@@ -37,7 +37,7 @@ impl Replica {
             && before.rebuilding.is_none();
         // Nodes join a group that was recovered, and never bootstrap it again.
         let is_recovered = self.identity.epoch != RecoveryEpoch::default()
-            || self.published.later_epoch.borrow().is_some();
+            || self.published.later_epoch.get().is_some();
         if !is_empty || is_recovered {
             return Err(FoundError::Exists);
         }
@@ -74,13 +74,18 @@ impl Replica {
     }
 
     fn core_with(&self, first: Entry) -> Raft {
-        let config = &self.setup.config;
+        let config = self.raft.config();
         let empty = Recovery::new(config, HardState::default(), None, ChainLink::ORIGIN);
         let empty = empty.expect("nothing is purged");
         let mut recovery = empty.after(Some(FormerIncarnations::of_empty_stores()));
         let replayed = recovery.replay(first);
         replayed.expect("the first entry follows the origin");
-        Raft::new(self.setup.clone(), recovery, LogIndex::ZERO, self.now)
+        Raft::new(
+            self.raft.setup(self.seed),
+            recovery,
+            LogIndex::ZERO,
+            self.now,
+        )
     }
 }
 

@@ -141,7 +141,7 @@ impl Replica {
         if leadership.role == RoleName::Leader {
             self.published.leader_heard.store(0, Ordering::Relaxed);
         }
-        let before = self.leadership.send_replace(leadership);
+        let before = self.leadership.replace(leadership);
         let Leadership {
             role,
             term,

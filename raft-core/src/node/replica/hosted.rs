@@ -1,9 +1,11 @@
 //! The methods of a replica that only its host calls.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::published::DELEGATED;
 use super::{Queues, Replica};
+use crate::config::Config;
 use crate::consensus::hosted::Contact;
 use crate::consensus::{Raft, RoleName};
 use crate::id::{LogIndex, NodeId};
@@ -12,10 +14,19 @@ use crate::node::latency::SharedLatencies;
 use crate::time::Timestamp;
 
 impl Replica {
-    /// Makes this one of many replicas, which share their histograms.
-    pub(crate) fn join_host(&mut self, latencies: SharedLatencies) {
+    /// Makes this one of many replicas, which share their settings and their histograms.
+    pub(crate) fn join_host(&mut self, config: &Arc<Config>, latencies: SharedLatencies) {
         self.is_hosted = true;
+        self.raft.share_config(config);
         self.latency.measured = latencies;
+    }
+
+    /// Frees the memory that an idle replica does not need.
+    pub(crate) fn shrink(&mut self) {
+        if self.raft.shrink() {
+            self.pending.proposals.shrink();
+            self.latency.shrink();
+        }
     }
 
     /// Sets the time, and borrows the host's queues until [`Self::end_input`].
@@ -34,6 +45,13 @@ impl Replica {
         if self.stop.is_some() {
             *queues = Queues::default();
         }
+    }
+
+    /// Whether an event or an output may be waiting.
+    #[inline]
+    pub(crate) fn has_work(&self) -> bool {
+        let queues = &self.queues;
+        !(queues.events.is_empty() && queues.follow_ups.is_empty() && queues.outputs.is_empty())
     }
 
     /// The core, for the host's inputs that have no effects.

@@ -46,7 +46,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 use self::deferred::{FollowUp, Proposals, Reads};
 use self::output::Output;
@@ -63,6 +63,7 @@ use super::requests::retention::Retention;
 use super::requests::waiting_parts::WaitingParts;
 use super::results::ReadPoint;
 use super::status::{Counters, Status};
+use super::watched::Watched;
 use super::workers::log_reader::LogRead;
 use crate::consensus::{
     Effects, Event, Leadership, LeadershipReason, Raft, Recovery, RoleName, Sequence, Setup, Write,
@@ -77,13 +78,13 @@ use crate::time::Timestamp;
 /// The core of one member, with the callers and the work that wait for it.
 pub struct Replica {
     identity: Identity,
-    /// The setup of the core, with the present settings.
-    setup: Setup,
+    /// The seed of the core.
+    seed: u64,
     raft: Raft,
     now: Timestamp,
     queues: Queues,
     proposals: Proposals,
-    reads: Reads,
+    reads: Option<Box<Reads>>,
     pending: PendingRequests,
     restoring: WaitingParts,
     /// The last end of a restore that the machine was given, or zero.
@@ -113,13 +114,13 @@ pub struct Replica {
     stated_addresses: StatedAddresses,
     /// The address at which others reach this node, if its settings say so.
     own_address: Option<String>,
-    pub(crate) leadership: watch::Sender<Leadership>,
+    pub(crate) leadership: Arc<Watched<Leadership>>,
     pub(crate) counters: Counters,
     latency: LatencyMeter,
     /// Whether the node is transferring its leadership before it shuts down.
     leaving: bool,
     /// The reason why the node must stop, if it must. The first reason counts.
-    stop: Option<StopReason>,
+    stop: Option<Box<StopReason>>,
     /// Whether it shares its host with other groups.
     is_hosted: bool,
 }
@@ -144,8 +145,8 @@ impl Replica {
         newest_snapshot: Option<SnapshotMeta>,
         now: Timestamp,
     ) -> Self {
-        let raft = Raft::new(setup.clone(), recovery, applied.index, now);
-        let (status, config) = (raft.status(), &setup.config);
+        let (seed, raft) = (setup.seed, Raft::new(setup, recovery, applied.index, now));
+        let (status, config) = (raft.status(), &Arc::clone(raft.config()));
         let mut peers = Peers::default();
         peers.learn(&peers_of(&status.membership));
         let mut pending = PendingRequests::new(config, applied.index);
@@ -156,7 +157,7 @@ impl Replica {
             now,
             queues: Queues::default(),
             proposals: Proposals::default(),
-            reads: Reads::default(),
+            reads: None,
             pending,
             restoring: WaitingParts::new(config),
             restore_end: LogIndex::ZERO,
@@ -176,13 +177,13 @@ impl Replica {
             silence: Silence::new(&status.membership, config.election_timeout),
             stated_addresses: StatedAddresses::new(&status.membership, config.election_timeout),
             own_address: None,
-            leadership: watch::Sender::new(status.leadership),
+            leadership: Arc::new(Watched::new(status.leadership)),
             counters: Counters::default(),
             latency: LatencyMeter::default(),
             leaving: false,
             stop: None,
             is_hosted: false,
-            setup,
+            seed,
         };
         replica.publish_reads();
         replica
@@ -300,7 +301,7 @@ impl Replica {
 
     /// The reason why the driver must [finish](Self::finish) the replica, if it must.
     pub(crate) fn stop_reason(&self) -> Option<&StopReason> {
-        self.stop.as_ref()
+        self.stop.as_deref()
     }
 
     /// Publishes the stop, and asks to record a fault. Perform that write before the callers learn of the stop.
@@ -350,13 +351,13 @@ impl Replica {
     /// Makes no further step.
     pub(crate) fn stop_for(&mut self, reason: StopReason) {
         self.published.close();
-        self.stop.get_or_insert(reason);
+        self.stop.get_or_insert_with(|| Box::new(reason));
     }
 
     /// Publishes that this node neither leads nor knows a leader, because it no longer hears the group.
     fn publish_stop(&self) {
         self.published.close();
-        let before = *self.leadership.borrow();
+        let before = self.leadership.get();
         let last = Leadership {
             role: RoleName::Follower,
             leader: None,
@@ -364,7 +365,7 @@ impl Replica {
             ..before
         };
         if last != before {
-            self.leadership.send_replace(last);
+            self.leadership.replace(last);
         }
     }
 }
@@ -373,6 +374,7 @@ impl Drop for Replica {
     /// A panic and the end of the runtime skip [`Replica::resign`].
     fn drop(&mut self) {
         self.publish_stop();
+        self.leadership.close();
     }
 }
 

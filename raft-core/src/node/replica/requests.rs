@@ -41,7 +41,7 @@ impl Replica {
 
     /// Adds a read to those that wait for [`Self::flush`].
     pub fn read(&mut self, mode: ReadMode, reply: ReplySender<ReadResult>) {
-        let reads = &mut self.reads;
+        let reads = self.reads.get_or_insert_default();
         let group = match mode {
             ReadMode::Linearizable => &mut reads.linearizable,
             ReadMode::Lease => &mut reads.lease,
@@ -60,7 +60,9 @@ impl Replica {
     /// Ends the requests of a turn: its proposals become one event, and its reads one for each kind.
     pub fn flush(&mut self) {
         self.flush_proposals();
-        let reads = std::mem::take(&mut self.reads);
+        let Some(reads) = self.reads.take() else {
+            return;
+        };
         if !reads.linearizable.is_empty() {
             self.push_event(Event::ReadsRequested(reads.linearizable));
         }
@@ -121,6 +123,9 @@ impl Replica {
 
     /// Answers the callers that wait for a newer status, if there is one.
     pub(super) fn answer_status_waiters(&mut self) {
+        if self.status_waiters.is_empty() {
+            return;
+        }
         for (steps, reply) in std::mem::take(&mut self.status_waiters) {
             if steps < self.counters.steps {
                 self.output(Output::Status(Box::new(self.status()), reply));
@@ -211,7 +216,6 @@ impl Replica {
         self.restoring.set_room(&config);
         self.stated_addresses.set_pause(config.election_timeout);
         self.silence.set_election_timeout(config.election_timeout);
-        self.setup.config = config.clone();
         self.push_event(Event::ConfigChanged(Box::new(config)));
     }
 }

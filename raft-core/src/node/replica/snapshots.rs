@@ -113,7 +113,7 @@ impl Replica {
     pub(super) fn retain_snapshots(&mut self) {
         if self.restores == 0 {
             let through = self.applied;
-            let count = self.setup.config.snapshots_retained;
+            let count = self.raft.config().snapshots_retained;
             let removal = Removal::Snapshots { count, through };
             if self.retention.permits(removal) {
                 self.remove(removal);

@@ -1,13 +1,13 @@
 //! Members that have moved and state their new address, which the leader records.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::address::AddressForm;
 use crate::change::MembershipChange;
 use crate::id::{LogIndex, NodeId};
 use crate::membership::Membership;
-use crate::node_map::NodeMap;
 use crate::time::Timestamp;
 
 /// The addresses that members state, compared with those in the membership.
@@ -17,8 +17,8 @@ use crate::time::Timestamp;
 #[derive(Clone, Debug)]
 pub(super) struct StatedAddresses {
     stated: BTreeMap<NodeId, Stated>,
-    /// The addresses in the membership in force, and the index of its entry.
-    members: NodeMap<String>,
+    /// The membership in force, and the index of its entry.
+    membership: Arc<Membership>,
     at: LogIndex,
     /// Whether a member has another address than the membership says.
     is_owed: bool,
@@ -49,18 +49,16 @@ const NODES_MAX: usize = 1_024;
 
 impl StatedAddresses {
     /// For a node that knows this membership.
-    pub(super) fn new(membership: &Membership, pause: Duration) -> Self {
-        let mut new = Self {
+    pub(super) fn new(membership: &Arc<Membership>, pause: Duration) -> Self {
+        Self {
             stated: BTreeMap::new(),
-            members: NodeMap::default(),
+            membership: Arc::clone(membership),
             at: LogIndex::ZERO,
             is_owed: false,
             next: Timestamp::ZERO,
             pause,
             form: AddressForm::default(),
-        };
-        new.learn(Timestamp::ZERO, LogIndex::ZERO, membership);
-        new
+        }
     }
 
     /// Sets the pause between two changes.
@@ -71,7 +69,7 @@ impl StatedAddresses {
     /// Another member reports the address that `node` has stated to it. An address that `node` states here
     /// itself has precedence.
     pub(super) fn hear(&mut self, node: NodeId, address: String) {
-        let in_force = self.members.get(&node);
+        let in_force = address_of(&self.membership, node);
         let stated = self.stated.get(&node);
         if stated.is_none_or(|stated| Some(&stated.address) == in_force) {
             self.note(node, address, true);
@@ -85,7 +83,8 @@ impl StatedAddresses {
 
     /// Whether a membership that has `node` at a different address is in force, or the node has stated one before.
     pub(super) fn is_news(&self, node: NodeId, address: &str) -> bool {
-        self.stated.contains_key(&node) || self.members.get(&node).is_some_and(|it| it != address)
+        self.stated.contains_key(&node)
+            || address_of(&self.membership, node).is_some_and(|it| it != address)
     }
 
     fn note(&mut self, node: NodeId, address: String, is_hearsay: bool) {
@@ -102,10 +101,8 @@ impl StatedAddresses {
     /// address here, so the report is about a copy of it. A follower repeats a true report.
     pub(super) fn doubt_hearsay(&mut self, answers: impl Fn(NodeId) -> bool) {
         for (node, stated) in &mut self.stated {
-            if let Some(address) = self
-                .members
-                .get(node)
-                .filter(|_| stated.is_hearsay && answers(*node))
+            if let Some(address) =
+                address_of(&self.membership, *node).filter(|_| stated.is_hearsay && answers(*node))
             {
                 stated.address.clone_from(address);
                 stated.is_hearsay = false;
@@ -116,15 +113,13 @@ impl StatedAddresses {
 
     /// The membership of the entry at this index is in force. Its address of a member is newer than the one
     /// that the member has stated before, unless this node has requested it, or an entry was taken back.
-    pub(super) fn learn(&mut self, now: Timestamp, at: LogIndex, membership: &Membership) {
+    pub(super) fn learn(&mut self, now: Timestamp, at: LogIndex, membership: &Arc<Membership>) {
         let is_newer = at > self.at;
         self.at = at;
-        let members = membership.members().iter();
-        let members = members.map(|(id, member)| (*id, member.address.clone()));
-        let former = std::mem::replace(&mut self.members, members.collect());
+        let former = std::mem::replace(&mut self.membership, Arc::clone(membership));
         for (node, stated) in &mut self.stated {
-            let address = self.members.get(node);
-            if !is_newer || address == former.get(node) {
+            let address = address_of(&self.membership, *node);
+            if !is_newer || address == address_of(&former, *node) {
                 continue;
             }
             if address == stated.asked.as_ref() {
@@ -147,7 +142,7 @@ impl StatedAddresses {
         self.next = now + self.pause;
         for (node, stated) in &mut self.stated {
             let is_recent = |changed| now.since(changed) < CHANGES_APART;
-            let address = self.members.get(node);
+            let address = address_of(&self.membership, *node);
             if address.is_none_or(|address| *address == stated.address)
                 || stated.changed.is_some_and(is_recent)
             {
@@ -167,7 +162,7 @@ impl StatedAddresses {
     fn compare(&mut self) {
         let mut stated = self.stated.iter();
         self.is_owed = stated.any(|(node, stated)| {
-            let address = self.members.get(node);
+            let address = address_of(&self.membership, *node);
             address.is_some_and(|address| *address != stated.address)
         });
     }
@@ -182,6 +177,10 @@ pub(super) fn change_of(moved: &[(NodeId, String)]) -> Option<MembershipChange> 
     (!moved.is_empty()).then(|| moved.iter().fold(none, each))
 }
 
+fn address_of(membership: &Membership, node: NodeId) -> Option<&String> {
+    membership.members().get(&node).map(|it| &it.address)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -189,7 +188,7 @@ mod tests {
 
     /// A node that knows a group of three. Its membership follows the changes that it requests.
     struct Group {
-        membership: Membership,
+        membership: Arc<Membership>,
         at: LogIndex,
         stated: StatedAddresses,
     }
@@ -197,6 +196,7 @@ mod tests {
     impl Group {
         fn new() -> Self {
             let membership = Membership::of_voters([(1, "a:1"), (2, "b:1"), (3, "c:1")]).unwrap();
+            let membership = Arc::new(membership);
             let stated = StatedAddresses::new(&membership, Duration::from_millis(300));
             Self {
                 membership,
@@ -214,7 +214,8 @@ mod tests {
         }
 
         fn take_over(&mut self, now: Timestamp, change: &MembershipChange) {
-            self.membership = change.first_step(&self.membership, LogId::ORIGIN).unwrap();
+            let next = change.first_step(&self.membership, LogId::ORIGIN);
+            self.membership = Arc::new(next.unwrap());
             self.at = self.at.next();
             self.stated.learn(now, self.at, &self.membership);
         }

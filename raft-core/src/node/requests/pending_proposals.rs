@@ -13,6 +13,7 @@ use crate::id::{LogId, LogIndex, Term};
 use crate::message::ReadId;
 use crate::node::error::{Outcome, ProposeError, ReadError, StopReason};
 use crate::node::results::{Applied, ProposeResult, ReadPoint, ReadResult};
+use crate::queue::free_if_empty;
 use crate::time::Timestamp;
 
 /// Answers one proposal. Does nothing if the caller has gone.
@@ -50,6 +51,12 @@ impl PendingProposals {
     /// Whether reads wait.
     pub(crate) fn has_reads(&self) -> bool {
         !self.reads.is_empty()
+    }
+
+    /// Frees the memory of the queues in which no caller waits.
+    pub(crate) fn shrink(&mut self) {
+        free_if_empty(&mut self.proposed);
+        free_if_empty(&mut self.accepted);
     }
 
     /// Called before a proposal is stepped. The step answers proposals in the same order.

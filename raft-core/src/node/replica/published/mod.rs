@@ -10,12 +10,11 @@ mod seqlock;
 
 use std::sync::atomic::AtomicU64;
 
-use tokio::sync::watch;
-
 use self::seqlock::SeqLock;
 use crate::consensus::Raft;
 use crate::id::{LogIndex, RecoveryEpoch};
 use crate::node::results::{ReadMode, ReadPoint};
+use crate::node::watched::Watched;
 use crate::time::{ClusterTime, Timestamp};
 
 /// The facts that decide whether a read can be answered at once.
@@ -38,7 +37,7 @@ pub(crate) struct Published {
     /// The disk space that an unfinished restore still needs on this node, in bytes.
     pub(crate) restore_needs: AtomicU64,
     /// The recovery epoch that this node could join.
-    pub(crate) later_epoch: watch::Sender<Option<RecoveryEpoch>>,
+    pub(crate) later_epoch: Watched<Option<RecoveryEpoch>>,
 }
 
 /// The value of [`Published::leader_heard`] while the link between the hosts tells that time.
@@ -85,7 +84,7 @@ impl Published {
             view: CacheLines(SeqLock::new()),
             leader_heard: AtomicU64::new(0),
             restore_needs: AtomicU64::new(0),
-            later_epoch: watch::Sender::new(None),
+            later_epoch: Watched::new(None),
         }
     }
 

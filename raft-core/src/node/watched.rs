@@ -1,0 +1,101 @@
+//! A value that tasks can watch. Most replicas of a host have no watcher, so the channel is made for the first one.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::watch;
+
+/// Has one writer.
+#[derive(Debug)]
+pub(crate) struct Watched<T>(Mutex<State<T>>);
+
+#[derive(Debug)]
+struct State<T> {
+    value: T,
+    channel: Option<watch::Sender<T>>,
+    has_changed: bool,
+    is_closed: bool,
+}
+
+impl<T: Clone> Watched<T> {
+    pub(crate) fn new(value: T) -> Self {
+        Self(Mutex::new(State {
+            value,
+            channel: None,
+            has_changed: false,
+            is_closed: false,
+        }))
+    }
+
+    pub(crate) fn get(&self) -> T {
+        self.state().value.clone()
+    }
+
+    /// Tells the watchers, and returns the former value.
+    pub(crate) fn replace(&self, value: T) -> T {
+        let mut state = self.state();
+        let channel = state.channel.clone();
+        state.has_changed = true;
+        let former = std::mem::replace(&mut state.value, value.clone());
+        // Sending waits for a watcher that borrows the value, and that watcher may subscribe again meanwhile.
+        drop(state);
+        if let Some(channel) = channel {
+            channel.send_replace(value);
+        }
+        former
+    }
+
+    /// A receiver that has seen only the first value.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<T> {
+        let mut state = self.state();
+        let known = state.channel.take();
+        let channel = known.unwrap_or_else(|| watch::Sender::new(state.value.clone()));
+        let mut receiver = channel.subscribe();
+        if state.has_changed {
+            receiver.mark_changed();
+        }
+        state.channel = (!state.is_closed).then_some(channel);
+        receiver
+    }
+
+    /// Tells present and future watchers that the value stays as it is.
+    pub(crate) fn close(&self) {
+        let mut state = self.state();
+        (state.channel, state.is_closed) = (None, true);
+    }
+
+    fn state(&self) -> MutexGuard<'_, State<T>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_watcher_sees_every_change_as_new_whenever_it_has_subscribed() {
+        let watched = Watched::new(1);
+        let early = watched.subscribe();
+        assert!(!early.has_changed().unwrap());
+        assert_eq!(watched.replace(2), 1);
+        for watcher in [early, watched.subscribe()] {
+            assert_eq!(
+                (watcher.has_changed().unwrap(), *watcher.borrow()),
+                (true, 2)
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn after_the_close_every_watcher_gets_the_last_value_and_then_the_end() {
+        let watched = Watched::new(1);
+        let early = watched.subscribe();
+        watched.replace(2);
+        watched.close();
+        for mut watcher in [early, watched.subscribe()] {
+            assert!(watcher.changed().await.is_ok());
+            assert!(watcher.changed().await.is_err());
+            assert_eq!((*watcher.borrow(), watched.get()), (2, 2));
+        }
+    }
+}
