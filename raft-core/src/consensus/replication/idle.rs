@@ -1,26 +1,96 @@
-//! Decides when a leader in a host needs no heartbeats, and no timer (`hosted`).
+//! Decides which heartbeats a leader in a host can leave out, and when it needs no timer (`hosted`).
 //!
 //! Nothing puts a leader to sleep or wakes it. After every step its timer runs exactly if it is not [idle](Leader::is_idle).
 
+use crate::consensus::effect::Effects;
 use crate::consensus::state::progress::{Progress, Replication};
 use crate::consensus::state::role::Leader;
 use crate::consensus::state::{NodeState, quorum};
 use crate::id::NodeId;
 use crate::message::Round;
 
+/// A peer whose reply is overdue gets a heartbeat after this many were withheld.
+const OVERDUE_WITHHELD_MAX: u32 = 2;
+
 impl Leader {
-    /// Whether a regular round of heartbeats has any purpose. For a lone node it always has.
-    pub(super) fn needs_round(&self, state: &NodeState) -> bool {
-        let is_served = |(peer, progress): (&NodeId, &Progress)| {
-            progress.removed_at.is_none()
-                && (state.is_down(*peer) || self.is_current(state, *peer, progress))
+    /// Sends the regular heartbeats that have a purpose. Those of a lone node all have.
+    ///
+    /// Otherwise each group whose work waits would add messages with every interval, and a host that has fallen behind would
+    /// never catch up (rule 200).
+    pub(super) fn start_regular_round(&mut self, state: &mut NodeState, out: &mut Effects) {
+        if !self.needs_round(state) {
+            return;
+        }
+        // Reads, also those by lease, count the replies to rounds.
+        let has_reads = state.config.lease_reads || self.read_quorum.rounds > 0;
+        // A lost disk gives up its vote only if the other voters have answered a round since (`check_quorum`).
+        let awaits_vote = |(peer, it): (&NodeId, &Progress)| {
+            state.membership().is_voter(*peer)
+                && self.counted_progress(state, *peer).is_none()
+                && !self.is_served(state, *peer, it)
         };
+        let asks_all =
+            has_reads || self.needs_full_round(state) || self.peers.iter().any(awaits_vote);
+        let peers = self.peers.iter();
+        let can_wait = peers.filter(|(peer, it)| !asks_all && self.can_wait(state, **peer, it));
+        let can_wait: Vec<NodeId> = can_wait.map(|(peer, _)| *peer).collect();
+        for (peer, progress) in self.peers.iter_mut() {
+            progress.heartbeats_withheld = match can_wait.contains(peer) {
+                true => progress.heartbeats_withheld.saturating_add(1),
+                false => 0,
+            };
+        }
+        if asks_all {
+            self.start_full_round(state, out);
+        } else if can_wait.len() < self.peers.iter().count() {
+            self.start_round_to(|_, peer| !can_wait.contains(&peer), state, out);
+        }
+    }
+
+    /// Whether the peer can do without this regular heartbeat. The link tells both sides that the other one is alive, and
+    /// appends tell the commit index. One heartbeat in each election timeout keeps the other facts current.
+    fn can_wait(&self, state: &NodeState, peer: NodeId, progress: &Progress) -> bool {
+        if self.is_served(state, peer, progress) {
+            return true;
+        }
+        let (config, last) = (&state.config, state.log.last().id.index);
+        let lacks_commit = state.committed == last
+            && progress.matched == last
+            && progress.informed.is_none_or(|(_, end)| end != last);
+        let recovers =
+            state.membership().is_voter(peer) && self.preferred.unable_to_lead.contains(&peer);
+        let (interval, timeout) = (config.heartbeat_interval, config.election_timeout);
+        let is_overdue = matches!(progress.state, Replication::Probe { .. })
+            || progress.is_overdue(state.now, 2 * interval, timeout);
+        let withheld = progress.heartbeats_withheld;
+        let is_due = (u32::from(withheld) + 1) * interval >= timeout
+            || withheld == u8::MAX
+            || (is_overdue && u32::from(withheld) >= OVERDUE_WITHHELD_MAX);
+        self.delegated.contains(&peer)
+            && progress.removed_at.is_none()
+            && !recovers
+            && !lacks_commit
+            && !is_due
+    }
+
+    /// Whether a regular round of heartbeats has any purpose.
+    fn needs_round(&self, state: &NodeState) -> bool {
+        let mut peers = self.peers.iter();
+        state.committed < state.log.last().id.index
+            || self.needs_full_round(state)
+            || !peers.all(|(peer, progress)| self.is_served(state, *peer, progress))
+    }
+
+    fn needs_full_round(&self, state: &NodeState) -> bool {
         state.hosting.is_none()
-            || state.committed < state.log.last().id.index
             || self.unconfirmed_reads.count() > 0
             || state.transfer.is_some()
             || state.membership().goal().is_some()
-            || !self.peers.iter().all(is_served)
+    }
+
+    fn is_served(&self, state: &NodeState, peer: NodeId, progress: &Progress) -> bool {
+        progress.removed_at.is_none()
+            && (state.is_down(peer) || self.is_current(state, peer, progress))
     }
 
     /// Whether this leader has nothing to do until its next input.

@@ -225,11 +225,11 @@ impl Leader {
         }
         let pause = self.heartbeat_pause(state);
         state.timers.set(Timer::Heartbeat, state.now + pause);
-        if self.needs_round(state) {
-            self.start_full_round(state, out);
-        }
+        self.start_regular_round(state, out);
         for progress in self.peers.values_mut() {
-            if let Replication::Probe { awaiting_reply, .. } = &mut progress.state {
+            if let Replication::Probe { awaiting_reply, .. } = &mut progress.state
+                && progress.heartbeats_withheld == 0
+            {
                 // One probe with each heartbeat, because the last one may have been lost.
                 *awaiting_reply = false;
             }
@@ -326,10 +326,19 @@ impl Leader {
 
     /// Begins a round of heartbeats to the peers that `read_quorum` has chosen, usually all.
     pub(crate) fn start_round(&mut self, state: &mut NodeState, out: &mut Effects) {
+        self.start_round_to(Self::asks, state, out);
+    }
+
+    pub(super) fn start_round_to(
+        &mut self,
+        asks: impl Fn(&Self, NodeId) -> bool,
+        state: &NodeState,
+        out: &mut Effects,
+    ) {
         self.round = Round(self.round.0 + 1);
         self.record_sent_round(state);
         self.note_informed(state);
-        let is_asked = |peer: NodeId| self.asks(peer) && !state.is_down(peer);
+        let is_asked = |peer: NodeId| asks(self, peer) && !state.is_down(peer);
         for (peer, progress) in self.peers.iter().filter(|(peer, _)| is_asked(**peer)) {
             let heartbeat = heartbeat(state, self.round, progress, state.committed);
             state.send(*peer, heartbeat, out);

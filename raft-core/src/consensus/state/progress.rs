@@ -45,6 +45,8 @@ pub(crate) struct Progress {
     /// In a host: the first round of heartbeats that told the follower that the whole log is committed, and the end of
     /// that log.
     pub(crate) informed: Option<(Round, LogIndex)>,
+    /// The number of regular heartbeats in a row that a host has made unnecessary (`idle`).
+    pub(crate) heartbeats_withheld: u8,
     /// The latest version of commands that the follower's state machine knows, according to its last reply to
     /// a heartbeat. `None` before the first reply.
     pub(crate) command_version: Option<u16>,

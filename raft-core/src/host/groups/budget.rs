@@ -228,13 +228,12 @@ impl<D: Driver> Groups<D> {
     }
 
     pub(super) fn on_disk_space(&mut self, is_full: bool, free: u64) {
-        match (self.lone, is_full) {
-            (Some(_), _) => {} // The replica says it.
-            (None, true) => tracing::warn!(
+        match is_full {
+            true => tracing::warn!(
                 free_mib = free >> 20,
                 "the disk is nearly full: free some space. Writes fail when no quorum has more than disk_reserve"
             ),
-            (None, false) => tracing::info!(free_mib = free >> 20, "the disk has room again"),
+            false => tracing::info!(free_mib = free >> 20, "the disk has room again"),
         }
         (self.disk.is_full, self.disk.free) = (is_full, free);
         self.announce();

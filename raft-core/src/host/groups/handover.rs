@@ -37,7 +37,7 @@ impl<D: Driver> Groups<D> {
 
     /// The number of transfers that the last rebalance or drain has begun, once none is left to do.
     pub fn handed_over(&self) -> Option<usize> {
-        let is_over = self.sweep.left == 0
+        let is_over = self.sweep_deadline().is_none()
             && self.pacing.waiting(Queue::Handovers) == 0
             && self.sums.handing_over == 0;
         is_over.then_some(self.sums.handovers)

@@ -264,6 +264,7 @@ impl<D: Driver> Groups<D> {
             introduced: origin.membership.as_ref().map(peers_of).unwrap_or_default(),
             ties: Vec::new(),
             has_new_members: true,
+            is_member: false,
             news: 0,
             disk_is_full: false,
             due: None,

@@ -246,7 +246,7 @@ impl<D: Driver> Groups<D> {
     /// At the end of a turn: deletes the replica if its own log has its removal. It first answers its callers.
     pub(super) fn review_membership(&mut self, hosted: &mut Hosted<D::Workers>) {
         let raft = hosted.replica.raft();
-        if !raft.membership_in_force().1.contains(self.id())
+        if !hosted.is_member
             && let Some(as_of) = raft.absent_as_of(self.id())
             && hosted.replica.applied() >= as_of.index
         {

@@ -19,8 +19,8 @@ pub(super) struct Permits {
     max: usize,
 }
 
-/// There is always at least this part of the largest number of permits.
-const LEAST_PART: usize = 8;
+/// There are at least this many permits, unless the limit is lower.
+const COUNT_MIN: usize = 128;
 /// A permit comes back promptly within this part of its lifetime.
 const PROMPT_PART: u32 = 4;
 
@@ -29,7 +29,7 @@ impl Permits {
         Self {
             held: BTreeSet::new(),
             lifetime,
-            count: max.div_ceil(LEAST_PART),
+            count: max.min(COUNT_MIN),
             max,
         }
     }
@@ -79,7 +79,7 @@ impl Permits {
     fn adapt(&mut self, was_prompt: bool) {
         self.count = match was_prompt {
             true => self.max.min(self.count.saturating_add(1)),
-            false => self.max.div_ceil(LEAST_PART).max(self.count - 1),
+            false => self.max.min(COUNT_MIN).max(self.count - 1),
         };
     }
 }
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_holder_has_one_permit_until_it_is_given_back_or_expires() {
-        let (mut permits, at) = (Permits::new(16, LIFETIME), Timestamp::from_millis);
+        let (mut permits, at) = (Permits::new(2, LIFETIME), Timestamp::from_millis);
         let [one, other] = [0, 1].map(ReplicaKey::first_at);
         let (mut of_one, mut of_other) = (None, None);
         permits.take(one, &mut of_one, at(0));
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn prompt_work_gets_more_permits_and_slow_work_fewer() {
-        let (mut permits, mut now) = (Permits::new(32, LIFETIME), Timestamp::ZERO);
+        let (mut permits, mut now) = (Permits::new(1_024, LIFETIME), Timestamp::ZERO);
         let mut round = |millis| {
             let mut holders = Vec::new();
             while permits.has_room() {
@@ -127,6 +127,6 @@ mod tests {
             holders.len()
         };
         let counts = [25, 25, 25, 25, 26, 1, 100, 100, 1].map(&mut round);
-        assert_eq!(counts, [4, 8, 16, 32, 32, 4, 8, 4, 4]);
+        assert_eq!(counts, [128, 256, 512, 1_024, 1_024, 128, 256, 128, 128]);
     }
 }

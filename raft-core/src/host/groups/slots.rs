@@ -45,6 +45,8 @@ pub(super) struct Slot<W> {
     pub(super) is_awaited: bool,
     /// Whether the replica starts again when it has stopped.
     pub(super) restarts: bool,
+    /// Whether it is among the leaders that wait in a sweep.
+    pub(super) awaits_news: bool,
     /// Set if the replica is to be deleted when it has stopped, and while it is.
     pub(super) tombstone: Option<Box<Tombstone>>,
     /// The creation's place among the campaigns.
@@ -84,6 +86,8 @@ pub(super) struct Hosted<W> {
     /// One for each other member.
     pub(super) ties: Vec<Tie>,
     pub(super) has_new_members: bool,
+    /// Whether the membership in force had this node when the ties were made.
+    pub(super) is_member: bool,
     /// The host's news that the replica has been told.
     pub(super) news: u64,
     pub(super) disk_is_full: bool,
@@ -199,6 +203,7 @@ impl<W> Slots<W> {
             is_founder: false,
             is_awaited: false,
             restarts: false,
+            awaits_news: false,
             tombstone: None,
             permit: None,
         })
@@ -234,6 +239,10 @@ impl<W> Slots<W> {
 
     pub(super) fn key_at(&self, index: usize) -> Option<ReplicaKey> {
         Some(self.slots.get(index)?.as_ref()?.key)
+    }
+
+    pub(super) fn at(&mut self, index: usize) -> Option<&mut Slot<W>> {
+        self.slots.get_mut(index)?.as_mut()
     }
 
     pub(super) fn get(&self, key: ReplicaKey) -> Option<&Slot<W>> {

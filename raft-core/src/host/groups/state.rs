@@ -108,6 +108,8 @@ pub(super) struct Sweep {
     pub(super) left: usize,
     /// The number of slots that `left` allows for.
     pub(super) slots: usize,
+    /// The slots of the leaders that it has passed, which wait for a permit. They keep their places if further news come.
+    pub(super) leaders: VecDeque<usize>,
 }
 
 /// The work that waits for its turn.

@@ -6,17 +6,22 @@
 //!
 //! A delegation thus outlasts its leader only until a notice arrives, or the generation of the link ends (rule 196).
 
+use std::collections::VecDeque;
+
 use super::driver::Driver;
-use super::slots::{Bond, Hosted, Tie};
+use super::slots::{Bond, Hosted, Slot, Tie};
 use super::state::Groups;
 use crate::consensus::RoleName;
 use crate::consensus::hosted::Contact;
 use crate::host::link::notice::Notice;
-use crate::host::status::LinkState;
+use crate::host::status::{GroupState, LinkState};
 use crate::id::{GroupId, NodeId, Term};
 use crate::membership::Peer;
 use crate::node::replica::peers::peers_of;
+use crate::node::requests::request::ReplicaKey;
 use crate::node::workers::completion::Completion;
+use crate::queue::free_if_empty;
+use crate::time::Timestamp;
 use crate::transport::Inbound;
 
 impl<D: Driver> Groups<D> {
@@ -89,7 +94,8 @@ impl<D: Driver> Groups<D> {
     /// At the end of a turn: ends the bonds that the core no longer has.
     pub(super) fn review_ties(&mut self, hosted: &mut Hosted<D::Workers>) {
         self.retie(hosted);
-        let may_invite = Self::may_invite(hosted);
+        let has_absent = hosted.ties.iter().any(|tie| tie.bond == Bond::Absent);
+        let may_invite = has_absent && Self::may_invite(hosted);
         for tie in &mut hosted.ties {
             match tie.bond {
                 Bond::Follows(_) | Bond::Leads(_)
@@ -112,6 +118,7 @@ impl<D: Driver> Groups<D> {
             return;
         }
         let (at, membership) = hosted.replica.raft().membership_in_force();
+        hosted.is_member = membership.contains(self.id());
         // A replica that catches up passes through memberships whose members and addresses may be long gone.
         let mut members = match at < hosted.since {
             true => hosted.introduced.clone(),
@@ -214,39 +221,70 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Tells the news to a slice of the replicas. It pauses while too many leaders wait for the answers to their heartbeats,
-    /// because the other host could not keep up.
+    /// Tells the news to a slice of the replicas. A leader may then send heartbeats and entries, so it needs a permit, or
+    /// the other host could not keep up. Followers never wait for that, because the news may be that their leader is lost.
     pub(super) fn continue_sweep(&mut self) {
-        if self.sweep.left == 0 {
+        if self.sweep_deadline().is_none() {
             return;
         }
-        self.pacing.rounds.expire(self.now);
         // New slots are on the way to those that are left.
         let slots = self.slots.capacity();
         self.sweep.left += slots - std::mem::replace(&mut self.sweep.slots, slots);
         for _ in 0..self.settings.slice.min(self.sweep.left) {
-            if !self.pacing.rounds.has_room() {
-                return;
-            }
             self.sweep.left -= 1;
             self.sweep.next = (self.sweep.next + 1) % slots;
-            let key = self.slots.key_at(self.sweep.next);
-            let hosted = key.and_then(|key| self.slots.get(key)?.hosted());
-            if let Some(key) = hosted.filter(|it| it.news != self.news).map(|it| it.key) {
-                self.visit(key, |groups, hosted| {
-                    if groups.awaits_followers(hosted) {
-                        (groups.pacing.rounds).take(key, &mut hosted.pace.round_permit, groups.now);
-                    }
-                });
+            let Some(slot) = self.slots.at(self.sweep.next) else {
+                continue;
+            };
+            let key = slot.key;
+            if slot.state != GroupState::Leader {
+                self.tell_if_behind(key);
+            } else if !std::mem::replace(&mut slot.awaits_news, true) {
+                self.sweep.leaders.push_back(key.index());
             }
+        }
+        self.pacing.rounds.expire(self.now);
+        for _ in 0..self.settings.slice {
+            let leaders = (self.pacing.rounds.has_room()).then_some(&mut self.sweep.leaders);
+            let Some(index) = leaders.and_then(VecDeque::pop_front) else {
+                break;
+            };
+            if let Some(slot) = self.slots.at(index) {
+                slot.awaits_news = false;
+                let key = slot.key;
+                self.tell_if_behind(key);
+            }
+        }
+        free_if_empty(&mut self.sweep.leaders);
+    }
+
+    fn tell_if_behind(&mut self, key: ReplicaKey) {
+        let hosted = self.slots.get(key).and_then(Slot::hosted);
+        if hosted.is_some_and(|it| it.news != self.news) {
+            self.visit(key, |groups, hosted| {
+                if groups.awaits_followers(hosted) {
+                    (groups.pacing.rounds).take(key, &mut hosted.pace.round_permit, groups.now);
+                }
+            });
         }
     }
 
-    /// Whether the replica leads, and a member that could delegate has not done so yet.
+    /// The time at which the sweep can go on. `None` if it is over.
+    pub(super) fn sweep_deadline(&self) -> Option<Timestamp> {
+        match self.sweep.left {
+            0 => (!self.sweep.leaders.is_empty()).then(|| self.pacing.rounds.room_at()),
+            _ => Some(Timestamp::ZERO),
+        }
+    }
+
+    /// Whether the replica leads, and a member that it reaches has not delegated or caught up yet.
     pub(super) fn awaits_followers(&self, hosted: &Hosted<D::Workers>) -> bool {
-        let is_open =
-            |tie: &Tie| tie.bond == Bond::None && self.link_state(tie.peer) == LinkState::Up;
-        hosted.replica.raft().leadership().role == RoleName::Leader
-            && hosted.ties.iter().any(is_open)
+        let raft = hosted.replica.raft();
+        let is_open = |tie: &Tie| match tie.bond {
+            Bond::None => self.link_state(tie.peer) == LinkState::Up,
+            Bond::Leads(_) => raft.members_behind().any(|it| it == tie.peer),
+            Bond::Absent | Bond::Follows(_) => false,
+        };
+        raft.leadership().role == RoleName::Leader && hosted.ties.iter().any(is_open)
     }
 }

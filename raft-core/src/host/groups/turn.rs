@@ -93,7 +93,7 @@ impl<D: Driver> Groups<D> {
             return Some(Timestamp::ZERO);
         }
         let replicas = self.deadlines.first().map(|(at, _)| *at);
-        let sweep = (self.sweep.left > 0).then(|| self.pacing.rounds.room_at());
+        let sweep = self.sweep_deadline();
         if self.lone.is_some() {
             return sweep.or(replicas);
         }

@@ -140,18 +140,10 @@ impl Replica {
     }
 
     fn on_disk_space(&mut self, is_full: bool, free: u64) {
-        if is_full {
-            log!(
-                self,
-                warn,
-                free_mib = free >> 20,
-                "the disk is nearly full: free some space. Writes fail when no quorum has more than disk_reserve"
-            );
-            self.publish(NodeEvent::DiskFull { free });
-        } else {
-            log!(self, info, free_mib = free >> 20, "the disk has room again");
-            self.publish(NodeEvent::DiskHasRoom { free });
-        }
+        self.publish(match is_full {
+            true => NodeEvent::DiskFull { free },
+            false => NodeEvent::DiskHasRoom { free },
+        });
         self.retention.disk_is_full = is_full;
         self.push_event(Event::DiskSpaceChanged { is_full });
     }

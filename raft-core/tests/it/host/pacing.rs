@@ -1,14 +1,16 @@
 //! Events that concern many groups at once.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use raft_core::consensus::RoleName;
-use raft_core::host::HostEvent;
+use raft_core::host::{GroupState, HostEvent};
+use raft_core::message::{Body, Message};
 use tokio::time::{Instant, sleep};
 
-use super::support::{Hosts, TIMEOUT};
-use crate::node::support::soon;
+use super::support::{Hosts, TIMEOUT, group};
+use crate::node::support::{id, members, soon, succeeds};
 
 #[tokio::test(start_paused = true)]
 async fn a_cut_between_the_leader_and_one_follower_costs_only_the_rate_of_retries() {
@@ -129,4 +131,70 @@ async fn a_host_that_returns_with_every_group_behind_catches_up_while_writes_go_
     hosts.become_idle().await;
     let counts = hosts.counts(1).await;
     assert_eq!((counts.leader, counts.behind), (12, 0));
+}
+
+/// Loses the appends to host 3. Returns the heartbeats that are sent from now on.
+fn keep_host_3_behind(hosts: &Hosts) -> Arc<Mutex<Vec<Message>>> {
+    let heartbeats = Arc::new(Mutex::new(Vec::new()));
+    let sent = Arc::clone(&heartbeats);
+    hosts.network.lose_when(move |message| {
+        if matches!(message.body, Body::Heartbeat { .. }) {
+            sent.lock().unwrap().push(message.clone());
+        }
+        message.to == id(3) && matches!(message.body, Body::Append { .. })
+    });
+    heartbeats
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_waits_for_a_follower_adds_few_heartbeats() {
+    let hosts = Hosts::with_groups(3, 1).await;
+    let heartbeats = keep_host_3_behind(&hosts);
+    hosts.write(1..=1, 0..1).await;
+    // These are 60 heartbeat intervals.
+    sleep(10 * TIMEOUT).await;
+    let sent = heartbeats.lock().unwrap().clone();
+    let [current, behind] = [2, 3].map(|to| sent.iter().filter(|it| it.to == id(to)).count());
+    assert_eq!(current, 1);
+    assert!((10..=20).contains(&behind), "{behind}");
+    hosts.network.heal();
+    hosts.holds(3, 1, 0..1).await;
+}
+
+/// Host 3 has missed a write to each of 40 groups of host 1, and is down. Host 2 leads group 41, which it shares with host 1.
+async fn with_host_3_behind() -> Hosts {
+    let mut hosts = Hosts::unstarted(3);
+    hosts.limits.campaigns_max = 2;
+    let mut hosts = hosts.and_groups(40).await;
+    succeeds(hosts.host(2).create(group(41), members(2)).into_future()).await;
+    hosts.crash(3).await;
+    hosts.write(1..=40, 0..1).await;
+    hosts.become_idle().await;
+    hosts
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_returns_is_sent_further_groups_only_as_it_catches_up() {
+    let mut hosts = with_host_3_behind().await;
+    let heartbeats = keep_host_3_behind(&hosts);
+    hosts.start(3).await;
+    sleep(TIMEOUT * 3 / 4).await;
+    let sent = heartbeats.lock().unwrap().clone();
+    assert_eq!(BTreeSet::from_iter(sent.iter().map(|it| it.group)).len(), 2);
+    hosts.network.heal();
+    for number in 1..=40 {
+        hosts.holds(3, number, 0..1).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leaders_that_wait_for_a_returning_host_delay_no_failover() {
+    let mut hosts = with_host_3_behind().await;
+    keep_host_3_behind(&hosts);
+    hosts.start(3).await;
+    sleep(TIMEOUT / 2).await;
+    assert_eq!(hosts.state(1, 41).await, Some(GroupState::Follower));
+    hosts.network.isolate(2);
+    sleep(4 * TIMEOUT).await;
+    assert_eq!(hosts.state(1, 41).await, Some(GroupState::Leaderless));
 }
