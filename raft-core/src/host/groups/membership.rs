@@ -76,13 +76,18 @@ impl<D: Driver> Groups<D> {
     /// Answers `peer`, which has sent something for a group that does not run here.
     pub(super) fn say_unknown(&mut self, peer: NodeId, group: GroupId) {
         let slot = self.slots.key_of(group).and_then(|key| self.slots.get(key));
-        let is_starting =
-            slot.is_some_and(|it| matches!(it.stage, Stage::Queued | Stage::Starting(_)));
-        // The next message asks again.
+        let destruction = self.destruction(group);
+        // An invitation would be dropped now, and repeated only much later. The next message asks again.
+        let is_changing = slot.is_some_and(|it| match it.stage {
+            Stage::Queued | Stage::Starting(_) => true,
+            Stage::Running(_) | Stage::Stopped(_) => false,
+            Stage::Closing(..) | Stage::Erasing | Stage::DeletingMachine | Stage::Completing(_) => {
+                it.tombstone.is_some() && destruction.is_none()
+            }
+        });
         let backlog = self.neighbors.get(&peer).map(|it| it.link.backlog());
-        if !is_starting && backlog.is_some_and(|it| it < self.settings.notices_max) {
-            let notice = self.destruction(group).unwrap_or(Notice::Unknown);
-            self.notify(peer, group, notice);
+        if !is_changing && backlog.is_some_and(|it| it < self.settings.notices_max) {
+            self.notify(peer, group, destruction.unwrap_or(Notice::Unknown));
         }
     }
 

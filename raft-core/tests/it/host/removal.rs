@@ -102,13 +102,15 @@ async fn nothing_of_a_deleted_replica_reaches_the_next_one() {
     let host = hosts.host(3).clone();
     let discarded = tokio::spawn(async move { host.discard(group(1)).await });
     sleep(15 * TIMEOUT).await;
-    // The former machine still applies its commands, though the leader has asked for a new replica.
+    // The former machine still applies its commands, though the leader keeps sending to the replica.
     assert_eq!(hosts.books[&3].calls(1), ["open"]);
     gate.open();
     succeeds(discarded).await.unwrap();
+    // The new one does not wait for a repeated invitation.
+    sleep(TIMEOUT).await;
+    assert_eq!(hosts.books[&3].calls(1), ["open", "delete", "open"]);
     hosts.write(1..=1, 3..5).await;
     hosts.holds(3, 1, 0..5).await;
-    assert_eq!(hosts.books[&3].calls(1), ["open", "delete", "open"]);
     let next = hosts.node(3, 1);
     assert_ne!(next.identity().incarnation, former.identity().incarnation);
     let error = fails(former.propose("late")).await;
