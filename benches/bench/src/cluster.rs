@@ -35,6 +35,8 @@ pub(super) struct Shape {
     pub(super) config: Config,
     /// The size of the state machine's snapshots.
     pub(super) state_bytes: u64,
+    /// Whether nodes on sockets run on the runtime of their callers.
+    pub(super) shares_runtime: bool,
 }
 
 /// The nodes, and the values that must exist as long as they run.
@@ -76,6 +78,7 @@ impl Shape {
             nodes,
             config,
             state_bytes: 8,
+            shares_runtime: false,
         }
     }
 
@@ -152,6 +155,7 @@ impl Cluster {
                 Node::builder(id, stores, self.network.transport(id), machine)
                     .runtime(runtime.unwrap_or_else(Handle::current))
             }
+            true if self.shape.shares_runtime => place.on_sockets()?.runtime(Handle::current()),
             true => place.on_sockets()?,
         };
         let node = place.start(builder).await?;

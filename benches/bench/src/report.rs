@@ -319,7 +319,8 @@ impl Report {
                 let median = |figure| line.spread(figure).median;
                 let (rate, p99) = (median(Figure::Rate), median(Figure::P99) / 1e3);
                 let rows = tables.entry((nodes, payload)).or_default();
-                let cells = rows.entry((setting.name(), line.name())).or_default();
+                let row = (setting.name(), line.subject.kind.as_str(), line.name());
+                let cells = rows.entry(row).or_default();
                 cells.insert(writers, format!("{} ({})", short(rate), short(p99)));
             }
         }
@@ -335,8 +336,9 @@ impl Report {
                 write!(f, " {} writer{plural} |", thousands((**writers).into()))?;
             }
             writeln!(f, "\n|---|---|{}", "--:|".repeat(columns.len()))?;
-            for ((setting, library), cells) in &rows {
-                write!(f, "| `{setting}` | {library} |")?;
+            for ((setting, kind, library), cells) in &rows {
+                let comma = if kind.is_empty() { "" } else { ", " };
+                write!(f, "| `{setting}`{comma}{kind} | {library} |")?;
                 for writers in &columns {
                     write!(f, " {} |", cells.get(*writers).map_or("", String::as_str))?;
                 }

@@ -49,6 +49,15 @@ pub(super) fn subjects(options: &BenchOptions) -> Vec<Subject> {
             }
         }
     }
+    // The Go libraries run all nodes and the writer on one scheduler. That matters most to a single writer.
+    let is_compared = |it: &&Subject| {
+        options.peers && it.load == Load::Callers(1) && it.setting.has_network() && !it.processes
+    };
+    let shared = subjects.iter().filter(is_compared).map(|it| Subject {
+        kind: SHARED_RUNTIME.to_owned(),
+        ..it.clone()
+    });
+    subjects.extend(Vec::from_iter(shared));
     if !options.work.contains(&Work::All) {
         return subjects;
     }
@@ -73,7 +82,10 @@ pub(super) async fn measure_writes(
     subject: &Subject,
     options: &BenchOptions,
 ) -> Result<Measured, Failure> {
-    let shape = Shape::new(subject.setting, subject.nodes, options);
+    let shape = Shape {
+        shares_runtime: subject.kind == SHARED_RUNTIME,
+        ..Shape::new(subject.setting, subject.nodes, options)
+    };
     let (cluster, processes) = match subject.processes && subject.nodes > 1 {
         true => start_processes(shape).await?,
         false => (Cluster::start(shape).await?, Vec::new()),
@@ -147,6 +159,8 @@ impl Operation for Write {
     }
 }
 
+/// The kind of writes for which the nodes have no threads of their own.
+const SHARED_RUNTIME: &str = "nodes on the caller's runtime";
 const AGE_SNAPSHOTS: u64 = 6;
 const WRITERS: [u16; 5] = [1, 16, 64, 256, 1024];
 /// The settings in which everything is measured also with other payloads and larger groups.
