@@ -284,7 +284,12 @@ async fn two_survivors_recover_one_group(kind: StoreKind) {
 
     // Host 3 is empty, and host 4 still has its replica of the old epoch.
     let hosts = place.start(&[1, 2, 3, 4]).await;
-    hosts[3].discard(GroupId::new(7)).await.unwrap();
+    // To destroy that replica leaves the recovered group alone.
+    let deleted = match kind {
+        StoreKind::Wal => hosts[3].destroy(GroupId::new(7)).await,
+        _ => hosts[3].discard(GroupId::new(7)).await,
+    };
+    deleted.unwrap();
     let add = async || {
         for host in &hosts[..2] {
             let change = MembershipChange::new()

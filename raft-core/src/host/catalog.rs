@@ -228,7 +228,9 @@ impl Tombstone {
             }
             Cause::Discarded => true,
             // A replica that was destroyed before its bootstrap could not tell the group.
-            Cause::Destroyed => is_different_group && self.founding.is_none(),
+            Cause::Destroyed if is_different_group => self.founding.is_none(),
+            // Only a replica that a recovery had abandoned was destroyed.
+            Cause::Destroyed => origin.epoch > self.epoch,
         }
     }
 }
@@ -374,6 +376,7 @@ mod tests {
         assert!(!admits(removed, 0, log_id(9, 9)));
         assert!(admits(removed, 1, log_id(4, 6)) && admits(removed, 2, INITIAL));
         assert!(admits(Cause::Discarded, 0, INITIAL));
-        assert!(!admits(Cause::Destroyed, 9, log_id(9, 9)));
+        assert!(!admits(Cause::Destroyed, 1, log_id(9, 9)));
+        assert!(admits(Cause::Destroyed, 2, log_id(9, 9)));
     }
 }

@@ -365,7 +365,7 @@ impl<D: Driver> Groups<D> {
                 self.notify(
                     tie.peer,
                     hosted.group,
-                    Notice::Destroyed(tombstone.founding),
+                    Notice::Destroyed(tombstone.founding, tombstone.epoch),
                 );
             }
             self.untie(hosted.group, tie);

@@ -123,7 +123,7 @@ impl<D: Driver> Groups<D> {
                 epoch,
                 as_of,
             } => self.on_removed(group, founding, epoch, as_of),
-            Notice::Destroyed(founding) => self.on_destroyed(from, group, founding),
+            Notice::Destroyed(founding, epoch) => self.on_destroyed(from, group, founding, epoch),
         }
     }
 

@@ -97,7 +97,8 @@ impl<D: Driver> Groups<D> {
             Some(key) => self.slots.get(key)?.tombstone.as_deref()?,
             None => self.tombstones.get(&group)?,
         };
-        (tombstone.cause == Cause::Destroyed).then_some(Notice::Destroyed(tombstone.founding))
+        (tombstone.cause == Cause::Destroyed)
+            .then_some(Notice::Destroyed(tombstone.founding, tombstone.epoch))
     }
 
     pub(super) fn on_unknown(&mut self, from: NodeId, group: GroupId) {
@@ -282,15 +283,25 @@ impl<D: Driver> Groups<D> {
         from: NodeId,
         group: GroupId,
         founding: Option<FoundingId>,
+        epoch: RecoveryEpoch,
     ) {
         let Some(key) = self.slots.key_of(group) else {
             return;
         };
         match self.tombstone_of(key, Cause::Destroyed) {
-            Some(own) if own.founding.is_none_or(|own| Some(own) == founding) => {
-                self.delete(key, Tombstone { founding, ..own });
+            Some(own)
+                if own.founding.is_none_or(|own| Some(own) == founding) && own.epoch <= epoch =>
+            {
+                self.delete(
+                    key,
+                    Tombstone {
+                        founding,
+                        epoch,
+                        ..own
+                    },
+                );
             }
-            // The tombstone is that of a different group.
+            // The tombstone is that of a different group, or of a replica that a recovery has abandoned.
             Some(_) | None => self.on_unknown(from, group),
         }
     }

@@ -49,8 +49,8 @@ pub(crate) enum Notice {
         epoch: RecoveryEpoch,
         as_of: LogId,
     },
-    /// The group with this bootstrap id was destroyed.
-    Destroyed(Option<FoundingId>),
+    /// The group with this bootstrap id was destroyed, in this recovery epoch.
+    Destroyed(Option<FoundingId>, RecoveryEpoch),
 }
 
 const WHAT: &str = "host heartbeat";

@@ -324,8 +324,8 @@ fn every_notice() -> HostHeartbeat {
             epoch: RecoveryEpoch::new(13),
             as_of: log_id(14, 15),
         },
-        Notice::Destroyed(founding),
-        Notice::Destroyed(None),
+        Notice::Destroyed(founding, RecoveryEpoch::new(16)),
+        Notice::Destroyed(None, RecoveryEpoch::new(17)),
     ];
     HostHeartbeat {
         boot: 0x0807_0605_0403_0201,
@@ -355,8 +355,8 @@ fn the_bytes_of_a_heartbeat_are_those_of_protocol_4() {
         "250000000000000004000000",
         "260000000000000005000000",
         "2700000000000000060000000108090a0b0c0d0e0f0d000000000000000e000000000000000f00000000000000",
-        "2800000000000000070000000108090a0b0c0d0e0f",
-        "29000000000000000700000000",
+        "2800000000000000070000000108090a0b0c0d0e0f1000000000000000",
+        "290000000000000007000000001100000000000000",
         "010001",
     ];
     assert_eq!(hex(&encoded), expected.concat());
