@@ -1,6 +1,9 @@
 //! A group with two builds of the library: this one, and that of the last release (`scripts/released` has
 //! its commit). An upgrade has such a group for a while.
 
+#[cfg(all(feature = "wal", unix))]
+mod to_hosts;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -107,7 +110,9 @@ fn released() -> PathBuf {
         assert!(text.contains(version));
         let own_version = format!("\"0.0.0-r{commit}\"");
         fs::write(manifest, text.replace(version, &own_version)).unwrap();
-        fs::rename(unpacked.keep(), &sources).unwrap();
+        // A different test may have been faster.
+        let renamed = fs::rename(unpacked.path(), &sources);
+        assert!(sources.exists(), "{renamed:?}");
     }
     build(&sources, temporary.parent().unwrap())
 }
@@ -125,6 +130,8 @@ fn build(sources: &Path, target: &Path) -> PathBuf {
         cargo.args(["--workspace", "--all-features"]);
     } else {
         cargo.args(["--package", "raft-examples"]);
+        cargo.args(cfg!(feature = "redb").then_some("--features=redb"));
+        cargo.args(cfg!(feature = "quic").then_some("--features=quic"));
     }
     let profile = match cfg!(debug_assertions) {
         true => "debug",
