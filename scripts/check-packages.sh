@@ -40,6 +40,8 @@ step_contents() {
     pictures="$(find "$package" -type f | grep -iE '\.(png|jpe?g|gif|svg|webp)$' || true)"
     [ -z "$pictures" ] || fail "$name contains pictures: exclude them in its manifest: $pictures"
   done
+  # Cargo only warns of a program that a manifest excludes, and `verify` would not build it.
+  diff <(ls examples/src/bin) <(ls "$work/crates/raft-examples-$version/src/bin") || fail "raft-examples lacks a program"
 }
 
 # The README's dependency lines.

@@ -11,6 +11,7 @@ pub mod cli;
 pub mod client;
 pub mod demo;
 pub mod kv;
+pub mod linearizability;
 pub mod local;
 pub mod server;
 mod sync;

@@ -7,13 +7,8 @@ use bytes::Bytes;
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::id::LogId;
 
+use crate::linearizability::{Moment, Value};
 use crate::sync::lock;
-
-/// A position in the order of all actions of the clients.
-pub(super) type Moment = u64;
-
-/// The value of a write. No two writes have the same.
-pub(super) type Value = u64;
 
 /// The operations so far, and a clock that returns each moment once. All clients share it.
 #[derive(Debug)]

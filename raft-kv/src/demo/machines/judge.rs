@@ -8,8 +8,8 @@ use raft_admin::failure::Failure;
 use raft_admin::terminal::{Table, thousands};
 use raft_core::id::LogId;
 
-use super::history::{Moment, Operation, Told, Value};
-use super::registers::Register;
+use super::history::{Operation, Told};
+use crate::linearizability::{Moment, Register, Value};
 
 /// A recovery on a node that may lack some committed entries.
 #[derive(Clone, Copy, Debug)]

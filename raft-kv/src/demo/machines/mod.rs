@@ -6,7 +6,6 @@ mod history;
 mod judge;
 mod load;
 mod operator;
-mod registers;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

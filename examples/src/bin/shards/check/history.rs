@@ -4,16 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use raft_admin::failure::{Failure, OrFail};
+use raft_kv::linearizability::{Moment, Register, Value};
 
 use super::super::store::api::Error;
 use super::super::store::client::{Client, Hosts};
 use super::super::store::range::Key;
-use super::registers::Register;
-
-/// A position in the order of all calls and answers.
-pub(super) type Moment = u64;
-/// The value of a write. No two writes have the same.
-pub(super) type Value = u64;
 
 #[derive(Default)]
 pub(crate) struct History {

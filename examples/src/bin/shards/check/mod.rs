@@ -2,6 +2,3 @@
 
 pub(crate) mod history;
 pub(crate) mod load;
-// The linearizability checker of `kv demo machines`.
-#[path = "../../../../../raft-kv/src/demo/machines/registers.rs"]
-mod registers;

@@ -12,11 +12,15 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::history::{Moment, Value};
+/// A position in the order of all calls and answers, from 1.
+pub type Moment = u64;
+
+/// The value of a write. No two writes may have the same.
+pub type Value = u64;
 
 /// A history of one register. It begins without a value.
 #[derive(Debug, Default)]
-pub(super) struct Register {
+pub struct Register {
     /// `None` is the time before the first write.
     values: BTreeMap<Option<Value>, Stretch>,
 }
@@ -36,13 +40,15 @@ struct Stretch {
 
 /// The reason why a history is not linearizable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Violation {
+#[non_exhaustive]
+pub enum Violation {
     /// A value was read that was never written, or not yet.
     NotWritten(Value),
     /// The register had one value before and after a time in which it must have had another.
     Contradiction {
         /// The value before and after. `None`: it had no value.
         held: Option<Value>,
+        /// The value in between.
         other: Option<Value>,
     },
 }
@@ -50,21 +56,22 @@ pub(super) enum Violation {
 impl Register {
     /// Adds a write. `ended` is `None` if its outcome is unknown, because it may then take effect at any
     /// later time.
-    pub(super) fn write(&mut self, value: Value, began: Moment, ended: Option<Moment>) {
+    pub fn write(&mut self, value: Value, began: Moment, ended: Option<Moment>) {
         let stretch = self.stretch(Some(value));
         stretch.write_began = Some(began);
         stretch.is_acknowledged = ended.is_some();
         stretch.cover(began, ended.unwrap_or(Moment::MAX));
     }
 
-    pub(super) fn read(&mut self, value: Option<Value>, began: Moment, ended: Moment) {
+    /// Adds a read that was answered. `None` is the result of a register without a value.
+    pub fn read(&mut self, value: Option<Value>, began: Moment, ended: Moment) {
         let stretch = self.stretch(value);
         stretch.is_read = true;
         stretch.cover(began, ended);
     }
 
     /// The contradictions to every possible order of the operations.
-    pub(super) fn violations(&self) -> Vec<Violation> {
+    pub fn violations(&self) -> Vec<Violation> {
         let mut violations = Vec::new();
         let (mut held, mut brief) = (Vec::new(), Vec::new());
         for (value, stretch) in &self.values {
