@@ -14,8 +14,19 @@ use axum::routing::get;
 const POLICY: &str =
     "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'; form-action 'none'";
 
-pub(super) const OF_GROUP: &str = include_str!("index.html");
-pub(super) const OF_HOST: &str = include_str!("host.html");
+/// A page between the parts that all pages share.
+macro_rules! page {
+    ($file:literal) => {
+        concat!(
+            include_str!("start.html"),
+            include_str!($file),
+            include_str!("end.html")
+        )
+    };
+}
+
+pub(super) const OF_GROUP: &str = page!("index.html");
+pub(super) const OF_HOST: &str = page!("host.html");
 
 /// Serves the page `html`. Needs no permission, because the files tell nothing about the group.
 pub(super) fn routes<S: Clone + Send + Sync + 'static>(html: &'static str) -> Router<S> {
