@@ -46,12 +46,19 @@ impl HostHealth {
         let reports = hosts.iter().flat_map(|host| &host.report);
         let (mut troubles, answering) =
             (Vec::new(), Vec::from_iter(reports.clone().map(|it| it.id)));
+        let is_lone = |id| {
+            let mut peers = reports.clone().flat_map(|it| &it.peers);
+            peers.any(|peer| peer.id == id && peer.link == "lone")
+        };
         for HostView {
             id, report, error, ..
         } in hosts
         {
             match report {
                 Some(report) => troubles.extend(troubles_of(report, &answering)),
+                None if is_lone(*id) => troubles.push(format!(
+                    "node {id} is still a lone node: see `status --group ID`, and turn it into a host"
+                )),
                 None => troubles.push(format!(
                     "host {id} does not answer ({}): start it, or use `replace {id} NEW`",
                     error.as_deref().unwrap_or_default()
@@ -129,5 +136,38 @@ impl fmt::Display for HostHealth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.summary)?;
         (self.troubles.iter()).try_for_each(|trouble| write!(f, "\n  {trouble}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::PeerReport;
+
+    #[test]
+    fn a_lone_node_is_not_taken_for_a_dead_host() {
+        let peers = [(2, "lone"), (3, "down")].map(|(id, link)| PeerReport {
+            id,
+            link: link.into(),
+            ..PeerReport::default()
+        });
+        let mut hosts = [1, 2, 3].map(|id| HostView {
+            id,
+            ..HostView::default()
+        });
+        hosts[0].report = Some(HostReport {
+            id: 1,
+            peers: peers.into(),
+            ..HostReport::default()
+        });
+        let troubles = HostsReport::new(hosts.into()).health.troubles;
+        assert!(
+            troubles[0].starts_with("node 2 is still a lone node"),
+            "{troubles:?}"
+        );
+        assert!(
+            troubles[1].starts_with("host 3 does not answer"),
+            "{troubles:?}"
+        );
     }
 }
