@@ -78,7 +78,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             complain(format_args!("raftctl: {failure}"));
-            ExitCode::FAILURE
+            failure.exit_code()
         }
     }
 }

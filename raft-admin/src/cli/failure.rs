@@ -1,12 +1,16 @@
 //! The error type of the programs: a text for the person who started them.
 
 use std::error::Error;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
+use std::process::ExitCode;
 
 /// The reason why a program failed, with the remedy.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Failure(String);
+#[derive(thiserror::Error)]
+#[error("{text}")]
+pub struct Failure {
+    text: String,
+    code: u8,
+}
 
 /// Turns an error into a [`Failure`] that names the attempted action.
 pub trait OrFail<T> {
@@ -20,7 +24,19 @@ pub trait OrFail<T> {
 impl Failure {
     /// A failure with this text.
     pub fn new(text: impl Into<String>) -> Self {
-        Self(text.into())
+        let text = text.into();
+        Self { text, code: 1 }
+    }
+
+    /// A mistake in the command line that its parser cannot find.
+    #[cfg(feature = "client")]
+    pub(crate) fn of_usage(text: String) -> Self {
+        Self { text, code: 2 }
+    }
+
+    /// The exit code for a program that ends with this failure: 2 for an invalid command line, otherwise 1.
+    pub fn exit_code(&self) -> ExitCode {
+        self.code.into()
     }
 
     /// A failure because of `error`. It contains every cause once.
@@ -35,13 +51,20 @@ impl Failure {
             }
             cause = error.source();
         }
-        Self(text)
+        Self::new(text)
+    }
+}
+
+/// A `main` that returns the failure prints this.
+impl fmt::Debug for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Failure").field(&self.text).finish()
     }
 }
 
 impl<T, E: Error> OrFail<T> for Result<T, E> {
     fn or_fail(self, attempt: impl FnOnce() -> String) -> Result<T, Failure> {
-        self.map_err(|error| Failure(format!("{}: {}", attempt(), Failure::of(&error))))
+        self.map_err(|error| Failure::new(format!("{}: {}", attempt(), Failure::of(&error))))
     }
 }
 

@@ -24,4 +24,5 @@ mod online;
 mod raftctl;
 mod salvage;
 mod scheduled_backups;
+mod usage;
 mod watching;

@@ -99,7 +99,7 @@ impl Log {
                 }
                 LogFormat::Json => tracing::error!("{failure}"),
             }
-            ExitCode::FAILURE
+            failure.exit_code()
         })
     }
 }

@@ -225,9 +225,11 @@ impl OnlineCommand {
             return self.carry_out_on_hosts(session, unchanged_since).await;
         }
         match self {
-            Self::Replace { new, address, .. } if address.is_empty() => Err(Failure::new(format!(
-                "nothing was done: add the address of node {new}, HOST:PORT. It is optional only for a host that answers"
-            ))),
+            Self::Replace { new, address, .. } if address.is_empty() => {
+                Err(Failure::of_usage(format!(
+                    "nothing was done: add the address of node {new}, HOST:PORT. It is optional only for a host that answers"
+                )))
+            }
             Self::Status { .. } if session.overrides().watch => status::watch(session).await,
             Self::Status { .. } => status::show(session).await,
             Self::Drain { id, .. } => actions::drain(session, *id).await,
