@@ -1,6 +1,7 @@
 //! The operator's pages in `docs`: their shell examples run, and their tables match the code.
 
 mod configuration;
+mod host_openapi;
 mod messages;
 mod openapi;
 mod routes;

@@ -1,6 +1,6 @@
 //! The format of a backup file: one line of JSON, and after it the bytes that the state machine wrote.
 //!
-//! The line has the version `format`, the fields of [`Header`], and last `line_checksum`: the CRC-32C of the bytes
+//! The line has the version `format`, the fields of [`Header`], on a host those of [`Hosted`], and last `line_checksum`: the CRC-32C of the bytes
 //! before that field's comma, as eight hexadecimal digits. A line without a version has format 1. Readers ignore
 //! unknown fields, and only `cluster` and `snapshot` are required.
 
@@ -29,6 +29,14 @@ pub(crate) struct Header {
     pub(crate) scheduled_as: Option<String>,
 }
 
+/// The group of a host that a backup was taken of. With these, an operator can create the group again.
+#[cfg(feature = "server")]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Hosted {
+    pub(crate) group: u64,
+    pub(crate) label: String,
+}
+
 /// The fields that are read before the others.
 #[derive(Deserialize)]
 struct Envelope {
@@ -54,15 +62,21 @@ pub(crate) struct Verifier {
 impl Header {
     /// The bytes before those of the state machine.
     #[cfg(feature = "server")]
-    pub(crate) fn to_line(&self) -> io::Result<Vec<u8>> {
+    pub(crate) fn to_line(&self, hosted: Option<&Hosted>) -> io::Result<Vec<u8>> {
         #[derive(Serialize)]
         struct Versioned<'a> {
             format: u64,
             #[serde(flatten)]
             header: &'a Header,
+            #[serde(flatten)]
+            hosted: Option<&'a Hosted>,
         }
         let (format, header) = (FORMAT, self);
-        let mut line = serde_json::to_vec(&Versioned { format, header })?;
+        let mut line = serde_json::to_vec(&Versioned {
+            format,
+            header,
+            hosted,
+        })?;
         line.pop(); // The closing brace.
         line.extend(ending(&line).bytes());
         match line.len() <= LINE_BYTES_MAX {
@@ -135,6 +149,12 @@ impl Verifier {
         self.header.as_ref()
     }
 
+    /// The group in the first line. `None` until that is complete, and for the backup of a lone node.
+    #[cfg(feature = "client")]
+    pub(crate) fn hosted(&self) -> Option<Hosted> {
+        serde_json::from_slice(&self.line).ok()
+    }
+
     /// Checks that the file is complete and intact.
     pub(crate) fn finish(self) -> io::Result<Header> {
         let header = self.header.map_or_else(|| Header::parse(&self.line), Ok)?;
@@ -198,13 +218,28 @@ pub(super) mod tests {
 
     #[test]
     fn files_with_and_without_a_line_checksum_are_read_in_pieces_of_any_size() {
-        let written = String::from_utf8(header().to_line().unwrap()).unwrap();
+        let written = String::from_utf8(header().to_line(None).unwrap()).unwrap();
         assert_eq!(written, format!("{CURRENT}\n"));
         for line in [OLDEST, CURRENT] {
             for piece_bytes in [1, 7, line.len(), line.len() + 1, usize::MAX] {
                 assert_eq!(verified(&file(line), piece_bytes).unwrap(), header());
             }
         }
+    }
+
+    #[test]
+    #[cfg(feature = "client")]
+    fn the_group_of_a_host_adds_fields_that_a_released_reader_ignores() {
+        let (group, label) = (7, "a\"b".to_owned());
+        let line = header().to_line(Some(&Hosted { group, label })).unwrap();
+        let text = String::from_utf8(line.clone()).unwrap();
+        assert!(text.starts_with(CURRENT.split_once("\"line_checksum").unwrap().0));
+        assert!(text.contains(r#","group":7,"label":"a\"b","line_checksum""#));
+        serde_json::from_str::<raft_core::node::BackupMeta>(&text).unwrap();
+        let mut verifier = Verifier::default();
+        verifier.add(&[&line, STATE].concat()).unwrap();
+        assert_eq!(verifier.hosted().unwrap().label, "a\"b");
+        assert_eq!(verifier.finish().unwrap(), header());
     }
 
     #[test]

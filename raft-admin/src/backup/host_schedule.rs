@@ -33,6 +33,8 @@ pub(crate) struct HostSchedule {
     led: BTreeMap<GroupId, Led>,
     /// The group after which the next round begins, so that groups which keep failing do not starve the later ones.
     after: Option<GroupId>,
+    /// Whether a recovery has continued a group without this host.
+    pub(crate) is_given_up: Box<dyn Fn(GroupId) -> bool + Send + Sync>,
 }
 
 struct Led {
@@ -59,6 +61,7 @@ impl HostSchedule {
             cluster_name,
             led: BTreeMap::new(),
             after: None,
+            is_given_up: Box::new(|_| false),
         })
     }
 
@@ -80,7 +83,7 @@ impl HostSchedule {
             let mut known = self.take_known(page.next);
             let jobs = nodes.into_iter().map(|node| {
                 let led = known.remove(&node.identity().group);
-                self.back_up(node, led, &now)
+                self.back_up(host, node, led, &now)
             });
             let jobs: Vec<_> = jobs.collect();
             let results: Vec<_> = iter(jobs).buffer_unordered(BACKUPS_MAX).collect().await;
@@ -111,6 +114,7 @@ impl HostSchedule {
     /// The result tells whether a file was written.
     async fn back_up(
         &self,
+        host: &Host,
         node: Node,
         led: Option<Led>,
         now: &(impl Fn() -> u64 + Sync),
@@ -124,7 +128,7 @@ impl HostSchedule {
             return (identity.group, led, Ok(false));
         }
         let within = every.max(BACKUP_WITHIN_MIN);
-        let work = Box::pin(self.back_up_changes(&node, &mut led.archive, now));
+        let work = Box::pin(self.back_up_changes(host, &node, &mut led.archive, now));
         let late = |_| Err(io::Error::other(format!("it took more than {within:?}")));
         let result = timeout(within, work).await.unwrap_or_else(late);
         led.done_in = interval.filter(|_| result.is_ok());
@@ -148,15 +152,21 @@ impl HostSchedule {
 
     async fn back_up_changes(
         &self,
+        host: &Host,
         node: &Node,
         archive: &mut Archive,
         now: u64,
     ) -> io::Result<bool> {
+        if (self.is_given_up)(node.identity().group) {
+            return Err(io::Error::other(
+                "a recovery has given this replica up, so its state is not the group's: discard the replica",
+            ));
+        }
         // A new leader's own commit index may lack writes that were acknowledged.
         let committed = node.read_barrier(ReadMode::Linearizable).await;
         let committed = committed.map_err(io::Error::other)?.get();
         let source = async {
-            let source = Source::of(node, self.cluster_name.clone()).await;
+            let source = Source::of(node, Some(host), self.cluster_name.clone()).await;
             source.map_err(io::Error::other)
         };
         let written = archive.back_up_changes(now, committed, source).await?;

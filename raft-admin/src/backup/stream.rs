@@ -7,7 +7,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, try_unfold};
 use tokio::task::spawn_blocking;
 
-use super::file::Header;
+use super::file::{Header, Hosted};
 
 const PIECE_BYTES: usize = 256 << 10;
 
@@ -23,8 +23,12 @@ pub(crate) struct BackupStream {
 
 impl BackupStream {
     /// The file with this header and these bytes of the state machine.
-    pub(crate) fn new(header: &Header, state: impl Read + Send + 'static) -> io::Result<Self> {
-        let line = header.to_line()?;
+    pub(crate) fn new(
+        header: &Header,
+        hosted: Option<&Hosted>,
+        state: impl Read + Send + 'static,
+    ) -> io::Result<Self> {
+        let line = header.to_line(hosted)?;
         Ok(Self {
             length: (line.len() as u64).saturating_add(header.backup.snapshot.size),
             pieces: pieces(Cursor::new(line).chain(state)),

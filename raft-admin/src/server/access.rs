@@ -284,7 +284,7 @@ fn check_site(right: Right, request: &Request) -> Result<(), Problem> {
 
 /// Browsers send `Origin` with every request that changes something, but not with the `GET` of a link or an image. For
 /// that they send `Sec-Fetch-Site`, and older ones only `Referer`.
-fn is_of_another_site(request: &Request) -> bool {
+pub(super) fn is_of_another_site(request: &Request) -> bool {
     let headers = request.headers();
     // An authority is HOST:PORT, and compares without regard to case.
     let authority = |name: &HeaderName| url(headers.get(name))?.into_parts().authority;

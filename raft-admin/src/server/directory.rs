@@ -1,19 +1,18 @@
-//! The URLs of the nodes' admin APIs, as far as this node knows them, and the recovery epochs that they announce.
+//! The URLs of the nodes' admin APIs, as far as this node knows them.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::http::Uri;
 use raft_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
-use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-use crate::api::{NodeReport, now};
+use crate::api::now;
 use crate::http::host_and_port;
 
 /// The known URLs.
@@ -24,14 +23,7 @@ pub(super) struct Directory {
     known: Mutex<BTreeMap<u64, Entry>>,
     /// The configured URLs. One of them may stand for several nodes.
     pub(super) others: Vec<String>,
-    epochs: Mutex<Epochs>,
-    /// Notified when a node begins to announce a newer recovery epoch than that of this node.
-    pub(super) newer_epoch: Arc<Notify>,
 }
-
-/// The first and the last time at which a node has announced a recovery epoch, by node and epoch. Two processes may
-/// use one node id.
-type Epochs = BTreeMap<(u64, u64), (Instant, Instant)>;
 
 /// The URL of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,9 +60,6 @@ impl Entry {
 
 /// The number of URLs that a node remembers. No group is as large.
 const KNOWN_MAX: usize = 1000;
-/// The time for which an announced recovery epoch counts: three rounds of announcements. So a group is ready again
-/// without a restart when a node that was recovered by mistake has been stopped.
-const EPOCH_LASTS: Duration = Duration::from_secs(90);
 
 impl Directory {
     pub(super) fn new(own: NodeId, url: Option<String>, others: Vec<String>) -> Self {
@@ -91,8 +80,6 @@ impl Directory {
             own: own.as_ref().map(|(own, _)| *own),
             known: Mutex::new(own.into_iter().collect()),
             others: others.into_iter().map(trimmed).collect(),
-            epochs: Mutex::default(),
-            newer_epoch: Arc::default(),
         }
     }
 
@@ -146,61 +133,9 @@ impl Directory {
         }
     }
 
-    /// Records the recovery epoch that `node` has just announced. `own` is the report of this node.
-    ///
-    /// Returns whether the URLs in that announcement count. Those of a recovered copy would replace the members' URLs.
-    pub(super) fn learn_epoch(&self, node: u64, epoch: u64, own: &NodeReport) -> bool {
-        let (mut epochs, now) = (self.epochs(), Instant::now());
-        let first = epochs.get(&(node, epoch)).map(|(first, _)| *first);
-        if epochs.len() < KNOWN_MAX || first.is_some() {
-            epochs.insert((node, epoch), (first.unwrap_or(now), now));
-        }
-        if epoch > own.recovery_epoch && first.is_none() {
-            // Only the next round of announcements can show whether it is a copy.
-            self.newer_epoch.notify_one();
-            return false;
-        }
-        !is_of_copy(&epochs, epoch, own)
-    }
-
-    /// The newest recovery epoch that a node has announced recently, unless it is that of a copy.
-    pub(super) fn newest_epoch(&self, own: &NodeReport) -> u64 {
-        let epochs = self.epochs();
-        let all = epochs.keys().map(|(_, epoch)| *epoch);
-        let real = all.filter(|epoch| !is_of_copy(&epochs, *epoch, own));
-        real.max().unwrap_or(0)
-    }
-
-    fn epochs(&self) -> MutexGuard<'_, Epochs> {
-        let mut epochs = self.epochs.lock().unwrap_or_else(PoisonError::into_inner);
-        epochs.retain(|_, (_, last)| last.elapsed() < EPOCH_LASTS);
-        epochs
-    }
-
     pub(super) fn known(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Whether a newer epoch comes from the recovery of a copy of the group's data, as in a drill.
-///
-/// A real recovery takes a member out of the old group. So it is a copy if a member announces the epoch, and yet every
-/// such member and every voter has announced the old epoch since.
-fn is_of_copy(epochs: &Epochs, epoch: u64, own: &NodeReport) -> bool {
-    let claims = own
-        .members
-        .iter()
-        .filter_map(|it| epochs.get(&(it.id, epoch)));
-    let Some(since) = claims.map(|(first, _)| *first).min() else {
-        return false;
-    };
-    let is_running = |id| {
-        let heard = epochs.get(&(id, own.recovery_epoch));
-        id == own.id || heard.is_some_and(|(_, last)| *last > since)
-    };
-    let members = own.members.iter();
-    let mut needed = members.filter(|it| it.voter || epochs.contains_key(&(it.id, epoch)));
-    epoch > own.recovery_epoch && needed.all(|member| is_running(member.id))
 }
 
 /// The URL of an admin API.
@@ -247,7 +182,6 @@ impl fmt::Display for Location {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::samples::leader;
 
     fn entry(url: &str, since: u64) -> Entry {
         Entry {
@@ -255,39 +189,6 @@ mod tests {
             since,
             is_host: false,
         }
-    }
-
-    /// The directory and the report of node 1, in a group of three voters.
-    fn of_three() -> (Directory, NodeReport) {
-        (Directory::new(NodeId::new(1), None, vec![]), leader([0, 0]))
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_recovery_epoch_counts_while_a_node_announces_it() {
-        let (directory, own) = of_three();
-        directory.learn_epoch(3, 0, &own);
-        directory.learn_epoch(3, 7, &own);
-        tokio::time::advance(Duration::from_secs(1)).await;
-        directory.learn_epoch(2, 0, &own);
-        assert_eq!(directory.newest_epoch(&own), 7);
-        assert!(directory.learn_epoch(3, 7, &own), "its URLs count");
-        tokio::time::advance(EPOCH_LASTS).await;
-        assert_eq!(directory.newest_epoch(&own), 0);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_epoch_of_a_recovered_copy_does_not_count_while_every_voter_runs() {
-        let (directory, own) = of_three();
-        assert!(!directory.learn_epoch(3, 7, &own));
-        directory.newer_epoch.notified().await;
-        tokio::time::advance(Duration::from_secs(1)).await;
-        directory.learn_epoch(3, 0, &own);
-        assert_eq!(directory.newest_epoch(&own), 7, "node 2 may be recovered");
-        directory.learn_epoch(2, 0, &own);
-        assert_eq!(directory.newest_epoch(&own), 0);
-        assert!(!directory.learn_epoch(3, 7, &own), "its URLs do not count");
-        directory.learn_epoch(4, 9, &own);
-        assert_eq!(directory.newest_epoch(&own), 9, "no member exists twice");
     }
 
     #[test]

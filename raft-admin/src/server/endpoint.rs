@@ -145,6 +145,11 @@ impl Endpoint {
     pub(super) async fn pass_on(&self, request: Request) -> Result<Response, Problem> {
         let url = request.uri().to_string();
         let api = url.rsplit_once('/').map_or(url.as_str(), |(api, _)| api);
+        self.relay(api, self.in_own_name(request)).await
+    }
+
+    /// Sends a request as it is, and waits as long as the admin API at the URL `api` is not frozen.
+    pub(super) async fn relay(&self, api: &str, request: Request) -> Result<Response, Problem> {
         let answer = while_alive(&self.client, api, self.send(request)).await;
         answer.map_err(|frozen| {
             let text = format!("{frozen}. The request may still be carried out: see `status`");
@@ -152,8 +157,7 @@ impl Endpoint {
         })?
     }
 
-    /// Sends a request to another node, in the name of this one.
-    async fn send(&self, mut request: Request) -> Result<Response, Problem> {
+    fn in_own_name(&self, mut request: Request) -> Request {
         // This node has checked the rights of the client, and answers for it.
         request.headers_mut().remove(AUTHORIZATION);
         request.headers_mut().remove(ORIGIN);
@@ -163,6 +167,10 @@ impl Endpoint {
         if let Some(token) = token {
             request.headers_mut().insert(AUTHORIZATION, token);
         }
+        request
+    }
+
+    async fn send(&self, request: Request) -> Result<Response, Problem> {
         self.client.send(request).await.map_err(|error| {
             let code = match error.is_unsent {
                 true => "not_leader",
@@ -193,7 +201,7 @@ impl Endpoint {
                 request.extensions_mut().insert(ConnectTo(address));
             }
             let answer = self
-                .send(request)
+                .send(self.in_own_name(request))
                 .await
                 .map_err(|problem| problem.message)?;
             let is_good = answer.status().is_success();

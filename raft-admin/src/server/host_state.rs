@@ -1,4 +1,4 @@
-//! The state that the handlers and tasks of a host's admin API share. Nothing in it grows with the number of groups.
+//! The state that the handlers and tasks of a host's admin API share. It keeps nothing for an ordinary group.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::endpoint::{BackupMeter, Endpoint};
 use super::events::RecentEvents;
 use super::options::AdminOptions;
+use super::recoveries::Recoveries;
 use super::state::Api;
 use crate::api::{HostReport, Problem};
 
@@ -22,6 +23,7 @@ pub(crate) struct HostShared {
     pub(super) endpoint: Arc<Endpoint>,
     pub(super) recent: Arc<RecentEvents>,
     pub(super) backups: watch::Sender<BackupMeter>,
+    pub(super) recoveries: Arc<Recoveries>,
 }
 
 impl std::ops::Deref for HostShared {
@@ -40,6 +42,7 @@ impl HostShared {
             endpoint: Arc::new(endpoint),
             recent: RecentEvents::of_host(&host),
             backups: watch::Sender::new(BackupMeter::of(&options.backups)),
+            recoveries: Arc::default(),
             host,
         })
     }
@@ -47,7 +50,9 @@ impl HostShared {
     /// The API of a running replica, for one request or one job. The error says why the replica does not run.
     pub(super) async fn replica(&self, group: GroupId) -> Result<Api, Problem> {
         if let Some(node) = self.host.node(group) {
-            return Ok(Api::of_replica(node, Arc::clone(&self.endpoint)));
+            let (host, endpoint) = (self.host.clone(), Arc::clone(&self.endpoint));
+            let recovery = self.recoveries.of(group).unwrap_or_default();
+            return Ok(Api::of_replica(node, host, endpoint, recovery));
         }
         let summary = self.host.group(group).await?;
         let summary = summary.filter(|it| it.state != GroupState::Deleting);

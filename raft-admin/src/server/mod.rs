@@ -32,12 +32,15 @@
 mod access;
 mod directory;
 mod endpoint;
+mod epochs;
 mod events;
 mod fence;
 mod history;
+mod host_admin;
 mod host_state;
 mod metrics;
 mod options;
+mod recoveries;
 mod routes;
 mod state;
 mod survey;
@@ -51,16 +54,14 @@ pub use crate::api::{
 pub use crate::health::cluster::ClusterReport;
 pub use access::{Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens};
 pub use fence::Fence;
+pub use host_admin::HostAdmin;
 pub use options::AdminOptions;
 pub use routes::OPENAPI;
-
-use std::sync::Arc;
 
 use axum::Router;
 use raft_core::host::Host;
 use raft_core::node::Node;
 
-use host_state::HostShared;
 use state::Api;
 use tasks::{announce, autopilot, backup, join};
 
@@ -119,6 +120,7 @@ pub fn router(node: Node, options: impl Into<AdminOptions>) -> Router {
 /// | `GET /hosts` | `hosts`, a [`HostView`] of every known host, and their `health` | read |
 /// | `GET /groups` | [`GroupList`]: a page of this host's replicas. Parameters: `after`, `limit`, `state`, `behind`, `label`, `member`, `leader` | read |
 /// | `GET /metrics` | the host's metrics, whose number does not grow with the groups | read |
+/// | `GET /openapi.json` | the OpenAPI document of all these routes | none |
 /// | `GET /healthz` | 200 while the host runs | none |
 /// | `GET /readyz` | 200 unless the host has stopped, its disk is stalled, or none of its running replicas knows a leader | none |
 /// | `POST /drain`, `/resume`, `/rebalance` | calls that method of [`Host`] | operate |
@@ -127,7 +129,7 @@ pub fn router(node: Node, options: impl Into<AdminOptions>) -> Router {
 /// | `/groups/7/...` | every [route of a node](self), for group 7 | as there |
 ///
 /// A group has no task or memory in the API, so it has no history and no past events. [`AdminOptions::join`] and
-/// [`AdminOptions::fence`] concern one group, and have no effect here.
+/// [`AdminOptions::fence`] concern one group, and have no effect here. [`HostAdmin`] has the fence of each group.
 ///
 /// ```no_run
 /// # fn serve(host: raft_core::host::Host) {
@@ -141,21 +143,5 @@ pub fn router(node: Node, options: impl Into<AdminOptions>) -> Router {
 /// # }
 /// ```
 pub fn host_router(host: Host, options: impl Into<AdminOptions>) -> Router {
-    let options = options.into();
-    let api = HostShared::new(host, &options);
-    tokio::spawn(announce::run_on_host(Arc::downgrade(&api)));
-    let pilot = options.autopilot.clone();
-    tokio::spawn(tasks::host::autopilot(Arc::downgrade(&api), pilot));
-    if let Some(every) = options.rebalance_every {
-        tokio::spawn(tasks::host::rebalance(Arc::downgrade(&api), every));
-    }
-    if !options.backups.is_default() {
-        let backups = options.backups.clone();
-        tokio::spawn(tasks::host::backups(Arc::downgrade(&api), backups));
-    }
-    #[cfg(feature = "metrics")]
-    if let Some(every) = options.publish_every {
-        tokio::spawn(metrics::facade::publish_host(Arc::downgrade(&api), every));
-    }
-    routes::of_host(api, &options.access)
+    HostAdmin::new(host, options).router()
 }

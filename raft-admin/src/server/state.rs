@@ -7,17 +7,19 @@ use std::time::Duration;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use raft_core::id::GroupId;
+use raft_core::host::Host;
 use raft_core::node::{Node, Status, StopReason};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::directory::Location;
 use super::endpoint::{BackupMeter, Endpoint};
+use super::epochs::Epochs;
 use super::events::RecentEvents;
 use super::fence::Fence;
 use super::history::{self, History};
 use super::options::AdminOptions;
+use super::recoveries::Recovery;
 use crate::api::{About, Clock, Extended, NodeReport, NodeView, Problem, now};
 
 /// The admin API of one replica. Clones are handles to it. A lone node has one while it is served; a host makes one for each
@@ -28,8 +30,8 @@ pub(crate) struct Api(Arc<Shared>);
 pub(crate) struct Shared {
     pub(super) node: Node,
     pub(super) endpoint: Arc<Endpoint>,
-    /// The group, if the node is a replica on a host.
-    pub(super) hosted: Option<GroupId>,
+    /// `None` for a lone node.
+    pub(super) host: Option<Host>,
     /// The last known description of each other node.
     abouts: watch::Sender<BTreeMap<u64, About>>,
     /// The views of the other nodes in the last survey, and its time.
@@ -39,6 +41,7 @@ pub(crate) struct Shared {
     pub(super) backups: watch::Sender<BackupMeter>,
     /// Whether the node asks to be added to the group.
     pub(super) joins: bool,
+    pub(super) epochs: Arc<Epochs>,
     pub(super) fence: Fence,
 }
 
@@ -90,7 +93,6 @@ impl Api {
         let identity = node.identity();
         let endpoint = Endpoint::new(identity.node, identity.cluster, &options);
         Self(Arc::new(Shared {
-            hosted: None,
             recent: RecentEvents::of(&node),
             backups: watch::Sender::new(BackupMeter::of(&options.backups)),
             joins: options.joins_at.is_some(),
@@ -100,8 +102,18 @@ impl Api {
     }
 
     /// The API of a replica on a host. It has no task, and remembers nothing beyond its last handle.
-    pub(super) fn of_replica(node: Node, endpoint: Arc<Endpoint>) -> Self {
-        Self(Arc::new(Shared::new(node, endpoint)))
+    pub(super) fn of_replica(
+        node: Node,
+        host: Host,
+        endpoint: Arc<Endpoint>,
+        recovery: Recovery,
+    ) -> Self {
+        Self(Arc::new(Shared {
+            host: Some(host),
+            epochs: recovery.epochs,
+            fence: recovery.fence,
+            ..Shared::new(node, endpoint)
+        }))
     }
 
     pub(super) fn downgrade(&self) -> Weak<Shared> {
@@ -112,7 +124,7 @@ impl Api {
 impl Shared {
     fn new(node: Node, endpoint: Arc<Endpoint>) -> Self {
         Self {
-            hosted: Some(node.identity().group),
+            host: None,
             node,
             endpoint,
             abouts: watch::Sender::default(),
@@ -121,14 +133,17 @@ impl Shared {
             recent: Arc::default(),
             backups: watch::Sender::default(),
             joins: false,
+            epochs: Arc::default(),
             fence: Fence::default(),
         }
     }
 
     /// The URL of this group's API on a node, if it is known.
     pub(super) fn url(&self, node: u64) -> Option<String> {
-        match self.hosted {
-            Some(group) => self.directory.url_of_group(node, group.get()),
+        match self.host {
+            Some(_) => self
+                .directory
+                .url_of_group(node, self.node.identity().group.get()),
             None => self.directory.url(node),
         }
     }

@@ -38,7 +38,7 @@ pub(super) async fn survey(api: &Shared) -> ClusterReport {
     let members = own.report.iter().flat_map(|report| &report.members);
     let mut ids: BTreeSet<u64> = members.map(|member| member.id).collect();
     // The other nodes of a lone node's directory wait to be added. Most hosts have nothing to do with this group.
-    if api.hosted.is_none() {
+    if api.host.is_none() {
         ids.extend(api.directory.nodes());
     }
     ids.remove(&own.id);

@@ -15,6 +15,7 @@ mod group;
 mod host_api;
 mod host_commands;
 mod host_directories;
+mod host_services;
 mod hosts;
 mod http;
 mod in_a_browser;

@@ -69,7 +69,7 @@ fn target<'a>(document: &'a Value, reference: &str) -> &'a Value {
     document.pointer(&reference[1..]).expect(reference)
 }
 
-fn assert_references_resolve(document: &Value, part: &Value) {
+pub(super) fn assert_references_resolve(document: &Value, part: &Value) {
     if let Some(reference) = part["$ref"].as_str() {
         assert!(target(document, reference).is_object());
     }
@@ -80,7 +80,7 @@ fn assert_references_resolve(document: &Value, part: &Value) {
 }
 
 /// Checks the keywords that the document uses. Unlike JSON Schema, it rejects a field that is not described.
-fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> {
+pub(super) fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> {
     let listed = |keyword| schema[keyword].as_array();
     if let Some(reference) = schema["$ref"].as_str() {
         return check(document, target(document, reference), value);

@@ -15,7 +15,7 @@ const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "PATCH"];
 const PERMISSIONS: [&str; 4] = ["none", "read", "write", "operate"];
 
 /// The method, the path and the second cell of each request in a table.
-fn documented(page: &str) -> BTreeSet<(&str, &str, &str)> {
+pub(super) fn documented(page: &str) -> BTreeSet<(&str, &str, &str)> {
     let requests = rows(page).flat_map(|row| {
         let requests = quoted(row[0]).filter_map(|request| request.split_once(' '));
         requests.map(move |(method, path)| (method, path, row[1]))
@@ -57,17 +57,26 @@ async fn the_methods_and_permissions_of_kv_match() {
     .await;
     let config = cluster.config(1);
     let client = HttpClient::trusting(&config.raft.tls.unwrap().authorities, None).unwrap();
+    let page = page("http-api.md");
+    let documented = documented_for_kv(&page);
+    let url = |path: &str| cluster.url(1) + &path.replace(['{', '}'], "");
+    assert_eq!(documented, served(&client, url, &documented).await);
+    cluster.stop_all().await.unwrap();
+}
+
+/// The methods and permissions with which a server answers the paths of `routes`. Its tokens are the [`PERMISSIONS`].
+pub(super) async fn served<'a>(
+    client: &HttpClient,
+    url: impl Fn(&str) -> String,
+    routes: &BTreeSet<(&str, &'a str, &str)>,
+) -> BTreeSet<(&'a str, &'a str, &'a str)> {
     let status = async |method: &str, path: &str, token: &str| {
-        let url = cluster.url(1) + &path.replace(['{', '}'], "");
-        let request = Request::builder().method(method).uri(url);
+        let request = Request::builder().method(method).uri(url(path));
         let request = request.header("authorization", format!("Bearer {token}"));
         let response = client.send(request.body(Body::empty()).unwrap()).await;
         response.unwrap().status().as_u16()
     };
-
-    let page = page("http-api.md");
-    let documented = documented_for_kv(&page);
-    let paths: BTreeSet<&str> = documented.iter().map(|(_, path, _)| *path).collect();
+    let paths: BTreeSet<&str> = routes.iter().map(|(_, path, _)| *path).collect();
     let mut served = BTreeSet::new();
     for (path, method) in paths.iter().flat_map(|path| METHODS.map(|it| (*path, it))) {
         for permission in PERMISSIONS {
@@ -80,6 +89,5 @@ async fn the_methods_and_permissions_of_kv_match() {
             break;
         }
     }
-    assert_eq!(documented, served);
-    cluster.stop_all().await.unwrap();
+    served
 }

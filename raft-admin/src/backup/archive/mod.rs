@@ -11,12 +11,13 @@ use std::io::{self, ErrorKind, Read};
 
 use futures_util::TryStreamExt as _;
 use raft_core::Identity;
+use raft_core::host::Host;
 use raft_core::id::ClusterId;
 use raft_core::node::{Node, SnapshotError};
 
 use super::config::BackupConfig;
 use super::destination::{Destination, INCOMPLETE};
-use super::file::{Header, Verifier};
+use super::file::{Header, Hosted, Verifier};
 use super::name::Name;
 use super::stream::BackupStream;
 
@@ -50,6 +51,8 @@ pub(crate) struct Author {
 /// A state to be backed up.
 pub(crate) struct Source {
     pub(crate) header: Header,
+    /// `None` on a lone node.
+    pub(crate) hosted: Option<Hosted>,
     pub(crate) state: Box<dyn Read + Send>,
     /// The space that must stay free on a local disk, in bytes.
     pub(crate) reserve: u64,
@@ -71,8 +74,17 @@ impl Source {
     /// Takes a snapshot of the node's state, and opens it.
     pub(crate) async fn of(
         node: &Node,
+        host: Option<&Host>,
         cluster_name: Option<String>,
     ) -> Result<Self, SnapshotError> {
+        let summary = match host {
+            Some(host) => host.group(node.identity().group).await,
+            None => Ok(None),
+        };
+        let hosted = summary.map_err(SnapshotError::Stopped)?.map(|it| Hosted {
+            group: it.info.id.get(),
+            label: it.info.label.to_string(),
+        });
         let (mut backup, state) = node.create_backup().await?;
         backup.cluster_name = cluster_name;
         let header = Header {
@@ -82,6 +94,7 @@ impl Source {
         };
         Ok(Self {
             header,
+            hosted,
             state,
             reserve: node.config().disk_reserve,
         })
@@ -192,7 +205,7 @@ impl Archive {
             return Err(self.failed("write", &file, &ErrorKind::AlreadyExists.into()));
         }
         header.scheduled_as = Some(file.clone());
-        let stream = BackupStream::new(&header, source.state)?;
+        let stream = BackupStream::new(&header, source.hosted.as_ref(), source.state)?;
         let written = self.destination.write(&file, stream, source.reserve).await;
         written.map_err(|error| self.failed("write", &file, &error))?;
         let verified = self.verify(name).await?;

@@ -114,6 +114,7 @@ impl Writer {
         header.backup.cluster = Some(self.archive.author.cluster);
         header.backup.snapshot.header.last.id.index = LogIndex::new(index);
         let source = Source {
+            hosted: None,
             header,
             state: match fault {
                 Some(Fault::Source) => Box::new(STATE.chain(Broken)),
@@ -255,7 +256,7 @@ async fn files_that_the_schedule_did_not_write_are_neither_deleted_nor_counted()
     let path = |name: &str| place.path().join(name);
     let mut writer = Writer::new(&place, 1, author(1));
     writer.round(100).await;
-    let manual = [&header().to_line().unwrap(), STATE].concat();
+    let manual = [&header().to_line(None).unwrap(), STATE].concat();
     fs::write(path(&name(110, 1)), manual).unwrap();
     fs::write(path(&name(120, 1)), "notes").unwrap();
     fs::write(path(&format!("notes{INCOMPLETE}")), "notes").unwrap();

@@ -105,9 +105,7 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
                 let bytes = thousands(header.backup.snapshot.size);
                 format!("has {bytes} bytes, which only the state machine can verify")
             }),
-            None => input
-                .verify()
-                .map(|it| format!("is an intact {}", it.backup)),
+            None => describe(&mut input),
         };
         let described = described.or_fail(cannot)?;
         say_text(&format_args!(
@@ -126,7 +124,7 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
         .map_or_else(|| Header::read(&mut data), Ok)
         .or_fail(cannot)?;
     header.backup = session.overrides().apply(header.backup);
-    let stream = BackupStream::new(&header, data).or_fail(cannot)?;
+    let stream = BackupStream::new(&header, None, data).or_fail(cannot)?;
     let bar = progress_of_bytes("sending the backup", stream.length);
     let sent = bar.clone();
     let pieces = stream.pieces;
@@ -142,6 +140,19 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
         &restored,
         &format_args!("the backup is the state of the group (entry {index}.{term})"),
     )
+}
+
+/// Verifies a backup, and says what it is.
+fn describe(input: &mut BackupInput) -> io::Result<String> {
+    let mut verifier = Verifier::default();
+    input.read_into(&mut verifier)?;
+    let hosted = verifier.hosted();
+    let group = hosted.map(|it| format!("\nit is of group {} (label {:?})", it.group, it.label));
+    let backup = verifier.finish()?.backup;
+    Ok(format!(
+        "is an intact {backup}{}",
+        group.unwrap_or_default()
+    ))
 }
 
 /// Shows at a terminal what the group does after it has got the whole backup, until it is dropped.

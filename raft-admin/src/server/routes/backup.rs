@@ -38,7 +38,7 @@ pub(super) async fn snapshot(api: Api) -> Result<Json<Value>, Problem> {
 /// Sends the state with every write that was answered before the request.
 pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
     let source = take(&api).await?;
-    let file = BackupStream::new(&source.header, source.state)
+    let file = BackupStream::new(&source.header, source.hosted.as_ref(), source.state)
         .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "refused", &error))?;
     let headers = [
         (

@@ -24,7 +24,7 @@ use crate::server::state::Api;
 #[derive(Clone, Copy)]
 pub(super) struct Hops(u8);
 
-const HEADER: HeaderName = HeaderName::from_static("raft-hops");
+pub(super) const HEADER: HeaderName = HeaderName::from_static("raft-hops");
 /// To the leader, and to its successor if the leader has to hand over first.
 const HOPS_MAX: u8 = 2;
 const PROBLEM_BYTES_MAX: usize = 1 << 20;
@@ -116,7 +116,7 @@ async fn to_node(
         Ok(_) => return next.run(request).await,
         Err(problem) => return problem.into_response(),
     };
-    match url(named).filter(|_| Hops::of(request.headers()).0 < HOPS_MAX) {
+    match url(named).filter(|_| Hops::of(request.headers()).may_pass()) {
         Some(url) => pass_on(endpoint, request, None, &url).await,
         None => {
             let text = "the URL of that node's admin API is not known here";
@@ -164,7 +164,7 @@ async fn pass_on(
 }
 
 impl Hops {
-    fn of(headers: &HeaderMap) -> Self {
+    pub(super) fn of(headers: &HeaderMap) -> Self {
         let value = headers.get(HEADER).and_then(|value| value.to_str().ok());
         // A header that nobody can read ends the chain.
         Self(value.map_or(0, |value| value.parse().unwrap_or(HOPS_MAX)))
@@ -172,21 +172,30 @@ impl Hops {
 
     /// Only the client's own node retries, so that the times do not add up.
     fn retry(self) -> Retry {
-        Retry::within(if self.0 == 0 {
+        Retry::within(if self.is_direct() {
             Retry::TIMEOUT
         } else {
             Duration::ZERO
         })
     }
 
-    fn next(self) -> HeaderValue {
+    /// Whether the request comes from a client, and not from a node.
+    pub(super) fn is_direct(self) -> bool {
+        self.0 == 0
+    }
+
+    pub(super) fn may_pass(self) -> bool {
+        self.0 < HOPS_MAX
+    }
+
+    pub(super) fn next(self) -> HeaderValue {
         u16::from(self.0).saturating_add(1).into()
     }
 
     /// The URL of `path` at `node`. `None` if that is this node, if its URL is not known, or if the request was
     /// passed on too often.
     fn url(self, api: &Api, node: NodeId, path: &str) -> Option<String> {
-        let may_pass = self.0 < HOPS_MAX && node != api.node.id();
+        let may_pass = self.may_pass() && node != api.node.id();
         url_at(api, node, path).filter(|_| may_pass)
     }
 

@@ -5,9 +5,11 @@ mod changes;
 mod forward;
 mod groups;
 mod host;
+mod openapi;
 mod page;
 mod probes;
 mod reports;
+mod to_replica;
 
 use std::sync::Arc;
 
@@ -25,8 +27,8 @@ use super::tasks::announce;
 use crate::api::Problem;
 use crate::http::{Retry, without_entity_tags};
 
-/// The OpenAPI 3.1 document of the admin API, as JSON. Its paths are relative to the place where the API is mounted.
-pub const OPENAPI: &str = include_str!("openapi.json");
+pub use openapi::OPENAPI;
+pub(super) use to_replica::ReplicaFinder;
 
 pub(super) fn of_node(api: Api, access: &Access) -> Router {
     let endpoint = Arc::clone(&api.endpoint);
@@ -55,6 +57,7 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .route_layer(to_named())
         .route("/nodes", post(announce::answer_as_host));
     let open = Router::new()
+        .route("/openapi.json", get(openapi::of_host))
         .route("/healthz", get(host::is_running))
         .route("/readyz", get(host::is_ready))
         .merge(page::routes(page::OF_HOST));

@@ -40,7 +40,7 @@ async fn check(api: &Shared) -> Result<(), String> {
     let status = api.node.status().await;
     let status = status.map_err(|reason| format!("the node has stopped: {reason}"))?;
     let report = NodeReport::of(&status);
-    let epoch = api.directory.newest_epoch(&report);
+    let epoch = api.epochs.newest(&report);
     readiness(&report, has_vote(&status.raft), epoch)
 }
 

@@ -48,7 +48,7 @@ pub(super) async fn settings(api: Api) -> Json<SettingsReport> {
 pub(super) async fn events(api: Api, streams: Streams) -> Result<impl IntoResponse, Problem> {
     let stream = streams.begin();
     let stream = stream.map_err(|error| Problem::unavailable(&error))?;
-    let recent = match api.hosted {
+    let recent = match api.host {
         Some(_) => RecentEvents::of(&api.node),
         None => Arc::clone(&api.recent),
     };

@@ -1,7 +1,7 @@
 //! Each node announces the URL of its admin API to all nodes that it knows, and learns theirs from the answers, so
 //! a node that joins later is soon known to all.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,12 +10,12 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{Method, StatusCode};
 use futures_util::future::{join, join_all};
-use raft_core::host::PeerHost;
+use raft_core::host::{GroupQuery, LinkState, PeerHost};
 use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::api::Problem;
+use crate::api::{NodeReport, Problem};
 use crate::server::directory::{Entry, Location};
 use crate::server::endpoint::Endpoint;
 use crate::server::host_state::{HostApi, HostShared};
@@ -71,7 +71,7 @@ impl Announcer for Shared {
             return;
         };
         let epoch = news.recovery_epoch.unwrap_or(0);
-        if self.directory.learn_epoch(news.from, epoch, &own) {
+        if self.epochs.learn(news.from, epoch, &own) {
             self.directory.learn(news.known);
         }
     }
@@ -90,6 +90,54 @@ impl Announcer for HostShared {
 
     async fn record(&self, news: Announcement) {
         self.directory.learn(news.known);
+    }
+}
+
+/// A host in the role of its replica of one group, which is all that a lone node understands.
+struct AsReplica {
+    host: HostApi,
+    api: Api,
+    group: u64,
+}
+
+impl AsReplica {
+    async fn of(host: HostApi, group: GroupId) -> Result<Self, Problem> {
+        let (api, group) = (host.replica(group).await?, group.get());
+        Ok(Self { host, api, group })
+    }
+}
+
+impl Deref for AsReplica {
+    type Target = Endpoint;
+
+    fn deref(&self) -> &Endpoint {
+        &self.host
+    }
+}
+
+impl Announcer for AsReplica {
+    async fn announcement(&self) -> Announcement {
+        let mut own = self.api.announcement().await;
+        for entry in own.known.values_mut() {
+            *entry = entry.for_group(self.group);
+        }
+        own
+    }
+
+    async fn record(&self, news: Announcement) {
+        let Ok(own) = self.api.report().await else {
+            return;
+        };
+        let epoch = news.recovery_epoch.unwrap_or(0);
+        // The URLs of a recovered copy would replace those of the members.
+        if epoch == own.recovery_epoch {
+            let known = news.known.into_iter();
+            let known = known.map(|(node, entry)| (node, entry.for_host(self.group)));
+            self.directory.learn(known.collect());
+        }
+        if self.host.recoveries.learn(news.from, epoch, &own) {
+            tokio::spawn(watch_recovery(Arc::downgrade(&self.host), own));
+        }
     }
 }
 
@@ -128,20 +176,72 @@ pub(crate) async fn answer_as_host(
         api.record(news).await;
         return Ok(Json(api.announcement().await));
     };
-    let replica = api.replica(GroupId::new(group)).await?;
-    let mut own = replica.announcement().await;
-    own.check(&news)?;
-    // The URLs of a recovered copy would replace those of the members.
-    if news.recovery_epoch == own.recovery_epoch {
-        let known = news.known.into_iter();
-        let known = known.map(|(node, entry)| (node, entry.for_host(group)));
-        api.directory.learn(known.collect());
+    let replica = AsReplica::of(api, GroupId::new(group)).await?;
+    replica.announcement().await.check(&news)?;
+    replica.record(news).await;
+    Ok(Json(replica.announcement().await))
+}
+
+/// Announces the host to the lone nodes among its `peers`. They would notice a new host only in their own next round.
+async fn announce_to_lone_nodes(api: &HostApi, peers: &[PeerHost]) {
+    let mut groups = BTreeSet::new();
+    for peer in peers.iter().filter(|peer| peer.link == LinkState::Lone) {
+        let mut query = GroupQuery::default();
+        (query.member, query.limit) = (Some(peer.id), 1);
+        let page = api.host.groups(query).await.unwrap_or_default();
+        groups.extend(page.groups.first().map(|group| group.info.id));
     }
-    own.known = api.directory.known().clone();
-    for entry in own.known.values_mut() {
-        *entry = entry.for_group(group);
+    for group in groups {
+        if let Ok(replica) = AsReplica::of(Arc::clone(api), group).await {
+            // Hosts without this group reject it, so errors are normal.
+            replica.api.while_running(announce_once(&replica)).await;
+        }
     }
-    Ok(Json(own))
+}
+
+/// Keeps the fence of the replica with the report `own` up to date, while a node announces a later recovery epoch.
+async fn watch_recovery(api: Weak<HostShared>, mut own: NodeReport) {
+    let (group, mut was_current) = (GroupId::new(own.group), true);
+    while let Some(api) = api.upgrade() {
+        // A replica that restarts must stay fenced.
+        if let Ok(replica) = api.replica(group).await
+            && let Ok(report) = replica.report().await
+        {
+            own = report;
+            replica.while_running(ask_for_epochs(&replica, &own)).await;
+            set_fence(&replica, &own, &mut was_current);
+        }
+        if api.recoveries.forget_if_over(group, own.recovery_epoch) {
+            return;
+        }
+        drop(api);
+        sleep(SEARCH_EVERY).await;
+    }
+}
+
+/// The announcements of hosts name no group, so the members are asked.
+async fn ask_for_epochs(api: &Shared, own: &NodeReport) {
+    let others = own.members.iter().filter(|member| member.id != own.id);
+    let asked = others.map(async |member| {
+        let (node, request) = (
+            Location::from(api.url(member.id)?),
+            (Method::GET, "/status"),
+        );
+        let report: NodeReport = api.ask(&node, request, &(), ANSWER_WITHIN).await.ok()?;
+        let is_member =
+            (report.id, report.group, &report.cluster) == (member.id, own.group, &own.cluster);
+        is_member.then(|| api.epochs.learn(report.id, report.recovery_epoch, own))
+    });
+    join_all(asked).await;
+}
+
+/// Ends a round of announcements. Returns whether the node is of the newest recovery epoch.
+fn set_fence(api: &Shared, own: &NodeReport, was_current: &mut bool) -> bool {
+    let is_current = api.epochs.newest(own) <= own.recovery_epoch;
+    // Only a whole round after the news tells a recovery from a recovered copy.
+    api.fence.set(!is_current && !*was_current);
+    *was_current = is_current;
+    is_current
 }
 
 /// As [`run`], once for all groups of a host.
@@ -149,13 +249,14 @@ pub(crate) async fn run_on_host(api: Weak<HostShared>) {
     let mut last = String::new();
     while let Some(api) = api.upgrade() {
         let before = api.directory.nodes();
+        let Ok(status) = api.host.status().await else {
+            return;
+        };
+        announce_to_lone_nodes(&api, &status.peers).await;
         let Some((_, errors)) = api.while_running(announce_once(&*api)).await else {
             return;
         };
         warn_once(&api, &errors, &mut last);
-        let Ok(status) = api.host.status().await else {
-            return;
-        };
         let has_url = |peer: &PeerHost| api.directory.url(peer.id.get()).is_some();
         // Without a group, no peer shows that a configured host is still missing.
         let is_complete =
@@ -194,16 +295,13 @@ pub(crate) async fn run(api: Weak<Shared>) {
         };
         let mut members = own.members.iter();
         let is_complete = members.all(|member| api.directory.url(member.id).is_some());
-        let is_current = api.directory.newest_epoch(&own) <= own.recovery_epoch;
-        // Only a whole round after the news tells a recovery from a recovered copy.
-        api.fence.set(!is_current && !was_current);
-        was_current = is_current;
+        let is_current = set_fence(&api, &own, &mut was_current);
         let is_settled = is_complete && is_current && !was_new && api.directory.nodes() == before;
-        let newer_epoch = Arc::clone(&api.directory.newer_epoch);
+        let epochs = Arc::clone(&api.epochs);
         drop(api);
         tokio::select! {
             () = sleep(if is_settled { ANNOUNCE_EVERY } else { SEARCH_EVERY }) => {}
-            () = newer_epoch.notified() => {}
+            () = epochs.newer.notified() => {}
         }
     }
 }
@@ -211,7 +309,7 @@ pub(crate) async fn run(api: Weak<Shared>) {
 /// Announces this node once. Returns the other nodes that have answered, and the reasons why some have not.
 pub(super) async fn announce_once(api: &impl Announcer) -> (Vec<Location>, Vec<String>) {
     let own = &api.announcement().await;
-    // A lone node does not understand a host's announcement. It learns from the answers to its own.
+    // A lone node does not understand a host's announcement. See `announce_to_lone_nodes`.
     let known = (own.known.iter())
         .filter(|(node, entry)| **node != own.from && entry.is_host == own.group.is_none());
     let known = known.map(|(_, entry)| tell(api, own, Location::from(entry.url.clone())));

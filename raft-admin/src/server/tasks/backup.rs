@@ -58,7 +58,7 @@ async fn round(
 ) -> io::Result<()> {
     let identity = api.node.identity();
     let own = api.report().await.map_err(io::Error::other)?;
-    if api.directory.newest_epoch(&own) > own.recovery_epoch {
+    if api.epochs.newest(&own) > own.recovery_epoch {
         return Err(io::Error::other(
             "a recovery has given this node up, so its state is not the group's: stop the node",
         ));
@@ -81,7 +81,7 @@ async fn round(
 /// Opens the state with every write that was answered before the call.
 pub(crate) async fn take(api: &Shared) -> Result<Source, Problem> {
     api.node.read_barrier(ReadMode::Linearizable).await?;
-    Ok(Source::of(&api.node, api.cluster_name.clone()).await?)
+    Ok(Source::of(&api.node, api.host.as_ref(), api.cluster_name.clone()).await?)
 }
 
 /// The time until the next round, after one from `began` to `now` in milliseconds since 1970.

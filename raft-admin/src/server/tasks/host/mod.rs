@@ -5,7 +5,7 @@ mod sweep;
 mod tests;
 
 use std::io;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::http::Method;
@@ -137,7 +137,16 @@ async fn round(
 ) -> io::Result<Round> {
     let schedule = match schedule {
         Some(schedule) => schedule,
-        None => schedule.insert(HostSchedule::new(config, api.cluster_name.clone())?),
+        None => {
+            let mut new = HostSchedule::new(config, api.cluster_name.clone())?;
+            let recoveries = Arc::clone(&api.recoveries);
+            new.is_given_up = Box::new(move |group| {
+                recoveries
+                    .of(group)
+                    .is_some_and(|it| it.fence.check().is_err())
+            });
+            schedule.insert(new)
+        }
     };
     schedule.round(&api.host, || now() / 1000).await
 }

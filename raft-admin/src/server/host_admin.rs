@@ -1,0 +1,86 @@
+//! The admin API of a host, with what it offers to a service's own routes.
+
+use std::fmt;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::Response;
+use raft_core::host::Host;
+use raft_core::id::GroupId;
+
+use super::access::Access;
+use super::fence::Fence;
+use super::host_state::{HostApi, HostShared};
+use super::options::AdminOptions;
+use super::routes::{self, ReplicaFinder};
+use super::tasks::{self, announce};
+
+/// The admin API of a host, for a service that also needs its fences and its request forwarding. A clone is a handle to the
+/// same API. Its background tasks end with the host, or with the last handle and router.
+#[derive(Clone)]
+pub struct HostAdmin {
+    api: HostApi,
+    access: Access,
+    finder: Arc<ReplicaFinder>,
+}
+
+impl HostAdmin {
+    /// Starts the API. Call this within a Tokio runtime.
+    pub fn new(host: Host, options: impl Into<AdminOptions>) -> Self {
+        let options = options.into();
+        let api = HostShared::new(host, &options);
+        tokio::spawn(announce::run_on_host(Arc::downgrade(&api)));
+        let pilot = options.autopilot.clone();
+        tokio::spawn(tasks::host::autopilot(Arc::downgrade(&api), pilot));
+        if let Some(every) = options.rebalance_every {
+            tokio::spawn(tasks::host::rebalance(Arc::downgrade(&api), every));
+        }
+        if !options.backups.is_default() {
+            let backups = options.backups.clone();
+            tokio::spawn(tasks::host::backups(Arc::downgrade(&api), backups));
+        }
+        #[cfg(feature = "metrics")]
+        if let Some(every) = options.publish_every {
+            tokio::spawn(super::metrics::facade::publish_host(
+                Arc::downgrade(&api),
+                every,
+            ));
+        }
+        Self {
+            api,
+            access: options.access,
+            finder: Arc::default(),
+        }
+    }
+
+    /// The routes that [`host_router`](super::host_router) lists.
+    pub fn router(&self) -> Router {
+        routes::of_host(Arc::clone(&self.api), &self.access)
+    }
+
+    /// The fence of this host's replica of a group. Get it for each write. Only the announcements of a recovered lone node
+    /// close it, because hosts do not announce the recovery epochs of their groups.
+    pub fn fence(&self, group: GroupId) -> Fence {
+        let recovery = self.api.recoveries.of(group);
+        recovery.map(|it| it.fence).unwrap_or_default()
+    }
+
+    /// For a middleware: runs `next`, unless the replica of `group` runs only on different hosts. Then one of those gets the
+    /// request, at the same path of the server that has its admin API. The request is sent once. If that host cannot be
+    /// reached, the response is a [`Problem`](super::Problem) with the code `unavailable`, or `unknown` if the request may
+    /// have arrived.
+    ///
+    /// **Check the client's permission first.** The other host sees the client's token, but the address and the certificate
+    /// of this host.
+    pub async fn forward(&self, group: GroupId, request: Request, next: Next) -> Response {
+        self.finder.forward(&self.api, group, request, next).await
+    }
+}
+
+impl fmt::Debug for HostAdmin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("HostAdmin").field(&self.api.host).finish()
+    }
+}

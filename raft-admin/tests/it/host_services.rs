@@ -1,0 +1,226 @@
+//! The services of a host's admin API beside its routes: forwarding, fences, backups with labels, and a dashboard.
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, Uri};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::{Json, Router};
+use futures_util::future::join_all;
+use raft_admin::backup::BackupConfig;
+use raft_admin::http::{HttpClient, HttpServer};
+use raft_admin::server::{Access, AdminOptions, HostAdmin, Tokens, host_router, router};
+use raft_core::change::MembershipChange;
+use raft_core::id::{ClusterId, GroupId};
+use serde_json::{Value, json};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::common::{
+    Last, fetch, in_memory, listen, output_of, post_json, raftctl, says, text_of, until,
+};
+use crate::hosts::{Hosts, serve};
+
+const GROUP: GroupId = GroupId::new(7);
+
+/// Gives each host a server whose every route is for [`GROUP`], and describes the request. Returns their URLs.
+async fn echo_servers(hosts: &Hosts) -> (Vec<String>, Vec<DropGuard>) {
+    let listening = hosts.urls.iter().map(|_| listen("http", ""));
+    let (listeners, urls): (Vec<_>, Vec<String>) = join_all(listening).await.into_iter().unzip();
+    let admin_urls: Vec<String> = urls.iter().map(|url| format!("{url}/raft")).collect();
+    let servers = (1..).zip(listeners).map(|(id, listener)| {
+        let operate = "secret of the hosts".to_owned();
+        let tokens = Access::Tokens(Tokens {
+            operate,
+            ..Tokens::default()
+        });
+        let options = AdminOptions::new(tokens).url(&admin_urls[id - 1]);
+        let admin = HostAdmin::new(hosts.host(id).clone(), options.others(&admin_urls));
+        let echo = move |uri: Uri, headers: HeaderMap, body: String| async move {
+            let header = |name| headers.get(name).map(|it| it.to_str().unwrap());
+            let (token, origin) = (header("authorization"), header("origin"));
+            Json(json!({"host": id, "uri": uri.to_string(), "body": body, "token": token, "origin": origin}))
+        };
+        let forward = async |State(admin): State<HostAdmin>, request: Request, next: Next| {
+            admin.forward(GROUP, request, next).await
+        };
+        let routes = Router::new().fallback(echo).layer(from_fn_with_state(admin.clone(), forward));
+        let (routes, closed) = (routes.nest("/raft", admin.router()), CancellationToken::new());
+        tokio::spawn(HttpServer::new(listener).serve(routes, closed.clone().cancelled_owned()));
+        closed.drop_guard()
+    });
+    let servers = servers.collect();
+    (urls, servers)
+}
+
+async fn echo(url: &str, headers: &[(&str, &str)]) -> Value {
+    let request = Request::put(format!("{url}/keys/a%2Fb?c=d"));
+    let request = (headers.iter()).fold(request, |it, (name, value)| it.header(*name, *value));
+    let answer = HttpClient::new()
+        .send(request.body(Body::from("value")).unwrap())
+        .await;
+    serde_json::from_str(&text_of(answer.unwrap()).await).unwrap()
+}
+
+#[tokio::test]
+async fn a_forwarded_request_keeps_its_path_body_and_token_and_never_gets_the_token_of_a_host() {
+    let hosts = Hosts::with_access(2, &Access::Loopback).await;
+    let (urls, _servers) = echo_servers(&hosts).await;
+    assert_eq!(
+        echo(&urls[1], &[]).await["host"],
+        2,
+        "no host has the group"
+    );
+    hosts.create([7], 1).await;
+    let forwarded = async |headers: &[(&str, &str)]| {
+        until(async || echo(&urls[1], headers).await, |it| it["host"] == 1).await
+    };
+    let expected = json!({"host": 1, "uri": "/keys/a%2Fb?c=d", "body": "value", "token": null, "origin": null});
+    assert_eq!(forwarded(&[]).await, expected);
+    assert_eq!(forwarded(&[("origin", &urls[1])]).await, expected);
+    let own = forwarded(&[
+        ("authorization", "Bearer mine"),
+        ("origin", "http://other.test"),
+    ])
+    .await;
+    assert_eq!(
+        [&own["token"], &own["origin"]],
+        ["Bearer mine", "http://other.test"]
+    );
+    assert_eq!(echo(&urls[1], &[("raft-hops", "2")]).await["host"], 2);
+}
+
+#[tokio::test]
+async fn requests_follow_a_group_to_a_host_that_still_runs_it() {
+    let hosts = Hosts::with_access(3, &Access::Loopback).await;
+    let (urls, _servers) = echo_servers(&hosts).await;
+    hosts.create([7], 2).await;
+    let host = async || echo(&urls[2], &[]).await["host"].as_u64();
+    let first = until(host, |id| matches!(id, Some(1 | 2))).await.unwrap();
+    let node = hosts.host(first.try_into().unwrap()).node(GROUP);
+    node.unwrap().shutdown().await.unwrap();
+    until(host, |id| *id == Some(3 - first)).await;
+}
+
+#[tokio::test]
+async fn a_host_announces_itself_to_a_lone_node_that_knows_no_url() {
+    let hosts = Hosts::start(1).await;
+    hosts.create([7], 1).await;
+    let lone = in_memory(&hosts.network, 2, 0, Last::default()).group(GROUP);
+    let lone = lone.cluster(ClusterId::from_name("orders")).start().await;
+    let add = MembershipChange::new().add_learner(2, "b:1");
+    hosts
+        .host(1)
+        .node(GROUP)
+        .unwrap()
+        .change_membership(add)
+        .await
+        .unwrap();
+    let ((listener, url), (of_host, host_url)) =
+        (listen("http", "/raft").await, listen("http", "/raft").await);
+    let options = |url| AdminOptions::new(Access::Loopback).url(url);
+    let _lone = serve(listener, router(lone.unwrap(), options(&url)));
+    let _host = serve(
+        of_host,
+        host_router(hosts.host(1).clone(), options(&host_url).others([&url])),
+    );
+    for url in [
+        format!("{url}/cluster"),
+        format!("{host_url}/groups/7/cluster"),
+    ] {
+        let has_both = |text: &String| text.matches("\"group\":7").count() == 2;
+        until(async || fetch(&HttpClient::new(), &url).await.1, has_both).await;
+    }
+}
+
+/// Announces epoch 5 of [`GROUP`] in the name of this lone node.
+async fn announce(hosts: &Hosts, url: &str, node: u64) {
+    let cluster = hosts.host(1).identity().cluster.to_string();
+    let news =
+        json!({"from": node, "cluster": cluster, "group": 7, "known": {}, "recovery_epoch": 5});
+    let request = post_json(&format!("{url}/nodes"), &news.to_string());
+    assert_eq!(HttpClient::new().send(request).await.unwrap().status(), 200);
+}
+
+#[tokio::test]
+async fn a_recovered_copy_of_a_member_leaves_the_group_ready_while_all_voters_run() {
+    let hosts = Hosts::start(2).await;
+    hosts.create([7], 2).await;
+    announce(&hosts, &hosts.urls[0], 2).await;
+    // The announcement counts for longer than this waits.
+    until(
+        async || hosts.get(1, "/groups/7/readyz").await.0,
+        |it| *it == 200,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_fenced_replica_takes_no_scheduled_backup() {
+    let (hosts, place) = (Hosts::start(1).await, tempfile::tempdir().unwrap());
+    hosts.create([7], 1).await;
+    let mut backups = BackupConfig::default();
+    backups.directory = Some(place.path().into());
+    backups.every = raft_core::units::HumanDuration(std::time::Duration::from_secs(1));
+    let admin = HostAdmin::new(
+        hosts.host(1).clone(),
+        AdminOptions::new(Access::Loopback).backups(backups),
+    );
+    let (listener, url) = listen("http", "/raft").await;
+    let _server = serve(listener, admin.router());
+    let events = async || {
+        announce(&hosts, &url, 2).await;
+        fetch(&HttpClient::new(), &format!("{url}/host")).await.1
+    };
+    until(events, |it| {
+        it.contains("a recovery has given this replica up")
+    })
+    .await;
+    assert!(admin.fence(GROUP).check().is_err());
+    assert!(admin.fence(GroupId::new(8)).check().is_ok());
+}
+
+#[tokio::test]
+async fn the_backup_of_a_hosted_group_names_its_id_and_label() {
+    let (hosts, place) = (Hosts::start(1).await, tempfile::tempdir().unwrap());
+    hosts.create([7, 8], 1).await;
+    let run = async |words| {
+        let mut command = raftctl(words);
+        command
+            .env("RAFT_NODES", &hosts.urls[0])
+            .current_dir(place.path());
+        output_of(command).await
+    };
+    says(&run("backup file --group 7").await, 0, "wrote");
+    says(
+        &run("restore file --group 8").await,
+        0,
+        r#"it is of group 7 (label "shard 7")"#,
+    );
+    says(
+        &run("restore file --group 8 --yes").await,
+        0,
+        "is the state of the group",
+    );
+}
+
+#[tokio::test]
+async fn the_dashboard_of_hosts_uses_only_metrics_that_a_host_has() {
+    let hosts = Hosts::start(2).await;
+    hosts.create([7], 2).await;
+    let (_, metrics) = hosts.get(1, "/metrics").await;
+    let dashboard = include_str!("../../grafana/hosts.json");
+    serde_json::from_str::<Value>(dashboard).unwrap();
+    assert!(!dashboard.contains("$group"));
+    let words = dashboard.split(|char: char| !char.is_ascii_alphanumeric() && char != '_');
+    // These hosts have no disk and no certificate.
+    let absent = [
+        "raft_disk_free_bytes",
+        "raft_store_bytes",
+        "raft_certificate_expiry_timestamp_seconds",
+    ];
+    for name in words.filter(|word| word.starts_with("raft_") && !absent.contains(word)) {
+        assert!(
+            metrics.as_str().unwrap().contains(&format!("\n{name}{{")),
+            "{name}"
+        );
+    }
+}
