@@ -43,6 +43,10 @@ impl Replica {
         }
     }
 
+    pub(crate) fn with_fence(self, fence: Fence) -> Self {
+        Self { fence, ..self }
+    }
+
     /// The node, for calls without retries.
     pub fn node(&self) -> &Node {
         &self.session.proposer().0

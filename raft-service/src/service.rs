@@ -8,6 +8,7 @@ use axum::extract::Request;
 use raft_admin::failure::Failure;
 use raft_admin::server::{Access, AdminOptions, Right};
 use raft_core::host::GroupInfo;
+use raft_core::id::GroupId;
 use raft_core::sessions::SessionLimits;
 use raft_core::store::HostStore;
 use raft_core::{Stores, Transport};
@@ -38,6 +39,7 @@ pub(crate) enum Open<A> {
 pub(crate) type OpenApp<A, T> = Box<dyn Fn(&ServiceConfig, &A) -> Result<T, Failure> + Send + Sync>;
 type Make<T> = Box<dyn Fn(&ServiceConfig) -> T + Send + Sync>;
 pub(crate) type Permission = Arc<dyn Fn(&Request) -> Option<Right> + Send + Sync>;
+pub(crate) type GroupOf = Arc<dyn Fn(&Request) -> Option<GroupId> + Send + Sync>;
 
 /// Everything but the application. `None` stands for the part that the configuration selects.
 pub(crate) struct Parts {
@@ -48,6 +50,7 @@ pub(crate) struct Parts {
     pub(crate) transport: Option<Make<Result<Box<dyn Transport>, Failure>>>,
     pub(crate) access: Option<Make<Access>>,
     pub(crate) permission: Permission,
+    pub(crate) group_of: Option<GroupOf>,
     pub(crate) admin: Box<dyn Fn(AdminOptions) -> AdminOptions + Send + Sync>,
     pub(crate) sessions: SessionLimits,
     pub(crate) members: Members,
@@ -100,7 +103,10 @@ impl Service {
     /// #[tokio::main]
     /// async fn main() -> std::process::ExitCode {
     ///     let routes = |queues| Router::new().route("/queues/{id}", put(create).post(draw)).with_state(queues);
-    ///     Service::host("tickets", |_| Tickets::default(), routes).run().await
+    ///     Service::host("tickets", |_| Tickets::default(), routes)
+    ///         .group_of(|request| request.uri().path().strip_prefix("/queues/")?.parse().ok().map(GroupId::new))
+    ///         .run()
+    ///         .await
     /// }
     /// ```
     pub fn host<S: Replicated>(
@@ -175,6 +181,7 @@ impl<A> Service<A> {
             transport: None,
             access: None,
             permission: Arc::new(permission_by_method),
+            group_of: None,
             admin: Box::new(|options| options),
             sessions: SESSION_LIMITS,
             members: Members::Required,
@@ -237,6 +244,20 @@ impl<A> Service<A> {
         needed: impl Fn(&Request) -> Option<Right> + Send + Sync + 'static,
     ) -> Self {
         self.parts.permission = Arc::new(needed);
+        self
+    }
+
+    /// Names the group that a request to the routes of a [host](Service::host) is for, so that clients may ask any host. One
+    /// without a running replica checks the permission, and [forwards](raft_admin::server::HostAdmin::forward) the request.
+    /// The handler then sees the client's token, but the address and the certificate of that host. Responses get the headers
+    /// `raft-epoch` and `raft-role` of the replica.
+    ///
+    /// A request is handled locally if `group` returns `None`, or if no host that answers runs the group.
+    pub fn group_of(
+        mut self,
+        group: impl Fn(&Request) -> Option<GroupId> + Send + Sync + 'static,
+    ) -> Self {
+        self.parts.group_of = Some(Arc::new(group));
         self
     }
 

@@ -6,4 +6,5 @@ mod replicas;
 
 pub use app::HostApp;
 pub use in_memory::TypedReplicas;
+pub(crate) use replicas::IS_WRITE;
 pub use replicas::Replicas;

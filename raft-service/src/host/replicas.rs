@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use raft_admin::server::Problem;
+use raft_admin::server::{HostAdmin, Problem};
 use raft_core::host::{GroupError, Host, HostEvent};
 use raft_core::id::GroupId;
 use raft_core::membership::Membership;
@@ -18,6 +18,7 @@ pub struct Replicas(Arc<Shared>);
 
 struct Shared {
     host: Host,
+    admin: HostAdmin,
     /// The hosts of the configuration file, or the reason why they cannot be a group's voters.
     listed: Result<Membership, String>,
     sessions: SessionLimits,
@@ -25,14 +26,21 @@ struct Shared {
     used: Mutex<BTreeMap<GroupId, Replica>>,
 }
 
+tokio::task_local! {
+    /// Whether the request that this task handles may write.
+    pub(crate) static IS_WRITE: bool;
+}
+
 impl Replicas {
     pub(crate) fn new(
         host: Host,
+        admin: HostAdmin,
         listed: Result<Membership, String>,
         sessions: SessionLimits,
     ) -> Self {
         Self(Arc::new(Shared {
             host,
+            admin,
             listed,
             sessions,
             used: Mutex::default(),
@@ -48,8 +56,21 @@ impl Replicas {
     ///
     /// # Errors
     /// A [`Problem`] with the status 404 if this host has no replica of the group, and 503 if the replica does not run.
-    /// The request is not forwarded to a different host.
+    /// [`Service::group_of`](crate::Service::group_of) forwards such requests before they reach a handler. A request that
+    /// needs the write permission also gets 503 if the replica is [fenced](HostAdmin::fence).
     pub async fn get(&self, group: GroupId) -> Result<Replica, Problem> {
+        let fence = self.admin().fence(group);
+        if IS_WRITE.try_with(|is| *is).unwrap_or(false) {
+            fence.check()?;
+        }
+        Ok(self.find(group).await?.with_fence(fence))
+    }
+
+    pub(crate) fn admin(&self) -> &HostAdmin {
+        &self.0.admin
+    }
+
+    async fn find(&self, group: GroupId) -> Result<Replica, Problem> {
         if let Some(replica) = self.running(group) {
             return Ok(replica);
         }

@@ -10,9 +10,12 @@ use axum::middleware::{Next, from_fn, from_fn_with_state, map_response, map_resp
 use axum::response::{IntoResponse as _, Response};
 use raft_admin::http::Retry;
 use raft_admin::server::{Access, Fence, Problem, Right};
+use raft_core::Node;
 
+use super::tuning::Tuning;
+use crate::host::{IS_WRITE, Replicas};
 use crate::replica::Replica;
-use crate::service::{Permission, permission_by_method};
+use crate::service::{GroupOf, Parts, Permission, permission_by_method};
 
 impl Replica {
     /// Adds the layers that a [`Service`](crate::Service) puts around its routes, for an HTTP server of your own. They
@@ -45,19 +48,57 @@ impl Replica {
 /// Returns the current size of the largest command, in bytes.
 type EntryBytesMax = Arc<dyn Fn() -> usize + Send + Sync>;
 
-/// The layers of [`Replica::guard`] that concern no single group.
+/// As [`Replica::guard`], for a host. It deletes a removed replica, so no layer has to reject the requests to one.
 pub(super) fn guard_host(
-    routes: Router,
-    entry_bytes_max: usize,
+    mut routes: Router,
+    (replicas, tuning): (&Replicas, Arc<Tuning>),
     access: Option<Access>,
-    permission: Permission,
+    parts: &Parts,
 ) -> Router {
-    let entry_bytes_max: EntryBytesMax = Arc::new(move || entry_bytes_max);
-    routes
+    let entry_bytes_max: EntryBytesMax = Arc::new(move || tuning.entry_bytes_max());
+    routes = routes
         .layer(from_fn(Retry::as_preferred))
+        .layer(from_fn_with_state(
+            Arc::clone(&parts.permission),
+            mark_writes,
+        ));
+    if let Some(group_of) = &parts.group_of {
+        let state = (replicas.clone(), Arc::clone(group_of));
+        routes = routes.layer(from_fn_with_state(state, to_replica));
+    }
+    routes
         .layer(from_fn_with_state(entry_bytes_max, limit))
-        .layer(from_fn_with_state((access, permission), check))
+        .layer(from_fn_with_state(
+            (access, Arc::clone(&parts.permission)),
+            check,
+        ))
         .layer(map_response(Problem::complete))
+}
+
+/// Lets [`Replicas::get`] check the fence, because only the handler knows all groups that it uses.
+async fn mark_writes(
+    State(permission): State<Permission>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_write = is_write(&permission, &request);
+    IS_WRITE.scope(is_write, next.run(request)).await
+}
+
+/// Passes a request on if its group runs only on different hosts.
+async fn to_replica(
+    State((replicas, group_of)): State<(Replicas, GroupOf)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let Some(group) = group_of(&request) else {
+        return next.run(request).await;
+    };
+    let answer = replicas.admin().forward(group, request, next).await;
+    match replicas.host().node(group) {
+        Some(node) if !answer.headers().contains_key(ROLE) => with_state_of(&node, answer),
+        _ => answer,
+    }
 }
 
 /// Rejects a request without the permission that it needs.
@@ -106,12 +147,14 @@ async fn limit(
 
 /// Adds the headers that every answer has.
 async fn complete(State(replica): State<Replica>, answer: Response) -> Response {
-    let node = replica.node();
-    let mut answer = Problem::complete(answer).await;
+    with_state_of(replica.node(), Problem::complete(answer).await)
+}
+
+fn with_state_of(node: &Node, mut answer: Response) -> Response {
     let headers = answer.headers_mut();
     headers.insert("raft-epoch", node.identity().epoch.get().into());
     let role = node.watch().borrow().role;
-    headers.insert("raft-role", HeaderValue::from_static(role.as_str()));
+    headers.insert(ROLE, HeaderValue::from_static(role.as_str()));
     answer
 }
 
@@ -121,11 +164,15 @@ async fn refuse_writes_if_fenced(
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    // Only its method tells whether a request that needs no permission writes.
-    if permission(&request).or_else(|| permission_by_method(&request)) > Some(Right::Read) {
+    if is_write(&permission, &request) {
         fence.check()?;
     }
     Ok(next.run(request).await)
+}
+
+fn is_write(permission: &Permission, request: &Request) -> bool {
+    // Only its method tells whether a request that needs no permission writes.
+    permission(request).or_else(|| permission_by_method(request)) > Some(Right::Read)
 }
 
 /// Refuses all requests if this node was removed from the cluster. Clients then ask another node at once.
@@ -150,6 +197,7 @@ async fn refuse_if_removed(
     next.run(request).await
 }
 
+const ROLE: &str = "raft-role";
 const BODY_BYTES_MIN: usize = 1 << 20;
 
 #[cfg(test)]
@@ -157,7 +205,7 @@ mod tests {
     use std::time::Duration;
 
     use raft_admin::server::{AdminOptions, Tokens, router};
-    use raft_core::{EntryMeta, MemoryStores, Network, Node, TypedAdapter};
+    use raft_core::{EntryMeta, MemoryStores, Network, TypedAdapter};
     use serde_json::json;
     use tower_service::Service as _;
 

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use axum::Router;
 use raft_admin::http::{Credentials, HttpLimits, HttpServer};
-use raft_admin::server::{Access, AdminOptions, CurrentAccess, host_router, router};
-use raft_core::host::Host;
+use raft_admin::server::{Access, AdminOptions, CurrentAccess, HostAdmin, router};
+use raft_core::membership::Membership;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::guard::guard_host;
 use super::process::{READY, STOPPING, connections_max, notify};
+use super::tuning::Tuning;
 use crate::config::ServiceConfig;
+use crate::host::Replicas;
 use crate::replica::Replica;
 use crate::service::Parts;
 
@@ -66,37 +68,46 @@ pub(super) fn api(
     replica: &Replica,
     routes: Router,
 ) -> Api {
-    assemble(parts, config, credentials, |options, access| {
-        // Only a node that was given no founders asks.
-        let options = options.fence(replica.fence()).join(config.joins_at());
-        let admin = router(replica.node().clone(), (parts.admin)(options));
-        let routes = replica.guard_with(routes, access, Arc::clone(&parts.permission));
-        routes.nest("/raft", admin)
-    })
+    let (live, options, access) = settings(parts, config, credentials.clone());
+    // Only a node that was given no founders asks.
+    let options = options.fence(replica.fence()).join(config.joins_at());
+    let admin = router(replica.node().clone(), (parts.admin)(options));
+    let routes = replica.guard_with(routes, access, Arc::clone(&parts.permission));
+    Api::new(config, credentials, live, routes.nest("/raft", admin))
 }
 
-/// The API of a host, with the `routes` of its application.
+/// The API of a host, and the handle that the `routes` of its application have got.
 pub(super) fn host_api(
     parts: &Parts,
     config: &ServiceConfig,
     credentials: Option<Arc<Credentials>>,
-    host: &Host,
-    routes: Router,
-) -> Api {
-    assemble(parts, config, credentials, |options, access| {
-        let admin = host_router(host.clone(), (parts.admin)(options));
-        let permission = Arc::clone(&parts.permission);
-        guard_host(routes, host.config().entry_bytes_max, access, permission).nest("/raft", admin)
-    })
+    tuning: &Arc<Tuning>,
+    routes: impl FnOnce(Replicas) -> Router,
+) -> (Api, Replicas) {
+    let (live, options, access) = settings(parts, config, credentials.clone());
+    let host = tuning.host().clone();
+    let admin = HostAdmin::new(host.clone(), (parts.admin)(options));
+    let replicas = Replicas::new(host, admin, listed(config), parts.sessions);
+    let routes = routes(replicas.clone());
+    let routes = guard_host(routes, (&replicas, Arc::clone(tuning)), access, parts);
+    let routes = routes.nest("/raft", replicas.admin().router());
+    (Api::new(config, credentials, live, routes), replicas)
 }
 
-/// `routes` gets the options of the admin API, and the rule for the application's routes.
-fn assemble(
+/// The hosts of the file as voters. A file may list more hosts than a group can have, so the error is for later.
+fn listed(config: &ServiceConfig) -> Result<Membership, String> {
+    let others = (config.peers.iter()).filter(|(name, _)| name.0 != config.id);
+    let others = others.map(|(name, peer)| (name.0, peer.raft.to_string()));
+    let own = (config.id, config.backends().network.advertise);
+    Membership::of_voters(others.chain([own])).map_err(|error| error.to_string())
+}
+
+/// Also returns the options of the admin API, and the rule for the application's routes.
+fn settings(
     parts: &Parts,
     config: &ServiceConfig,
     credentials: Option<Arc<Credentials>>,
-    routes: impl FnOnce(AdminOptions, Option<Access>) -> Router,
-) -> Api {
+) -> (LiveSettings, AdminOptions, Option<Access>) {
     let admin = |url: String| format!("{url}/raft");
     let live = LiveSettings::of(parts, config);
     let access = Access::Current(live.access.clone());
@@ -105,18 +116,27 @@ fn assemble(
         .version(parts.version.unwrap_or(env!("CARGO_PKG_VERSION")))
         .others(config.other_urls().map(admin))
         .url(admin(config.own_url()))
-        .credentials(credentials.clone())
+        .credentials(credentials)
         .backups(config.backup.clone())
         .autopilot(config.autopilot.clone());
     let access = (!config.open || parts.access.is_some()).then_some(access);
-    Api {
-        credentials: credentials.filter(|_| config.https),
-        live,
-        routes: routes(options, access),
-    }
+    (live, options, access)
 }
 
 impl Api {
+    fn new(
+        config: &ServiceConfig,
+        credentials: Option<Arc<Credentials>>,
+        live: LiveSettings,
+        routes: Router,
+    ) -> Self {
+        Self {
+            credentials: credentials.filter(|_| config.https),
+            live,
+            routes,
+        }
+    }
+
     /// The settings that may change from now on.
     pub(super) fn live_settings(&self) -> LiveSettings {
         self.live.clone()

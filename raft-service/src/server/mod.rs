@@ -9,3 +9,4 @@ mod process;
 mod reload;
 mod run;
 mod startup;
+mod tuning;

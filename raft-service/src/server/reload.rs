@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::reload::{Reloaded, line, reload};
-use raft_core::host::Host;
 use raft_core::node::Node;
 use toml::Value;
 
 use super::listen::LiveSettings;
 use super::process::Hangups;
+use super::tuning::Tuning;
 use crate::config::ServiceConfig;
 use crate::service::Parts;
 
@@ -18,7 +18,7 @@ pub(super) struct Reload<'a> {
     /// Reads the configuration file.
     pub(super) read: &'a (dyn Fn() -> Result<ServiceConfig, Failure> + Sync),
     pub(super) parts: &'a Parts,
-    /// The configuration in use, except a lone node's `raft.tuning`, which the node knows.
+    /// The configuration in use, except `raft.tuning`, which `running` knows.
     pub(super) config: ServiceConfig,
     pub(super) running: Running<'a>,
     pub(super) api: LiveSettings,
@@ -28,8 +28,7 @@ pub(super) struct Reload<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum Running<'a> {
     Node(&'a Node),
-    /// Its settings are fixed while it runs.
-    Host(&'a Host),
+    Host(&'a Tuning),
 }
 
 impl Reload<'_> {
@@ -48,12 +47,12 @@ impl Reload<'_> {
 
     async fn reload(&mut self) -> Result<Reloaded, Failure> {
         let file = (self.read)()?;
-        let mut reloaded = Reloaded::default();
-        if let Running::Node(node) = self.running {
-            let tuned = reload(node, &file.raft.tuning).await;
-            reloaded = tuned.map_err(|error| Failure::of(&error))?;
-            self.config.server.raft.tuning = file.raft.tuning.clone();
-        }
+        let tuning = &file.raft.tuning;
+        let mut reloaded = match self.running {
+            Running::Node(node) => reload(node, tuning).await.map_err(|it| Failure::of(&it))?,
+            Running::Host(host) => host.reload(tuning).await?,
+        };
+        self.config.server.raft.tuning = tuning.clone();
         let mut next = self.config.clone();
         next.server.access = file.access.clone();
         next.server.limits = file.limits.clone();
@@ -63,7 +62,7 @@ impl Reload<'_> {
         let rate = rate.map(|rate| rate.0);
         match self.running {
             Running::Node(node) => node.set_snapshot_rate(rate),
-            Running::Host(host) => host.set_snapshot_rate(rate),
+            Running::Host(tuning) => tuning.host().set_snapshot_rate(rate),
         }
         // Tokens are secret, so only the names are logged.
         let mut changed = differences(&self.config, &next)?;

@@ -117,6 +117,9 @@ impl<A: DeserializeOwned> Service<A> {
             Open::Node(_) if parts.host_store.is_some() => Err(Failure::new(
                 "Service::host_store is for a service with many groups: use Service::stores",
             )),
+            Open::Node(_) if parts.group_of.is_some() => Err(Failure::new(
+                "Service::group_of is for a service with many groups: remove the call",
+            )),
             Open::Host(_) if parts.stores.is_some() => Err(Failure::new(
                 "Service::stores is for a service with one group: use Service::host_store",
             )),

@@ -1,10 +1,11 @@
 //! Starts a host from its configuration, and runs it until it is told to stop.
 
+use std::sync::Arc;
+
 use axum::Router;
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::host::Host;
 use raft_core::id::ClusterId;
-use raft_core::membership::Membership;
 use raft_core::store::HostStore;
 
 use super::first_start::UnusedDirectory;
@@ -12,6 +13,7 @@ use super::listen::host_api;
 use super::process::Hangups;
 use super::reload::{Reload, Running};
 use super::startup::{announce, bind};
+use super::tuning::Tuning;
 use crate::config::ServiceConfig;
 use crate::host::{HostApp, Replicas};
 use crate::service::Parts;
@@ -27,20 +29,21 @@ pub(super) async fn serve(
     hangups: &mut Hangups,
 ) -> Result<(), Failure> {
     let (credentials, listener) = bind(config).await?;
-    let (replicas, routes) = start(parts, config, app).await?;
-    let host = replicas.host();
-    let api = host_api(parts, config, credentials, host, routes);
+    let (host, routes) = start(parts, config, app).await?;
+    let tuning = Arc::new(Tuning::of(&host));
+    let (api, replicas) = host_api(parts, config, credentials, &tuning, routes);
     announce(parts, config);
     let reload = Reload {
         read,
         parts,
         config: config.clone(),
-        running: Running::Host(host),
+        running: Running::Host(&tuning),
         api: api.live_settings(),
     };
     let stop = async {
         tokio::select! {
             () = replicas.forget_stopped() => {} // It ends with the host.
+            () = Box::pin(tuning.follow_starts()) => {} // So does this.
             () = told_to_stop => {}
             () = Box::pin(reload.at_each(hangups)) => {} // It never ends.
         }
@@ -57,7 +60,7 @@ async fn start(
     parts: &Parts,
     config: &ServiceConfig,
     app: impl FnOnce() -> Result<HostApp, Failure>,
-) -> Result<(Replicas, Router), Failure> {
+) -> Result<(Host, Box<dyn FnOnce(Replicas) -> Router + Send>), Failure> {
     config.backup.check().map_err(|error| Failure::of(&error))?;
     let transport = parts.bind_transport(config)?;
     let unused =
@@ -71,8 +74,7 @@ async fn start(
             .limits(config.raft.host.clone());
         let host = host.start().await;
         let host = host.or_fail(|| format!("node {} cannot start", config.id))?;
-        let replicas = Replicas::new(host, listed(config), parts.sessions);
-        Ok((replicas.clone(), (app.routes)(replicas)))
+        Ok((host, app.routes))
     };
     let started = started.await;
     started.inspect_err(|_| unused.map_or((), UnusedDirectory::restore))
@@ -86,14 +88,6 @@ fn open_store(parts: &Parts, config: &ServiceConfig) -> Result<Box<dyn HostStore
         None => store.open_host(),
     };
     opened.or_fail(|| format!("node {}", config.id))
-}
-
-/// The hosts of the file as voters. A file may list more hosts than a group can have, so the error is for later.
-fn listed(config: &ServiceConfig) -> Result<Membership, String> {
-    let others = (config.peers.iter()).filter(|(name, _)| name.0 != config.id);
-    let others = others.map(|(name, peer)| (name.0, peer.raft.to_string()));
-    let own = (config.id, config.backends().network.advertise);
-    Membership::of_voters(others.chain([own])).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

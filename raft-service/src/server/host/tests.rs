@@ -1,5 +1,7 @@
 //! Whole servers in this process, with their files and their HTTP APIs.
 
+mod like_a_lone_service;
+
 use std::fmt::Write as _;
 use std::fs;
 use std::path::PathBuf;
