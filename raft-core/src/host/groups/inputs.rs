@@ -25,8 +25,9 @@ impl<D: Driver> Groups<D> {
             Inbound::Message(message, _) => {
                 self.on_lone_node(message.from);
                 let key = self.slots.key_of(message.group);
-                let inbound = Inbound::Message(message, None);
-                key.and_then(|key| self.visit(key, |_, hosted| hosted.replica.receive(inbound)));
+                key.and_then(|key| {
+                    self.visit(key, |groups, hosted| groups.deliver(hosted, message))
+                });
             }
             Inbound::HostMessage { from, data } => self.on_host_message(from, &data),
             Inbound::LoneNode(node) => self.on_lone_node(node),
@@ -64,14 +65,7 @@ impl<D: Driver> Groups<D> {
             if epoch > hosted.epoch {
                 hosted.replica.receive(Inbound::LaterEpoch(epoch));
             } else if epoch == hosted.epoch {
-                // A replica that has caught up since the member stated its address has forgotten that, and would take
-                // the report for one about a copy.
-                if let Body::MemberMoved { node, address } = &message.body
-                    && groups.has_stated(*node, address)
-                {
-                    groups.tell_stated_address(hosted, *node);
-                }
-                hosted.replica.receive(Inbound::Message(message, None));
+                groups.deliver(hosted, message);
                 groups.advance(hosted);
                 if is_heartbeat {
                     groups.offer_to_follow(hosted, from, term);
@@ -81,6 +75,18 @@ impl<D: Driver> Groups<D> {
         if key.and_then(|key| self.visit(key, deliver)).is_none() {
             self.say_unknown(from, group);
         }
+    }
+
+    #[inline]
+    fn deliver(&self, hosted: &mut Hosted<D::Workers>, message: Message) {
+        // A replica that was new or behind when the member stated its address has kept no copy of that, and would take the
+        // report for one about a duplicate.
+        if let Body::MemberMoved { node, address } = &message.body
+            && self.has_stated(*node, address)
+        {
+            hosted.replica.state_address(*node, address);
+        }
+        hosted.replica.receive(Inbound::Message(message, None));
     }
 
     fn on_notice_of_transport(&mut self, group: GroupId, serial: u32, notice: Inbound) {

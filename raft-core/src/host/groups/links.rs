@@ -156,9 +156,13 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Whether this is the last address that the host has stated here.
+    /// Whether this is the last address that a host, which may be this one, has stated here.
     pub(super) fn has_stated(&self, node: NodeId, address: &str) -> bool {
-        (self.stated.get(&node)).is_some_and(|(known, _)| known == address)
+        let stated = match node == self.id() {
+            true => self.settings.stated_address.as_ref(),
+            false => self.stated.get(&node).map(|(known, _)| known),
+        };
+        stated.is_some_and(|known| known == address)
     }
 
     /// Makes news of a link that has come up, or has ended.

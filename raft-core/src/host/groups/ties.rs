@@ -174,7 +174,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    pub(super) fn tell_stated_address(&self, hosted: &mut Hosted<D::Workers>, node: NodeId) {
+    fn tell_stated_address(&self, hosted: &mut Hosted<D::Workers>, node: NodeId) {
         if let Some((address, _)) = self.stated.get(&node) {
             hosted.replica.state_address(node, address);
         }

@@ -35,6 +35,8 @@ struct Stated {
     address: String,
     /// Whether a different member has reported the address.
     is_hearsay: bool,
+    /// The address that the member itself has stated last. Unlike `address`, no membership replaces it.
+    first_hand: Option<String>,
     /// The address that this node, as a leader, has requested last.
     asked: Option<String>,
     /// The time at which the membership took that address.
@@ -72,7 +74,9 @@ impl StatedAddresses {
         let in_force = address_of(&self.membership, node);
         let stated = self.stated.get(&node);
         if stated.is_none_or(|stated| Some(&stated.address) == in_force) {
-            self.note(node, address, true);
+            // A node that catches up takes old memberships for newer than what the member has told it.
+            let is_confirmed = stated.is_some_and(|it| it.first_hand.as_ref() == Some(&address));
+            self.note(node, address, !is_confirmed);
         }
     }
 
@@ -92,6 +96,9 @@ impl StatedAddresses {
             tracing::debug!(%node, reason, "ignored the address that a member states");
         } else if self.stated.len() < NODES_MAX || self.stated.contains_key(&node) {
             let stated = self.stated.entry(node).or_default();
+            if !is_hearsay {
+                stated.first_hand = Some(address.clone());
+            }
             (stated.address, stated.is_hearsay) = (address, is_hearsay);
             self.compare();
         }
@@ -126,6 +133,8 @@ impl StatedAddresses {
                 stated.changed = Some(now);
             } else if let Some(address) = address {
                 stated.address.clone_from(address);
+                // Otherwise this address would outlast a later membership that has the requested one.
+                stated.asked = None;
             }
         }
         self.compare();
@@ -285,6 +294,27 @@ mod tests {
             .set_address(1, "a:2")
             .set_address(3, "c:2");
         assert_eq!(group.due(at(1)), Some(expected));
+    }
+
+    #[test]
+    fn a_node_that_catches_up_does_not_ask_for_an_address_that_it_has_passed() {
+        let mut group = Group::new();
+        group.says(2, "b:3");
+        let change = group.due(at(1)).unwrap();
+        group.take_over(at(2), &MembershipChange::new().set_address(2, "b:2"));
+        group.take_over(at(3), &change);
+        assert_eq!(group.stated.deadline(), None);
+    }
+
+    #[test]
+    fn a_report_counts_if_the_member_has_stated_the_same_before_this_node_caught_up() {
+        let mut group = Group::new();
+        group.says(2, "b:3");
+        group.take_over(at(1), &MembershipChange::new().set_address(2, "b:2"));
+        group.stated.hear(NodeId::new(2), "b:3".into());
+        group.stated.doubt_hearsay(|_| true);
+        let expected = MembershipChange::new().set_address(2, "b:3");
+        assert_eq!(group.due(at(2)), Some(expected));
     }
 
     #[test]
