@@ -142,6 +142,7 @@ fn compile(sources: &Path, target: &Path) -> BTreeMap<(String, String), PathBuf>
     cargo.args(["test", "--locked", "--offline", "--no-run"]);
     cargo.args(["--message-format", "json", "--no-default-features"]);
     cargo.args(["--package", "raft-core", "--package", "raft-sim"]);
+    cargo.args(["--package", "raft-store-wal"]);
     cargo.args(["--lib", "--test", "it"]);
     cargo.current_dir(sources).arg("--target-dir").arg(target);
     let output = cargo.stderr(Stdio::inherit()).output();

@@ -27,7 +27,7 @@ pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
     // The longest tests come first, so that nobody waits for them at the end.
     tasks.sort_by_key(|(_, finder)| match finder {
         Finder::Seeds(count) | Finder::HostSeeds(count) => u64::MAX - count,
-        Finder::RandomStories | Finder::Story(_) | Finder::Model(_) | Finder::Unit(_) => u64::MAX,
+        _ => u64::MAX,
     });
     let next = AtomicUsize::new(0);
     let survivors = Mutex::new(Vec::new());
@@ -112,6 +112,11 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
         }
         Finder::Unit(name) => {
             let mut command = copy.test("raft-core", "raft_core");
+            command.args(["--exact", name]);
+            command
+        }
+        Finder::Wal(name) => {
+            let mut command = copy.test("raft-store-wal", "it");
             command.args(["--exact", name]);
             command
         }
