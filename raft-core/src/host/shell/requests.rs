@@ -102,8 +102,13 @@ impl Shell {
         if changes.is_empty() {
             return Ok(changes);
         }
+        let group = shared.identity.group;
         for change in &changes {
-            tracing::info!(group = %shared.identity.group, %change, "setting changed");
+            // A reload changes all groups of a host.
+            match is_lone {
+                true => tracing::info!(%group, %change, "setting changed"),
+                false => tracing::debug!(%group, %change, "setting changed"),
+            }
         }
         shared
             .signals
