@@ -57,7 +57,12 @@ impl Clock {
     /// The time since the start.
     pub(crate) fn now(&self) -> Timestamp {
         let asleep = self.asleep.observe(time_suspended());
-        Timestamp::ZERO + self.start.elapsed() + asleep
+        self.awake() + asleep
+    }
+
+    /// The time without the machine's sleep, for measuring work. It costs a third of [`Clock::now`].
+    pub(crate) fn awake(&self) -> Timestamp {
+        Timestamp::ZERO + self.start.elapsed()
     }
 
     /// As [`Clock::now`], or slightly later. If possible it reads one clock of the system instead of three.

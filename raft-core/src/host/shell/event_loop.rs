@@ -61,10 +61,10 @@ impl EventLoop {
                 // The transport's sockets share this thread and need their turn.
                 tokio::task::yield_now().await;
             }
-            if !is_due {
-                self.sources.wait().await;
+            match is_due {
+                true => self.sources.take(),
+                false => self.sources.wait().await,
             }
-            self.sources.take();
         }
     }
 

@@ -45,7 +45,7 @@ impl Log {
         if let Self::InPlace(log) = self
             && log.has_work()
         {
-            log.commit(|| clock.now(), reports);
+            log.commit(|| clock.awake(), reports);
         }
     }
 
@@ -79,7 +79,7 @@ fn run(
         let more = std::iter::from_fn(|| queue.try_recv().ok()).flatten();
         jobs.into_iter().chain(more).for_each(|job| log.push(job));
         if log.has_work() {
-            let bytes = log.commit(|| clock.now(), &mut done);
+            let bytes = log.commit(|| clock.awake(), &mut done);
             written.iter_mut().for_each(|written| written.add(bytes));
         }
         next = match loan {

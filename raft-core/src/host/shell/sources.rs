@@ -1,5 +1,9 @@
 //! The sources of input that can wake the event loop.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Poll, ready};
+
 use tokio::sync::mpsc;
 
 use super::timer::Timer;
@@ -54,8 +58,26 @@ impl<Call> Sources<Call> {
         }
     }
 
-    /// Waits for the first source that has input.
+    /// Waits for input, and takes that of all sources.
     pub(super) async fn wait(&mut self) {
+        let mut was_woken = false;
+        poll_fn(|context| {
+            // To look costs less than to wait again for each source that is empty.
+            if std::mem::replace(&mut was_woken, true) {
+                self.take();
+                if !self.batch.is_empty() {
+                    return Poll::Ready(());
+                }
+            }
+            ready!(pin!(self.first_input()).poll(context));
+            self.take();
+            Poll::Ready(())
+        })
+        .await;
+    }
+
+    /// Waits for the first source that has input. The sources wake the task also after this future is dropped.
+    async fn first_input(&mut self) {
         let Self {
             inbox,
             reports,
@@ -109,6 +131,16 @@ impl<Call> Sources<Call> {
             || !self.inbox.bulk.is_empty()
             || !self.requests.is_empty()
             || self.calls.as_ref().is_some_and(|calls| !calls.is_empty())
+    }
+}
+
+impl<Call> Batch<Call> {
+    fn is_empty(&self) -> bool {
+        self.control.is_empty()
+            && self.reports.is_empty()
+            && self.bulk.is_empty()
+            && self.requests.is_empty()
+            && self.calls.is_empty()
     }
 }
 
