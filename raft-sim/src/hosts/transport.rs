@@ -134,14 +134,17 @@ impl World {
         let Some(process) = self.process(to) else {
             return;
         };
-        if process.contacts.insert(node, from.start) == Some(from.start) {
+        let replica = process.groups.replica(LONE_GROUP).map(|(key, ..)| key);
+        // A host refuses a lone node until the replica runs, and the node dials again.
+        if (is_for_one_group && replica.is_none())
+            || process.contacts.insert(node, from.start) == Some(from.start)
+        {
             return;
         }
         let stated = Inbound::AddressStated { node, address };
-        if !is_for_one_group {
-            self.give(to, Input::Inbound(stated));
-        } else if let Some((key, ..)) = process.groups.replica(LONE_GROUP) {
-            self.tell_replica(to, (LONE_GROUP, key.serial()), stated);
+        match replica.filter(|_| is_for_one_group) {
+            Some(key) => self.tell_replica(to, (LONE_GROUP, key.serial()), stated),
+            None => self.give(to, Input::Inbound(stated)),
         }
     }
 
