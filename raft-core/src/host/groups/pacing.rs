@@ -32,7 +32,10 @@ impl<D: Driver> Groups<D> {
         };
         // After a pause of this process the core waits again (rule 62). A lone node relies on hearing the members of its group.
         let has_overslept = self.now.since(due) >= self.settings.config.election_timeout;
-        if !has_overslept && !hosted.ties.iter().any(|tie| self.is_lone_node(tie.peer)) {
+        if hosted.ties.iter().any(|tie| self.is_lone_node(tie.peer)) {
+            // The timeout takes effect without a turn, and the replica may have been removed.
+            self.ask_members(hosted);
+        } else if !has_overslept {
             hosted.replica.raft_mut().set_election_deadline(None);
         }
     }
