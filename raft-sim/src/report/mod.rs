@@ -54,8 +54,6 @@ pub const FAULTS: &[&str] = &[
     "disks restored from a copy",
     "disks swapped",
     "disks wiped",
-    "disks corrupt in some groups",
-    "disks corrupt in all groups",
     "disks stalled by aim",
     "leaders deposed by aim",
     "machines replaced",
