@@ -80,7 +80,7 @@ impl World {
     pub(super) fn bootstrap_sole_node(&mut self) -> Held {
         let id = NodeId::new(1);
         if self.plan.variant.lone_nodes != 1
-            || self.books().ledger(LONE_GROUP).checks.has_begun()
+            || self.books().ledger(LONE_GROUP).checks.committed().get() > 1
             || !self.awake().contains(&id)
         {
             return Ok(());

@@ -18,6 +18,8 @@ const RECOVERY_TIMEOUTS: u32 = 300;
 const IDLE_TIMEOUTS: u32 = 13;
 /// The election timeouts in which the groups beside a hung one must serve, one after the other.
 const HUNG_TIMEOUTS: u32 = 15;
+/// A leader passes over a preferred voter that has often failed for at most this long, and keeps its timer meanwhile.
+const PREFERRED_TIMEOUTS: u32 = 650;
 /// So many writes take all that a low `unapplied_bytes_max` allows.
 const HUNG_WRITES: usize = 50;
 
@@ -84,7 +86,10 @@ impl World {
         mut flaw: impl FnMut(&mut Self) -> Result<Option<String>, crate::check::Broken>,
     ) -> Held {
         let (mut idle_for, mut work, mut last) = (0, self.work_done(), String::new());
-        for _ in 0..RECOVERY_TIMEOUTS {
+        for waited in 0..RECOVERY_TIMEOUTS + PREFERRED_TIMEOUTS {
+            if waited == RECOVERY_TIMEOUTS && !self.has_preferred_voters() {
+                break;
+            }
             self.run_for(self.plan.election_timeout())?;
             let before = std::mem::replace(&mut work, self.work_done());
             let busy =
@@ -96,6 +101,18 @@ impl World {
             }
         }
         broken(property, last)
+    }
+
+    fn has_preferred_voters(&self) -> bool {
+        self.group_ids().into_iter().any(|group| {
+            let membership = self.books().ledger(group).membership();
+            let mut priorities = membership
+                .voters()
+                .iter()
+                .map(|it| membership.priority(*it));
+            let first = priorities.next();
+            priorities.any(|it| Some(it) != first)
+        })
     }
 
     /// The messages and the writes of each host. A group with a lone node never stops its heartbeats.
