@@ -120,13 +120,18 @@ impl<D: Driver> Groups<D> {
         let (at, membership) = hosted.replica.raft().membership_in_force();
         hosted.is_member = membership.contains(self.id());
         // A replica that catches up passes through memberships whose members and addresses may be long gone.
-        let mut members = match at < hosted.since {
+        let is_behind = at < hosted.since;
+        let mut members = match is_behind {
             true => hosted.introduced.clone(),
-            false => {
-                hosted.introduced = Vec::new();
-                peers_of(membership)
-            }
+            false => peers_of(membership),
         };
+        // A new replica had no membership to compare with when it stated its address.
+        if !is_behind
+            && !std::mem::take(&mut hosted.introduced).is_empty()
+            && let Some(address) = &self.settings.stated_address
+        {
+            hosted.replica.state_address(self.id(), address);
+        }
         members.retain(|member| member.id != self.id());
         let has_left = |tie: &mut Tie| members.iter().all(|member| member.id != tie.peer);
         for tie in hosted.ties.extract_if(.., has_left) {
