@@ -6,6 +6,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `phases` | the order of a run, and the liveness checks after its faults |
+//! | `patience` | how long a liveness check waits |
 //! | `tidying` | what the operator must do for a recovery |
 //! | `faults`, `operator`, `clients` | what goes wrong, and what is requested |
 //! | `watch` | the checks that compare hosts |
@@ -20,6 +21,7 @@ mod driver;
 mod faults;
 mod ledger;
 mod operator;
+mod patience;
 mod phases;
 mod plan;
 mod store;

@@ -8,6 +8,7 @@ use raft_core::time::Timestamp;
 
 use super::faults::TICK;
 use super::ledger::LONE_GROUP;
+use super::patience::Patience;
 use super::world::World;
 use crate::check::{Held, broken};
 use crate::report::trace::Mark;
@@ -86,10 +87,8 @@ impl World {
         mut flaw: impl FnMut(&mut Self) -> Result<Option<String>, crate::check::Broken>,
     ) -> Held {
         let (mut idle_for, mut work, mut last) = (0, self.work_done(), String::new());
-        for waited in 0..RECOVERY_TIMEOUTS + PREFERRED_TIMEOUTS {
-            if waited == RECOVERY_TIMEOUTS && !self.has_preferred_voters() {
-                break;
-            }
+        let mut patience = Patience::new(self);
+        while patience.lasts(self, RECOVERY_TIMEOUTS + self.preferred_timeouts()) {
             self.run_for(self.plan.election_timeout())?;
             let before = std::mem::replace(&mut work, self.work_done());
             let busy =
@@ -103,8 +102,8 @@ impl World {
         broken(property, last)
     }
 
-    fn has_preferred_voters(&self) -> bool {
-        self.group_ids().into_iter().any(|group| {
+    fn preferred_timeouts(&self) -> u32 {
+        let has_preferred_voters = self.group_ids().into_iter().any(|group| {
             let membership = self.books().ledger(group).membership();
             let mut priorities = membership
                 .voters()
@@ -112,7 +111,8 @@ impl World {
                 .map(|it| membership.priority(*it));
             let first = priorities.next();
             priorities.any(|it| Some(it) != first)
-        })
+        });
+        u32::from(has_preferred_voters) * PREFERRED_TIMEOUTS
     }
 
     /// The messages and the writes of each host. A group with a lone node never stops its heartbeats.
@@ -336,7 +336,8 @@ impl World {
         property: &'static str,
         flaw: impl Fn(&mut Self) -> Option<String>,
     ) -> Held {
-        for _ in 0..RECOVERY_TIMEOUTS {
+        let mut patience = Patience::new(self);
+        while patience.lasts(self, RECOVERY_TIMEOUTS) {
             self.run_for(self.plan.election_timeout())?;
             if flaw(self).is_none() {
                 return Ok(());
