@@ -60,8 +60,7 @@ impl HostAdmin {
         routes::of_host(Arc::clone(&self.api), &self.access)
     }
 
-    /// The fence of this host's replica of a group. Get it for each write. Only the announcements of a recovered lone node
-    /// close it, because hosts do not announce the recovery epochs of their groups.
+    /// The fence of this host's replica of a group. Get it for each write.
     pub fn fence(&self, group: GroupId) -> Fence {
         let recovery = self.api.recoveries.of(group);
         recovery.map(|it| it.fence).unwrap_or_default()

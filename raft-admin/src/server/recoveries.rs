@@ -1,4 +1,4 @@
-//! The groups of a host that a recovery may have continued without it. Other groups need no memory here.
+//! The groups of a host that were recovered, with it or without it. Other groups need no memory here.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,7 +10,10 @@ use super::fence::Fence;
 use crate::api::NodeReport;
 
 #[derive(Debug, Default)]
-pub(super) struct Recoveries(Mutex<BTreeMap<GroupId, Recovery>>);
+pub(super) struct Recoveries {
+    heard: Mutex<BTreeMap<GroupId, Recovery>>,
+    announced: Mutex<BTreeMap<u64, u64>>,
+}
 
 /// The epochs that one replica has heard, and its fence.
 #[derive(Clone, Debug, Default)]
@@ -49,7 +52,12 @@ impl Recoveries {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<GroupId, Recovery>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The recovery epochs that this host announces, by group.
+    pub(super) fn announced(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {
+        (self.announced.lock()).unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
+use futures_util::future::join_all;
+use raft_admin::server::{Access, AdminOptions, HostAdmin};
 use raft_backends::{StoreConfig, StoreKind};
 use raft_conformance::files::read_files;
 use raft_core::host::{GroupInfo, Host, StoredGroup};
@@ -18,7 +20,8 @@ use raft_core::{MembershipChange, ReadMode};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::{Last, raftctl, says, until, voters};
+use crate::common::{Last, listen, raftctl, says, until, voters};
+use crate::hosts::serve;
 
 /// The directories of hosts, named by their ids.
 struct Place {
@@ -309,6 +312,37 @@ async fn two_survivors_recover_one_group(kind: StoreKind) {
     write(&hosts[1], 8, "undisturbed".into()).await;
     stop(hosts).await;
     place.run("inspect 1 --verify", 0, "every checksum matches");
+}
+
+#[tokio::test]
+async fn abandoned_hosts_fence_only_their_replicas_of_the_recovered_group() {
+    let place = Place::new(StoreKind::Wal);
+    let hosts = place.start(&[1, 2, 3]).await;
+    for group in [7, 8] {
+        create(&hosts[0], group, 3).await;
+        for host in &hosts {
+            write(host, group, "before".into()).await;
+        }
+    }
+    stop(hosts).await;
+    place.run("recover 1 --group 7 --yes", 0, "done");
+
+    let hosts = place.start(&[1, 2, 3]).await;
+    let listening = join_all(hosts.iter().map(|_| listen("http", "/raft"))).await;
+    let urls: Vec<String> = listening.iter().map(|(_, url)| url.clone()).collect();
+    let served = hosts.iter().zip(listening).map(|(host, (listener, url))| {
+        let options = AdminOptions::new(Access::Loopback).url(url).others(&urls);
+        let admin = HostAdmin::new(host.clone(), options);
+        (serve(listener, admin.router()), admin)
+    });
+    let served: Vec<_> = served.collect();
+    let fenced = |group| {
+        let fences = served.iter().map(|(_, it)| it.fence(GroupId::new(group)));
+        Vec::from_iter(fences.map(|it| it.check().is_err()))
+    };
+    until(async || fenced(7), |it| *it == [false, true, true]).await;
+    assert_eq!(fenced(8), [false; 3]);
+    stop(hosts).await;
 }
 
 #[tokio::test]

@@ -154,6 +154,25 @@ async fn a_recovered_copy_of_a_member_leaves_the_group_ready_while_all_voters_ru
 }
 
 #[tokio::test]
+async fn a_recovered_copy_of_a_host_does_not_replace_its_url() {
+    let hosts = Hosts::start(2).await;
+    hosts.create([7], 2).await;
+    let (_listener, url) = listen("http", "/raft").await;
+    let cluster = hosts.host(1).identity().cluster.to_string();
+    let known = json!({"2": {"url": url, "since": u64::MAX / 2, "is_host": true}});
+    let news = json!({"from": 2, "cluster": cluster, "known": known, "recovered": {"7": 5}});
+    let request = post_json(&format!("{}/nodes", hosts.urls[0]), &news.to_string());
+    let answer = text_of(HttpClient::new().send(request).await.unwrap()).await;
+    let answer: Value = serde_json::from_str(&answer).unwrap();
+    assert_eq!(answer["known"]["2"]["url"], hosts.urls[1]);
+    until(
+        async || hosts.get(1, "/groups/7/readyz").await.0,
+        |it| *it == 200,
+    )
+    .await;
+}
+
+#[tokio::test]
 async fn a_fenced_replica_takes_no_scheduled_backup() {
     let (hosts, place) = (Hosts::start(1).await, tempfile::tempdir().unwrap());
     hosts.create([7], 1).await;

@@ -191,6 +191,8 @@ pub struct GroupQuery {
     pub state: Option<GroupState>,
     /// Only leaders with a member that is [behind](GroupSummary::behind).
     pub is_behind: bool,
+    /// Only running replicas of groups that have been recovered from a lost quorum, so that their epoch is not 0.
+    pub is_recovered: bool,
     /// Only groups whose label contains this text.
     pub label: Option<String>,
     /// Only running replicas whose membership contains this node.
@@ -274,6 +276,7 @@ impl Default for GroupQuery {
             limit: 1_000,
             state: None,
             is_behind: false,
+            is_recovered: false,
             label: None,
             member: None,
             leader: None,

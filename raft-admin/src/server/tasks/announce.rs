@@ -15,6 +15,7 @@ use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
+use super::recovered;
 use crate::api::{NodeReport, Problem};
 use crate::server::directory::{Entry, Location};
 use crate::server::endpoint::Endpoint;
@@ -34,14 +35,17 @@ pub(crate) struct Announcement {
     /// The sender's recovery epoch. Absent if its group was never recovered, or if the sender is too old to tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recovery_epoch: Option<u64>,
+    /// Between hosts: the recovery epochs of the sender's recovered groups.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    recovered: BTreeMap<u64, u64>,
 }
 
 /// The pause between two rounds while the URL of a member is unknown, this node is new or it seems to be given up, and
 /// after news, which others may lack.
-const SEARCH_EVERY: Duration = Duration::from_secs(1);
+pub(super) const SEARCH_EVERY: Duration = Duration::from_secs(1);
 /// The pause between two rounds otherwise.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(30);
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// A lone node or a host.
 pub(super) trait Announcer: Deref<Target = Endpoint> + Sync {
@@ -63,6 +67,7 @@ impl Announcer for Shared {
             group: Some(identity.group.get()),
             known,
             recovery_epoch: Some(identity.epoch.get()).filter(|epoch| *epoch > 0),
+            recovered: BTreeMap::new(),
         }
     }
 
@@ -77,7 +82,18 @@ impl Announcer for Shared {
     }
 }
 
-impl Announcer for HostShared {
+/// A host towards other hosts.
+pub(super) struct AsHost<'a>(pub(super) &'a HostApi);
+
+impl Deref for AsHost<'_> {
+    type Target = Endpoint;
+
+    fn deref(&self) -> &Endpoint {
+        self.0
+    }
+}
+
+impl Announcer for AsHost<'_> {
     async fn announcement(&self) -> Announcement {
         Announcement {
             from: self.id.get(),
@@ -85,10 +101,16 @@ impl Announcer for HostShared {
             group: None,
             known: self.directory.known().clone(),
             recovery_epoch: None,
+            recovered: self.0.recoveries.announced().clone(),
         }
     }
 
-    async fn record(&self, news: Announcement) {
+    async fn record(&self, mut news: Announcement) {
+        if recovered::hear(self.0, news.from, news.recovered).await {
+            // The sender may be a recovered copy, whose URL would replace that of a member.
+            news.known
+                .retain(|node, _| self.directory.url(*node).is_none());
+        }
         self.directory.learn(news.known);
     }
 }
@@ -135,9 +157,7 @@ impl Announcer for AsReplica {
             let known = known.map(|(node, entry)| (node, entry.for_host(self.group)));
             self.directory.learn(known.collect());
         }
-        if self.host.recoveries.learn(news.from, epoch, &own) {
-            tokio::spawn(watch_recovery(Arc::downgrade(&self.host), own));
-        }
+        recovered::learn(&self.host, news.from, epoch, own);
     }
 }
 
@@ -172,6 +192,7 @@ pub(crate) async fn answer_as_host(
     Json(news): Json<Announcement>,
 ) -> Result<Json<Announcement>, Problem> {
     let Some(group) = news.group else {
+        let api = AsHost(&api);
         api.announcement().await.check(&news)?;
         api.record(news).await;
         return Ok(Json(api.announcement().await));
@@ -199,44 +220,8 @@ async fn announce_to_lone_nodes(api: &HostApi, peers: &[PeerHost]) {
     }
 }
 
-/// Keeps the fence of the replica with the report `own` up to date, while a node announces a later recovery epoch.
-async fn watch_recovery(api: Weak<HostShared>, mut own: NodeReport) {
-    let (group, mut was_current) = (GroupId::new(own.group), true);
-    while let Some(api) = api.upgrade() {
-        // A replica that restarts must stay fenced.
-        if let Ok(replica) = api.replica(group).await
-            && let Ok(report) = replica.report().await
-        {
-            own = report;
-            replica.while_running(ask_for_epochs(&replica, &own)).await;
-            set_fence(&replica, &own, &mut was_current);
-        }
-        if api.recoveries.forget_if_over(group, own.recovery_epoch) {
-            return;
-        }
-        drop(api);
-        sleep(SEARCH_EVERY).await;
-    }
-}
-
-/// The announcements of hosts name no group, so the members are asked.
-async fn ask_for_epochs(api: &Shared, own: &NodeReport) {
-    let others = own.members.iter().filter(|member| member.id != own.id);
-    let asked = others.map(async |member| {
-        let (node, request) = (
-            Location::from(api.url(member.id)?),
-            (Method::GET, "/status"),
-        );
-        let report: NodeReport = api.ask(&node, request, &(), ANSWER_WITHIN).await.ok()?;
-        let is_member =
-            (report.id, report.group, &report.cluster) == (member.id, own.group, &own.cluster);
-        is_member.then(|| api.epochs.learn(report.id, report.recovery_epoch, own))
-    });
-    join_all(asked).await;
-}
-
 /// Ends a round of announcements. Returns whether the node is of the newest recovery epoch.
-fn set_fence(api: &Shared, own: &NodeReport, was_current: &mut bool) -> bool {
+pub(super) fn set_fence(api: &Shared, own: &NodeReport, was_current: &mut bool) -> bool {
     let is_current = api.epochs.newest(own) <= own.recovery_epoch;
     // Only a whole round after the news tells a recovery from a recovered copy.
     api.fence.set(!is_current && !*was_current);
@@ -252,8 +237,9 @@ pub(crate) async fn run_on_host(api: Weak<HostShared>) {
         let Ok(status) = api.host.status().await else {
             return;
         };
+        recovered::find_own(&api).await;
         announce_to_lone_nodes(&api, &status.peers).await;
-        let Some((_, errors)) = api.while_running(announce_once(&*api)).await else {
+        let Some((_, errors)) = api.while_running(announce_once(&AsHost(&api))).await else {
             return;
         };
         warn_once(&api, &errors, &mut last);
@@ -261,6 +247,8 @@ pub(crate) async fn run_on_host(api: Weak<HostShared>) {
         // Without a group, no peer shows that a configured host is still missing.
         let is_complete =
             status.peers.iter().all(has_url) && (errors.is_empty() || !status.peers.is_empty());
+        // A replica that is starting may turn out to be recovered.
+        let is_complete = is_complete && status.groups.starting == 0;
         let is_settled = is_complete && api.directory.nodes() == before;
         drop(api);
         sleep(if is_settled {

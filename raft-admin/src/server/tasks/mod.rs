@@ -5,3 +5,4 @@ pub(super) mod autopilot;
 pub(super) mod backup;
 pub(super) mod host;
 pub(super) mod join;
+mod recovered;

@@ -142,6 +142,7 @@ fn meets<W>(slot: &Slot<W>, query: &GroupQuery) -> bool {
     query.state.is_none_or(|state| state == slot.state)
         && (query.label.as_deref()).is_none_or(|text| slot.info.label.contains(text))
         && (!query.is_behind || hosted.is_some_and(|it| it.counted.is_behind))
+        && (!query.is_recovered || hosted.is_some_and(|it| it.epoch.get() > 0))
         && query.member.is_none_or(has_member)
         && query.leader.is_none_or(has_leader)
 }

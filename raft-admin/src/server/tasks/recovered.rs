@@ -1,0 +1,96 @@
+//! A host announces which of its groups are recovered, and fences its replicas of the groups that were recovered without it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use axum::http::Method;
+use futures_util::future::join_all;
+use raft_core::host::GroupQuery;
+use raft_core::id::GroupId;
+use tokio::time::sleep;
+
+use super::announce::{ANSWER_WITHIN, SEARCH_EVERY, set_fence};
+use crate::api::NodeReport;
+use crate::server::directory::Location;
+use crate::server::host_state::{HostApi, HostShared};
+use crate::server::state::Shared;
+
+/// The number of recovered groups in one announcement. An abandoned host polls the members of each.
+const ANNOUNCED_MAX: usize = 1000;
+
+/// Notes the recovered groups of this host for its announcements.
+pub(super) async fn find_own(api: &HostShared) {
+    let (mut query, mut epochs) = (GroupQuery::default(), BTreeMap::new());
+    query.is_recovered = true;
+    while epochs.len() < ANNOUNCED_MAX {
+        query.limit = ANNOUNCED_MAX - epochs.len();
+        let page = api.host.groups(query.clone()).await.unwrap_or_default();
+        for group in page.groups.iter().map(|it| it.info.id) {
+            let node = api.host.node(group);
+            epochs.extend(node.map(|it| (group.get(), it.identity().epoch.get())));
+        }
+        query.after = page.next;
+        if page.next.is_none() {
+            break;
+        }
+    }
+    *api.recoveries.announced() = epochs;
+}
+
+/// Records the epochs that the host `node` has announced. Returns whether one is later than that of a replica here.
+pub(super) async fn hear(api: &HostApi, node: u64, epochs: BTreeMap<u64, u64>) -> bool {
+    let mut has_later = false;
+    for (group, epoch) in epochs.into_iter().take(ANNOUNCED_MAX) {
+        if let Ok(replica) = api.replica(GroupId::new(group)).await
+            && epoch > replica.node.identity().epoch.get()
+            && let Ok(own) = replica.report().await
+        {
+            has_later = true;
+            learn(api, node, epoch, own);
+        }
+    }
+    has_later
+}
+
+/// Records the epoch that `node` has announced to the replica with the report `own`.
+pub(super) fn learn(api: &HostApi, node: u64, epoch: u64, own: NodeReport) {
+    if api.recoveries.learn(node, epoch, &own) {
+        tokio::spawn(watch_recovery(Arc::downgrade(api), own));
+    }
+}
+
+/// Keeps the fence of the replica with the report `own` up to date, while a node announces a later recovery epoch.
+async fn watch_recovery(api: Weak<HostShared>, mut own: NodeReport) {
+    let (group, mut was_current) = (GroupId::new(own.group), true);
+    while let Some(api) = api.upgrade() {
+        // A replica that restarts must stay fenced.
+        if let Ok(replica) = api.replica(group).await
+            && let Ok(report) = replica.report().await
+        {
+            own = report;
+            replica.while_running(ask_for_epochs(&replica, &own)).await;
+            set_fence(&replica, &own, &mut was_current);
+        }
+        if api.recoveries.forget_if_over(group, own.recovery_epoch) {
+            return;
+        }
+        drop(api);
+        sleep(SEARCH_EVERY).await;
+    }
+}
+
+/// Hosts announce only recovered groups, so the members are asked whether they still run the old epoch.
+async fn ask_for_epochs(api: &Shared, own: &NodeReport) {
+    let others = own.members.iter().filter(|member| member.id != own.id);
+    let asked = others.map(async |member| {
+        let (node, request) = (
+            Location::from(api.url(member.id)?),
+            (Method::GET, "/status"),
+        );
+        let report: NodeReport = api.ask(&node, request, &(), ANSWER_WITHIN).await.ok()?;
+        let is_member =
+            (report.id, report.group, &report.cluster) == (member.id, own.group, &own.cluster);
+        is_member.then(|| api.epochs.learn(report.id, report.recovery_epoch, own))
+    });
+    join_all(asked).await;
+}
