@@ -3,7 +3,8 @@
 use std::fmt;
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use raft_core::store::{StoreError, Stores};
 use rand_core::{Rng, SeedableRng};
@@ -123,28 +124,57 @@ macro_rules! file_conformance {
 /// Reads every file below `directory`, by its path relative to it. Use it to implement
 /// [`FileBackend::files`].
 ///
+/// If a file changes meanwhile, as in a background compaction, it starts over, at most 100 times. A copy that mixes two
+/// moments is a state that no crash leaves.
+///
 /// # Errors
 /// Returns the error of the file system. A file that is removed at the same time is left out without an
 /// error.
 pub fn read_files(directory: &Path) -> io::Result<Files> {
-    let mut files = Files::new();
-    let mut folders = vec![directory.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        for item in fs::read_dir(folder)? {
-            let path = item?.path();
-            if path.is_dir() {
-                folders.push(path);
-                continue;
-            }
-            let name = path.strip_prefix(directory).unwrap_or(&path);
-            match fs::read(&path) {
-                Ok(bytes) => drop(files.insert(name.to_string_lossy().into_owned(), bytes)),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
+    read_files_with(directory, |path| fs::read(path))
+}
+
+fn read_files_with(
+    directory: &Path,
+    mut read: impl FnMut(&Path) -> io::Result<Vec<u8>>,
+) -> io::Result<Files> {
+    let (mut files, mut listed) = (Files::new(), list_files(directory)?);
+    for _ in 0..100 {
+        files.clear();
+        for (path, ..) in &listed {
+            let name = path.strip_prefix(directory).unwrap_or(path);
+            let bytes = unless_removed(read(path))?;
+            files.extend(bytes.map(|it| (name.to_string_lossy().into_owned(), it)));
+        }
+        if std::mem::replace(&mut listed, list_files(directory)?) == listed {
+            break;
         }
     }
     Ok(files)
+}
+
+/// The path, the length and the time of the last change of every file below `directory`.
+fn list_files(directory: &Path) -> io::Result<Vec<(PathBuf, u64, Option<SystemTime>)>> {
+    let (mut files, mut folders) = (Vec::new(), vec![directory.to_path_buf()]);
+    while let Some(folder) = folders.pop() {
+        for item in fs::read_dir(folder)? {
+            let path = item?.path();
+            match unless_removed(fs::metadata(&path))? {
+                Some(facts) if facts.is_dir() => folders.push(path),
+                Some(facts) => files.push((path, facts.len(), facts.modified().ok())),
+                None => {}
+            }
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+fn unless_removed<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
 }
 
 /// Writes the files below `directory`. Use it to implement [`FileBackend::open_copy`].
@@ -373,4 +403,27 @@ fn at_some_places(
         let what = format!("{name}, {what}");
         Damaged { files, what }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_compaction_during_the_reading_leaves_no_mix_of_old_and_new_files() {
+        let files = |table: &str| {
+            let manifest = ("manifest".to_owned(), table.as_bytes().to_vec());
+            Files::from([manifest, (table.to_owned(), vec![1])])
+        };
+        let place = tempfile::tempdir().unwrap();
+        write_files(place.path(), &files("table-1")).unwrap();
+        let found = read_files_with(place.path(), |path| {
+            let bytes = fs::read(path);
+            if fs::remove_file(place.path().join("table-1")).is_ok() {
+                write_files(place.path(), &files("table-2"))?;
+            }
+            bytes
+        });
+        assert_eq!(found.unwrap(), files("table-2"));
+    }
 }

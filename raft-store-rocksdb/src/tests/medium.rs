@@ -38,15 +38,9 @@ pub(super) fn newest_log(directory: &Path) -> PathBuf {
 
 /// A copy in the state after the end of a process: all writes are there.
 pub(super) fn copy(from: &Path) -> TempDir {
-    // RocksDB may be removing files, so a copy counts only if nothing changed meanwhile.
-    loop {
-        let files = read_files(from).unwrap();
-        if read_files(from).unwrap() == files {
-            let copy = directory();
-            write_files(copy.path(), &files).unwrap();
-            return copy;
-        }
-    }
+    let copy = directory();
+    write_files(copy.path(), &read_files(from).unwrap()).unwrap();
+    copy
 }
 
 /// A copy of `store` with the watermark of `other`.
