@@ -30,7 +30,6 @@ pub(crate) struct Header {
 }
 
 /// The group of a host that a backup was taken of. With these, an operator can create the group again.
-#[cfg(feature = "server")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hosted {
     pub(crate) group: u64,
@@ -150,7 +149,6 @@ impl Verifier {
     }
 
     /// The group in the first line. `None` until that is complete, and for the backup of a lone node.
-    #[cfg(feature = "client")]
     pub(crate) fn hosted(&self) -> Option<Hosted> {
         serde_json::from_slice(&self.line).ok()
     }

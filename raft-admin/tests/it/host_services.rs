@@ -209,6 +209,12 @@ async fn the_backup_of_a_hosted_group_names_its_id_and_label() {
         output_of(command).await
     };
     says(&run("backup file --group 7").await, 0, "wrote");
+    says(&run("inspect file").await, 0, r#"7 (label "shard 7")"#);
+    let report: Value = serde_json::from_slice(&run("inspect file --json").await.stdout).unwrap();
+    assert_eq!(
+        (&report["group"], &report["label"]),
+        (&json!(7), &json!("shard 7"))
+    );
     says(
         &run("restore file --group 8").await,
         0,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::backup::file::{Header, Verifier};
+use crate::backup::file::{Header, Hosted, Verifier};
 use crate::cli::backup_input::BackupInput;
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::terminal::{Table, say, say_json, thousands};
@@ -13,6 +13,8 @@ use crate::cli::terminal::{Table, say, say_json, thousands};
 struct Report<'a> {
     #[serde(flatten)]
     header: &'a Header,
+    #[serde(flatten)]
+    hosted: Option<Hosted>,
     intact: bool,
 }
 
@@ -21,11 +23,15 @@ pub(super) fn inspect(path: &Path, json: bool) -> Result<(), Failure> {
     let name = || BackupInput::name(path);
     let mut verifier = Verifier::default();
     let verified = BackupInput::open(path).and_then(|mut input| input.read_into(&mut verifier));
-    let header = verifier.header().cloned();
+    let (header, hosted) = (verifier.header().cloned(), verifier.hosted());
     let verified = verified.and_then(|()| verifier.finish());
     if let Some(header) = &header {
         let intact = verified.is_ok();
-        let report = Report { header, intact };
+        let report = Report {
+            header,
+            hosted,
+            intact,
+        };
         match json {
             true => say_json(&report)?,
             false => say(format_args!("{}", table(&report))),
@@ -50,6 +56,9 @@ fn table(report: &Report<'_>) -> Table {
     );
     let verdict = if report.intact { "intact" } else { "FAILED" };
     let mut table = Table::plain();
+    if let Some(Hosted { group, label }) = &report.hosted {
+        table.row(["group".into(), format!("{group} (label {label:?})")]);
+    }
     for (name, value) in [
         ("cluster", known(backup.cluster_name.clone())),
         ("cluster ID", id),
