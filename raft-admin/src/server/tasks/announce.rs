@@ -15,8 +15,8 @@ use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::recovered;
-use crate::api::{NodeReport, Problem};
+use super::recovered::{self, set_fence};
+use crate::api::Problem;
 use crate::server::directory::{Entry, Location};
 use crate::server::endpoint::Endpoint;
 use crate::server::host_state::{HostApi, HostShared};
@@ -42,10 +42,10 @@ pub(crate) struct Announcement {
 
 /// The pause between two rounds while the URL of a member is unknown, this node is new or it seems to be given up, and
 /// after news, which others may lack.
-pub(super) const SEARCH_EVERY: Duration = Duration::from_secs(1);
+const SEARCH_EVERY: Duration = Duration::from_secs(1);
 /// The pause between two rounds otherwise.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(30);
-pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// A lone node or a host.
 pub(super) trait Announcer: Deref<Target = Endpoint> + Sync {
@@ -218,15 +218,6 @@ async fn announce_to_lone_nodes(api: &HostApi, peers: &[PeerHost]) {
             replica.api.while_running(announce_once(&replica)).await;
         }
     }
-}
-
-/// Ends a round of announcements. Returns whether the node is of the newest recovery epoch.
-pub(super) fn set_fence(api: &Shared, own: &NodeReport, was_current: &mut bool) -> bool {
-    let is_current = api.epochs.newest(own) <= own.recovery_epoch;
-    // Only a whole round after the news tells a recovery from a recovered copy.
-    api.fence.set(!is_current && !*was_current);
-    *was_current = is_current;
-    is_current
 }
 
 /// As [`run`], once for all groups of a host.

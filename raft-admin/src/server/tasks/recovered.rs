@@ -1,7 +1,8 @@
-//! A host announces which of its groups are recovered, and fences its replicas of the groups that were recovered without it.
+//! Fences the replicas of groups that were recovered without them. For that, a host announces which of its groups are recovered.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use axum::http::Method;
 use futures_util::future::join_all;
@@ -9,14 +10,15 @@ use raft_core::host::GroupQuery;
 use raft_core::id::GroupId;
 use tokio::time::sleep;
 
-use super::announce::{ANSWER_WITHIN, SEARCH_EVERY, set_fence};
 use crate::api::NodeReport;
 use crate::server::directory::Location;
 use crate::server::host_state::{HostApi, HostShared};
 use crate::server::state::Shared;
+use crate::server::survey::ANSWER_WITHIN;
 
 /// The number of recovered groups in one announcement. An abandoned host polls the members of each.
 const ANNOUNCED_MAX: usize = 1000;
+const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// Notes the recovered groups of this host for its announcements.
 pub(super) async fn find_own(api: &HostShared) {
@@ -75,7 +77,7 @@ async fn watch_recovery(api: Weak<HostShared>, mut own: NodeReport) {
             return;
         }
         drop(api);
-        sleep(SEARCH_EVERY).await;
+        sleep(ASK_EVERY).await;
     }
 }
 
@@ -93,4 +95,13 @@ async fn ask_for_epochs(api: &Shared, own: &NodeReport) {
         is_member.then(|| api.epochs.learn(report.id, report.recovery_epoch, own))
     });
     join_all(asked).await;
+}
+
+/// Ends a round of announcements. Returns whether the node is of the newest recovery epoch.
+pub(super) fn set_fence(api: &Shared, own: &NodeReport, was_current: &mut bool) -> bool {
+    let is_current = api.epochs.newest(own) <= own.recovery_epoch;
+    // Only a whole round after the news tells a recovery from a recovered copy.
+    api.fence.set(!is_current && !*was_current);
+    *was_current = is_current;
+    is_current
 }
