@@ -113,6 +113,8 @@ impl Leader {
             && !state.has_stalled_disk()
             && !others().any(|voter| is_preferred(voter) || has_more_room(voter))
             && quorum::has_majority(membership, is_heard)
+            // Entries that were kept for a follower are purged with the next heartbeat.
+            && !state.has_unneeded(|| self.needed_after(state))
     }
 
     /// Notes the peers to which the round that begins now tells that the whole log is committed.

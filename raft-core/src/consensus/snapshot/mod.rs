@@ -140,11 +140,23 @@ impl NodeState {
     /// Purges the log that the newest snapshot replaces, except entries after `needed_after`. A full disk and a full log
     /// of a host keep no other entries of that part.
     pub(super) fn purge_unneeded(&mut self, needed_after: LogIndex) {
-        let through = match self.disk_is_full || self.is_crowded() {
+        self.purge(self.replaced_end().min(needed_after));
+    }
+
+    /// Whether [`Self::purge_unneeded`] would purge an entry. `needed_after` is rarely called.
+    pub(super) fn has_unneeded(&self, needed_after: impl FnOnce() -> LogIndex) -> bool {
+        let (purged, through) = (self.log.base().id.index, self.replaced_end());
+        through > purged && {
+            let through = through.min(needed_after());
+            through > purged && self.log.link_at(through).is_some()
+        }
+    }
+
+    fn replaced_end(&self) -> LogIndex {
+        match self.disk_is_full || self.is_crowded() {
             true => self.snapshot_end(),
             false => self.compaction.purge_through.min(self.fallback_end()),
-        };
-        self.purge(through.min(needed_after));
+        }
     }
 
     /// Called when the node starts. Entries that were applied before the start count for the next snapshot
