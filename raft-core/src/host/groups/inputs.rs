@@ -79,10 +79,11 @@ impl<D: Driver> Groups<D> {
 
     #[inline]
     fn deliver(&self, hosted: &mut Hosted<D::Workers>, message: Message) {
-        // A replica that was new or behind when the member stated its address has kept no copy of that, and would take the
-        // report for one about a duplicate.
+        // A replica that was new or behind when the member stated its address, or has restarted, has no copy of that. It
+        // would take the report for one about a duplicate.
         if let Body::MemberMoved { node, address } = &message.body
-            && self.has_stated(*node, address)
+            && (self.has_stated(*node, address)
+                || self.stated_by_lone.get(&(hosted.group, *node)) == Some(address))
         {
             hosted.replica.state_address(*node, address);
         }
@@ -90,6 +91,9 @@ impl<D: Driver> Groups<D> {
     }
 
     fn on_notice_of_transport(&mut self, group: GroupId, serial: u32, notice: Inbound) {
+        if let Inbound::AddressStated { node, address } = &notice {
+            self.note_lone_address((group, *node), address);
+        }
         let Some(key) = self.slots.key_of(group) else {
             return;
         };

@@ -156,6 +156,13 @@ impl<D: Driver> Groups<D> {
         }
     }
 
+    pub(super) fn note_lone_address(&mut self, replica: (GroupId, NodeId), address: &str) {
+        let known = &mut self.stated_by_lone;
+        if known.len() < NEIGHBORS_MAX || known.contains_key(&replica) {
+            known.insert(replica, address.to_owned());
+        }
+    }
+
     /// Whether this is the last address that a host, which may be this one, has stated here.
     pub(super) fn has_stated(&self, node: NodeId, address: &str) -> bool {
         let stated = match node == self.id() {

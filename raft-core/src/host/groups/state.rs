@@ -54,6 +54,8 @@ pub struct Groups<D: Driver> {
     /// The address that each host has stated, and the news in which that changed. A host states it only when it connects,
     /// which may be long before it is a neighbor.
     pub(super) stated: BTreeMap<NodeId, (String, u64)>,
+    /// The address that each lone node has stated in its group. Its connection may outlast a restart of the replica.
+    pub(super) stated_by_lone: BTreeMap<(GroupId, NodeId), String>,
     pub(super) next_heartbeat: Timestamp,
     /// The time at which a link last changed, or carried a notice.
     pub(super) links_busy_at: Timestamp,
@@ -206,6 +208,7 @@ impl<D: Driver> Groups<D> {
             effects: Effects::new(),
             neighbors: BTreeMap::new(),
             stated: BTreeMap::new(),
+            stated_by_lone: BTreeMap::new(),
             next_heartbeat: now,
             links_busy_at: now,
             has_new_addresses: false,
