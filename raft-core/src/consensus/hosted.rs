@@ -256,6 +256,11 @@ impl Raft {
         quorum::agreed(self.state.membership(), is_up).unwrap_or(true)
     }
 
+    /// Whether this node has learnt of its removal, and so campaigns only rarely.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.state.removed.is_some()
+    }
+
     /// Whether a transfer of leadership is open, in any stage.
     pub(crate) fn hands_over(&self) -> bool {
         self.state.transfer.is_some()

@@ -258,7 +258,7 @@ impl<D: Driver> Groups<D> {
         let failures = hosted.pace.failures;
         (hosted.pace.failures, hosted.pace.has_caller) = (failures.saturating_add(1), false);
         self.counters.election_timeouts += 1;
-        if failures > 0 {
+        if failures > 0 || hosted.replica.raft().is_removed() {
             self.ask_members(hosted);
         }
         hosted

@@ -177,6 +177,10 @@ impl<D: Driver> Groups<D> {
         if hosted.pace.is_founder && self.link_state(peer) == LinkState::Up {
             self.invite(hosted, peer);
         }
+        // The question or its answer may have ended with the link, and the next timeout is far away.
+        if hosted.replica.raft().is_removed() {
+            self.notify(peer, hosted.group, Notice::Ask);
+        }
     }
 
     fn tell_stated_address(&self, hosted: &mut Hosted<D::Workers>, node: NodeId) {
