@@ -79,8 +79,7 @@ impl World {
         groups.retain(|group| {
             let is_hit = hits_all || self.chance.coin();
             let mut books = self.books();
-            let ledger = books.ledger(*group);
-            is_hit && ledger.doom.is_none() && ledger.can_lose(id)
+            is_hit && books.ledger(*group).doom.is_none() && books.can_lose(*group, id)
         });
         let what = match groups.len() {
             0 => return,
@@ -140,7 +139,7 @@ impl World {
             // The disk may have the only tombstone.
             match is_doomed {
                 true => !has_remains(self, group),
-                false => self.books().ledger(group).can_lose(id),
+                false => self.books().can_lose(group, id),
             }
         });
         if is_safe {

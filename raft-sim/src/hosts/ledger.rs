@@ -86,6 +86,22 @@ impl Books {
         moved.map(|(id, _)| *id).collect()
     }
 
+    /// Whether a group keeps a quorum if its replica on this host is lost. A voter whose move is not recorded does not
+    /// count: it states its address only to the members that it knows, and those may all be gone.
+    pub(super) fn can_lose(&mut self, group: GroupId, victim: NodeId) -> bool {
+        let membership = self.ledger(group).membership();
+        let misplaced = self.misplaced(&membership);
+        let ledger = self.ledger(group);
+        let is_intact = |voter: &&NodeId| {
+            let recorded = membership.incarnation(**voter);
+            **voter != victim
+                && !misplaced.contains(voter)
+                && recorded.is_some_and(|it| !ledger.lost.contains(&(**voter, it)))
+        };
+        let voters = membership.voters();
+        ledger.is_settled() && 2 * voters.iter().filter(is_intact).count() > voters.len()
+    }
+
     /// The time until which the state machines of a group hang, if they do.
     pub(super) fn hangs_until(&self, group: GroupId) -> Option<Timestamp> {
         let hung = self.hung.filter(|it| it.0 == group && self.now < it.1);
@@ -198,17 +214,6 @@ impl Ledger {
             || membership.is_joint()
             || membership.goal().is_some()
             || self.memberships.keys().any(is_open))
-    }
-
-    /// Whether a quorum stays if the replica on this host is lost.
-    pub(super) fn can_lose(&self, victim: NodeId) -> bool {
-        let membership = self.membership();
-        let is_intact = |voter: &&NodeId| {
-            let recorded = membership.incarnation(**voter);
-            **voter != victim && recorded.is_some_and(|it| !self.lost.contains(&(**voter, it)))
-        };
-        let voters = membership.voters();
-        self.is_settled() && 2 * voters.iter().filter(is_intact).count() > voters.len()
     }
 
     pub(super) fn lose(&mut self, host: NodeId, incarnation: Option<Incarnation>) {

@@ -200,11 +200,10 @@ impl World {
         {
             let mut books = self.books();
             let own = books.store(id).incarnation(group);
-            let ledger = books.ledger(group);
-            if ledger.doom.is_some() || !ledger.can_lose(id) {
+            if books.ledger(group).doom.is_some() || !books.can_lose(group, id) {
                 return Ok(());
             }
-            ledger.lose(id, own);
+            books.ledger(group).lose(id, own);
         }
         self.announce(Some(id), "replicas discarded", group);
         self.turn(id, |groups| drop(groups.discard(group)))

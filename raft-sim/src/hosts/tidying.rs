@@ -112,16 +112,18 @@ impl World {
             let own = self.replica(*id, group).map(|it| it.raft().membership());
             self.awake().contains(id) && own.is_none_or(|it| it.members().is_empty())
         };
-        let misplaced = self.books().misplaced(&replica.raft().membership());
+        let membership = replica.raft().membership();
+        let misplaced = self.books().misplaced(&membership);
         let Some(id) = misplaced.into_iter().find(knows_nobody) else {
             return Ok(());
         };
         let address = self.books().address(id);
         self.announce(Some(leader), "addresses told by the operator", &address);
-        self.request_change(
-            leader,
-            group,
-            MembershipChange::new().set_address(id, address),
-        )
+        // A change that waits for this very host would never end.
+        let change = match membership.goal() {
+            Some(_) => MembershipChange::abort(),
+            None => MembershipChange::new().set_address(id, address),
+        };
+        self.request_change(leader, group, change)
     }
 }
