@@ -52,6 +52,8 @@ impl Replica {
             return;
         }
         if self.raft.leadership().role != RoleName::Leader {
+            // Only a leader can tell that a report is false, so a former one would repeat it forever.
+            self.stated_addresses.doubt_hearsay(|_| true);
             for (node, address) in self.stated_addresses.due(self.now) {
                 self.push_event(Event::MemberMoved { node, address });
             }
