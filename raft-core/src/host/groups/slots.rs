@@ -108,6 +108,8 @@ pub(super) struct Hosted<W> {
 pub(super) struct Tie {
     pub(super) peer: NodeId,
     pub(super) bond: Bond,
+    /// Whether the other host has not been heard since the tie was made.
+    pub(super) is_new: bool,
     /// The replica's shares of the sums in its neighbor.
     pub(super) in_flight_bytes: usize,
     pub(super) is_fetching: bool,

@@ -146,12 +146,12 @@ impl<D: Driver> Groups<D> {
                 hosted.ties.push(Tie {
                     peer: id,
                     bond: Bond::None,
+                    is_new: true,
                     in_flight_bytes: 0,
                     is_fetching: false,
                     sends_snapshot: false,
                 });
                 self.renew_tie(hosted, id);
-                self.tell_stated_address(hosted, id);
             }
         }
     }
@@ -167,8 +167,13 @@ impl<D: Driver> Groups<D> {
 
     /// Begins the tie again in the present state of the link. The other host does the same, so it needs no notice.
     fn renew_tie(&mut self, hosted: &mut Hosted<D::Workers>, peer: NodeId) {
+        let is_heard = self.link_state(peer) != LinkState::Down;
         if let Some(tie) = hosted.tie(peer) {
             tie.bond = Bond::None;
+            // A host that is down may have moved since it stated its address.
+            if is_heard && std::mem::take(&mut tie.is_new) {
+                self.tell_stated_address(hosted, peer);
+            }
         }
         hosted
             .replica

@@ -140,6 +140,8 @@ impl Replica {
     fn leadership_changed(&mut self, leadership: Leadership) {
         if leadership.role == RoleName::Leader {
             self.published.leader_heard.store(0, Ordering::Relaxed);
+            // While it caught up, an outdated address may have replaced its own, and no other member may be left to report it.
+            self.state_own_address();
         }
         let before = self.leadership.replace(leadership);
         let Leadership {

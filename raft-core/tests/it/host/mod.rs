@@ -1,6 +1,7 @@
 //! Tests of whole hosts, with stores in memory and a network within the process. Time passes only when all tasks and threads
 //! wait, except in `threads`.
 
+mod addresses;
 mod creation;
 mod failures;
 mod handover;
