@@ -32,6 +32,8 @@ struct Batch {
 const FREED_FOR_NEW: usize = 2;
 /// The least number of bytes that are freed with each new batch.
 const FREED_MIN: usize = 64 << 10;
+/// The number of batches that a search looks at from the end, before it bisects.
+const SCANNED_MAX: usize = 4;
 
 impl Batches {
     /// The index of the oldest entry.
@@ -184,15 +186,12 @@ impl Batches {
     /// `index`.
     fn find(&self, index: LogIndex) -> (usize, usize) {
         let is_before = |entry: &Entry| entry.index() < index;
-        let newest = self.batches.back().and_then(|batch| batch.entries.first());
-        let at = match newest {
-            // Most calls want the newest batch.
-            Some(first) if first.index() <= index && !self.last().is_none_or(is_before) => {
-                self.batches.len() - 1
-            }
-            _ => self
-                .batches
-                .partition_point(|batch| batch.entries.last().is_none_or(is_before)),
+        let ends_before = |batch: &Batch| batch.entries.last().is_none_or(is_before);
+        // Most calls want one of the newest batches, and a binary search would miss the cache at each step.
+        let mut newest = self.batches.iter().rev().take(SCANNED_MAX);
+        let at = match newest.position(ends_before) {
+            Some(later) => self.batches.len() - later,
+            None => self.batches.partition_point(ends_before),
         };
         let batch = self.batches.get(at);
         (

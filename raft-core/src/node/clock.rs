@@ -60,6 +60,12 @@ impl Clock {
         self.awake() + asleep
     }
 
+    /// As [`Clock::now`], without a sleep of the machine since that was last called. Enough for the rest of a turn: its
+    /// requests were made before it began, so no lease has to cover a later time.
+    pub(crate) fn now_in_turn(&self) -> Timestamp {
+        self.awake() + self.asleep.known()
+    }
+
     /// The time without the machine's sleep, for measuring work. It costs a third of [`Clock::now`].
     pub(crate) fn awake(&self) -> Timestamp {
         Timestamp::ZERO + self.start.elapsed()

@@ -55,16 +55,13 @@ impl EventLoop {
             // The end of a turn may leave work: the last jobs of a replica that has stopped.
             let is_due = due.is_some_and(|due| due <= self.now) || shell.log.has_work_in_place();
             if !is_due {
-                self.sources.timer.arm(&shell.clock, self.now, due);
+                self.sources.wake_at(&shell.clock, self.now, due);
             }
             if is_due || self.sources.have_more() {
                 // The transport's sockets share this thread and need their turn.
                 tokio::task::yield_now().await;
             }
-            match is_due {
-                true => self.sources.take(),
-                false => self.sources.wait().await,
-            }
+            self.sources.wait(is_due).await;
         }
     }
 
@@ -77,7 +74,7 @@ impl EventLoop {
 
     /// Handles all waiting input. Control messages come first, so that heartbeats are not delayed (rule 7).
     fn turn(&mut self) {
-        self.read_clock();
+        self.set_time(self.groups.driver.clock.now());
         let (groups, batch) = (&mut self.groups, &mut self.sources.batch);
         batch.control.drain(..).for_each(|it| groups.receive(it));
         batch.reports.drain(..).for_each(|it| groups.report(it));
@@ -107,7 +104,7 @@ impl EventLoop {
             }
             // The other vector is empty, and has room already.
             std::mem::swap(&mut shell.done, &mut self.sources.batch.reports);
-            self.read_clock();
+            self.set_time(self.groups.driver.clock.now_in_turn());
             (self.sources.batch.reports.drain(..)).for_each(|it| self.groups.report(it));
         }
     }
@@ -121,9 +118,9 @@ impl EventLoop {
         }
     }
 
-    fn read_clock(&mut self) {
-        self.now = self.groups.driver.clock.now();
-        self.groups.set_time(self.now);
+    fn set_time(&mut self, now: Timestamp) {
+        self.now = now;
+        self.groups.set_time(now);
     }
 
     /// Performs the last writes, and answers the requests that are left.

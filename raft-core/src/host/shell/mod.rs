@@ -18,4 +18,5 @@ mod spin;
 pub(super) mod start;
 mod threads;
 mod timer;
+mod wake_flag;
 pub(super) mod workers;

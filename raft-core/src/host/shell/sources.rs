@@ -1,14 +1,16 @@
 //! The sources of input that can wake the event loop.
 
 use std::future::poll_fn;
-use std::pin::pin;
-use std::task::{Poll, ready};
+use std::task::{Poll, Waker};
 
 use tokio::sync::mpsc;
 
 use super::timer::Timer;
+use super::wake_flag::WakeFlag;
 use crate::host::work::Report;
+use crate::node::clock::Clock;
 use crate::node::requests::request::{ReplicaKey, Request};
+use crate::time::Timestamp;
 use crate::transport::{Inbound, InboxReceiver};
 
 /// Everything that can wake the event loop. `Call` is a call on the handle of a host.
@@ -18,8 +20,19 @@ pub(super) struct Sources<Call> {
     pub(super) requests: mpsc::UnboundedReceiver<(ReplicaKey, Request)>,
     /// `None` if there is no handle of a host.
     calls: Option<mpsc::UnboundedReceiver<Call>>,
-    pub(super) timer: Timer,
+    timer: Timer,
+    flags: Flags,
     pub(super) batch: Batch<Call>,
+}
+
+/// One for each source. Most turns have input from only one.
+struct Flags {
+    control: WakeFlag,
+    reports: WakeFlag,
+    bulk: WakeFlag,
+    requests: WakeFlag,
+    calls: WakeFlag,
+    timer: WakeFlag,
 }
 
 /// The input of one turn.
@@ -54,74 +67,53 @@ impl<Call> Sources<Call> {
             requests,
             calls,
             timer,
+            flags: Flags::new(Waker::noop()),
             batch: Batch::default(),
         }
     }
 
-    /// Waits for input, and takes that of all sources.
-    pub(super) async fn wait(&mut self) {
-        let mut was_woken = false;
+    /// Makes [`Self::wait`] return at `due` or earlier. `now` is the time of the last turn.
+    pub(super) fn wake_at(&mut self, clock: &Clock, now: Timestamp, due: Option<Timestamp>) {
+        if self.timer.arm(clock, now, due) {
+            self.flags.timer.raise();
+        }
+    }
+
+    /// Takes the input of all sources. Unless the next turn `is_due`, waits until there is some.
+    pub(super) async fn wait(&mut self, is_due: bool) {
         poll_fn(|context| {
-            // To look costs less than to wait again for each source that is empty.
-            if std::mem::replace(&mut was_woken, true) {
-                self.take();
-                if !self.batch.is_empty() {
-                    return Poll::Ready(());
-                }
+            if !self.flags.control.will_wake(context.waker()) {
+                self.flags = Flags::new(context.waker());
             }
-            ready!(pin!(self.first_input()).poll(context));
-            self.take();
-            Poll::Ready(())
+            match self.take() || is_due {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            }
         })
         .await;
     }
 
-    /// Waits for the first source that has input. The sources wake the task also after this future is dropped.
-    async fn first_input(&mut self) {
-        let Self {
-            inbox,
-            reports,
-            requests,
-            calls,
-            timer,
-            batch,
-        } = self;
-        let has_calls = calls.is_some();
-        let call = async { calls.as_mut()?.recv().await };
-        tokio::select! {
-            biased;
-            _ = inbox.control.recv_many(&mut batch.control, MESSAGES_A_TURN) => {}
-            _ = reports.recv_many(&mut batch.reports, REPORTS_A_TURN) => {}
-            _ = inbox.bulk.recv_many(&mut batch.bulk, MESSAGES_A_TURN) => {}
-            taken = requests.recv_many(&mut batch.requests, REQUESTS_A_TURN), if !batch.deserted => {
-                batch.deserted = taken == 0;
-            }
-            call = call, if has_calls => match call {
-                Some(call) => batch.calls.push(call),
-                None => *calls = None,
-            },
-            () = timer.fire() => {}
-        }
-    }
-
-    /// Takes the input of all sources.
-    pub(super) fn take(&mut self) {
-        let (inbox, batch) = (&mut self.inbox, &mut self.batch);
-        take_more(&mut batch.control, MESSAGES_A_TURN, || {
-            inbox.control.try_recv().ok()
+    /// Returns whether any source was ready.
+    fn take(&mut self) -> bool {
+        let (flags, inbox, batch) = (&self.flags, &mut self.inbox, &mut self.batch);
+        let control = (flags.control)
+            .poll(|it| (inbox.control).poll_recv_many(it, &mut batch.control, MESSAGES_A_TURN));
+        let reports = (flags.reports)
+            .poll(|it| (self.reports).poll_recv_many(it, &mut batch.reports, REPORTS_A_TURN));
+        let bulk = (flags.bulk)
+            .poll(|it| (inbox.bulk).poll_recv_many(it, &mut batch.bulk, MESSAGES_A_TURN));
+        let requests = flags.requests.poll(|it| match batch.deserted {
+            true => Poll::Pending,
+            false => (self.requests).poll_recv_many(it, &mut batch.requests, REQUESTS_A_TURN),
         });
-        take_more(&mut batch.reports, REPORTS_A_TURN, || {
-            self.reports.try_recv().ok()
+        batch.deserted |= requests == Some(0);
+        let calls = flags.calls.poll(|it| match &mut self.calls {
+            Some(calls) => calls.poll_recv_many(it, &mut batch.calls, MESSAGES_A_TURN),
+            None => Poll::Pending,
         });
-        take_more(&mut batch.bulk, MESSAGES_A_TURN, || {
-            inbox.bulk.try_recv().ok()
-        });
-        take_more(&mut batch.requests, REQUESTS_A_TURN, || {
-            self.requests.try_recv().ok()
-        });
-        take_more(&mut batch.calls, MESSAGES_A_TURN, || {
-            self.calls.as_mut()?.try_recv().ok()
-        });
+        self.calls.take_if(|_| calls == Some(0));
+        let has_fired = flags.timer.poll(|it| self.timer.poll(it)).is_some();
+        has_fired || control.or(reports).or(bulk).or(requests).or(calls).is_some()
     }
 
     /// Whether the next call of [`Self::wait`] would return at once.
@@ -134,13 +126,16 @@ impl<Call> Sources<Call> {
     }
 }
 
-impl<Call> Batch<Call> {
-    fn is_empty(&self) -> bool {
-        self.control.is_empty()
-            && self.reports.is_empty()
-            && self.bulk.is_empty()
-            && self.requests.is_empty()
-            && self.calls.is_empty()
+impl Flags {
+    fn new(task: &Waker) -> Self {
+        Self {
+            control: WakeFlag::new(task),
+            reports: WakeFlag::new(task),
+            bulk: WakeFlag::new(task),
+            requests: WakeFlag::new(task),
+            calls: WakeFlag::new(task),
+            timer: WakeFlag::new(task),
+        }
     }
 }
 
@@ -154,13 +149,5 @@ impl<Call> Default for Batch<Call> {
             calls: Vec::new(),
             deserted: false,
         }
-    }
-}
-
-fn take_more<T>(into: &mut Vec<T>, max: usize, mut next: impl FnMut() -> Option<T>) {
-    while into.len() < max
-        && let Some(one) = next()
-    {
-        into.push(one);
     }
 }

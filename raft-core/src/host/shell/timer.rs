@@ -4,6 +4,7 @@
 //! then to fire. An idle leader does little else. So on Linux a node with a runtime of its own uses a timer of the system.
 
 use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::time::{Sleep, sleep_until};
@@ -51,13 +52,14 @@ impl Timer {
         self.system.is_some()
     }
 
-    /// Makes the timer fire at `due` or earlier. `now` is the time of the last turn.
-    pub(super) fn arm(&mut self, clock: &Clock, now: Timestamp, due: Option<Timestamp>) {
-        let Some(due) = due else { return };
+    /// Makes the timer fire at `due` or earlier. `now` is the time of the last turn. Returns whether the timer was moved; it
+    /// must then be polled again.
+    pub(super) fn arm(&mut self, clock: &Clock, now: Timestamp, due: Option<Timestamp>) -> bool {
+        let Some(due) = due else { return false };
         let is_recent = now.since(self.set_at) < PAUSE;
         let stays = |armed| armed == due || (armed < due && is_recent);
         if self.armed.is_some_and(stays) {
-            return;
+            return false;
         }
         (self.armed, self.set_at) = (Some(due), now);
         self.system
@@ -66,27 +68,29 @@ impl Timer {
             // After a `reset` to a later time, the runtime would still wake at the earlier one.
             self.sleep.set(Some(sleep_until(clock.instant(due))));
         }
+        true
     }
 
-    /// Waits until the timer fires. The future may be dropped while it waits.
-    pub(super) async fn fire(&mut self) {
+    /// Ready once each time that the timer fires.
+    pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         match (self.armed, &self.system, self.sleep.as_mut().as_pin_mut()) {
             (Some(_), Some(system), _) => {
-                if system.expired().await.is_err() {
+                if ready!(system.poll_expired(context)).is_err() {
                     self.system = None;
                 }
             }
-            (Some(_), None, Some(sleep)) => sleep.await,
-            (None, ..) | (_, None, None) => std::future::pending().await,
+            (Some(_), None, Some(sleep)) => ready!(sleep.poll(context)),
+            (None, ..) | (_, None, None) => return Poll::Pending,
         }
         self.armed = None;
+        Poll::Ready(())
     }
 }
 
 #[cfg(target_os = "linux")]
 mod system {
-    use std::future::poll_fn;
     use std::io;
+    use std::task::{Context, Poll, ready};
     use std::time::Duration;
 
     use rustix::time::{
@@ -116,13 +120,13 @@ mod system {
             Ok(())
         }
 
-        /// May also return for a time that was set before the present one.
-        pub(super) async fn expired(&self) -> io::Result<()> {
-            poll_fn(|context| self.0.poll_read_ready(context)).await?;
+        /// May also be ready for a time that was set before the present one.
+        pub(super) fn poll_expired(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+            ready!(self.0.poll_read_ready(context))?;
             // This error makes the runtime wait for the next expiration. The count of expirations need not be read,
             // because setting the timer clears it.
             let _: io::Result<()> = self.0.try_io(|| Err(io::ErrorKind::WouldBlock.into()));
-            Ok(())
+            Poll::Ready(Ok(()))
         }
     }
 }
@@ -130,6 +134,7 @@ mod system {
 #[cfg(not(target_os = "linux"))]
 mod system {
     use std::io;
+    use std::task::{Context, Poll};
     use std::time::Duration;
 
     pub(super) enum SystemTimer {}
@@ -143,7 +148,7 @@ mod system {
             match *self {}
         }
 
-        pub(super) fn expired(&self) -> std::future::Ready<io::Result<()>> {
+        pub(super) fn poll_expired(&self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
             match *self {}
         }
     }
@@ -151,6 +156,8 @@ mod system {
 
 #[cfg(test)]
 mod tests {
+    use std::future::poll_fn;
+
     use tokio::time::timeout;
 
     use super::*;
@@ -165,7 +172,7 @@ mod tests {
                 timer.arm(&clock, clock.now(), Some(clock.now() + 2 * PATIENCE));
                 let due = clock.now() + Duration::from_micros(micros);
                 timer.arm(&clock, clock.now(), Some(due));
-                timeout(PATIENCE, timer.fire()).await.unwrap();
+                timeout(PATIENCE, poll_fn(|it| timer.poll(it))).await.unwrap();
                 assert!(clock.now() >= due);
             }
         }
@@ -196,7 +203,7 @@ mod tests {
                 Timestamp::ZERO,
                 Some(Timestamp::from_millis(1)),
             );
-            timer.fire().await;
+            poll_fn(|it| timer.poll(it)).await;
             assert!(timer.system.is_some());
         });
     }

@@ -193,7 +193,7 @@ impl Driver for Shell {
         let done = self
             .read_in_place(workers)
             .or_else(|| self.apply_in_place(workers))?;
-        Some((done, self.clock.now()))
+        Some((done, self.clock.now_in_turn()))
     }
 
     fn applied(&mut self, workers: &mut Workers) {
