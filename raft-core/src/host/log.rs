@@ -84,7 +84,7 @@ impl HostLog {
                     });
                 }
             }
-            LogJob::Write(key, write) => self.give(key, |replica| replica.writes.push(write)),
+            LogJob::Write(key, write) => self.give(key, |replica| replica.writes.push(*write)),
             LogJob::Detach(key) => self.give(key, |replica| replica.detaches = true),
             LogJob::Open(..) | LogJob::Record { .. } => self.catalog_jobs.push_back(job),
         }
@@ -294,7 +294,7 @@ mod tests {
                 ..Write::default()
             };
             self.log
-                .push(LogJob::Write(ReplicaKey::first_at(index), write));
+                .push(LogJob::Write(ReplicaKey::first_at(index), write.into()));
         }
 
         /// The reports of one commit, in words.

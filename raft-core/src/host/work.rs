@@ -28,7 +28,7 @@ pub enum LogJob {
     /// The writes of this replica go to these stores.
     Attach(ReplicaKey, LogWriter),
     /// Make the write durable.
-    Write(ReplicaKey, Write),
+    Write(ReplicaKey, Box<Write>),
     /// Close the replica's stores after its last write, and report [`Report::Released`].
     Detach(ReplicaKey),
     /// Open the stores of a replica, and report [`Report::StoresOpened`].

@@ -164,7 +164,7 @@ impl Cluster {
 
     fn perform_output(&mut self, id: NodeId, process: u64, output: Output) -> Held {
         match output {
-            Output::Write(write) => self.persist(id, process, write)?,
+            Output::Write(write) => self.persist(id, process, *write)?,
             Output::Send(message) => self.send(&message)?,
             Output::Connect(to) => self.connect(id, to)?,
             Output::Fetch(fetch) => {

@@ -280,6 +280,11 @@ impl<D: Driver> Groups<D> {
     }
 
     pub(super) fn set_deadline(&mut self, hosted: &mut Hosted<D::Workers>, due: Option<Timestamp>) {
+        // A follower's deadline moves with every message. One that is too early costs only a visit, and is rarely reached.
+        let far = self.now + self.settings.config.election_timeout / 2;
+        if hosted.due > Some(far) && hosted.due <= due {
+            return;
+        }
         let former = std::mem::replace(&mut hosted.due, due);
         if former != due {
             if let Some(at) = former {

@@ -113,7 +113,13 @@ impl<Call> Sources<Call> {
         });
         self.calls.take_if(|_| calls == Some(0));
         let has_fired = flags.timer.poll(|it| self.timer.poll(it)).is_some();
-        has_fired || control.or(reports).or(bulk).or(requests).or(calls).is_some()
+        has_fired
+            || control
+                .or(reports)
+                .or(bulk)
+                .or(requests)
+                .or(calls)
+                .is_some()
     }
 
     /// Whether the next call of [`Self::wait`] would return at once.

@@ -172,7 +172,9 @@ mod tests {
                 timer.arm(&clock, clock.now(), Some(clock.now() + 2 * PATIENCE));
                 let due = clock.now() + Duration::from_micros(micros);
                 timer.arm(&clock, clock.now(), Some(due));
-                timeout(PATIENCE, poll_fn(|it| timer.poll(it))).await.unwrap();
+                timeout(PATIENCE, poll_fn(|it| timer.poll(it)))
+                    .await
+                    .unwrap();
                 assert!(clock.now() >= due);
             }
         }

@@ -102,7 +102,7 @@ impl Replica {
         if write.truncate_from.is_some() || write.purge_through.is_some() {
             self.removals += 1;
         }
-        self.output(Output::Write(write));
+        self.output(Output::Write(Box::new(write)));
     }
 
     fn send(&mut self, message: Message) {

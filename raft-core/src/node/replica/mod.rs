@@ -314,10 +314,10 @@ impl Replica {
         // The record keeps a supervisor from starting the node again. If the store has failed and it cannot be
         // written, the next start finds the fault again.
         if let StopReason::Fault(fault) = reason {
-            self.output(Output::Write(Write {
+            self.output(Output::Write(Box::new(Write {
                 protective_stop: Some(fault.to_string()),
                 ..Write::default()
-            }));
+            })));
         }
     }
 

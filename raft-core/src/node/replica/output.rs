@@ -21,8 +21,8 @@ pub enum Output {
     Connect(NodeId),
     /// The members are at these addresses.
     Members(Vec<Peer>),
-    /// Make the write durable.
-    Write(Write),
+    /// Make the write durable. Boxed because it is the largest output, and each is moved several times.
+    Write(Box<Write>),
     /// Read entries for the core.
     Fetch(Fetch),
     /// Read entries for a subscription, at most through the index.

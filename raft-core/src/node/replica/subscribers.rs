@@ -44,11 +44,11 @@ impl Replica {
     pub(super) fn remove(&mut self, removal: Removal) {
         self.output(match removal {
             // Reports of the log are cumulative, so this one repeats that of the core's last write.
-            Removal::Entries(through) => Output::Write(Write {
+            Removal::Entries(through) => Output::Write(Box::new(Write {
                 sequence: self.last_write,
                 purge_through: Some(through),
                 ..Write::default()
-            }),
+            })),
             Removal::Snapshots { count, through } => Output::RetainSnapshots { count, through },
         });
     }
