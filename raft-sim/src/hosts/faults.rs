@@ -62,43 +62,13 @@ impl World {
             self.corrupt(id);
         } else if self.is_time_in_variant(self.plan.variant.moving) {
             self.relocate(id);
+        } else if self.is_time_in_variant(self.plan.variant.replica_corruption) {
+            self.corrupt_replica(id);
         }
     }
 
     fn is_time_in_variant(&mut self, rate: u64) -> bool {
         rate > 0 && self.is_time_for(rate)
-    }
-
-    /// Corrupts the data of some groups of a host or of all, as far as they keep a quorum. The store is then rebuilt.
-    fn corrupt(&mut self, id: NodeId) {
-        let hits_all = self.chance.coin();
-        let store = self.books().store(id);
-        let mut groups = self.group_ids();
-        groups.retain(|group| store.incarnation(*group).is_some());
-        let stored = groups.len();
-        groups.retain(|group| {
-            let is_hit = hits_all || self.chance.coin();
-            let mut books = self.books();
-            is_hit && books.ledger(*group).doom.is_none() && books.can_lose(*group, id)
-        });
-        let what = match groups.len() {
-            0 => return,
-            count if count == stored => "disks corrupt in all groups",
-            _ => "disks corrupt in some groups",
-        };
-        self.announce(Some(id), what, format_args!("{groups:?}"));
-        self.crash(id);
-        for group in groups {
-            self.books()
-                .ledger(group)
-                .lose(id, store.incarnation(group));
-            if self.chance.below(4) == 0 {
-                self.books().machines.remove(&(id, group));
-                store.forget(group);
-            } else {
-                store.rebuild(group, &mut self.chance);
-            }
-        }
     }
 
     /// Starts a host again at a different address. An operator does that only when the earlier moves are recorded, because

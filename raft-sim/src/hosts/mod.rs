@@ -17,6 +17,7 @@
 //! | `store`, `plan` | the disk of a host, and what a seed determines |
 
 mod clients;
+mod corruption;
 mod driver;
 mod faults;
 mod ledger;

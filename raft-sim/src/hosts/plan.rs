@@ -48,7 +48,9 @@ pub(super) struct Variant {
     pub(super) upgrade: u64,
     /// The rate at which hosts start again at a different address.
     pub(super) moving: u64,
+    /// The rates of corruption in a host's store, and in one running replica.
     pub(super) corruption: u64,
+    pub(super) replica_corruption: u64,
     /// `groups_max`, if it is low.
     pub(super) groups_max: Option<usize>,
     /// Whether the lasting fault is that the state machines of one group hang.
@@ -76,6 +78,9 @@ impl Variant {
             variant.groups_max = usize::try_from(chance.between(1, 4)).ok();
         }
         variant.hangs = chance.below(4) == 0;
+        if seed % 5 == 4 {
+            variant.replica_corruption = 250 << chance.below(5);
+        }
         variant
     }
 }

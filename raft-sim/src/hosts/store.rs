@@ -37,6 +37,8 @@ struct Stored {
     stable: BTreeMap<&'static str, Vec<u8>>,
     disk: LentDisk,
     calls: Vec<Call>,
+    /// Whether the data cannot be opened until they are erased.
+    is_corrupt: bool,
 }
 
 enum Call {
@@ -54,6 +56,11 @@ struct OfGroup(Store, GroupId);
 
 /// Receives a snapshot as it writes one.
 struct Snapshots(LentDisk);
+
+/// The error of a group whose data are corrupt.
+pub(super) fn corruption() -> StoreError {
+    StoreError::damaged("the simulated disk", "a replica", &"a simulated fault")
+}
 
 impl Store {
     fn contents(&self) -> MutexGuard<'_, Contents> {
@@ -147,6 +154,14 @@ impl Store {
         self.lose(group);
     }
 
+    pub(super) fn corrupt(&self, group: GroupId) {
+        self.contents().groups.entry(group).or_default().is_corrupt = true;
+    }
+
+    pub(super) fn is_corrupt(&self, group: GroupId) -> bool {
+        (self.contents().groups.get(&group)).is_some_and(|it| it.is_corrupt)
+    }
+
     /// Gives stores their owner. The start of a replica would do that, with an incarnation that no seed determines.
     pub(super) fn claim(&self, identity: Identity, former: &FormerIncarnations) {
         let mut own = OfGroup(self.clone(), identity.group);
@@ -190,6 +205,7 @@ impl Stored {
                     let disk = std::mem::take(&mut self.disk);
                     former.extend(self.incarnation().map(|it| (group, it, disk)));
                     self.stable.clear();
+                    self.is_corrupt = false;
                 }
                 Call::Set(key, value) => {
                     if key == StableKey::HardState {
@@ -221,6 +237,9 @@ impl HostStore for Store {
     }
 
     fn open(&mut self, group: GroupId) -> Result<Stores, StoreError> {
+        if self.is_corrupt(group) {
+            return Err(corruption());
+        }
         let own = OfGroup(self.clone(), group);
         Ok(Stores {
             snapshots: Arc::new(Snapshots(own.disk())),
@@ -240,6 +259,10 @@ impl HostStore for Store {
             )),
             false => Ok(()),
         }
+    }
+
+    fn may_repair(&self) -> bool {
+        true
     }
 
     fn oldest_groups(&mut self, log_bytes_max: u64) -> Vec<GroupId> {

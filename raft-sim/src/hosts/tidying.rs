@@ -27,6 +27,7 @@ impl World {
         }
         for group in self.group_ids() {
             if self.replica(id, group).is_none() {
+                self.discard_if_forsaken(id, group)?;
                 continue;
             }
             if self.books().ledger(group).doom == Some(Doom::Unsure) {

@@ -220,6 +220,7 @@ impl World {
             StopReason::Shutdown => Ok(()),
             StopReason::Deleted if !is_needed => Ok(()),
             StopReason::Store(_) if is_leaving => Ok(()),
+            _ if reason.is_damage() && books.store(id).is_corrupt(group) => Ok(()),
             _ => broken(
                 "no replica stops without a cause",
                 format!("group {group} of {membership}, on host {id}: {reason}"),
@@ -227,9 +228,14 @@ impl World {
         }
     }
 
-    /// Only state machines fail. The operator then repeats the start or the deletion.
+    /// If a state machine fails, the operator repeats the start or the deletion. A corrupt replica is left to its host.
     fn on_failure(&mut self, id: NodeId, group: GroupId, error: &GroupError) -> Held {
         match error {
+            GroupError::NotStarted { source, .. }
+                if source.is_damage() && self.books().store(id).is_corrupt(group) =>
+            {
+                return Ok(());
+            }
             GroupError::NotDeleted { .. } => {}
             GroupError::NotStarted { source, .. }
                 if matches!(**source, StartError::MachineNotOpened(_)) => {}

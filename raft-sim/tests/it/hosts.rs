@@ -52,6 +52,7 @@ fn no_seed_breaks_a_promise() {
         "messages to former addresses",
         "disks corrupt in some groups",
         "disks corrupt in all groups",
+        "replicas corrupt",
     ] {
         assert!(total.counts.contains_key(what), "there were no {what}");
     }
