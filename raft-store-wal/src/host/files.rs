@@ -115,51 +115,30 @@ impl Files {
         Ok(read.into_entries())
     }
 
-    /// The records of the groups that have a record or data, or are in `others`.
-    pub(super) fn catalog(
-        &self,
-        mut others: BTreeSet<GroupId>,
-    ) -> Result<Vec<(GroupId, Bytes)>, StoreError> {
+    /// The records of the groups that have a record or data, or are in `others`, in the order of their ids.
+    pub(super) fn catalog(&self, mut others: BTreeSet<GroupId>) -> Vec<(GroupId, Bytes)> {
         let mut groups = Vec::new();
         for (group, it) in self.state().groups() {
             if others.remove(&group) || it.record.is_some() || !it.is_empty() {
-                groups.push((it.record.map(|it| (it.segment, it.offset)), group));
+                groups.push((group, Bytes::copy_from_slice(it.catalog_record())));
             }
         }
-        groups.extend(others.into_iter().map(|group| (None, group)));
-        // In the order of the log, each segment is opened once, and read from front to back.
+        groups.extend(others.into_iter().map(|group| (group, Bytes::new())));
         groups.sort_unstable();
-        let read = |(_, group)| Ok((group, self.catalog_record(group)?));
-        groups.into_iter().map(read).collect()
-    }
-
-    /// The record of a group in the catalog; empty if it has none.
-    pub(super) fn catalog_record(&self, group: GroupId) -> Result<Bytes, StoreError> {
-        let found = self.record(group, Kind::Catalog, |it| it.record)?;
-        // A part of the frame would keep all of it in memory.
-        Ok(Bytes::copy_from_slice(&found.unwrap_or_default()))
+        groups
     }
 
     /// The record of a snapshot in the log.
     pub(super) fn snapshot(&self, group: GroupId, id: LogId) -> Result<Option<Bytes>, StoreError> {
-        self.record(group, Kind::Snapshot, |it| it.snapshot(id))
-    }
-
-    /// The record of this kind in the frame that `locate` names.
-    fn record(
-        &self,
-        group: GroupId,
-        kind: Kind,
-        locate: impl Fn(&GroupState) -> Option<Place>,
-    ) -> Result<Option<Bytes>, StoreError> {
-        while let Some(place) = self.look(group, &locate) {
+        let locate = |it: &GroupState| it.snapshot(id);
+        while let Some(place) = self.look(group, locate) {
             let body = match self.body(place) {
-                Err(_) if self.look(group, &locate) != Some(place) => continue,
+                Err(_) if self.look(group, locate) != Some(place) => continue,
                 read => read?,
             };
             let found = frame::each_record(&body)
                 .flatten()
-                .find(|record| record.kind == kind);
+                .find(|record| record.kind == Kind::Snapshot);
             return Ok(found.map(|record| body.slice_ref(record.bytes)));
         }
         Ok(None)

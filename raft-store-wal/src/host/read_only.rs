@@ -46,7 +46,7 @@ pub fn open_host_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyHostSt
     }
     let (found, damage) = read(&paths)?;
     let files = Files::new(&paths.main, found.state);
-    let catalog = files.catalog(find(&directory)?.1)?;
+    let catalog = files.catalog(find(&directory)?.1);
     let doubted = damage.is_some().then_some(found.doubted);
     let log = Arc::new(Log { files, _lock: lock });
     let open = move |group| {

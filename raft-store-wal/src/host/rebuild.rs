@@ -122,7 +122,7 @@ impl Rebuild<'_> {
         let state = Restatement {
             bounds,
             stable: &stable,
-            record: &self.old.catalog_record(group)?,
+            record: &self.old.look(group, |it| it.catalog_record().to_vec()),
             snapshots: Vec::new(),
         };
         self.new.add(|frames| frames.restate(group, &state))?;
@@ -135,7 +135,7 @@ impl Rebuild<'_> {
     /// Gives a group empty stores that record its former incarnations. `is_current` tells whether its stable records are the
     /// last that it has written.
     fn reset(&mut self, group: GroupId, is_current: bool) -> Result<(), StoreError> {
-        let record = self.old.catalog_record(group)?;
+        let record = self.old.look(group, |it| it.catalog_record().to_vec());
         let stable = self.old.look(group, |it| {
             decode_stable(&self.old.place, group, &it.stable)
         });

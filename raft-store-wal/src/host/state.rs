@@ -39,8 +39,8 @@ pub(super) struct GroupState {
     pub(super) bounds: LogBounds,
     /// The encoded stable records; empty if there are none.
     pub(super) stable: Arc<[u8]>,
-    /// The frame with the record in the catalog.
-    pub(super) record: Option<Place>,
+    /// The record in the catalog. Each restatement needs it, and a commit must not wait for a read of the disk per group.
+    pub(super) record: Option<Box<[u8]>>,
     pub(super) extents: Extents,
     /// The snapshots in the log. One that a restatement names has no place until a replay has reached its copy.
     pub(super) snapshots: Vec<(LogId, Option<Place>)>,
@@ -150,6 +150,11 @@ impl GroupState {
         self.bounds == LogBounds::default() && self.stable.is_empty() && self.snapshots.is_empty()
     }
 
+    /// The record in the catalog; empty if there is none.
+    pub(super) fn catalog_record(&self) -> &[u8] {
+        self.record.as_deref().unwrap_or_default()
+    }
+
     /// Whether its state is known, and every entry has a place.
     pub(super) fn has_whole_log(&self) -> bool {
         self.restated.is_some() && self.extents.cover(&self.bounds.range())
@@ -193,7 +198,7 @@ impl GroupState {
                 self.snapshots.shrink_to_fit();
                 (self.stable, self.record, self.restated) = (Arc::default(), None, Some(place));
             }
-            Kind::Catalog => self.record = Some(place),
+            Kind::Catalog => self.record = Some(bytes.into()),
             Kind::Snapshot | Kind::SnapshotRemoval => {
                 let id = ids(bytes).next();
                 self.snapshots.retain(|(other, _)| Some(*other) != id);

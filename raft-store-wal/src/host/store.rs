@@ -43,7 +43,7 @@ impl WalHostStore {
 
 impl HostStore for WalHostStore {
     fn catalog(&self) -> Result<Vec<(GroupId, Bytes)>, StoreError> {
-        self.log.files.catalog(self.snapshots.groups())
+        Ok(self.log.files.catalog(self.snapshots.groups()))
     }
 
     fn put(&mut self, group: GroupId, record: &[u8]) -> Result<(), StoreError> {

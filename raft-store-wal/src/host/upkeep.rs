@@ -7,6 +7,7 @@ use raft_core::entry::Entry;
 use raft_core::id::GroupId;
 use raft_core::store::StoreError;
 
+use super::extents::Extent;
 use super::files::Files;
 use super::frames::{Frames, Restatement};
 use super::state::GroupState;
@@ -36,6 +37,10 @@ pub(super) struct Upkeep {
 const COMMIT_BYTES_MAX: usize = 1 << 20;
 /// The unit of that work. A log up to this size is copied whole.
 const SMALL_BYTES: usize = 64 << 10;
+/// The read of a frame costs at least this much credit, because it may wait for the disk as long as a write of this size.
+const READ_BYTES: usize = 16 << 10;
+/// The copy of a log that is not small reads at most this many frames at once.
+const READS_MAX: usize = COMMIT_BYTES_MAX / READ_BYTES;
 /// Data in this many of the newest segments is not copied, because most of it is purged soon.
 const RECENT_SEGMENTS: u64 = 4;
 /// Data is copied if the segments take this many times the space of the needed frames.
@@ -118,8 +123,12 @@ impl Upkeep {
             let start = frames.len();
             let room = self.credit.max(SMALL_BYTES).min(COMMIT_BYTES_MAX - start);
             let copied = copy(files, group, segment, start + room, frames);
-            self.credit = self.credit.saturating_sub(frames.len() - start);
-            self.note(files, group, copied);
+            // Above the limit the copies must keep up, however small the frames are.
+            let reads = copied.as_ref().ok().filter(|_| segment >= self.due_before);
+            let reads = reads.copied().unwrap_or(0);
+            let cost = (frames.len() - start).max(reads * READ_BYTES);
+            self.credit = self.credit.saturating_sub(cost);
+            self.note(files, group, copied.map(drop));
         }
     }
 
@@ -172,57 +181,52 @@ impl Upkeep {
 }
 
 fn restate(files: &Files, group: GroupId, frames: &mut Frames) -> Result<(), StoreError> {
-    let record = files.catalog_record(group)?;
     files.look(group, |it| {
         let state = Restatement {
             bounds: it.bounds,
             stable: &it.stable,
-            record: &record,
+            record: it.catalog_record(),
             snapshots: it.snapshots.iter().map(|(id, _)| *id).collect(),
         };
         frames.restate(group, &state)
     })
 }
 
-/// Copies a group's data out of `segment`, until `frames` has the size `end`.
+/// Copies a group's data out of `segment`, until `frames` has the size `end`. Returns the number of frames that it may have read.
 fn copy(
     files: &Files,
     group: GroupId,
     segment: u64,
     end: usize,
     frames: &mut Frames,
-) -> Result<(), StoreError> {
-    let (snapshots, range) = files.look(group, |it| {
-        let mut run = it
-            .extents
-            .iter()
-            .skip_while(|it| it.place.segment != segment);
-        let range = run
-            .next()
-            .map(|first| match it.extents.bytes() <= SMALL_BYTES as u64 {
-                true => it.bounds.range(),
-                false => {
-                    first.first
-                        ..run
-                            .take_while(|it| it.place.segment == segment)
-                            .last()
-                            .unwrap_or(first)
-                            .end
-                }
-            });
-        (it.snapshots.clone(), range)
+) -> Result<usize, StoreError> {
+    let (snapshots, extents) = files.look(group, |it| {
+        let is_here = |it: &&Extent| it.place.segment == segment;
+        let all = it.extents.iter();
+        let extents: Vec<Extent> = match it.extents.bytes() <= SMALL_BYTES as u64 {
+            true if it.extents.iter().any(|it| is_here(&it)) => all.copied().collect(),
+            _ => {
+                let run = all.skip_while(|it| !is_here(it)).take_while(is_here);
+                run.take(READS_MAX).copied().collect()
+            }
+        };
+        (it.snapshots.clone(), extents)
     });
+    let mut reads = extents.len();
     for (id, place) in snapshots {
         if frames.len() < end
             && place.is_some_and(|it| it.segment == segment)
             && let Some(record) = files.snapshot(group, id)?
         {
             frames.record(group, Kind::Snapshot, &record)?;
+            reads += 1;
         }
     }
-    if let Some(range) = range.filter(|_| frames.len() < end) {
-        let entries = files.entries(group, range, end - frames.len())?;
+    if let Some((first, last)) = extents.first().zip(extents.last())
+        && frames.len() < end
+    {
+        let entries = files.entries(group, first.first..last.end, end - frames.len())?;
         frames.entries(group, None, &entries.iter().collect::<Vec<&Entry>>())?;
     }
-    Ok(())
+    Ok(reads)
 }

@@ -205,6 +205,18 @@ fn corruption_while_the_store_is_open_concerns_one_group() {
 }
 
 #[test]
+fn a_group_is_restated_without_a_read_of_its_record() {
+    let mut model = Model::new(SMALL);
+    model.put(1, "a record");
+    model.commit();
+    let oldest = model.segments()[0];
+    flip(&model, b"a record");
+    model.churn(60);
+    assert!(model.segments()[0] > oldest);
+    model.verify();
+}
+
+#[test]
 fn an_interrupted_rebuild_is_completed_and_the_fourth_is_rejected() {
     let mut model = filled();
     let path = model.path().to_path_buf();

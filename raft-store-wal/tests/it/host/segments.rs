@@ -67,6 +67,26 @@ fn a_commit_copies_at_most_about_one_mebibyte() {
 }
 
 #[test]
+fn a_commit_copies_few_small_frames_unless_the_log_is_above_its_limit() {
+    let commits_until_released = |log_bytes_max| {
+        let mut model = Model::new(SMALL);
+        (1..=200).for_each(|group| model.append(group, 1, 1, 1));
+        model.commit();
+        let (newest, mut commits) = (*model.segments().last().expect("a segment"), 0);
+        while model.segments()[0] <= newest {
+            model.churn(1);
+            model.store().oldest_groups(log_bytes_max);
+            commits += 1;
+            assert!(commits < 400);
+        }
+        model.verify();
+        commits
+    };
+    let (paced, urgent) = (commits_until_released(u64::MAX), commits_until_released(1));
+    assert!(paced > 130 && urgent < 50, "{paced}, {urgent}");
+}
+
+#[test]
 fn the_groups_with_the_oldest_entries_are_named_above_the_limit() {
     let mut model = Model::new(SMALL);
     model.vote(9, "only a vote");
