@@ -34,7 +34,7 @@ pub use crate::node::results::{ProposeResult, ReadResult};
 pub use crate::node::startup::stores::{Recovered, Who};
 pub use crate::node::workers::applier::{Applier, Position};
 pub use crate::node::workers::completion::Completion;
-pub use crate::node::workers::jobs::{Delivery, Frozen, Job, Progress, Replaced, SnapshotProgress};
+pub use crate::node::workers::jobs::{Delivery, Frozen, Job, Progress, Replaced};
 pub use crate::node::workers::log_writer::{LogWriter, Persisted};
 pub use crate::node::workers::snapshot_worker::SnapshotKeeper;
 pub use crate::sessions::reply::Reply;

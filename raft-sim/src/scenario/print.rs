@@ -224,13 +224,13 @@ pub(crate) fn work(node: &SimNode, progress: &Progress) -> Vec<String> {
             ));
         }
     }
-    for last in progress.snapshots().replaced.iter().map(|it| it.meta.id()) {
+    for last in progress.replaced.iter().map(|it| it.meta.id()) {
         lines.push(format!("from {last} on the backup is the state"));
     }
-    if progress.snapshots().is_delayed {
+    if progress.is_delayed {
         lines.push("takes a snapshot when the restoration is over".to_owned());
     }
-    if progress.snapshots().frozen.iter().any(Option::is_none) {
+    if progress.frozen.iter().any(Option::is_none) {
         lines.push("takes no snapshot".to_owned());
     }
     lines

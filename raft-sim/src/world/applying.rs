@@ -69,14 +69,14 @@ impl Cluster {
         match (&mut self.subject, todo.restored) {
             (Some(subject), Some(from)) => subject.restored(id, Some(from)),
             (Some(subject), None) => {
-                if let Some(replaced) = progress.snapshots().replaced.last() {
+                if let Some(replaced) = progress.replaced.last() {
                     subject.restored(id, Some(replaced.meta.id()));
                 }
                 subject.applied(id, applied, &progress.responses)?;
             }
             (None, _) => self.judge_commands(id)?,
         }
-        for replaced in &progress.snapshots().replaced {
+        for replaced in &progress.replaced {
             self.announce(Occasion::RestoredBackup(id, &replaced.meta, applied))?;
         }
         Ok(())
@@ -126,9 +126,9 @@ impl Cluster {
                 self.checks.state_is(id, through.index, node.machine.hash)?;
             }
         }
-        self.meet_if(progress.snapshots().is_delayed, Situation::SnapshotDelayed);
-        let has_no_state = progress.snapshots().frozen.iter().any(Option::is_none);
-        let ends_delay = progress.snapshots().replaced.iter().any(|it| it.ends_delay);
+        self.meet_if(progress.is_delayed, Situation::SnapshotDelayed);
+        let has_no_state = progress.frozen.iter().any(Option::is_none);
+        let ends_delay = progress.replaced.iter().any(|it| it.ends_delay);
         if has_no_state || ends_delay {
             self.futures.answer(id, Asked::SnapshotEnd);
         }

@@ -12,7 +12,7 @@ use crate::message::{Body, Message};
 use crate::node::error::{SnapshotError, StopReason};
 use crate::node::events::NodeEvent;
 use crate::node::workers::completion::Completion;
-use crate::node::workers::jobs::{Progress, SnapshotProgress};
+use crate::node::workers::jobs::Progress;
 use crate::transport::Inbound;
 
 impl Replica {
@@ -178,12 +178,6 @@ impl Replica {
         for (to, responses) in self.pending.owed.take_ready() {
             self.push_event(Event::Responded { to, responses });
         }
-        if let Some(snapshots) = progress.snapshots {
-            self.on_snapshot_progress(*snapshots);
-        }
-    }
-
-    fn on_snapshot_progress(&mut self, progress: SnapshotProgress) {
         if progress.restored > 0 {
             self.queues
                 .follow_ups

@@ -135,7 +135,7 @@ impl PendingRequests {
         if let Some(through) = progress.through {
             self.time = progress.time;
             self.forwarding
-                .applied_through(through, progress.snapshots().restored > 0);
+                .applied_through(through, progress.restored > 0);
         }
     }
 

@@ -182,14 +182,14 @@ impl Applier {
                 Job::Restore(meta) => {
                     self.flush(&mut progress)?;
                     progress.through = Some(self.restore(&meta)?);
-                    progress.snapshots_mut().restored += 1;
+                    progress.restored += 1;
                     self.freeze_delayed(&mut progress)?;
                 }
                 Job::TakeSnapshot | Job::SnapshotForPurge => {
                     self.is_for_purge = matches!(job, Job::SnapshotForPurge);
                     self.is_delayed = true;
                     self.freeze_delayed(&mut progress)?;
-                    progress.snapshots_mut().is_delayed = self.is_delayed;
+                    progress.is_delayed = self.is_delayed;
                 }
             }
         }
@@ -297,7 +297,7 @@ impl Applier {
         if data.is_empty() && self.is_delayed && !spooling.has_no_placeholders {
             if let Some(frozen) = spooling.frozen.take() {
                 self.is_delayed = false;
-                progress.snapshots_mut().frozen.push(Some(frozen));
+                progress.frozen.push(Some(frozen));
             } else if let Some(spooled) = spooling.persist(restore)
                 && let Some(header) = self.prepare_snapshot()?
             {
@@ -356,10 +356,7 @@ impl Applier {
                 progress.through = Some(self.restore(&meta)?);
                 progress.responses.push((end.id(), Bytes::new()));
                 let ends_delay = std::mem::take(&mut self.is_delayed);
-                progress
-                    .snapshots_mut()
-                    .replaced
-                    .push(Replaced { meta, ends_delay });
+                progress.replaced.push(Replaced { meta, ends_delay });
                 Ok(())
             }
             // A leader has sent a later state, which will be given to the machine. Until then the machine
@@ -431,7 +428,7 @@ impl Applier {
         if self.is_delayed && !self.is_overtaken && !self.gathering.is_open() {
             self.is_delayed = false;
             self.flush(progress)?;
-            progress.snapshots_mut().frozen.push(self.freeze()?);
+            progress.frozen.push(self.freeze()?);
         }
         Ok(())
     }
@@ -667,7 +664,7 @@ mod tests {
             Job::TakeSnapshot,
             Job::Apply(log[2..].to_vec().into()),
         ];
-        let mut frozen = applier.perform(jobs).unwrap().snapshots.unwrap().frozen;
+        let mut frozen = applier.perform(jobs).unwrap().frozen;
         let (header, view) = frozen.pop().flatten().unwrap();
         assert!(frozen.pop().unwrap().is_none(), "nothing was applied yet");
         assert_eq!(

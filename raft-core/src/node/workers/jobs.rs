@@ -32,42 +32,18 @@ pub struct Progress {
     pub through: Option<LogId>,
     /// The time of that entry.
     pub time: ClusterTime,
-    /// The machine's responses, in the order of their indexes.
-    pub responses: Vec<(LogId, Bytes)>,
-    /// The disk space that an unfinished restore still needs on this node, in bytes.
-    pub restore_needs: u64,
-    /// Boxed because it is rare, and a report is moved several times for each write.
-    pub(crate) snapshots: Option<Box<SnapshotProgress>>,
-}
-
-/// The completed work that concerns snapshots.
-#[derive(Debug, Default)]
-pub struct SnapshotProgress {
     /// The number of times that a snapshot has replaced the machine's state.
     pub restored: usize,
+    /// The machine's responses, in the order of their indexes.
+    pub responses: Vec<(LogId, Bytes)>,
     /// Views to be written out; `None` for a request before any entry was applied.
     pub frozen: Vec<Option<Frozen>>,
     /// Backups that have become the state.
     pub replaced: Vec<Replaced>,
     /// Whether the requested snapshot has to wait for the end of a restoration.
     pub is_delayed: bool,
-}
-
-impl Progress {
-    /// The part that concerns snapshots.
-    pub fn snapshots(&self) -> &SnapshotProgress {
-        const NONE: &SnapshotProgress = &SnapshotProgress {
-            restored: 0,
-            frozen: Vec::new(),
-            replaced: Vec::new(),
-            is_delayed: false,
-        };
-        self.snapshots.as_deref().unwrap_or(NONE)
-    }
-
-    pub(super) fn snapshots_mut(&mut self) -> &mut SnapshotProgress {
-        self.snapshots.get_or_insert_default()
-    }
+    /// The disk space that an unfinished restore still needs on this node, in bytes.
+    pub restore_needs: u64,
 }
 
 impl Job {

@@ -187,9 +187,9 @@ mod tests {
             .map(|(id, _)| id.index.get())
             .collect();
         assert_eq!(ids, [2, 3, 4, 5, 6, 7, 8]);
-        assert_eq!(progress.snapshots().replaced.len(), 1);
+        assert_eq!(progress.replaced.len(), 1);
         let listed = member.stores.snapshots.list().unwrap();
-        assert_eq!(listed[0], progress.snapshots().replaced[0].meta);
+        assert_eq!(listed[0], progress.replaced[0].meta);
         assert_eq!(listed[0].header.last, member.log[END].link());
     }
 
@@ -203,8 +203,8 @@ mod tests {
             Job::Apply(after.to_vec().into()),
         ];
         let progress = member.applier.perform(jobs).unwrap();
-        assert!(progress.snapshots().frozen.is_empty());
-        assert!(progress.snapshots().replaced[0].ends_delay);
+        assert!(progress.frozen.is_empty());
+        assert!(progress.replaced[0].ends_delay);
     }
 
     /// A leader's snapshot has replaced the log, and is not restored yet.
@@ -231,10 +231,10 @@ mod tests {
         let progress = member.applier.perform(jobs).unwrap();
         assert_eq!(*member.text.0.lock().unwrap(), "ab");
         assert_eq!(progress.through, Some(before[END - 1].id()));
-        assert!(progress.snapshots().frozen.is_empty() && progress.snapshots().replaced.is_empty());
+        assert!(progress.frozen.is_empty() && progress.replaced.is_empty());
         let progress = member.applier.perform([Job::Restore(later)]).unwrap();
         assert_eq!(*member.text.0.lock().unwrap(), "later");
-        let (header, _) = progress.snapshots().frozen[0].as_ref().unwrap();
+        let (header, _) = progress.frozen[0].as_ref().unwrap();
         assert_eq!(header.last, last);
     }
 }
