@@ -2,9 +2,10 @@
 //! and in proportion to them.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use raft_core::entry::Entry;
-use raft_core::id::GroupId;
+use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::StoreError;
 
 use super::extents::Extent;
@@ -39,7 +40,7 @@ const COMMIT_BYTES_MAX: usize = 1 << 20;
 const SMALL_BYTES: usize = 64 << 10;
 /// The read of a frame costs at least this much credit, because it may wait for the disk as long as a write of this size.
 const READ_BYTES: usize = 16 << 10;
-/// The copy of a log that is not small reads at most this many frames at once.
+/// Below `log_bytes_max`, the copy of a log that is not small reads at most this many frames at once.
 const READS_MAX: usize = COMMIT_BYTES_MAX / READ_BYTES;
 /// Data in this many of the newest segments is not copied, because most of it is purged soon.
 const RECENT_SEGMENTS: u64 = 4;
@@ -122,9 +123,11 @@ impl Upkeep {
             };
             let start = frames.len();
             let room = self.credit.max(SMALL_BYTES).min(COMMIT_BYTES_MAX - start);
-            let copied = copy(files, group, segment, start + room, frames);
             // Above the limit the copies must keep up, however small the frames are.
-            let reads = copied.as_ref().ok().filter(|_| segment >= self.due_before);
+            let is_urgent = segment < self.due_before;
+            let reads_max = if is_urgent { usize::MAX } else { READS_MAX };
+            let copied = copy(files, (segment, group), start + room, reads_max, frames);
+            let reads = copied.as_ref().ok().filter(|_| !is_urgent);
             let reads = reads.copied().unwrap_or(0);
             let cost = (frames.len() - start).max(reads * READ_BYTES);
             self.credit = self.credit.saturating_sub(cost);
@@ -195,24 +198,23 @@ fn restate(files: &Files, group: GroupId, frames: &mut Frames) -> Result<(), Sto
 /// Copies a group's data out of `segment`, until `frames` has the size `end`. Returns the number of frames that it may have read.
 fn copy(
     files: &Files,
-    group: GroupId,
-    segment: u64,
+    (segment, group): (u64, GroupId),
     end: usize,
+    reads_max: usize,
     frames: &mut Frames,
 ) -> Result<usize, StoreError> {
-    let (snapshots, extents) = files.look(group, |it| {
+    let (snapshots, (range, mut reads)) = files.look(group, |it| {
         let is_here = |it: &&Extent| it.place.segment == segment;
         let all = it.extents.iter();
-        let extents: Vec<Extent> = match it.extents.bytes() <= SMALL_BYTES as u64 {
-            true if it.extents.iter().any(|it| is_here(&it)) => all.copied().collect(),
+        let span = match it.extents.bytes() <= SMALL_BYTES as u64 {
+            true if it.extents.iter().any(|it| is_here(&it)) => span(all),
             _ => {
                 let run = all.skip_while(|it| !is_here(it)).take_while(is_here);
-                run.take(READS_MAX).copied().collect()
+                span(run.take(reads_max))
             }
         };
-        (it.snapshots.clone(), extents)
+        (it.snapshots.clone(), span)
     });
-    let mut reads = extents.len();
     for (id, place) in snapshots {
         if frames.len() < end
             && place.is_some_and(|it| it.segment == segment)
@@ -222,11 +224,19 @@ fn copy(
             reads += 1;
         }
     }
-    if let Some((first, last)) = extents.first().zip(extents.last())
+    if let Some(range) = range
         && frames.len() < end
     {
-        let entries = files.entries(group, first.first..last.end, end - frames.len())?;
+        let entries = files.entries(group, range, end - frames.len())?;
         frames.entries(group, None, &entries.iter().collect::<Vec<&Entry>>())?;
     }
     Ok(reads)
+}
+
+/// The indexes that consecutive extents cover, and the number of the extents.
+fn span<'a>(extents: impl Iterator<Item = &'a Extent>) -> (Option<Range<LogIndex>>, usize) {
+    extents.fold((None, 0), |(range, count), extent| {
+        let first = range.map_or(extent.first, |it| it.start);
+        (Some(first..extent.end), count + 1)
+    })
 }

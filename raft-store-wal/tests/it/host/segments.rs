@@ -87,6 +87,25 @@ fn a_commit_copies_few_small_frames_unless_the_log_is_above_its_limit() {
 }
 
 #[test]
+fn a_long_log_of_small_frames_is_copied_at_once_above_the_limit() {
+    let mut model = Model::new(4 << 20);
+    for _ in 0..640 {
+        model.append(1, 1, 1, 100);
+        model.commit();
+    }
+    let mut commits = 0;
+    while model.segments()[0] == 1 {
+        model.purge(BUSY, 0);
+        model.append(BUSY, 1, 1, 512 << 10);
+        model.commit();
+        model.store().oldest_groups(1);
+        commits += usize::from(model.segments().len() > 1);
+        assert!(commits < 7, "{:?}", model.segments());
+    }
+    model.verify();
+}
+
+#[test]
 fn the_groups_with_the_oldest_entries_are_named_above_the_limit() {
     let mut model = Model::new(SMALL);
     model.vote(9, "only a vote");
