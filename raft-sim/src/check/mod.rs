@@ -47,6 +47,7 @@ pub(super) use watched::Watched;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use raft_core::consensus::InvalidMessage;
 use raft_core::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId, Term};
 use raft_core::time::Timestamp;
 
@@ -116,8 +117,12 @@ impl Checks {
         !self.leaders.is_empty()
     }
 
-    /// Whether the committed entries belong to this founding. Messages of leaders of another founding may
-    /// arrive late.
+    /// Whether a correct node may have sent this: a leader whose founding has failed, if its message arrives late.
+    pub(super) fn excuses(&self, invalid: &InvalidMessage) -> bool {
+        matches!(invalid, InvalidMessage::OtherFounding { theirs, .. } if !self.is_founded_as(*theirs))
+    }
+
+    /// Whether the committed entries belong to this founding.
     pub(super) fn is_founded_as(&self, founding: FoundingId) -> bool {
         self.founding == Some(founding)
     }

@@ -189,7 +189,7 @@ impl Ledger {
                 "no fault among correct disks",
                 format!("node {node}: {fault}"),
             ),
-            Effect::Dropped(invalid) => {
+            Effect::Dropped(invalid) if !self.checks.excuses(invalid) => {
                 broken("no invalid message", format!("node {node}: {invalid:?}"))
             }
             _ => Ok(()),

@@ -78,6 +78,7 @@ impl Variant {
             variant.groups_max = usize::try_from(chance.between(1, 4)).ok();
         }
         variant.hangs = chance.below(4) == 0;
+        // Only one seed in five, so that most seeds in `host-seeds.txt` keep their meaning.
         if seed % 5 == 4 {
             variant.replica_corruption = 250 << chance.below(5);
         }

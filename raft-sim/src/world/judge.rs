@@ -59,10 +59,8 @@ impl Cluster {
         id: NodeId,
         invalid_message: &InvalidMessage,
     ) -> Held {
-        if let InvalidMessage::OtherFounding { theirs, .. } = invalid_message
-            && !self.checks.is_founded_as(*theirs)
-        {
-            return Ok(()); // A leader whose founding has failed sent it, and it arrived late.
+        if self.checks.excuses(invalid_message) {
+            return Ok(());
         }
         let violation = Broken {
             property: "no invalid messages among correct nodes",
