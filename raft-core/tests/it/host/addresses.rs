@@ -1,66 +1,23 @@
 //! Hosts that state their own addresses.
 
-use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
+use raft_core::MembershipChange;
 use raft_core::consensus::TransferTarget;
 use raft_core::host::Host;
 use raft_core::id::NodeId;
-use raft_core::membership::Peer;
-use raft_core::message::Message;
-use raft_core::transport::{Envelope, HostIdentity, Inbox, OutboundSnapshot, Transport};
-use raft_core::{Identity, MembershipChange};
+use raft_core::transport::Inbox;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 use super::support::{Hosts, TIMEOUT, group};
+use crate::node::altered::AlteredTransport;
 use crate::node::support::{members, succeeds};
 
-/// A transport that states an address, and lends its inbox to the test.
-struct Stating<T> {
-    inner: T,
-    address: String,
-    inbox: Arc<OnceLock<Inbox>>,
-}
-
-impl<T: Transport> Transport for Stating<T> {
-    fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
-        self.inner.start(local, inbox)
-    }
-
-    fn start_host(&self, local: HostIdentity, inbox: Inbox) -> io::Result<()> {
-        self.inbox.get_or_init(|| inbox.clone());
-        self.inner.start_host(local, inbox)
-    }
-
-    fn send_envelope(&self, to: &Peer, envelope: Envelope) {
-        self.inner.send_envelope(to, envelope);
-    }
-
-    fn send(&self, to: &Peer, message: Message) {
-        self.inner.send(to, message);
-    }
-
-    fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
-        self.inner.send_snapshot(to, snapshot);
-    }
-
-    fn stop(&self) {
-        self.inner.stop();
-    }
-
-    fn stated_address(&self) -> Option<String> {
-        Some(self.address.clone())
-    }
-}
-
 async fn start_stating(hosts: &mut Hosts, id: u64) -> Inbox {
-    let inbox = Arc::default();
-    let transport = Stating {
-        inner: hosts.network.transport(id),
-        address: format!("memory:{id}"),
-        inbox: Arc::clone(&inbox),
-    };
+    let mut transport = AlteredTransport::new(hosts.network.transport(id));
+    transport.stated_address = Some(format!("memory:{id}"));
+    let inbox = Arc::clone(&transport.inbox);
     let (store, books) = (hosts.disks[&id].open(), hosts.books[&id].clone());
     let builder = Host::builder(id, store, transport, books).runtime(Handle::current());
     hosts.running.insert(id, succeeds(builder.start()).await);
@@ -108,5 +65,25 @@ async fn a_new_member_keeps_its_address_until_its_host_is_heard() {
     assert_eq!(address_of(&hosts, 2).await, "given:2");
     hosts.start(2).await;
     let is_recorded = async || address_of(&hosts, 2).await == "stated:2";
+    hosts.until(is_recorded).await;
+}
+
+/// Its replica starts with a membership that has the right address, so it has nothing to report.
+#[tokio::test(start_paused = true)]
+async fn a_host_that_returns_to_the_address_in_its_log_is_recorded_there() {
+    let mut hosts = Hosts::unstarted(3);
+    let inbox = start_stating(&mut hosts, 1).await;
+    start_stating(&mut hosts, 2).await;
+    hosts.start(3).await;
+    succeeds(hosts.host(1).create(group(1), members(3)).into_future()).await;
+    hosts.become_idle().await;
+    hosts.shut_down(2).await;
+    let moved = MembershipChange::new().set_address(2, "elsewhere:2");
+    hosts.change(1, 1, moved).await;
+    start_stating(&mut hosts, 2).await;
+    hosts.become_idle().await;
+    assert_eq!(address_of(&hosts, 2).await, "elsewhere:2");
+    inbox.address_stated(NodeId::new(2), "memory:2".to_owned());
+    let is_recorded = async || address_of(&hosts, 2).await == "memory:2";
     hosts.until(is_recorded).await;
 }

@@ -9,7 +9,7 @@ use raft_core::node::{ChangeMembershipError, Node, StartError};
 use raft_core::recover::{force_membership, plan};
 
 use crate::assertions::{assert_matches, assert_says};
-use crate::node::altered::Restricted;
+use crate::node::altered::AlteredTransport;
 use crate::node::support::{Book, Cluster, members, soon, succeeds};
 
 #[tokio::test(start_paused = true)]
@@ -34,11 +34,8 @@ async fn a_change_with_an_unusable_address_is_rejected_and_writes_go_on() {
 async fn an_initial_membership_is_checked_only_before_it_is_stored() {
     let disk = MemoryStores::new();
     let start = |form| {
-        let transport = Restricted {
-            transport: Network::new().transport(1),
-            form,
-            bytes_max: None,
-        };
+        let mut transport = AlteredTransport::new(Network::new().transport(1));
+        transport.form = form;
         let members = Membership::of_voters([(1, "a:1"), (2, "no port")]).unwrap();
         Node::builder(1, disk.open(), transport, Book::new())
             .initial_membership(members)

@@ -1,6 +1,7 @@
 //! A state machine and a transport that behave like the usual ones, except where a test says otherwise.
 
 use std::io::{self, Read};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use raft_core::Identity;
@@ -12,7 +13,7 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{
     CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
 };
-use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
+use raft_core::transport::{Envelope, HostIdentity, Inbox, OutboundSnapshot, Transport};
 
 type BeforeApply = dyn Fn(&[Committed]) + Send;
 type Restore = dyn FnMut(&SnapshotMeta, &mut dyn Read) -> Result<(), StateMachineError> + Send;
@@ -73,16 +74,40 @@ impl StateMachine for Altered {
     }
 }
 
-/// A transport that accepts only addresses of this form, and messages up to this size.
-pub(crate) struct Restricted {
-    pub(crate) transport: NetworkTransport,
+/// Passes messages to a network in memory.
+pub(crate) struct AlteredTransport {
+    transport: NetworkTransport,
     pub(crate) form: AddressForm,
     pub(crate) bytes_max: Option<usize>,
+    pub(crate) stated_address: Option<String>,
+    /// The inbox of the host that has started it.
+    pub(crate) inbox: Arc<OnceLock<Inbox>>,
 }
 
-impl Transport for Restricted {
+impl AlteredTransport {
+    pub(crate) fn new(transport: NetworkTransport) -> Self {
+        Self {
+            form: transport.address_form(),
+            transport,
+            bytes_max: None,
+            stated_address: None,
+            inbox: Arc::default(),
+        }
+    }
+}
+
+impl Transport for AlteredTransport {
     fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
         self.transport.start(local, inbox)
+    }
+
+    fn start_host(&self, local: HostIdentity, inbox: Inbox) -> io::Result<()> {
+        self.inbox.get_or_init(|| inbox.clone());
+        self.transport.start_host(local, inbox)
+    }
+
+    fn send_envelope(&self, to: &Peer, envelope: Envelope) {
+        self.transport.send_envelope(to, envelope);
     }
 
     fn send(&self, to: &Peer, message: Message) {
@@ -103,5 +128,9 @@ impl Transport for Restricted {
 
     fn message_bytes_max(&self) -> Option<usize> {
         self.bytes_max
+    }
+
+    fn stated_address(&self) -> Option<String> {
+        self.stated_address.clone()
     }
 }

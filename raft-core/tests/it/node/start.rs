@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use raft_core::address::AddressForm;
 use raft_core::config::Config;
 use raft_core::id::{ChainLink, ClusterId, LogId, LogIndex, Term};
 use raft_core::memory::{MemoryStores, Network};
@@ -13,7 +12,7 @@ use tokio::runtime::Handle;
 
 use crate::assertions::{assert_matches, assert_says};
 use crate::fixtures::commands;
-use crate::node::altered::Restricted;
+use crate::node::altered::AlteredTransport;
 use crate::node::on_disk::Ledger;
 use crate::node::support::{BOOKS, Book, Cluster, lone, members, soon, succeeds};
 
@@ -149,11 +148,8 @@ async fn entries_that_the_transport_cannot_carry_are_refused_at_the_start() {
         let mut config = Config::default();
         config.entry_bytes_max = entry_bytes_max;
         config.append_bytes_max = append_bytes_max;
-        let transport = Restricted {
-            transport: Network::new().transport(1),
-            form: AddressForm::Opaque,
-            bytes_max: Some(1 << 20),
-        };
+        let mut transport = AlteredTransport::new(Network::new().transport(1));
+        transport.bytes_max = Some(1 << 20);
         let stores = MemoryStores::new().open();
         let builder = Node::builder(1, stores, transport, Book::new());
         builder.config(config).start()

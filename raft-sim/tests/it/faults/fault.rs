@@ -44,6 +44,8 @@ pub(crate) enum Finder {
     Model(String),
     /// `found by unit NAME`: this unit test of `raft-core` fails.
     Unit(String),
+    /// `found by core NAME`: this integration test of `raft-core` fails.
+    Core(String),
     /// `found by wal NAME`: this integration test of `raft-store-wal` fails.
     Wal(String),
 }
@@ -146,9 +148,10 @@ fn parse_finder(text: &str) -> Finder {
         ["story", name] => Finder::Story(name.to_owned()),
         ["model", name] => Finder::Model(name.to_owned()),
         ["unit", name] => Finder::Unit(name.to_owned()),
+        ["core", name] => Finder::Core(name.to_owned()),
         ["wal", name] => Finder::Wal(name.to_owned()),
         _ => panic!(
-            "`found by {text}`: by N seeds, N host seeds, random stories, story NAME, model NAME, unit NAME or wal NAME"
+            "`found by {text}`: by N seeds, N host seeds, random stories, story NAME, model NAME, unit NAME, core NAME or wal NAME"
         ),
     }
 }

@@ -115,6 +115,11 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
             command.args(["--exact", name]);
             command
         }
+        Finder::Core(name) => {
+            let mut command = copy.test("raft-core", "it");
+            command.args(["--exact", name]);
+            command
+        }
         Finder::Wal(name) => {
             let mut command = copy.test("raft-store-wal", "it");
             command.args(["--exact", name]);
