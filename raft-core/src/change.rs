@@ -147,6 +147,9 @@ impl MembershipChange {
     }
 
     /// Changes the address of a member.
+    ///
+    /// A change that only sets addresses is accepted while a different one is in progress, unless that removes one of these
+    /// members or is in its joint step. It takes effect at once, but its caller gets the outcome of the other change.
     #[must_use]
     pub fn set_address(mut self, node: impl Into<NodeId>, address: impl Into<String>) -> Self {
         self.steps
@@ -203,7 +206,12 @@ impl MembershipChange {
             };
         }
         if let Some(goal) = current.goal() {
-            return Err(ChangeError::InProgress { goal: goal.clone() });
+            let moves =
+                |it: &Step| matches!(it, Step::SetAddress(id, _) if goal.members.contains_key(id));
+            if self.steps.is_empty() || !self.steps.iter().all(moves) {
+                return Err(ChangeError::InProgress { goal: goal.clone() });
+            }
+            return Ok(current.with_addresses_of(&self.goal(current)?.members));
         }
         if self.steps.is_empty() {
             return Err(ChangeError::Empty);

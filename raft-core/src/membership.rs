@@ -355,6 +355,18 @@ impl Membership {
         }
     }
 
+    /// The same membership and goal, but each member has its address in `moved`.
+    pub(crate) fn with_addresses_of(&self, moved: &BTreeMap<NodeId, Member>) -> Self {
+        let mut next = self.clone();
+        let at_goal = next.goal.iter_mut().flat_map(|goal| &mut goal.members);
+        for (id, member) in next.members.iter_mut().chain(at_goal) {
+            if let Some(moved) = moved.get(id) {
+                member.address.clone_from(&moved.address);
+            }
+        }
+        next
+    }
+
     /// All members on the way to `goal`. A voter that is to lose its vote keeps it until then, together
     /// with its recorded incarnation.
     fn members_toward(&self, goal: &Goal) -> BTreeMap<NodeId, Member> {

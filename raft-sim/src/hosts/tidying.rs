@@ -120,11 +120,7 @@ impl World {
         };
         let address = self.books().address(id);
         self.announce(Some(leader), "addresses told by the operator", &address);
-        // A change that waits for this very host would never end.
-        let change = match membership.goal() {
-            Some(_) => MembershipChange::abort(),
-            None => MembershipChange::new().set_address(id, address),
-        };
+        let change = MembershipChange::new().set_address(id, address);
         self.request_change(leader, group, change)
     }
 }

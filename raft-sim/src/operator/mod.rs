@@ -111,13 +111,12 @@ impl Operator {
         };
         let astray = cannot_be_found(cluster, leader, &membership);
         if membership.is_joint() || membership.goal().is_some() {
-            // Aborts a change that waits for a node that never runs again, or that is to be found first.
-            let never_comes = |id: &NodeId| cluster.is_lost(*id) || astray == Some(*id);
-            let waits_in_vain = membership.joining().iter().any(never_comes);
-            return match waits_in_vain {
-                true => cluster.request_change(leader, MembershipChange::abort()),
-                false => Ok(()),
-            };
+            let joining = membership.joining();
+            if joining.iter().any(|id| cluster.is_lost(*id)) {
+                return cluster.request_change(leader, MembershipChange::abort());
+            } else if astray.is_none_or(|id| !joining.contains(&id)) {
+                return Ok(());
+            }
         }
         if let Some(id) = astray {
             let address = cluster.address(id);
