@@ -58,7 +58,7 @@ pub(crate) struct Setup {
 impl Default for Setup {
     fn default() -> Self {
         Self {
-            config: TransportConfig::default(),
+            config: unhurried(TransportConfig::default()),
             cluster: "test",
             group: 0,
             epoch: 0,
@@ -128,7 +128,7 @@ impl End {
             Setup::with(|it| change(&mut it.config)),
             identity(id, "test", 0),
         );
-        let transport = kind::bind(&setup.listen, unhurried(setup.config), local).unwrap();
+        let transport = kind::bind(&setup.listen, setup.config, local).unwrap();
         let (inbox, receiver) = Inbox::for_host(setup.inbox_bytes_max);
         let host = HostIdentity::new(local.cluster, local.node);
         transport.start_host(host, inbox.clone()).unwrap();

@@ -5,6 +5,7 @@ use raft_core::transport::Transport;
 use raft_core::units::ByteSize;
 
 use super::end::two_at;
+use super::kind::TransportConfig;
 use super::{End, Setup, append, heartbeat};
 
 #[tokio::test]
@@ -109,7 +110,8 @@ async fn a_restarted_peer_is_reached_again_and_its_loss_is_told() {
 
 #[tokio::test]
 async fn an_absent_peer_is_told_and_found_when_it_appears() {
-    let mut one = End::start(1);
+    // Over QUIC only a timeout shows that nobody listens.
+    let mut one = End::start_with(1, |config| *config = TransportConfig::default());
     let listen = {
         let placeholder = End::start(2);
         placeholder.stop().await;

@@ -117,7 +117,7 @@ async fn a_snapshot_whose_offer_never_completes_is_given_up_before_the_idle_time
     let mut raw = Raw::introduced(&two, Lane::Snapshot).await;
     raw.write(&raft_core::wire::MAGIC).await;
     tokio::time::pause();
-    tokio::time::advance(TransportConfig::default().handshake_timeout.0).await;
+    tokio::time::advance(Setup::default().config.handshake_timeout.0).await;
     tokio::time::resume();
     two.rejects(RefusalReason::TimedOut).await;
 }
