@@ -103,7 +103,12 @@ impl Follower {
         if is_probe && let Some(fault) = state.conflict(previous) {
             return state.halt(fault, out);
         }
-        if state.awaits_bootstrap(&entries, commit) {
+        // If the entries after ignored ones were rejected, the leader would repeat them all at once, again and again.
+        let last = state.log.last().id.index;
+        let follows_ignored =
+            self.awaits_bootstrap && !entries.is_empty() && previous.index > last && commit <= last;
+        self.awaits_bootstrap = follows_ignored || state.awaits_bootstrap(&entries, commit);
+        if self.awaits_bootstrap {
             return; // As if the message were lost: the leader sends the entries again.
         }
         state.discard_conflicting_bootstrap_entry(previous, &entries, out);

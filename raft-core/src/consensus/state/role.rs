@@ -35,6 +35,8 @@ pub(crate) struct Follower {
     pub(crate) acknowledged: LogIndex,
     /// Whether an append since that heartbeat did not fit this part of the log (`lost_entries`).
     pub(crate) has_rejected_acknowledged: bool,
+    /// Whether the last append was ignored, because a bootstrap is not committed yet (`bootstrap`).
+    pub(crate) awaits_bootstrap: bool,
     /// The last acknowledged entry whose loss was reported.
     pub(crate) lost: Option<LogIndex>,
     /// Set while the leader wants to transfer its leadership to this node: the time at which this node began
