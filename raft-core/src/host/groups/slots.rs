@@ -108,7 +108,7 @@ pub(super) struct Hosted<W> {
 pub(super) struct Tie {
     pub(super) peer: NodeId,
     pub(super) bond: Bond,
-    /// Whether the other host has not been heard since the tie was made.
+    /// Whether the replica is still to be told the address that the other host has stated.
     pub(super) is_new: bool,
     /// The replica's shares of the sums in its neighbor.
     pub(super) in_flight_bytes: usize,

@@ -125,13 +125,7 @@ impl<D: Driver> Groups<D> {
             true => hosted.introduced.clone(),
             false => peers_of(membership),
         };
-        // A new replica had no membership to compare with when it stated its address.
-        if !is_behind
-            && !std::mem::take(&mut hosted.introduced).is_empty()
-            && let Some(address) = &self.settings.stated_address
-        {
-            hosted.replica.state_address(self.id(), address);
-        }
+        let has_caught_up = !is_behind && !std::mem::take(&mut hosted.introduced).is_empty();
         members.retain(|member| member.id != self.id());
         let has_left = |tie: &mut Tie| members.iter().all(|member| member.id != tie.peer);
         for tie in hosted.ties.extract_if(.., has_left) {
@@ -152,7 +146,14 @@ impl<D: Driver> Groups<D> {
                     sends_snapshot: false,
                 });
                 self.renew_tie(hosted, id);
+            } else if has_caught_up && let Some(tie) = hosted.tie(id) {
+                tie.is_new = true;
+                self.introduce(hosted, id);
             }
+        }
+        // A new replica had no membership to compare the stated addresses with, so it has kept none.
+        if has_caught_up && let Some(address) = &self.settings.stated_address {
+            hosted.replica.state_address(self.id(), address);
         }
     }
 
@@ -167,14 +168,10 @@ impl<D: Driver> Groups<D> {
 
     /// Begins the tie again in the present state of the link. The other host does the same, so it needs no notice.
     fn renew_tie(&mut self, hosted: &mut Hosted<D::Workers>, peer: NodeId) {
-        let is_heard = self.link_state(peer) != LinkState::Down;
         if let Some(tie) = hosted.tie(peer) {
             tie.bond = Bond::None;
-            // A host that is down may have moved since it stated its address.
-            if is_heard && std::mem::take(&mut tie.is_new) {
-                self.tell_stated_address(hosted, peer);
-            }
         }
+        self.introduce(hosted, peer);
         hosted
             .replica
             .set_contact(peer, self.neighbor(peer).contact());
@@ -185,6 +182,18 @@ impl<D: Driver> Groups<D> {
         // The question or its answer may have ended with the link, and the next timeout is far away.
         if hosted.replica.raft().is_removed() {
             self.notify(peer, hosted.group, Notice::Ask);
+        }
+    }
+
+    /// Tells a replica the stated address of a member that is new to it.
+    fn introduce(&self, hosted: &mut Hosted<D::Workers>, peer: NodeId) {
+        // A host that is down may have moved since it stated its address.
+        if self.link_state(peer) != LinkState::Down
+            && hosted
+                .tie(peer)
+                .is_some_and(|it| std::mem::take(&mut it.is_new))
+        {
+            self.tell_stated_address(hosted, peer);
         }
     }
 

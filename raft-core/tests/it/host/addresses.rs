@@ -87,3 +87,23 @@ async fn a_host_that_returns_to_the_address_in_its_log_is_recorded_there() {
     let is_recorded = async || address_of(&hosts, 2).await == "memory:2";
     hosts.until(is_recorded).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_replica_learns_the_addresses_that_its_host_has_heard_before() {
+    let mut hosts = Hosts::unstarted(3);
+    hosts.start(1).await;
+    hosts.start(2).await;
+    let inbox = start_stating(&mut hosts, 3).await;
+    succeeds(hosts.host(1).create(group(1), members(2)).into_future()).await;
+    // This group links host 3 with host 2.
+    succeeds(hosts.host(3).create(group(2), members(3)).into_future()).await;
+    inbox.address_stated(NodeId::new(2), "stated:2".to_owned());
+    hosts.become_idle().await;
+    let add = MembershipChange::new().add_voter(3, "memory:3");
+    hosts.change(1, 1, add).await;
+    // A leader doubts a follower's report about a member that answers it.
+    let to = TransferTarget::Node(NodeId::new(3));
+    succeeds(hosts.node(1, 1).transfer_leadership(to)).await;
+    let is_recorded = async || address_of(&hosts, 2).await == "stated:2";
+    hosts.until(is_recorded).await;
+}
