@@ -214,13 +214,18 @@ impl World {
             return Some(format!("{caller:?} waits at host {id}"));
         }
         let timer = self.group_ids().into_iter().find_map(|group| {
-            let replica = self
-                .replica(id, group)
-                .filter(|it| it.deadline().is_some() && !self.has_lone_nodes(group))?;
-            Some(format!(
-                "group {group} has a deadline: {:?}",
-                replica.raft().status()
-            ))
+            let replica = self.replica(id, group)?;
+            // A group with a lone node always has timers. But a leader that is to yield to a preferred voter has work.
+            let has_work = match self.has_lone_nodes(group) {
+                true => {
+                    let members = replica.raft().membership();
+                    let is_better = |it: &NodeId| members.priority(*it) > members.priority(id);
+                    self.leader_of(group) == Some(id) && members.voters().iter().any(is_better)
+                }
+                false => replica.deadline().is_some(),
+            };
+            let status = || replica.raft().status();
+            has_work.then(|| format!("group {group} has a deadline: {:?}", status()))
         });
         let is_busy = process.is_leaving
             || status.campaigns_waiting + status.unapplied_bytes + status.groups.behind > 0
