@@ -102,18 +102,21 @@ impl World {
         is_unwanted || (self.leader_of(LONE_GROUP) == Some(id) && is_awaited())
     }
 
-    /// A host that has moved and has lost its data knows nobody to whom it could state its address.
+    /// A host that has moved can state its address to nobody if it has lost its data, or knows only former members.
     fn tell_addresses(&mut self, group: GroupId) -> Held {
         let leader = self.leader_of(group).filter(|it| self.awake().contains(it));
         let Some((leader, replica)) = leader.and_then(|it| Some((it, self.replica(it, group)?)))
         else {
             return Ok(());
         };
-        let knows_nobody = |id: &NodeId| {
-            let own = self.replica(*id, group).map(|it| it.raft().membership());
-            self.awake().contains(id) && own.is_none_or(|it| it.members().is_empty())
-        };
         let membership = replica.raft().membership();
+        let knows_nobody = |id: &NodeId| {
+            let is_gone = |it: &NodeId| it == id || !membership.contains(*it);
+            let own = self.replica(*id, group).map(|it| it.raft().membership());
+            *id != leader
+                && self.awake().contains(id)
+                && own.is_none_or(|it| it.members().keys().all(is_gone))
+        };
         let misplaced = self.books().misplaced(&membership);
         let Some(id) = misplaced.into_iter().find(knows_nobody) else {
             return Ok(());
