@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures which lines of raft-core/src/consensus the simulator executes, and fails below the required share.
-# usage: scripts/coverage.sh [HOURS]     simulated cluster-hours from seed 0, by default 20
+# usage: scripts/coverage.sh [HOURS]     simulated cluster-hours from seed 0, of lone nodes and of hosts, by default 20 each
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -33,15 +33,23 @@ say "building the instrumented simulator"
 LLVM_PROFILE_FILE="$target/build.profraw" RUSTFLAGS="-C instrument-coverage" CARGO_PROFILE_RELEASE_DEBUG=false \
   cargo build --locked --release -p raft-sim --bin simulate --target-dir "$target"
 
-say "simulating $hours cluster-hours"
 simulate=("$program" run --hours "$hours" --seed 0)
 # Threads share the counters, so that two of them are several times slower than one.
 if command -v taskset >/dev/null; then
   simulate=(taskset -c "$(taskset -cp $$ | sed 's/.*[ ,-]//')" "${simulate[@]}")
 fi
-LLVM_PROFILE_FILE="$target/run.profraw" "${simulate[@]}" >"$target/run.txt" ||
-  fail "the simulation has failed: see $target/run.txt"
-"$profdata" merge --sparse "$target/run.profraw" --output "$target/run.profdata"
+
+# usage: profile NAME [OPTION...]
+profile() {
+  say "simulating $hours cluster-hours of $1"
+  LLVM_PROFILE_FILE="$target/$1.profraw" "${simulate[@]}" "${@:2}" >"$target/$1.txt" ||
+    fail "the simulation has failed: see $target/$1.txt"
+}
+
+# Only a host delegates liveness, and with it lets a group become idle.
+profile nodes
+profile hosts --hosts
+"$profdata" merge --sparse "$target/nodes.profraw" "$target/hosts.profraw" --output "$target/run.profdata"
 
 measured=("$program" --instr-profile "$target/run.profdata" --sources "$sources")
 "$cov" show "${measured[@]}" >"$target/lines.txt"
