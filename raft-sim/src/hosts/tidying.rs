@@ -2,6 +2,7 @@
 
 use raft_core::change::MembershipChange;
 use raft_core::id::{GroupId, NodeId};
+use raft_core::membership::Member;
 
 use super::ledger::{Doom, LONE_GROUP};
 use super::world::World;
@@ -102,7 +103,7 @@ impl World {
         is_unwanted || (self.leader_of(LONE_GROUP) == Some(id) && is_awaited())
     }
 
-    /// A host that has moved can state its address to nobody if it has lost its data, or knows only former members.
+    /// A host that has moved can state its address to nobody if it knows no present member at its present address.
     fn tell_addresses(&mut self, group: GroupId) -> Held {
         let leader = self.leader_of(group).filter(|it| self.awake().contains(it));
         let Some((leader, replica)) = leader.and_then(|it| Some((it, self.replica(it, group)?)))
@@ -111,11 +112,13 @@ impl World {
         };
         let membership = replica.raft().membership();
         let knows_nobody = |id: &NodeId| {
-            let is_gone = |it: &NodeId| it == id || !membership.contains(*it);
+            let is_gone = |(it, member): (&NodeId, &Member)| {
+                it == id || !membership.contains(*it) || self.books().has_left(*it, &member.address)
+            };
             let own = self.replica(*id, group).map(|it| it.raft().membership());
             *id != leader
                 && self.awake().contains(id)
-                && own.is_none_or(|it| it.members().keys().all(is_gone))
+                && own.is_none_or(|it| it.members().iter().all(is_gone))
         };
         let misplaced = self.books().misplaced(&membership);
         let Some(id) = misplaced.into_iter().find(knows_nobody) else {
