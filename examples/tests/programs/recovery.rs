@@ -129,6 +129,12 @@ async fn a_lost_majority_that_comes_back_acknowledges_nothing_to_clients_of_the_
     cluster
         .until(replaced, |node| node.applied >= changed.index)
         .await;
+    // A leader sends entries before it has synced them, and a recovery needs the longer log on `first`.
+    cluster.kill(replaced);
+    let later = cluster.put("city", "Utrecht").await;
+    cluster
+        .until(first, |node| node.durable >= later.index)
+        .await;
     (1..=5).for_each(|id| cluster.kill(id));
 
     go_on_with(&mut cluster, (first, replaced));
