@@ -138,7 +138,8 @@ impl MembershipChange {
         self
     }
 
-    /// Removes a member.
+    /// Removes a member. A voter that the same change adds again has no vote until a further entry records its
+    /// incarnation, so the group tolerates one failure fewer for that time.
     #[must_use]
     #[doc(alias("RemoveServer", "RemoveNode"))]
     pub fn remove(mut self, node: impl Into<NodeId>) -> Self {

@@ -48,11 +48,15 @@ impl Operator {
         let is_intact = |id: &&NodeId| **id != victim && !cluster.is_impaired(**id) && is_met(**id);
         let halves = [membership.voters(), membership.outgoing()];
         let mut halves = halves.iter().filter(|half| !half.is_empty());
-        // A leader completes a change whichever voters of the goal remain.
-        let is_sound = |id: &&NodeId| **id != victim && !cluster.is_impaired(**id);
-        let spares_goal = membership
-            .goal()
-            .is_none_or(|goal| goal.voters.iter().filter(is_sound).count() * 2 > goal.voters.len());
+        // A leader completes a change whichever voters of the goal remain. One that the change removes and adds
+        // again has no vote in the last step.
+        let spares_goal = membership.goal().is_none_or(|goal| {
+            let is_recorded = |id| goal.members.get(id).and_then(|it| it.incarnation).is_some();
+            let votes = |id| is_recorded(id) || !membership.is_voter(*id);
+            let is_sound = |id: &&NodeId| **id != victim && !cluster.is_impaired(**id);
+            let sound = goal.voters.iter().filter(is_sound).filter(|id| votes(*id));
+            sound.count() * 2 > goal.voters.len()
+        });
         !is_awaited
             && spares_goal
             && halves.all(|half| half.iter().filter(is_intact).count() * 2 > half.len())
