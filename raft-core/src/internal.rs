@@ -18,7 +18,7 @@ use crate::transport::IncomingSnapshot;
 pub use crate::checkpoint::store::NodeSnapshots;
 pub use crate::consensus::checker_view::{Belief, Brief};
 pub use crate::consensus::hosted::Contact;
-pub use crate::host::catalog::Catalog;
+pub use crate::host::catalog::{Catalog, LOST_RECORD};
 pub use crate::host::fence::Fence;
 pub use crate::host::groups::{Driver, Groups, Parts, Settings};
 pub use crate::host::log::HostLog;

@@ -82,6 +82,9 @@ pub(super) enum Cause {
 /// The entry of an initial membership.
 pub(super) const INITIAL: LogId = LogId::new(Term::new(1), LogIndex::FIRST);
 
+/// The record that a rebuilt store gives a group whose own record is lost. No encoded record is this short.
+pub const LOST_RECORD: &[u8] = b"lost";
+
 /// An origin must fit into one message between hosts, and into a record.
 const ORIGIN_BYTES_MAX: usize = 512 << 10;
 const VERSION: u8 = 1;
@@ -219,6 +222,11 @@ impl Origin {
 }
 
 impl Tombstone {
+    /// Whether this tombstone takes the place of `earlier`, while the replica is being deleted.
+    pub(super) fn supersedes(&self, earlier: &Self) -> bool {
+        self.cause == Cause::Destroyed && self != earlier
+    }
+
     /// Whether a member that sends this origin knows more than the deleted replica did.
     pub(super) fn admits(&self, origin: &Origin) -> bool {
         let is_different_group = origin.founding().is_some() && origin.founding() != self.founding;

@@ -86,7 +86,9 @@ impl HostLog {
             }
             LogJob::Write(key, write) => self.give(key, |replica| replica.writes.push(*write)),
             LogJob::Detach(key) => self.give(key, |replica| replica.detaches = true),
-            LogJob::Open(..) | LogJob::Record { .. } => self.catalog_jobs.push_back(job),
+            LogJob::Open(..) | LogJob::Update(..) | LogJob::Record { .. } => {
+                self.catalog_jobs.push_back(job);
+            }
         }
     }
 
@@ -175,6 +177,7 @@ impl HostLog {
                     }
                     reports.push(Report::StoresOpened(key, open(store, &opening)));
                 }
+                LogJob::Update(group, record) => store.put(group, &record)?,
                 LogJob::Record {
                     key,
                     group,

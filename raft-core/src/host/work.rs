@@ -33,6 +33,8 @@ pub enum LogJob {
     Detach(ReplicaKey),
     /// Open the stores of a replica, and report [`Report::StoresOpened`].
     Open(ReplicaKey, Box<Opening>),
+    /// Replace the record of a group. Nothing is reported: the record is durable before any later `Open` or `Record`.
+    Update(GroupId, Bytes),
     /// Store the record of a group, and report [`Report::Recorded`].
     Record {
         /// The replica that is being deleted.

@@ -1,19 +1,18 @@
-//! Starts, stops and deletes replicas.
+//! Starts and stops replicas.
 //!
 //! ```text
 //! start    open the machine -> store the record, open the stores -> recover -> running
 //! stop     resign -> answer the callers -> the log and the driver release it -> stopped
-//! delete   stopped -> store the tombstone, erase the stores -> delete the machine -> mark the tombstone complete
 //! ```
 //!
-//! A new replica's record, identity and first entry are durable before it answers anything. A crash during a deletion
-//! repeats it, and the group is not created again in between (rule 199).
+//! A new replica's record, identity and first entry are durable before it answers anything.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use rand_core::Rng;
 
+use super::deletion::Disposal;
 use super::driver::{Driver, Parts};
 use super::slots::{Counted, Hosted, Pace, Stage};
 use super::state::Groups;
@@ -32,7 +31,7 @@ use crate::node::requests::request::ReplicaKey;
 use crate::node::startup::stores::{Recovered, Who};
 use crate::node::workers::log_writer::LogWriter;
 use crate::node::{ReadPoint, StartError, StopReason};
-use crate::state_machine::{StateMachine, StateMachineError};
+use crate::state_machine::StateMachine;
 use crate::store::Stores;
 
 impl<D: Driver> Groups<D> {
@@ -124,7 +123,7 @@ impl<D: Driver> Groups<D> {
         let key = self.slots.key_of(group);
         let found = key.and_then(|key| Some((key, self.tombstone_of(key, cause)?)));
         let (key, tombstone) = found.ok_or(GroupError::Unknown(group))?;
-        self.delete(key, tombstone);
+        self.delete(key, tombstone, Disposal::SetAside);
         Ok(())
     }
 
@@ -293,8 +292,8 @@ impl<D: Driver> Groups<D> {
                 self.notify(tie.peer, hosted.group, Notice::Present);
             }
         }
-        if let Some(tombstone) = tombstone {
-            self.delete_running(hosted, tombstone);
+        if tombstone.is_some() {
+            self.stop_for_deletion(hosted);
         }
     }
 
@@ -429,9 +428,8 @@ impl<D: Driver> Groups<D> {
         let Some(slot) = self.slots.get_mut(key).filter(|_| self.stop.is_none()) else {
             return;
         };
-        if let Some(tombstone) = slot.tombstone.as_deref().copied() {
-            let label = slot.info.label.to_string();
-            self.record(key, &Entry::Deleting { label, tombstone }, Stage::Erasing);
+        if slot.tombstone.is_some() {
+            self.begin_erasure(key);
         } else if std::mem::take(&mut slot.restarts)
             && let Some(key) = self.slots.renew(key).map(|slot| slot.key)
         {
@@ -455,96 +453,5 @@ impl<D: Driver> Groups<D> {
             epoch,
             cause,
         })
-    }
-
-    /// Deletes a replica as soon as its stage allows it.
-    pub(super) fn delete(&mut self, key: ReplicaKey, tombstone: Tombstone) {
-        self.condemn(key, tombstone);
-        match self.slots.get(key).map(|slot| &slot.stage) {
-            Some(Stage::Queued | Stage::Stopped(_)) => self.proceed(key),
-            _ => drop(self.visit(key, |groups, hosted| {
-                groups.delete_running(hosted, tombstone);
-            })),
-        }
-    }
-
-    pub(super) fn delete_running(&mut self, hosted: &mut Hosted<D::Workers>, tombstone: Tombstone) {
-        self.condemn(hosted.key, tombstone);
-        hosted.replica.stop_for(StopReason::Deleted);
-        self.touch(hosted);
-    }
-
-    /// The first tombstone stays, unless the group is destroyed.
-    fn condemn(&mut self, key: ReplicaKey, tombstone: Tombstone) {
-        if let Some(slot) = self.slots.get_mut(key)
-            && (slot.tombstone.is_none() || tombstone.cause == Cause::Destroyed)
-        {
-            slot.tombstone = Some(Box::new(tombstone));
-        }
-    }
-
-    fn record(&mut self, key: ReplicaKey, entry: &Entry, stage: Stage<D::Workers>) {
-        let Some(group) = self.slots.get(key).map(|slot| slot.info.id) else {
-            return;
-        };
-        self.driver.log(LogJob::Record {
-            key,
-            group,
-            record: entry.encode(group, self.settings.identity),
-            erases: matches!(stage, Stage::Erasing),
-        });
-        self.slots.set_stage(key, stage);
-    }
-
-    pub(super) fn on_recorded(&mut self, key: ReplicaKey) {
-        let Some(slot) = self.slots.get_mut(key) else {
-            return;
-        };
-        let (group, tombstone) = (slot.info.id, slot.tombstone.as_deref().copied());
-        match (&slot.stage, tombstone) {
-            (Stage::Erasing, _) => {
-                slot.stage = Stage::DeletingMachine;
-                let kind = ChoreKind::DeleteMachine(slot.info.clone());
-                self.driver.run(Chore { key, kind });
-            }
-            (Stage::Completing(stored), Some(tombstone)) if **stored == tombstone => {
-                tracing::debug!(%group, "deleted a replica");
-                self.slots.remove(key);
-                self.tombstones.insert(group, tombstone);
-                self.counters.groups_deleted += 1;
-                self.driver.publish(HostEvent::Deleted(group));
-            }
-            // The group was destroyed meanwhile.
-            (Stage::Completing(_), _) => self.on_machine_deleted(key, Ok(())),
-            _ => {}
-        }
-    }
-
-    pub(super) fn on_machine_deleted(
-        &mut self,
-        key: ReplicaKey,
-        done: Result<(), StateMachineError>,
-    ) {
-        let slot = self.slots.get(key);
-        let Some((group, tombstone)) =
-            slot.and_then(|it| Some((it.info.id, it.tombstone.clone()?)))
-        else {
-            return;
-        };
-        match done {
-            Ok(()) => self.record(
-                key,
-                &Entry::Deleted(*tombstone),
-                Stage::Completing(tombstone),
-            ),
-            Err(source) => {
-                let source = Arc::new(source);
-                let error = GroupError::NotDeleted { group, source };
-                tracing::error!(%error, "failed to delete a replica");
-                self.slots
-                    .set_stage(key, Stage::Stopped(Box::new((error.to_string(), None))));
-                self.driver.publish(HostEvent::Failed { group, error });
-            }
-        }
     }
 }

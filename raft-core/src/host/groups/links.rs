@@ -8,7 +8,7 @@ use super::driver::Driver;
 use super::neighbor::Neighbor;
 use super::slots::Hosted;
 use super::state::Groups;
-use crate::host::link::notice::{HostHeartbeat, Notice};
+use crate::host::link::notice::{HostHeartbeat, Notice, REVISION};
 use crate::host::link::{Link, LinkLimits};
 use crate::host::status::{HostEvent, LinkState};
 use crate::id::{GroupId, NodeId};
@@ -259,6 +259,7 @@ impl<D: Driver> Groups<D> {
         for neighbor in self.neighbors.values_mut().filter(|_| self.opening == 0) {
             while let Some(mut heartbeat) = neighbor.link.next_heartbeat() {
                 heartbeat.is_needed = neighbor.is_needed();
+                heartbeat.revision = REVISION;
                 heartbeat.is_draining = self.is_draining;
                 self.counters.host_heartbeats_sent += 1;
                 (self.driver).send(&neighbor.peer, Envelope::Host(heartbeat.encode()));

@@ -10,6 +10,7 @@
 
 use bytes::Bytes;
 
+use super::deletion::Disposal;
 use super::driver::Driver;
 use super::slots::{Bond, Hosted, Stage};
 use super::state::{Groups, Queue};
@@ -184,7 +185,7 @@ impl<D: Driver> Groups<D> {
             && self.repairs.begin(group, self.id(), &own, &origin)
         {
             tracing::warn!(%group, "deleting a corrupt replica: the group's leader creates it again");
-            self.delete(key, own);
+            self.delete(key, own, Disposal::SetAsideIfPossible);
         }
     }
 
@@ -274,7 +275,7 @@ impl<D: Driver> Groups<D> {
                 epoch: hosted.epoch,
                 cause: Cause::Removed(as_of),
             };
-            self.delete_running(hosted, tombstone);
+            self.delete_running(hosted, tombstone, Disposal::Erase);
         }
     }
 
@@ -299,6 +300,7 @@ impl<D: Driver> Groups<D> {
                         epoch,
                         ..own
                     },
+                    Disposal::SetAside,
                 );
             }
             // The tombstone is that of a different group, or of a replica that a recovery has abandoned.

@@ -18,7 +18,8 @@
 //! | `inputs` | the replica that an input belongs to |
 //! | `links` | when hosts send heartbeats, and which links exist |
 //! | `ties` | when a follower delegates its election timer to the link |
-//! | `lifecycle` | how a replica is started, stopped and deleted |
+//! | `lifecycle` | how a replica is started and stopped |
+//! | `erasure` | how a replica is deleted |
 //! | `membership` | when a replica is created or deleted because of its group's membership |
 //! | `repair` | when a replica with corrupt data is replaced |
 //! | `pacing` | when an election, a creation or a retry has its turn |
@@ -26,7 +27,9 @@
 //! | `budget` | each group's share of memory and bandwidth |
 
 mod budget;
+mod deletion;
 mod driver;
+mod erasure;
 mod handover;
 mod inputs;
 mod lifecycle;

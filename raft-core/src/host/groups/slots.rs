@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::deletion::Disposal;
 use crate::host::catalog::Tombstone;
 use crate::host::machines::GroupInfo;
 use crate::host::status::{GroupCounts, GroupState};
@@ -49,6 +50,8 @@ pub(super) struct Slot<W> {
     pub(super) awaits_news: bool,
     /// Set if the replica is to be deleted when it has stopped, and while it is.
     pub(super) tombstone: Option<Box<Tombstone>>,
+    /// The fate of its data, while it has a tombstone.
+    pub(super) disposal: Disposal,
     /// The creation's place among the campaigns.
     pub(super) permit: Option<Timestamp>,
 }
@@ -207,6 +210,7 @@ impl<W> Slots<W> {
             restarts: false,
             awaits_news: false,
             tombstone: None,
+            disposal: Disposal::Erase,
             permit: None,
         })
     }

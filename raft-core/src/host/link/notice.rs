@@ -26,6 +26,8 @@ pub(crate) struct HostHeartbeat {
     /// Whether the sender has any use for the link.
     pub(crate) is_needed: bool,
     pub(crate) is_draining: bool,
+    /// The sender's [`REVISION`]. This field and the following ones are zero if the sender's build lacks them.
+    pub(crate) revision: u8,
 }
 
 /// A fact about one group. Within a generation of the link, each arrives once, and in order.
@@ -52,6 +54,9 @@ pub(crate) enum Notice {
     /// The group with this bootstrap id was destroyed, in this recovery epoch.
     Destroyed(Option<FoundingId>, RecoveryEpoch),
 }
+
+/// Tells which notices and fields this build knows. A host cannot skip an unknown notice, so it must never be sent one.
+pub(crate) const REVISION: u8 = 1;
 
 const WHAT: &str = "host heartbeat";
 

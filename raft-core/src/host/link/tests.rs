@@ -338,6 +338,7 @@ fn every_notice() -> HostHeartbeat {
         wants_answer: true,
         is_needed: false,
         is_draining: true,
+        revision: 1,
     }
 }
 
@@ -358,6 +359,7 @@ fn the_bytes_of_a_heartbeat_are_those_of_protocol_4() {
         "2800000000000000070000000108090a0b0c0d0e0f1000000000000000",
         "290000000000000007000000001100000000000000",
         "010001",
+        "01",
     ];
     assert_eq!(hex(&encoded), expected.concat());
     assert_eq!(HostHeartbeat::decode(&encoded), Some(every_notice()));
