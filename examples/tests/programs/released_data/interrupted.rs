@@ -14,7 +14,7 @@ use raft_core::store::{ReadOnlyStores, StoreError};
 use raft_core::units::ByteSize;
 use raft_core::{HardState, Identity};
 
-use super::{FIRST, SECOND, assert_keys, catch_up, start, unpack};
+use super::{FIRST, SECOND, THIRD, assert_keys, catch_up, start, unpack};
 use crate::sampled::sampled;
 
 /// A quorum. Node 2 becomes the leader, and sends node 3 the released entries that it lacks.
@@ -35,6 +35,10 @@ fn a_first_start_that_loses_power_keeps_all_data_and_resumes() {
         (SECOND, StoreKind::Redb),
         #[cfg(feature = "rocksdb")]
         (SECOND, StoreKind::Rocksdb),
+        (THIRD, StoreKind::Wal),
+        (THIRD, StoreKind::Redb),
+        #[cfg(feature = "rocksdb")]
+        (THIRD, StoreKind::Rocksdb),
     ];
     let prepare = |&(release, store): &(&str, StoreKind), directory: &Path| {
         unpack(release, store, directory);

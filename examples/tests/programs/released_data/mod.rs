@@ -1,6 +1,7 @@
 //! The data of every release opens, whole, on every store that the release had. `tests/fixtures/README.md`
 //! describes the data.
 
+mod hosts;
 #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
 mod interrupted;
 mod later_format;
@@ -32,6 +33,7 @@ use crate::common::{PATIENCE, image};
 
 const FIRST: &str = "31e95bb";
 const SECOND: &str = "ffeac9a";
+const THIRD: &str = "d76ded8";
 
 macro_rules! fixtures {
     ($($(#[$condition:meta])* $name:ident: $release:ident on $store:ident;)*) => {$(
@@ -70,6 +72,10 @@ fixtures! {
     second_on_redb: SECOND on Redb;
     #[cfg(feature = "rocksdb")]
     second_on_rocksdb: SECOND on Rocksdb;
+    third_on_wal: THIRD on Wal;
+    third_on_redb: THIRD on Redb;
+    #[cfg(feature = "rocksdb")]
+    third_on_rocksdb: THIRD on Rocksdb;
 }
 
 /// An unpacked copy of the directories of three nodes.
@@ -280,7 +286,12 @@ async fn entries_of_the_first_release_move_to_the_write_ahead_log() {
 /// If this fails, a stored byte has changed: give the format a new version, and add fixtures.
 #[test]
 fn this_build_writes_the_bytes_of_the_last_release() {
-    let fixture = Fixture::new(SECOND, StoreKind::Redb);
+    writes_the_bytes_of(SECOND);
+    writes_the_bytes_of(THIRD);
+}
+
+fn writes_the_bytes_of(release: &str) {
+    let fixture = Fixture::new(release, StoreKind::Redb);
     let mut previous = ChainLink::ORIGIN;
     for entry in fixture.entries(3) {
         let payload = match entry.payload() {

@@ -26,6 +26,8 @@ async fn start(id: u64, store: StoreKind, directory: &Path, network: &Network) -
     let stores = StoreConfig::new(store, directory.join(id.to_string())).open();
     let mut config = Config::default();
     config.trailing_entries = 2;
+    // Otherwise the first snapshot purges nothing.
+    config.snapshots_retained = 1;
     let machine = Sessions::new(KvMachine::new().0);
     let builder = Node::builder(id, stores.unwrap(), network.transport(id), machine)
         .cluster(ClusterId::from_name("fixture"))
