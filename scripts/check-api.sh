@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fails if a library crate no longer has the public API or the features of the commit in scripts/released.
+# Fails if a library crate no longer has the public API or the features of a commit in scripts/released.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -42,6 +42,7 @@ describe_release() {
   git cat-file -e "$commit^{commit}" 2>/dev/null ||
     fail "commit $commit of scripts/released is not in this clone: run 'git fetch --unshallow'"
   echo "describing the API of $commit, once"
+  rm -rf "$scratch/sources"
   mkdir "$scratch/sources"
   git archive "$commit" | tar -x -C "$scratch/sources"
   (
@@ -78,6 +79,35 @@ split_examples() {
     | .index[.root | tostring] |= (.name = "raft_bench" | .inner.module.is_crate = true)' "$whole" >"$1/raft_bench.json"
 }
 
+# Compares the working tree with the release $commit.
+compare_with_release() {
+  released="$cache_directory/api/$commit-$(rustc -vV | cksum | cut -d ' ' -f 1)"
+  [ -d "$released" ] || describe_release
+  rm -rf "$scratch/baselines"
+  cp -R "$released" "$scratch/baselines"
+  [ -e "$released/raft_kv.json" ] || split_examples "$scratch/baselines"
+
+  broken=()
+  for baseline in "$scratch/baselines"/*.json; do
+    file="$(basename "$baseline")"
+    # As a minor release, any breaking change fails, whatever the version numbers are.
+    if "$tool" semver-checks --release-type minor --baseline-rustdoc "$baseline" \
+      --current-rustdoc "$scratch/current/$file" >"$scratch/said" 2>&1; then
+      echo "${file%.json}: compatible with ${commit:0:7}"
+    else
+      cat "$scratch/said"
+      broken+=("${file%.json}")
+    fi
+  done
+  while read -r crate feature kind; do
+    echo "$crate: the feature $feature has changed; in the release it ${kind/-/ }"
+    broken+=("$crate/$feature")
+  done < <(LC_ALL=C comm -23 "$released/features" "$scratch/current/features")
+
+  [ "${#broken[@]}" = 0 ] ||
+    fail "not compatible with the release $commit: ${broken[*]}. Keep the old item and deprecate it"
+}
+
 need_toolchain
 need_rocksdb
 need_package jq jq
@@ -93,30 +123,7 @@ need_semver_checks
 printf '#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec "%s" "$@"\n' "$(rustc --print sysroot)/bin/rustdoc" >"$scratch/rustdoc"
 chmod +x "$scratch/rustdoc"
 
-commit="$(cat scripts/released)"
-released="$cache_directory/api/$commit-$(rustc -vV | cksum | cut -d ' ' -f 1)"
-[ -d "$released" ] || describe_release
 describe "$scratch/current"
-
-cp -R "$released" "$scratch/baselines"
-[ -e "$released/raft_kv.json" ] || split_examples "$scratch/baselines"
-
-broken=()
-for baseline in "$scratch/baselines"/*.json; do
-  file="$(basename "$baseline")"
-  # As a minor release, any breaking change fails, whatever the version numbers are.
-  if "$tool" semver-checks --release-type minor --baseline-rustdoc "$baseline" \
-    --current-rustdoc "$scratch/current/$file" >"$scratch/said" 2>&1; then
-    echo "${file%.json}: compatible"
-  else
-    cat "$scratch/said"
-    broken+=("${file%.json}")
-  fi
-done
-while read -r crate feature kind; do
-  echo "$crate: the feature $feature has changed; in the release it ${kind/-/ }"
-  broken+=("$crate/$feature")
-done < <(LC_ALL=C comm -23 "$released/features" "$scratch/current/features")
-
-[ "${#broken[@]}" = 0 ] ||
-  fail "not compatible with the release $commit: ${broken[*]}. Keep the old item and deprecate it"
+while read -r -u 3 commit; do
+  compare_with_release
+done 3<scripts/released

@@ -15,7 +15,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   peers        the benchmark of other Raft libraries compiles
   packages     the crates can be packaged, and used outside the checkout
   platforms    the minimum Rust version, macOS and Windows
-  versions     a group of the last release is upgraded node by node, to lone nodes and to hosts
+  versions     the lone nodes and the hosts of each release are upgraded one at a time
   rolling      every disk of a group is replaced in turn under load
   s3           scheduled backups to a real S3 server (SeaweedFS) on loopback
   complete     every test with all features and without sampling: every disk fault, every flipped byte

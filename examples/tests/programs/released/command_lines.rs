@@ -6,7 +6,7 @@ use crate::common::texts;
 #[test]
 fn every_released_command_option_and_variable_exists() {
     let mut offered = Offered::default();
-    for program in ["kv", "raftctl", "bench", "simulate"] {
+    for program in ["kv", "locks", "shards", "raftctl", "bench", "simulate"] {
         note_help(&mut offered, program);
     }
     offered.includes("commands.txt");
@@ -27,6 +27,10 @@ fn reports_and_logs_have_every_released_field() {
         let report = output(&mut command(&format!("{source} {options} --json")));
         offered.note_json(source, &report);
     }
+    // These name what has happened in one run, which changes with the simulator.
+    offered
+        .0
+        .retain(|item| !item.starts_with("simulate run .counts."));
     let log = |levels: &str| {
         let mut serve = command("kv serve --config missing.toml --log-format json");
         texts(&serve.env("RUST_LOG", levels).output().unwrap()).1

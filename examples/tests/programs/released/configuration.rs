@@ -1,7 +1,9 @@
 //! The keys and words of configuration files. `locks` has the same sections; `services` starts it.
 
+use raft_admin::backup::BackupConfig;
 use raft_backends::{StoreKind, TransportKind, from_toml};
 use raft_examples::config::ServerConfig;
+use serde::de::DeserializeOwned;
 
 #[test]
 fn every_released_key_is_read() {
@@ -10,15 +12,27 @@ fn every_released_key_is_read() {
             && (cfg!(feature = "rocksdb") || !line.starts_with("raft.rocksdb."))
     };
     let lines = include_str!("keys.toml").lines().filter(is_compiled);
-    let lines: Vec<&str> = lines.filter(|line| !line.starts_with('#')).collect();
+    let mut server = Vec::new();
+    let mut backup = Vec::new();
+    for line in lines.filter(|line| !line.starts_with('#')) {
+        match line.strip_prefix("backup.") {
+            Some(rest) => backup.push(rest),
+            None => server.push(line),
+        }
+    }
+    assert_read::<ServerConfig>(&server);
+    assert_read::<BackupConfig>(&backup);
+}
+
+fn assert_read<T: DeserializeOwned>(lines: &[&str]) {
     let file = lines.join("\n");
-    if let Err(error) = from_toml::<ServerConfig>(&file) {
+    if let Err(error) = from_toml::<T>(&file) {
         panic!("a released key is refused; keep it: {error}");
     }
     // A removed key would go unnoticed in a section that ignores unknown keys.
     for line in lines {
         let unknown = line.replacen(" = ", "_unknown = ", 1);
-        let read = from_toml::<ServerConfig>(&format!("{file}\n{unknown}"));
+        let read = from_toml::<T>(&format!("{file}\n{unknown}"));
         assert!(read.is_err(), "{unknown} is ignored");
     }
 }

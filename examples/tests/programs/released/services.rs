@@ -44,6 +44,11 @@ GET /raft/status
 GET /raft/cluster
 GET /raft/node
 GET /raft/events
+GET /raft/can-stop
+GET /raft/can-stop?node=1
+GET /raft/history
+GET /raft/openapi.json
+GET /raft/ui/api.js
 GET /raft/settings
 GET /raft/settings?node=1
 POST /raft/settings | | {"reads_max":777}
@@ -140,19 +145,23 @@ fn problems_have_their_released_codes() {
     }
 }
 
-fn note_answers(offered: &mut Offered, url: &str, requests: &str) {
+pub(super) fn note_answers(offered: &mut Offered, url: &str, requests: &str) {
     for request in requests.lines() {
         let mut parts = request.split('|').map(str::trim);
         let [route, header, body] = [(); 3].map(|()| parts.next().unwrap_or_default());
-        let (head, body) = exchange(url, route, header, body);
+        // This query only tells two requests apart in the list, and a destructive route rejects it.
+        let sent = route.trim_end_matches("?all");
+        let (head, body) = exchange(url, sent, header, body);
         offered.note(format!(
             "{route} status {}",
             head.split(' ').nth(1).unwrap()
         ));
+        // The layout of an OpenAPI document is not promised.
+        let is_document = route.ends_with("/openapi.json");
         for (name, value) in head.lines().filter_map(|line| line.split_once(": ")) {
             if name == "etag" || name.starts_with("raft-") {
                 offered.note(format!("{route} header {name}"));
-            } else if name == "content-type" && value.ends_with("json") {
+            } else if name == "content-type" && value.ends_with("json") && !is_document {
                 offered.note_json(route, &body);
             }
         }
@@ -164,7 +173,7 @@ fn note_answers(offered: &mut Offered, url: &str, requests: &str) {
 }
 
 /// The head and the body of an answer. Of an endless answer it reads only what is there at once.
-fn exchange(url: &str, route: &str, header: &str, body: &str) -> (String, String) {
+pub(super) fn exchange(url: &str, route: &str, header: &str, body: &str) -> (String, String) {
     let address = url.trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -188,7 +197,7 @@ fn exchange(url: &str, route: &str, header: &str, body: &str) -> (String, String
     (head, String::from_utf8_lossy(&body).into_owned())
 }
 
-fn note_metrics(offered: &mut Offered, text: &str) {
+pub(super) fn note_metrics(offered: &mut Offered, text: &str) {
     for line in text.lines() {
         if let Some(name_and_type) = line.strip_prefix("# TYPE ") {
             offered.note(format!("metric {name_and_type}"));
@@ -206,6 +215,8 @@ fn note_online_commands(offered: &mut Offered, cluster: &Cluster, leader: &str) 
     offered.note_json("kv status", &output(status.arg(cluster.config_path(1))));
     for words in [
         "status",
+        "wait",
+        "can-stop 1",
         "events",
         "settings",
         "settings reads_max=778",

@@ -6,6 +6,8 @@ mod cluster;
 #[cfg(all(feature = "wal", feature = "tcp"))]
 mod demo;
 mod faults;
+#[cfg(all(feature = "wal", feature = "tcp"))]
+pub(crate) mod processes;
 mod range;
 #[path = "../../../src/bin/shards/store/mod.rs"]
 mod store;

@@ -1,13 +1,15 @@
-//! A group with two builds of the library: this one, and that of the last release (`scripts/released` has
-//! its commit). An upgrade has such a group for a while.
+//! A group with two builds of the library: this one, and that of a release (`scripts/released` has
+//! the commits). An upgrade has such a group for a while.
 
+#[cfg(feature = "wal")]
+mod hosts;
+mod releases;
 #[cfg(all(feature = "wal", unix))]
 mod to_hosts;
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::Path;
 
+use self::releases::Release;
 use crate::cluster::Cluster;
 use crate::common::{KV, unhurried};
 
@@ -17,7 +19,12 @@ const SNAPSHOT_ENTRIES: u64 = 50;
 #[tokio::test]
 #[ignore = "starts cargo; scripts/long.sh runs it"]
 async fn a_group_is_upgraded_node_by_node_and_serves_meanwhile() {
-    let released = released();
+    for release in Release::all() {
+        upgrade_from(&release.program("kv")).await;
+    }
+}
+
+async fn upgrade_from(released: &Path) {
     let mut cluster = Cluster::create(3, |config| {
         unhurried(config);
         // Otherwise a node that cannot read its old data would get them from the others.
@@ -25,7 +32,7 @@ async fn a_group_is_upgraded_node_by_node_and_serves_meanwhile() {
         config.raft.tuning.snapshot_entries = SNAPSHOT_ENTRIES;
         config.raft.tuning.trailing_entries = 5;
     });
-    (1..=3).for_each(|id| cluster.set_program(id, &released));
+    (1..=3).for_each(|id| cluster.set_program(id, released));
     cluster.start_all().unwrap();
     let mut written = 0;
     write(&cluster, &mut written, 10).await;
@@ -36,7 +43,7 @@ async fn a_group_is_upgraded_node_by_node_and_serves_meanwhile() {
         lead(&cluster, leader).await;
         write(&cluster, &mut written, 10).await;
         let away = if leader == 1 { 3 } else { 1 };
-        let program = if away == 1 { Path::new(KV) } else { &released };
+        let program = if away == 1 { Path::new(KV) } else { released };
         change_program(&mut cluster, away, program, &mut written).await;
     }
     for id in [2, 3] {
@@ -71,78 +78,4 @@ async fn write(cluster: &Cluster, written: &mut u64, count: u64) {
         cluster.put(&key, &key).await;
         *written += 1;
     }
-}
-
-/// The `kv` of the last release, built beside this one.
-fn released() -> PathBuf {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let commit = fs::read_to_string(root.join("scripts/released")).unwrap();
-    let commit = commit.trim();
-    let git = |arguments: &[&str]| {
-        let mut git = Command::new("git");
-        git.current_dir(root).args(arguments);
-        git
-    };
-    let is_there = git(&["cat-file", "-e", &format!("{commit}^{{commit}}")]).status();
-    assert!(
-        is_there.unwrap().success(),
-        "commit {commit} of scripts/released is not in this clone: run `git fetch --unshallow`"
-    );
-    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let sources = temporary.join(format!("last-release-{commit}"));
-    if !sources.exists() {
-        let unpacked = tempfile::tempdir_in(temporary).unwrap();
-        let mut archive = git(&["archive", "--format=tar", commit])
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut tar = Command::new("tar");
-        tar.arg("-x").arg("-C").arg(unpacked.path());
-        let tar = tar.stdin(archive.stdout.take().unwrap()).status().unwrap();
-        assert!(tar.success() && archive.wait().unwrap().success());
-        // Renamed, so that it does not replace this build's program.
-        let programs = unpacked.path().join("examples/src/bin");
-        fs::copy(programs.join("kv.rs"), programs.join("kv-released.rs")).unwrap();
-        // Under the same version, Cargo would take the old crates for those of this build, or of another release.
-        let manifest = unpacked.path().join("Cargo.toml");
-        let text = fs::read_to_string(&manifest).unwrap();
-        let version = concat!("\"", env!("CARGO_PKG_VERSION"), "\"");
-        assert!(text.contains(version));
-        let own_version = format!("\"0.0.0-r{commit}\"");
-        fs::write(manifest, text.replace(version, &own_version)).unwrap();
-        // A different test may have been faster.
-        let renamed = fs::rename(unpacked.path(), &sources);
-        assert!(sources.exists(), "{renamed:?}");
-    }
-    build(&sources, temporary.parent().unwrap())
-}
-
-/// Builds in the same directory and with the same features, because the dependencies are compiled there
-/// already.
-fn build(sources: &Path, target: &Path) -> PathBuf {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    // The lock file still has the version of the release.
-    cargo.current_dir(sources).arg("build");
-    cargo
-        .args(["--bin", "kv-released", "--target-dir"])
-        .arg(target);
-    if cfg!(feature = "rocksdb") {
-        cargo.args(["--workspace", "--all-features"]);
-    } else {
-        cargo.args(["--package", "raft-examples"]);
-        cargo.args(cfg!(feature = "redb").then_some("--features=redb"));
-        cargo.args(cfg!(feature = "quic").then_some("--features=quic"));
-    }
-    let profile = match cfg!(debug_assertions) {
-        true => "debug",
-        false => {
-            cargo.arg("--release");
-            "release"
-        }
-    };
-    assert!(
-        cargo.status().unwrap().success(),
-        "the last release does not build"
-    );
-    target.join(profile).join("kv-released")
 }

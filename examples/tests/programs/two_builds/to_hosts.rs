@@ -1,4 +1,4 @@
-//! The lone nodes of the last release are replaced one by one by hosts, which adopt their directories.
+//! The lone nodes of a release are replaced one by one by hosts, which adopt their directories.
 
 use std::cell::{Cell, RefCell};
 use std::fs;
@@ -22,7 +22,8 @@ use raft_service::{HostApp, Replicas, Service};
 use serde_json::Value;
 use tokio::time::{Instant, interval, timeout};
 
-use super::{SNAPSHOT_ENTRIES, released};
+use super::SNAPSHOT_ENTRIES;
+use super::releases::Release;
 use crate::cluster::Cluster;
 use crate::common::{PATIENCE, unhurried};
 
@@ -60,9 +61,14 @@ async fn lone_nodes_are_replaced_by_hosts_one_by_one_under_writes_and_keep_every
     if let Some(config) = std::env::var_os(HOST_CONFIG) {
         return serve_as_host(Path::new(&config)).await;
     }
-    let released = released();
+    for release in Release::all() {
+        upgrade_from(&release.program("kv")).await;
+    }
+}
+
+async fn upgrade_from(released: &Path) {
     for (_, store, transport) in BACKENDS.into_iter().filter(|(is_built, ..)| *is_built) {
-        let upgrade = Upgrade::new(&released, store, transport);
+        let upgrade = Upgrade::new(released, store, transport);
         tokio::select! {
             () = upgrade.write() => {}
             () = Box::pin(upgrade.replace_nodes()) => {}

@@ -1,0 +1,94 @@
+//! Routes, JSON fields, codes of problems and metrics of running hosts, and the JSON of the commands for them.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::services::{exchange, note_answers, note_metrics};
+use super::{Offered, command, output};
+use crate::shards::processes::{HostProcesses, SHARDS};
+
+/// Requests to host 1, which leads group 7.
+const REQUESTS: &str = r#"GET /raft
+GET /raft/page
+GET /raft/healthz
+GET /raft/readyz
+GET /raft/openapi.json
+GET /raft/host
+GET /raft/host?node=2
+GET /raft/hosts
+GET /raft/groups
+GET /raft/groups?after=1&limit=1&state=leader&behind=false&label=group&member=2&leader=1
+GET /raft/groups?unknown=1
+GET /raft/groups/7/status
+GET /raft/groups/7/can-stop
+GET /raft/groups/7/settings
+GET /raft/groups/7/backup
+GET /raft/groups/99/status
+POST /raft/groups/7/snapshot
+POST /raft/groups/7/members | | {"set_priority":[[1,7]]}
+POST /raft/groups/7/restart?node=2
+POST /raft/groups/99/restart
+POST /raft/groups/8/discard?node=3
+POST /raft/groups/9/destroy
+POST /raft/drain?node=2
+POST /raft/resume?node=2
+POST /raft/rebalance?node=2"#;
+
+#[tokio::test]
+async fn hosts_and_raftctl_have_every_released_route_field_and_metric() {
+    let hosts = HostProcesses::running(3, Path::new(SHARDS)).await;
+    let url = hosts.url(1);
+    let mut offered = Offered::default();
+    for group in 7..=10 {
+        let new = hosts.new_group(group, &[1, 2, 3]);
+        note_answers(&mut offered, &url, &format!("POST /raft/groups | | {new}"));
+    }
+    await_health(&hosts, &[7, 8, 9, 10]).await;
+    note_metrics(&mut offered, &exchange(&url, "GET /raft/metrics", "", "").1);
+    note_online_commands(&mut offered, &hosts);
+    await_health(&hosts, &[7, 8, 9, 10]).await;
+    note_answers(&mut offered, &url, REQUESTS);
+
+    hosts.stop(1).await;
+    for options in ["--verify", "--group 7"] {
+        let source = format!("raftctl inspect {options}");
+        let mut raftctl = command(&format!("{source} --json"));
+        offered.note_json(&source, &output(raftctl.arg(hosts.data_directory(1))));
+    }
+    offered.includes("hosts.txt");
+}
+
+async fn await_health(hosts: &HostProcesses, groups: &[u64]) {
+    let is_healthy = |report: &Value| report["health"]["state"] == "healthy";
+    for group in groups {
+        let path = format!("/raft/groups/{group}/cluster");
+        hosts.until(1, &path, is_healthy).await;
+    }
+    for id in 1..=3 {
+        hosts.until(id, "/raft/readyz", |_| true).await;
+        hosts.until(id, "/raft/hosts", is_healthy).await;
+    }
+}
+
+fn note_online_commands(offered: &mut Offered, hosts: &HostProcesses) {
+    for words in [
+        "status",
+        "hosts",
+        "groups",
+        "wait",
+        "can-stop 3",
+        "drain 3",
+        "resume 3",
+        "create-group 11 1=ADDRESS --label orders",
+        "restart-group 11 --host 1",
+        "destroy-group 11 --yes",
+        "discard-group 10 --host 3 --yes",
+    ] {
+        let source = format!("raftctl {words}");
+        let line = format!("{source} --json").replace("ADDRESS", &hosts.raft_address(1));
+        let mut raftctl = command(&line);
+        raftctl.env("RAFT_NODES", hosts.url(1) + "/raft");
+        offered.note_json(&source, &output(&mut raftctl));
+    }
+}

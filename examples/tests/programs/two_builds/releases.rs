@@ -1,0 +1,127 @@
+//! Builds the programs of the releases in `scripts/released`.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// Names a directory with programs that are built already, such as `d76ded8/kv`.
+const PREBUILT: &str = "RELEASED_PROGRAMS";
+/// The programs, with their sources in the crate `raft-examples`.
+const PROGRAMS: [(&str, &str); 2] = [
+    ("kv", "src/bin/kv.rs"),
+    ("shards", "src/bin/shards/main.rs"),
+];
+
+/// A release from which a rolling upgrade must work.
+pub(super) struct Release {
+    commit: &'static str,
+}
+
+impl Release {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        let commits = include_str!("../../../../scripts/released").lines();
+        commits.map(|commit| Self { commit })
+    }
+
+    #[cfg(feature = "wal")]
+    pub(super) fn with_hosts() -> impl Iterator<Item = Self> {
+        Self::all().filter(|release| release.name() != "ffeac9a")
+    }
+
+    /// A program of this release, built beside that of this build.
+    pub(super) fn program(&self, program: &str) -> PathBuf {
+        println!("{program} of release {}", self.name());
+        if let Some(directory) = std::env::var_os(PREBUILT) {
+            return Path::new(&directory).join(self.name()).join(program);
+        }
+        let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
+        let sources = temporary.join(format!("release-{}", self.commit));
+        if !sources.exists() {
+            let unpacked = tempfile::tempdir_in(temporary).unwrap();
+            self.unpack(unpacked.path());
+            self.rename(unpacked.path());
+            // A different test may have been faster.
+            let renamed = fs::rename(unpacked.path(), &sources);
+            assert!(sources.exists(), "{renamed:?}");
+        }
+        let program = format!("{program}-{}", self.name());
+        build(&program, &sources, temporary.parent().unwrap())
+    }
+
+    fn name(&self) -> &str {
+        self.commit.get(..7).unwrap()
+    }
+
+    fn unpack(&self, directory: &Path) {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+        let commit = self.commit;
+        let git = |arguments: &[&str]| {
+            let mut git = Command::new("git");
+            git.current_dir(root).args(arguments);
+            git
+        };
+        let is_there = git(&["cat-file", "-e", &format!("{commit}^{{commit}}")]).status();
+        assert!(
+            is_there.unwrap().success(),
+            "commit {commit} of scripts/released is not in this clone: run `git fetch --unshallow`"
+        );
+        let mut archive = git(&["archive", "--format=tar", commit])
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut tar = Command::new("tar");
+        tar.arg("-x").arg("-C").arg(directory);
+        let tar = tar.stdin(archive.stdout.take().unwrap()).status().unwrap();
+        assert!(tar.success() && archive.wait().unwrap().success());
+    }
+
+    /// Keeps the release's programs and crates from replacing those of this build, or of a different release.
+    fn rename(&self, sources: &Path) {
+        let examples = sources.join("examples");
+        let manifest = File::options()
+            .append(true)
+            .open(examples.join("Cargo.toml"));
+        let mut manifest = manifest.unwrap();
+        for (program, path) in PROGRAMS {
+            if examples.join(path).exists() {
+                let name = format!("{program}-{}", self.name());
+                writeln!(manifest, "\n[[bin]]\nname = '{name}'\npath = '{path}'").unwrap();
+            }
+        }
+        let manifest = sources.join("Cargo.toml");
+        let text = fs::read_to_string(&manifest).unwrap();
+        let version = concat!("\"", env!("CARGO_PKG_VERSION"), "\"");
+        assert!(text.contains(version));
+        let own_version = format!("\"0.0.0-r{}\"", self.commit);
+        fs::write(manifest, text.replace(version, &own_version)).unwrap();
+    }
+}
+
+/// Builds in the same directory and with the same features, because the dependencies are compiled there
+/// already.
+fn build(program: &str, sources: &Path, target: &Path) -> PathBuf {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // The lock file still has the version of the release.
+    cargo.current_dir(sources).arg("build");
+    cargo.args(["--bin", program, "--target-dir"]).arg(target);
+    if cfg!(feature = "rocksdb") {
+        cargo.args(["--workspace", "--all-features"]);
+    } else {
+        cargo.args(["--package", "raft-examples"]);
+        cargo.args(cfg!(feature = "redb").then_some("--features=redb"));
+        cargo.args(cfg!(feature = "quic").then_some("--features=quic"));
+    }
+    let profile = match cfg!(debug_assertions) {
+        true => "debug",
+        false => {
+            cargo.arg("--release");
+            "release"
+        }
+    };
+    assert!(
+        cargo.status().unwrap().success(),
+        "{program} does not build"
+    );
+    target.join(profile).join(program)
+}
