@@ -4,6 +4,7 @@
 //! a member states its own. An address that a stored membership already has is never checked, so such a
 //! membership still opens, and its members can be moved or removed.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use crate::id::NodeId;
@@ -65,6 +66,12 @@ impl AddressForm {
         current: Option<&Membership>,
     ) -> Result<(), AddressError> {
         let members = next.goal().map_or(next.members(), |goal| &goal.members);
+        let mut owners: BTreeMap<String, Vec<NodeId>> = BTreeMap::new();
+        for (&node, member) in members {
+            if let Some(address) = self.unique_form(&member.address) {
+                owners.entry(address).or_default().push(node);
+            }
+        }
         for (&node, member) in members {
             let address = member.address.as_str();
             let before = current.and_then(|current| current.members().get(&node));
@@ -78,10 +85,8 @@ impl AddressForm {
             };
             self.check(address)
                 .map_err(|why| error(format!("{why}. {}", self.advice())))?;
-            let mut others = members.iter().filter(|(other, _)| **other != node);
-            if let Some((other, _)) =
-                others.find(|(_, other)| self.collide(address, &other.address))
-            {
+            let sharing = self.unique_form(address).and_then(|it| owners.get(&it));
+            if let Some(other) = sharing.into_iter().flatten().find(|other| **other != node) {
                 return Err(error(format!(
                     "node {other} has it. Choose a different address, or remove or move node {other} in the same change"
                 )));
@@ -90,12 +95,13 @@ impl AddressForm {
         Ok(())
     }
 
-    fn collide(self, one: &str, other: &str) -> bool {
+    /// The same text for all spellings of an address. `None` if members may share an address.
+    fn unique_form(self, address: &str) -> Option<String> {
         match self {
-            Self::Opaque => false,
-            Self::HostPort => match (one.parse::<SocketAddr>(), other.parse::<SocketAddr>()) {
-                (Ok(one), Ok(other)) => one == other,
-                _ => one.eq_ignore_ascii_case(other),
+            Self::Opaque => None,
+            Self::HostPort => match address.parse::<SocketAddr>() {
+                Ok(socket) => Some(socket.to_string()),
+                Err(_) => Some(address.to_ascii_lowercase()),
             },
         }
     }

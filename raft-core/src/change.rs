@@ -24,7 +24,16 @@ use crate::membership::{Goal, Member, Membership, Priority};
 pub struct MembershipChange {
     steps: Vec<Step>,
     unchanged_since: Option<LogId>,
-    abort: bool,
+    kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Kind {
+    #[default]
+    Steps,
+    Abort,
+    Destroy,
+    Revive,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +107,9 @@ pub enum ChangeError {
         /// The entry of the membership in force.
         current: LogId,
     },
+    /// The group is being [destroyed](crate::host::Host::destroy).
+    #[error("the group is being destroyed, so its membership cannot change")]
+    Destroyed,
 }
 
 impl MembershipChange {
@@ -175,7 +187,23 @@ impl MembershipChange {
     /// Aborts a change in progress, as far as possible: new members stay as learners.
     pub fn abort() -> Self {
         Self {
-            abort: true,
+            kind: Kind::Abort,
+            ..Self::default()
+        }
+    }
+
+    /// Ends the group, in place of any change in progress.
+    pub(crate) fn destroy() -> Self {
+        Self {
+            kind: Kind::Destroy,
+            ..Self::default()
+        }
+    }
+
+    /// Undoes [`Self::destroy`], for a group that an operator has brought back.
+    pub(crate) fn revive() -> Self {
+        Self {
+            kind: Kind::Revive,
             ..Self::default()
         }
     }
@@ -200,11 +228,13 @@ impl MembershipChange {
         if current.is_joint() {
             return Err(ChangeError::Joint);
         }
-        if self.abort {
-            return match current.goal() {
-                Some(_) => Ok(current.without_goal()),
-                None => Err(ChangeError::NothingToAbort),
-            };
+        match (self.kind, current.is_being_destroyed()) {
+            (Kind::Revive, true) => return Ok(current.without_goal()),
+            (_, true) => return Err(ChangeError::Destroyed),
+            (Kind::Destroy, false) => return Ok(current.toward_destruction()),
+            (Kind::Abort, false) if current.goal().is_some() => return Ok(current.without_goal()),
+            (Kind::Abort | Kind::Revive, false) => return Err(ChangeError::NothingToAbort),
+            (Kind::Steps, false) => {}
         }
         if let Some(goal) = current.goal() {
             let moves =

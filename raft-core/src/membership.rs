@@ -417,6 +417,31 @@ impl Membership {
         })
     }
 
+    /// The last membership of a group. Every valid goal has a voter, so this one names a node that is not a member. No other
+    /// goal does, because the first step of a change adds its new members.
+    pub(crate) fn toward_destruction(&self) -> Self {
+        let mut ids = (0..=u64::MAX).map(NodeId::new);
+        let nobody = ids
+            .find(|id| !self.contains(*id))
+            .expect("a membership is bounded");
+        let goal = Goal {
+            voters: BTreeSet::from([nobody]),
+            members: BTreeMap::from([(nobody, Member::new("destroyed.invalid:1"))]),
+        };
+        Self {
+            goal: Some(goal),
+            ..self.clone()
+        }
+    }
+
+    /// Whether this membership ends its group: see [`Host::destroy`](crate::host::Host::destroy). Its [goal](Self::goal) then
+    /// names none of its members.
+    #[inline]
+    pub fn is_being_destroyed(&self) -> bool {
+        let goal = self.goal.as_ref();
+        goal.is_some_and(|goal| !goal.voters.iter().any(|voter| self.contains(*voter)))
+    }
+
     /// The same members, without a goal.
     pub(crate) fn without_goal(&self) -> Self {
         Self {
@@ -554,6 +579,7 @@ impl fmt::Display for Membership {
             write!(f, " outgoing {}", list(self.outgoing.iter()))?;
         }
         match &self.goal {
+            Some(_) if self.is_being_destroyed() => f.write_str(" destroyed"),
             Some(goal) => write!(f, " goal ({goal})"),
             None => Ok(()),
         }

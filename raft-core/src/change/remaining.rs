@@ -22,7 +22,7 @@ type Members = BTreeMap<NodeId, Member>;
 impl MembershipChange {
     /// The work that is left if `current`, of the entry `at`, is in force.
     pub(crate) fn remaining(&self, current: &Membership, at: LogId) -> Remaining {
-        if self.abort && current.goal().is_none() {
+        if self.kind == super::Kind::Abort && current.goal().is_none() {
             return Remaining::Nothing;
         }
         if self.steps.is_empty() {
@@ -39,7 +39,7 @@ impl MembershipChange {
             (steps, Some(_)) => Remaining::Change(Self {
                 steps: steps.unwrap_or_else(|| self.steps.clone()),
                 unchanged_since: self.unchanged_since.or(Some(at)),
-                abort: false,
+                kind: super::Kind::Steps,
             }),
         }
     }

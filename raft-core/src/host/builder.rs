@@ -29,6 +29,7 @@ pub struct HostBuilder<H = Host> {
     config: Config,
     limits: HostLimits,
     runtime: Option<Handle>,
+    waits_for_slow_replicas: bool,
     handle: fn(Host) -> H,
 }
 
@@ -70,6 +71,7 @@ impl<H> HostBuilder<H> {
             config: Config::default(),
             limits: HostLimits::default(),
             runtime: None,
+            waits_for_slow_replicas: true,
             handle,
         }
     }
@@ -98,6 +100,14 @@ impl<H> HostBuilder<H> {
     /// application cannot delay heartbeats. Stop the host before the runtime.
     pub fn runtime(mut self, runtime: Handle) -> Self {
         self.runtime = Some(runtime);
+        self
+    }
+
+    /// Whether [`HostBuilder::start`] waits for replicas that are slow to start. Default: true. If not, it returns once the
+    /// starts have made little progress for 10 election timeouts, and [`Host::node`] finds each slow replica later. The other
+    /// replicas take part in their groups from that time on in either case.
+    pub fn wait_for_slow_replicas(mut self, waits: bool) -> Self {
+        self.waits_for_slow_replicas = waits;
         self
     }
 
@@ -136,7 +146,12 @@ impl<H> HostBuilder<H> {
             })
         };
         let host = Host::new(start(identity.node, self.runtime, load).await?);
-        host.opened().await.map_err(StartError::Stopped)?;
+        let waits = self.waits_for_slow_replicas;
+        let opened = host.until(move |groups| match waits {
+            true => (!groups.is_opening()).then_some(()),
+            false => groups.is_serving().then_some(()),
+        });
+        opened.await.map_err(StartError::Stopped)?;
         Ok((self.handle)(host))
     }
 }

@@ -19,6 +19,7 @@ pub struct Create<H = Node> {
     info: GroupInfo,
     membership: Membership,
     within: Duration,
+    accepts_existing: bool,
     handle: fn(Node) -> H,
 }
 
@@ -32,10 +33,29 @@ impl Host {
     ///
     /// The first election needs every initial voter. If the future is dropped, the group may still be created.
     ///
+    /// If the id is created at the same time with a different label or different members, and the two have a voter in common,
+    /// at most one call succeeds. A group has at most 1,024 members.
+    ///
     /// The future fails with [`GroupError`]. After [`GroupError::NoLeader`] the group exists, and goes on trying.
     #[doc(alias("StartReplica", "StartCluster", "add_group"))]
     pub fn create(&self, group: GroupId, membership: Membership) -> Create {
         Create::new(self, group, membership, |node| node)
+    }
+
+    /// Waits until a group that exists has a leader, and checks its label.
+    async fn await_existing(&self, info: GroupInfo, within: Duration) -> Result<(), GroupError> {
+        let expected = info.clone();
+        let led = self.call(move |groups, reply| match groups.confirm(&info) {
+            Ok(false) => groups
+                .driver
+                .await_change(info.id, Awaited::Led(within), reply),
+            // Fails if the caller has gone.
+            confirmed => drop(reply.send(confirmed.map(drop))),
+        });
+        led.await??;
+        // The replica that has the leader may be that of a different creation.
+        self.ask(move |groups| groups.confirm(&expected)).await??;
+        Ok(())
     }
 }
 
@@ -51,6 +71,7 @@ impl<H> Create<H> {
             info: GroupInfo::new(group, ""),
             membership,
             within: CREATE_TIMEOUTS * host.config().election_timeout,
+            accepts_existing: false,
             handle,
         }
     }
@@ -59,6 +80,15 @@ impl<H> Create<H> {
     /// It has at most [`LABEL_BYTES_MAX`](super::LABEL_BYTES_MAX) bytes, and no control characters. Default: empty.
     pub fn label(mut self, label: impl AsRef<str>) -> Self {
         self.info.label = label.as_ref().into();
+        self
+    }
+
+    /// Makes the creation idempotent: if this host has a replica of the group with the same label, returns that replica as
+    /// soon as it knows a leader. The members are not compared, because they may have changed since. A different label fails
+    /// with [`GroupError::DifferentLabel`].
+    #[doc(alias("get_or_create", "if_not_exists"))]
+    pub fn if_absent(mut self) -> Self {
+        self.accepts_existing = true;
         self
     }
 
@@ -76,10 +106,17 @@ impl<H: 'static> IntoFuture for Create<H> {
     fn into_future(self) -> Self::IntoFuture {
         let (group, awaited) = (self.info.id, Awaited::Created(self.within));
         Box::pin(async move {
-            let (info, membership) = (self.info, self.membership);
-            (self.host)
-                .change(group, awaited, |groups| groups.create(info, membership))
-                .await?;
+            let info = self.info.clone();
+            let membership = self.membership;
+            let created = self
+                .host
+                .change(group, awaited, |groups| groups.create(info, membership));
+            match created.await {
+                Err(GroupError::Exists(_)) if self.accepts_existing => {
+                    self.host.await_existing(self.info, self.within).await?;
+                }
+                created => created?,
+            }
             let node = self.host.node(group).ok_or(GroupError::Unknown(group))?;
             Ok((self.handle)(node))
         })

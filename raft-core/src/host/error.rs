@@ -70,4 +70,24 @@ pub enum GroupError {
     /// The host has stopped.
     #[error(transparent)]
     Stopped(#[from] StopReason),
+    /// The host was removed from the group, so it cannot destroy it. Only its own replica is deleted.
+    #[error(
+        "group {0} was not destroyed, because this host was removed from it: destroy it on a current member"
+    )]
+    NotAMember(GroupId),
+    /// The group exists with a different label.
+    #[error("group {group} exists with the label {label:?}: use that label, or choose a new id")]
+    #[non_exhaustive]
+    DifferentLabel {
+        /// The group.
+        group: GroupId,
+        /// The label that it has.
+        label: String,
+    },
+    /// Corruption has taken the group's label from this host, so the host cannot choose its state machine.
+    #[error(
+        "the record of group {0} was lost to corruption, and its replica starts when a member tells its label. If no \
+         other member is left, create the group again with its label and `if_absent`, which keeps its data"
+    )]
+    LabelLost(GroupId),
 }

@@ -136,10 +136,14 @@ impl Host {
     /// **Deletes a group with all its data, on every member, permanently.** Returns when this host's replica is deleted. The
     /// other members delete theirs as soon as they hear of it, from this host or from each other. The id cannot be used again.
     ///
-    /// It needs no quorum. To delete only one replica, remove its host from the group.
+    /// The group commits its destruction like a membership change. If it cannot do so within 16 election timeouts, or this
+    /// replica is stopped, the host acts alone. The destruction then reaches only the replicas whose own latest membership has
+    /// this host, and they set their data aside. So a host that was removed without knowing it deletes only its own replica.
+    ///
+    /// To delete only one replica, remove its host from the group.
     ///
     /// # Errors
-    /// [`GroupError`]. A deletion that has begun goes on after a crash.
+    /// [`GroupError`]. A deletion that has begun goes on after a crash, and if the future is dropped.
     pub async fn destroy(&self, group: GroupId) -> Result<(), GroupError> {
         (self.change(group, Awaited::Deleted, move |groups| groups.destroy(group))).await
     }
@@ -147,7 +151,8 @@ impl Host {
     /// Deletes this host's replica without telling its group, as if its disk were lost. If the host is still a member, the
     /// leader creates the replica again and repairs it. For a replica that does not start, or that no member remembers.
     ///
-    /// **The group loses one copy of its data**, so check first that the other members have a leader.
+    /// **The group loses one copy of its data**, so check first that the other members have a leader. The data is set aside
+    /// for a limited time.
     ///
     /// # Errors
     /// As [`Host::destroy`].
@@ -226,12 +231,6 @@ impl Host {
         }
     }
 
-    /// Waits until the stored replicas are started.
-    pub(super) async fn opened(&self) -> Result<(), StopReason> {
-        self.until(|groups| (!groups.is_opening()).then_some(()))
-            .await
-    }
-
     /// Begins a change of one replica, and waits for its end.
     pub(super) async fn change(
         &self,
@@ -247,7 +246,7 @@ impl Host {
         .await?
     }
 
-    async fn ask<T: Send + 'static>(
+    pub(super) async fn ask<T: Send + 'static>(
         &self,
         question: impl FnOnce(&mut Groups<Shell>) -> T + Send + 'static,
     ) -> Result<T, StopReason> {
@@ -257,7 +256,7 @@ impl Host {
     }
 
     /// Waits for the first turn after which `condition` returns a value.
-    async fn until<T: Send + 'static>(
+    pub(super) async fn until<T: Send + 'static>(
         &self,
         condition: impl Fn(&Groups<Shell>) -> Option<T> + Send + 'static,
     ) -> Result<T, StopReason> {
@@ -266,7 +265,7 @@ impl Host {
     }
 
     /// Runs `call` on the event loop, and waits for its answer or for the end of the host.
-    async fn call<T: Send + 'static>(
+    pub(super) async fn call<T: Send + 'static>(
         &self,
         call: impl FnOnce(&mut Groups<Shell>, oneshot::Sender<T>) + Send + 'static,
     ) -> Result<T, StopReason> {

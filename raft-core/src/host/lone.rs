@@ -13,7 +13,7 @@ use crate::membership::Membership;
 use crate::node::check_config::check_transport;
 use crate::node::replica::peers::peers_of;
 use crate::node::restore::InitialState;
-use crate::node::startup::stores::{Who, check_initial_addresses, join_later_epoch, recover};
+use crate::node::startup::stores::{Who, check_initial_addresses, recover};
 use crate::node::{BackupMeta, Node, SessionMeter, StartError};
 use crate::state_machine::StateMachine;
 use crate::store::Stores;
@@ -207,10 +207,9 @@ impl<H> NodeBuilder<H> {
 
 impl NodeParts {
     /// Prepares the stores and the state machine. Blocks.
-    fn recover(mut self) -> Result<Launch, StartError> {
+    fn recover(self) -> Result<Launch, StartError> {
         let (who, config) = (&self.who, &self.config);
         check_initial_addresses(who, &self.stores, self.transport.address_form())?;
-        join_later_epoch(who, &mut self.stores)?;
         let recovered = recover(
             who,
             config,

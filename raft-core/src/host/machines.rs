@@ -16,8 +16,9 @@ pub trait StateMachines: Send + Sync + 'static {
     /// earlier machine was dropped.
     ///
     /// # Errors
-    /// Any error. A new replica is declined, and its leader asks again later. A stored replica stays
-    /// [stopped](super::GroupState::Stopped).
+    /// Any error. A new replica is declined, and its leader asks again later. A stored replica is
+    /// [stopped](super::GroupState::Stopped), and the call is repeated after pauses that double from an election timeout to a
+    /// minute.
     fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError>;
 
     /// Removes everything that the group's machine has stored, durably. Called when a replica is deleted, after its machine
@@ -44,7 +45,7 @@ pub struct GroupInfo {
     /// The group.
     pub id: GroupId,
     /// The [label](super::Create::label) that it was created with. It never changes. Empty if it has none, and on a host that
-    /// has adopted the group from a lone node.
+    /// has adopted the group from a lone node, until a member tells the label and the replica restarts.
     pub label: Arc<str>,
 }
 
@@ -57,11 +58,11 @@ impl GroupInfo {
         let label = label.into();
         Self { id, label }
     }
+}
 
-    /// Whether the label is short enough, and safe to show in a terminal.
-    pub(super) fn has_valid_label(&self) -> bool {
-        self.label.len() <= LABEL_BYTES_MAX && !self.label.contains(char::is_control)
-    }
+/// Whether a label is short enough, and safe to show in a terminal.
+pub(super) fn is_valid_label(label: &str) -> bool {
+    label.len() <= LABEL_BYTES_MAX && !label.contains(char::is_control)
 }
 
 impl<F, M> StateMachines for F

@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::catalog::{Cause, Entry, Origin, PLACE, Record};
+use super::catalog::{Cause, Entry, LOST_RECORD, Origin, PLACE, Record};
 use crate::id::{GroupId, NodeId, RecoveryEpoch};
 use crate::store::StoreError;
 use crate::transport::HostIdentity;
@@ -13,7 +13,7 @@ use crate::transport::HostIdentity;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoredGroup {
-    /// The host. `None` for the data of a lone node, until a host has started on it.
+    /// The host. `None` for the data of a lone node, until a host has started on it, and if corruption has taken the record.
     pub node: Option<NodeId>,
     /// The group's label. It is empty once the replica is deleted.
     pub label: String,
@@ -44,7 +44,7 @@ impl StoredGroup {
     /// # Errors
     /// [`StoreError::Damaged`], and [`StoreError::Format`] for the record of a later build.
     pub fn decode(group: GroupId, record: &[u8]) -> Result<Self, StoreError> {
-        if record.is_empty() {
+        if record.is_empty() || record == LOST_RECORD {
             return Ok(Self::default());
         }
         let record = Record::decode(group, record)?;
@@ -57,7 +57,9 @@ impl StoredGroup {
             Entry::Deleted(tombstone) => match tombstone.cause {
                 Cause::Removed(_) => (String::new(), StoredState::Removed),
                 Cause::Discarded => (String::new(), StoredState::Discarded),
-                Cause::Destroyed => (String::new(), StoredState::Destroyed),
+                Cause::Destroyed | Cause::DestroyedInLog { .. } | Cause::DestroyedBy { .. } => {
+                    (String::new(), StoredState::Destroyed)
+                }
             },
         };
         let node = Some(record.node);
@@ -74,7 +76,7 @@ impl StoredGroup {
         record: &[u8],
         epoch: RecoveryEpoch,
     ) -> Result<Option<Bytes>, StoreError> {
-        if record.is_empty() {
+        if record.is_empty() || record == LOST_RECORD {
             return Ok(None); // The host takes the epoch from the identity.
         }
         let record = Record::decode(group, record)?;

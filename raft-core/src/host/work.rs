@@ -66,7 +66,7 @@ pub struct Chore {
 
 pub(super) enum ChoreKind {
     OpenMachine(GroupInfo),
-    Recover(Box<(Who, Stores, Box<dyn StateMachine>)>),
+    Recover(Box<(Who, Result<Stores, StartError>, Box<dyn StateMachine>)>),
     DeleteMachine(GroupInfo),
 }
 
@@ -111,12 +111,15 @@ impl Chore {
                 Report::MachineOpened(self.key, opened.map_err(StartError::MachineNotOpened))
             }
             ChoreKind::Recover(parts) => {
-                let (who, mut stores, machine) = *parts;
-                let fence = Fence::around(stores.snapshots);
-                stores.snapshots = Arc::clone(&fence) as _;
-                let recovered = guarded(|| recover(&who, config, stores, machine, None, true));
-                let recovered = recovered.unwrap_or(Err(StartError::Panicked));
-                Report::Recovered(self.key, recovered.map(|it| Box::new((it, fence))))
+                let (who, stores, machine) = *parts;
+                let recovered = guarded(move || {
+                    let mut stores = stores?;
+                    let fence = Fence::around(stores.snapshots);
+                    stores.snapshots = Arc::clone(&fence) as _;
+                    let recovered = recover(&who, config, stores, machine, None, true)?;
+                    Ok(Box::new((recovered, fence)))
+                });
+                Report::Recovered(self.key, recovered.unwrap_or(Err(StartError::Panicked)))
             }
             ChoreKind::DeleteMachine(info) => {
                 Report::MachineDeleted(self.key, guarded(|| machines.delete(&info)).flatten())

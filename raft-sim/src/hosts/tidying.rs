@@ -53,7 +53,7 @@ impl World {
         let ledger = books.ledger(group);
         let membership = ledger.membership();
         if ledger.doom.is_some() {
-            return known != membership || !misplaced.is_empty();
+            return known.members() != membership.members() || !misplaced.is_empty();
         }
         let can_tell =
             |it: &NodeId| membership.contains(*it) && !self.is_lone(*it) && !misplaced.contains(it);

@@ -228,7 +228,7 @@ impl World {
         }
     }
 
-    /// If a state machine fails, the operator repeats the start or the deletion. A corrupt replica is left to its host.
+    /// If a state machine fails, the operator repeats the deletion. A replica that does not start is left to its host.
     fn on_failure(&mut self, id: NodeId, group: GroupId, error: &GroupError) -> Held {
         match error {
             GroupError::NotStarted { source, .. }
@@ -238,7 +238,19 @@ impl World {
             }
             GroupError::NotDeleted { .. } => {}
             GroupError::NotStarted { source, .. }
-                if matches!(**source, StartError::MachineNotOpened(_)) => {}
+                if matches!(**source, StartError::MachineNotOpened(_)) =>
+            {
+                return Ok(());
+            }
+            GroupError::NotAMember(_) | GroupError::Deleted(_) | GroupError::NotDestroyed(_) => {
+                let mut books = self.books();
+                books.count("destructions rejected");
+                let doom = &mut books.ledger(group).doom;
+                if *doom == Some(Doom::Asked(id)) {
+                    *doom = Some(Doom::Unsure);
+                }
+                return Ok(());
+            }
             _ => return broken("every replica starts", format!("host {id}: {error}")),
         }
         let at = self.now + self.a_while(10);

@@ -10,6 +10,7 @@
 //! not know of (the 2015 correction to thesis §4.1). And it takes no step that the running voters could not
 //! commit ([`check_quorum`](Leader::check_quorum)).
 
+mod destruction;
 mod incarnations;
 mod lost_entries;
 pub(super) mod removal;
@@ -59,7 +60,8 @@ impl Leader {
         }
         // The removal of dead nodes replaces a change that waits, perhaps for these very nodes.
         let is_dead = |node| self.peers.get(&node).is_some_and(|it| !state.has_heard(it));
-        let current = match change.only_removes(is_dead) {
+        let may_replace = !state.membership().is_being_destroyed();
+        let current = match may_replace && change.only_removes(is_dead) {
             true => &state.membership().without_goal(),
             false => &**state.membership(),
         };
@@ -72,7 +74,7 @@ impl Leader {
         let is_new = state.now.since(self.elected_at) < state.config.election_timeout;
         let step = match self.check_quorum(state, &step) {
             Ok(()) if !leaves => step,
-            Err(refusal) if !is_new => return Err(refusal),
+            Err(refusal) if !is_new || step.is_being_destroyed() => return Err(refusal),
             Ok(()) | Err(_) => current.announcing(step),
         };
         self.append_membership(state, step, out)
@@ -89,6 +91,9 @@ impl Leader {
     pub(super) fn drive_change(&mut self, state: &mut NodeState, out: &mut Effects) {
         if self.complete_at == Some(state.memberships.current_at()) {
             return; // Every acknowledgement comes here.
+        }
+        if state.membership().is_being_destroyed() {
+            return; // It is the last step.
         }
         self.record_voters(state, out);
         if !self.may_step(state) {

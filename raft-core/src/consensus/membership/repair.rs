@@ -155,6 +155,9 @@ impl Leader {
         let recorded = membership.incarnation(node);
         let is_recorded = recorded == Some(over);
         let is_over = is_recorded && self.incarnation_of(state, node) != recorded;
+        if membership.is_being_destroyed() {
+            return; // No membership follows that one.
+        }
         if is_over && self.may_step(state) && state.transfer.is_none() {
             let step = membership.without_incarnation_of(node);
             let _ = self.append_membership(state, step, out);

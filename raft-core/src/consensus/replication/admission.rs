@@ -96,6 +96,9 @@ impl Leader {
         if let Some(successor) = state.successor() {
             return Some(Refusal::Transferring(successor));
         }
+        if state.membership().is_being_destroyed() {
+            return Some(Refusal::NotLeader(None));
+        }
         if let Some(reason) = self.too_new(state, command.command_version()) {
             return Some(reason);
         }

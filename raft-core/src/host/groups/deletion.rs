@@ -1,4 +1,91 @@
 //! Decides whether a replica is deleted, and what becomes of its data.
+//!
+//! A host never erases the last copy of a committed entry, or a quorum, unless a current member has destroyed the group.
+//!
+//! | evidence | data |
+//! |---|---|
+//! | The replica's own log has its removal, or a member that has its whole log reports it. | erased |
+//! | A member reports a removal that the replica's log does not contradict. | set aside |
+//! | The voters of the replica's latest membership have committed the destruction. | erased |
+//! | One member of that membership has destroyed the group, or reports that later voters have. | set aside |
+//! | The replica is corrupt, and the leader has just heard a quorum without it. | set aside if possible |
+//! | An operator discards the replica. | set aside |
+
+use std::sync::Arc;
+
+use crate::consensus::history::History;
+use crate::host::catalog::{Cause, Tombstone};
+use crate::host::link::notice::Removal;
+use crate::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch};
+use crate::membership::Membership;
+
+/// The host's knowledge of one of its replicas.
+#[derive(Clone, Debug)]
+pub(super) struct ReplicaFacts {
+    pub(super) node: NodeId,
+    /// The bootstrap id. `None` matches no other.
+    pub(super) founding: Option<FoundingId>,
+    pub(super) epoch: RecoveryEpoch,
+    /// Whether an operator has brought the replica back, and so overruled the evidence that other hosts still have.
+    pub(super) is_revived: bool,
+    /// The latest membership in its log or its origin, and the entry of that.
+    pub(super) membership: Option<Arc<Membership>>,
+    pub(super) membership_at: LogId,
+    pub(super) leader: Option<NodeId>,
+    pub(super) contents: Contents,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Contents {
+    /// No more than an initial membership.
+    Nothing,
+    /// The replica has not started, so it may have anything.
+    Unread,
+    Log(History),
+}
+
+/// A reason to delete a replica.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Evidence {
+    Removal(Removal, RemovalSource),
+    /// The replica's own log has a committed destruction. `is_own` if it has appended that in the term that it leads.
+    LoggedDestruction {
+        at: LogId,
+        is_own: bool,
+    },
+    /// A different host has this tombstone.
+    Tombstone {
+        holder: NodeId,
+        tombstone: Tombstone,
+    },
+    /// The leader of this group has heard a quorum since corruption stopped the replica.
+    QuorumElsewhere {
+        founding: Option<FoundingId>,
+        epoch: RecoveryEpoch,
+    },
+    /// A different creation of the same id takes precedence.
+    RivalCreation,
+    /// A caller destroys the group, and its log cannot be used.
+    DestroyRequest,
+    DiscardRequest,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum RemovalSource {
+    OwnLog,
+    Member {
+        /// The index of the member's last committed membership.
+        membership: LogIndex,
+        /// The entry of this replica that the member has found in its own log.
+        holds: Option<ChainLink>,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Deletion {
+    pub(super) tombstone: Tombstone,
+    pub(super) disposal: Disposal,
+}
 
 /// The fate of a deleted replica's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,4 +96,156 @@ pub(super) enum Disposal {
     SetAsideIfPossible,
     /// The data may be the last copy. Nothing is erased until it is set aside.
     SetAside,
+}
+
+/// The deletion that the evidence allows. `None` if the replica stays.
+pub(super) fn decide(replica: &ReplicaFacts, evidence: &Evidence) -> Option<Deletion> {
+    let mut deletion = match *evidence {
+        Evidence::Removal(removal, source) => after_removal(replica, removal, source)?,
+        Evidence::LoggedDestruction { at, is_own } => {
+            // A replica that catches up may pass a destruction that an operator has overruled.
+            let is_in_force = at == replica.membership_at && (is_own || !replica.is_revived);
+            let membership = replica.membership.as_deref().filter(|_| is_in_force)?;
+            replica.deletion(Cause::destroyed_in_log(at, membership), Disposal::Erase)
+        }
+        Evidence::Tombstone { holder, tombstone } => Deletion {
+            tombstone,
+            disposal: after_destruction(replica, holder, &tombstone)?,
+        },
+        Evidence::QuorumElsewhere { founding, epoch } => {
+            replica.deletion(Cause::Discarded, for_repair(replica, founding, epoch)?)
+        }
+        Evidence::RivalCreation if replica.is_empty() && replica.founding.is_none() => {
+            replica.deletion(Cause::Discarded, Disposal::Erase)
+        }
+        Evidence::RivalCreation => return None,
+        Evidence::DestroyRequest => replica.deletion(own_word(replica)?, Disposal::SetAside),
+        Evidence::DiscardRequest => replica.deletion(Cause::Discarded, Disposal::SetAside),
+    };
+    if replica.is_empty() {
+        deletion.disposal = Disposal::Erase;
+    }
+    Some(deletion)
+}
+
+/// A removal counts only if it is later than every membership that the replica knows, and continues its history (rule 198).
+fn after_removal(
+    replica: &ReplicaFacts,
+    removal: Removal,
+    source: RemovalSource,
+) -> Option<Deletion> {
+    let is_news = removal.as_of >= replica.membership_at;
+    let is_same_group = replica.is_of(removal.founding) && replica.epoch == removal.epoch;
+    if !is_news || !is_same_group || replica.leader == Some(replica.node) {
+        return None;
+    }
+    let disposal = match (source, replica.contents) {
+        (RemovalSource::OwnLog, _) | (_, Contents::Nothing) => Disposal::Erase,
+        (_, Contents::Unread) => return None,
+        (RemovalSource::Member { membership, holds }, Contents::Log(own)) => {
+            let is_outdated = membership < own.committed_membership
+                || removal.as_of.index < own.committed.id.index;
+            // A log that was lost says nothing about the state that its machine has kept.
+            let has_all = holds == Some(own.last) && own.last != ChainLink::ORIGIN;
+            match has_all {
+                _ if is_outdated => return None,
+                true => Disposal::Erase,
+                false if replica.leader.is_some() || replica.is_revived => return None,
+                false => Disposal::SetAside,
+            }
+        }
+    };
+    let tombstone = Tombstone {
+        founding: removal.founding,
+        epoch: removal.epoch,
+        cause: Cause::Removed(removal.as_of),
+    };
+    Some(Deletion {
+        tombstone,
+        disposal,
+    })
+}
+
+/// A destruction counts only if it comes from the replica's own latest membership (rule 202).
+fn after_destruction(
+    replica: &ReplicaFacts,
+    holder: NodeId,
+    tombstone: &Tombstone,
+) -> Option<Disposal> {
+    if !tombstone.is_destruction()
+        || !replica.is_of(tombstone.founding)
+        || tombstone.epoch < replica.epoch
+    {
+        return None;
+    }
+    let membership = replica.membership.as_deref()?;
+    if replica.founding.is_none() {
+        return membership.contains(holder).then_some(Disposal::Erase);
+    }
+    if !tombstone.reaches(holder, replica.membership_at, membership) {
+        return None;
+    }
+    let is_logged = matches!(tombstone.cause, Cause::DestroyedInLog { .. });
+    let is_from_leader = is_logged && replica.leader == Some(holder);
+    match replica.contents {
+        _ if replica.is_revived && !is_from_leader => None,
+        // The membership in its origin may be long outdated.
+        Contents::Unread => is_logged.then_some(Disposal::SetAside),
+        _ if tombstone.is_committed_by(membership) => Some(Disposal::Erase),
+        Contents::Nothing | Contents::Log(_) => Some(Disposal::SetAside),
+    }
+}
+
+/// A leader has all committed entries of its own group and epoch, and perhaps no others (rule 201).
+fn for_repair(
+    replica: &ReplicaFacts,
+    founding: Option<FoundingId>,
+    epoch: RecoveryEpoch,
+) -> Option<Disposal> {
+    match replica.founding {
+        _ if epoch < replica.epoch => None,
+        Some(own) if Some(own) != founding => None,
+        Some(_) if epoch == replica.epoch => Some(Disposal::SetAsideIfPossible),
+        Some(_) | None => Some(Disposal::SetAside),
+    }
+}
+
+/// The cause by which this host alone destroys the group. `None` if no member would accept it.
+fn own_word(replica: &ReplicaFacts) -> Option<Cause> {
+    let incarnation = match replica.contents {
+        Contents::Unread => return replica.founding.map(|_| Cause::Destroyed),
+        Contents::Nothing => Incarnation::default(),
+        Contents::Log(own) => own.incarnation,
+    };
+    Some(Cause::DestroyedBy {
+        node: replica.node,
+        incarnation,
+        membership_at: replica.membership_at,
+    })
+}
+
+impl ReplicaFacts {
+    fn is_empty(&self) -> bool {
+        matches!(self.contents, Contents::Nothing)
+    }
+
+    /// Whether evidence with this bootstrap id concerns the replica. An unknown id matches only where nothing can be lost.
+    fn is_of(&self, founding: Option<FoundingId>) -> bool {
+        match self.founding {
+            Some(own) => Some(own) == founding,
+            None => self.is_empty(),
+        }
+    }
+
+    fn deletion(&self, cause: Cause, disposal: Disposal) -> Deletion {
+        let tombstone = Tombstone {
+            founding: self.founding,
+            epoch: self.epoch,
+            cause,
+        };
+        Deletion {
+            tombstone,
+            disposal,
+        }
+    }
 }

@@ -57,12 +57,16 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    fn on_envelope(&mut self, epoch: RecoveryEpoch, message: Message) {
+    pub(super) fn on_envelope(&mut self, epoch: RecoveryEpoch, message: Message) {
         let (from, group, term) = (message.from, message.group, message.term);
         let is_heartbeat = matches!(message.body, Body::Heartbeat { .. });
         let key = self.slots.key_of(group);
         let deliver = |groups: &mut Self, hosted: &mut Hosted<D::Workers>| {
+            let Some(message) = groups.screen(hosted, epoch, message) else {
+                return;
+            };
             if epoch > hosted.epoch {
+                groups.join_later_epoch(hosted, epoch);
                 hosted.replica.receive(Inbound::LaterEpoch(epoch));
             } else if epoch == hosted.epoch {
                 groups.deliver(hosted, message);

@@ -12,11 +12,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rand_core::Rng;
 
-use super::deletion::Disposal;
+use super::deletion::ReplicaFacts;
 use super::driver::{Driver, Parts};
 use super::slots::{Counted, Hosted, Pace, Stage};
 use super::state::Groups;
-use crate::host::catalog::{Catalog, Cause, Entry, Origin, Tombstone};
+use crate::host::catalog::{Entry, Origin, Tombstone};
 use crate::host::error::GroupError;
 use crate::host::fence::Fence;
 use crate::host::link::notice::Notice;
@@ -35,32 +35,6 @@ use crate::state_machine::StateMachine;
 use crate::store::Stores;
 
 impl<D: Driver> Groups<D> {
-    /// Begins to start the stored replicas, and to repeat the deletions that a crash has interrupted.
-    pub fn open(&mut self, catalog: Catalog) {
-        self.repairs.is_allowed = catalog.may_repair;
-        for (group, entry) in catalog.entries {
-            match entry {
-                Entry::Replica(origin) => {
-                    let label = Origin::decode(&origin).unwrap_or_default().label;
-                    let slot = self.slots.insert(GroupInfo::new(group, &label), origin);
-                    (slot.is_stored, slot.is_awaited) = (true, true);
-                    let key = slot.key;
-                    self.opening += 1;
-                    self.start(key);
-                }
-                Entry::Deleting { label, tombstone } => {
-                    let slot = self
-                        .slots
-                        .insert(GroupInfo::new(group, &label), Bytes::new());
-                    (slot.is_stored, slot.tombstone) = (true, Some(Box::new(tombstone)));
-                    let key = slot.key;
-                    self.proceed(key);
-                }
-                Entry::Deleted(tombstone) => drop(self.tombstones.insert(group, tombstone)),
-            }
-        }
-    }
-
     /// Makes this a lone node with this replica, and returns its members. Its first step is in the first turn.
     pub fn run_alone(&mut self, recovered: Recovered) -> Vec<Peer> {
         let info = GroupInfo::new(recovered.identity.group, "");
@@ -72,11 +46,6 @@ impl<D: Driver> Groups<D> {
         members.unwrap_or_default()
     }
 
-    /// Whether the host still starts its stored replicas.
-    pub fn is_opening(&self) -> bool {
-        self.opening > 0
-    }
-
     /// Begins to stop a replica if it runs, and to start it again.
     ///
     /// # Errors
@@ -85,45 +54,14 @@ impl<D: Driver> Groups<D> {
         let key = self.slots.key_of(group).ok_or(GroupError::Unknown(group))?;
         let slot = self.slots.get_mut(key).filter(|it| it.tombstone.is_none());
         let slot = slot.ok_or(GroupError::Deleted(group))?;
+        if slot.has_lost_record() {
+            return Err(GroupError::LabelLost(group));
+        }
         slot.restarts = !matches!(slot.stage, Stage::Queued | Stage::Starting(_));
         match slot.stage {
             Stage::Stopped(_) => self.proceed(key),
             _ => drop(self.visit(key, |_, hosted| hosted.replica.shut_down())),
         }
-        Ok(())
-    }
-
-    /// Begins to delete a group on all its members.
-    ///
-    /// # Errors
-    /// If the host has no replica of it, or only one that cannot know the group's bootstrap id.
-    pub fn destroy(&mut self, group: GroupId) -> Result<(), GroupError> {
-        // The members would ignore a tombstone without that id, and create the replica again.
-        let is_unread = |key: ReplicaKey| {
-            let slot = self.slots.get(key).filter(|it| it.tombstone.is_none());
-            let tombstone = self.tombstone_of(key, Cause::Destroyed);
-            matches!(slot.map(|it| &it.stage), Some(Stage::Stopped(it)) if it.1.is_none())
-                && tombstone.is_some_and(|it| it.founding.is_none())
-        };
-        if self.slots.key_of(group).is_some_and(is_unread) {
-            return Err(GroupError::NotDestroyed(group));
-        }
-        self.delete_for(group, Cause::Destroyed)
-    }
-
-    /// Begins to delete this host's replica, as if its disk were lost.
-    ///
-    /// # Errors
-    /// If the host has no replica of the group.
-    pub fn discard(&mut self, group: GroupId) -> Result<(), GroupError> {
-        self.delete_for(group, Cause::Discarded)
-    }
-
-    fn delete_for(&mut self, group: GroupId, cause: Cause) -> Result<(), GroupError> {
-        let key = self.slots.key_of(group);
-        let found = key.and_then(|key| Some((key, self.tombstone_of(key, cause)?)));
-        let (key, tombstone) = found.ok_or(GroupError::Unknown(group))?;
-        self.delete(key, tombstone, Disposal::SetAside);
         Ok(())
     }
 
@@ -147,7 +85,7 @@ impl<D: Driver> Groups<D> {
             cluster: self.settings.identity.cluster,
             group: slot.info.id,
             node: self.id(),
-            initial_membership: origin.initial_membership().cloned(),
+            initial_membership: origin.initial_membership(self.id()).cloned(),
             epoch: origin.epoch,
         })
     }
@@ -157,6 +95,7 @@ impl<D: Driver> Groups<D> {
         key: ReplicaKey,
         opened: Result<Box<dyn StateMachine>, StartError>,
     ) {
+        self.note_start_step();
         let machine = match opened {
             Ok(machine) => machine,
             Err(error) => return self.fail_start(key, error),
@@ -183,13 +122,11 @@ impl<D: Driver> Groups<D> {
             Some(Stage::Starting(machine)) => machine.take(),
             _ => None,
         };
-        match (self.who(key).zip(machine), opened) {
-            (Some((who, machine)), Ok(stores)) => {
-                let kind = ChoreKind::Recover(Box::new((who, stores, machine)));
-                self.driver.run(Chore { key, kind });
-            }
-            (Some(_), Err(error)) => self.fail_start(key, error),
-            (None, _) => {}
+        self.note_start_step();
+        // After an error too, because dropping the machine may block or panic.
+        if let Some((who, machine)) = self.who(key).zip(machine) {
+            let kind = ChoreKind::Recover(Box::new((who, opened, machine)));
+            self.driver.run(Chore { key, kind });
         }
     }
 
@@ -210,6 +147,8 @@ impl<D: Driver> Groups<D> {
             return;
         };
         let origin = Origin::decode(&slot.origin).unwrap_or_default();
+        slot.facts = None;
+        slot.failed_starts = 0;
         let (is_founder, permit) = (slot.is_founder, slot.permit.take());
         let (identity, tombstone) = (recovered.identity, slot.tombstone.as_deref().copied());
         let setup = recovered.setup(&self.settings.config, self.rng.next_u64());
@@ -243,12 +182,8 @@ impl<D: Driver> Groups<D> {
             key,
             LogWriter::new(recovered.log, recovered.stable),
         ));
-        // Only a creation on this host gives it the record of a group in which it votes alone.
-        let is_alone = origin
-            .initial_membership()
-            .is_some_and(|it| it.voters().len() == 1);
         let pace = Pace {
-            is_founder: (is_founder || is_alone) && replica.raft().bootstraps(),
+            is_founder: (is_founder || origin.may_bootstrap_alone) && replica.raft().bootstraps(),
             permit,
             ..Pace::default()
         };
@@ -262,6 +197,8 @@ impl<D: Driver> Groups<D> {
             founding: origin.founding(),
             introduced: origin.membership.as_ref().map(peers_of).unwrap_or_default(),
             ties: Vec::new(),
+            meetings: Vec::new(),
+            quorum_checks: Vec::new(),
             has_new_members: true,
             is_member: false,
             news: 0,
@@ -308,9 +245,11 @@ impl<D: Driver> Groups<D> {
         let (group, problem) = (slot.info.id, error.to_string());
         if slot.is_stored || slot.tombstone.is_some() {
             tracing::error!(%group, %error, "a replica did not start");
-            if error.is_damage() {
-                self.repairs.note(group, key);
+            // A machine that is ahead of the log has outlasted the loss of that log.
+            if error.is_damage() || matches!(error, StartError::MachineAhead { .. }) {
+                self.note_corruption(group, key);
             }
+            self.plan_retry(key, &error);
             self.slots
                 .set_stage(key, Stage::Stopped(Box::new((problem, None))));
         } else {
@@ -322,20 +261,6 @@ impl<D: Driver> Groups<D> {
         let error = GroupError::NotStarted { group, source };
         self.driver.publish(HostEvent::Failed { group, error });
         self.proceed(key);
-    }
-
-    fn end_start(&mut self, key: ReplicaKey) {
-        if self
-            .slots
-            .get_mut(key)
-            .is_some_and(|slot| std::mem::take(&mut slot.is_awaited))
-        {
-            self.opening -= 1;
-            if self.opening == 0 {
-                self.next_heartbeat = self.now;
-                self.announce();
-            }
-        }
     }
 
     /// Answers the callers of a replica that has resigned, and gives up its parts.
@@ -354,18 +279,16 @@ impl<D: Driver> Groups<D> {
         self.pacing
             .rounds
             .give_back(key, &mut hosted.pace.round_permit, self.now);
-        let tombstone = self.slots.get_mut(key).and_then(|slot| {
-            slot.founding = hosted.founding();
-            slot.tombstone.as_deref().copied()
-        });
-        let destroyed = tombstone.filter(|it| it.cause == Cause::Destroyed);
+        let facts = ReplicaFacts {
+            leader: None,
+            ..self.facts(&hosted)
+        };
+        if let Some(slot) = self.slots.get_mut(key) {
+            slot.facts = Some(Box::new(facts));
+        }
         for tie in std::mem::take(&mut hosted.ties) {
-            if let Some(tombstone) = destroyed {
-                self.notify(
-                    tie.peer,
-                    hosted.group,
-                    Notice::Destroyed(tombstone.founding, tombstone.epoch),
-                );
+            if let Some(notice) = self.destruction_notice(tie.peer, hosted.group, None) {
+                self.notify(tie.peer, hosted.group, notice);
             }
             self.untie(hosted.group, tie);
         }
@@ -416,7 +339,7 @@ impl<D: Driver> Groups<D> {
             let (group, reason) = (slot.info.id, StopReason::clone(reason));
             slot.stage = Stage::Stopped(Box::new((reason.to_string(), Some(reason.clone()))));
             if reason.is_damage() {
-                self.repairs.note(group, key);
+                self.note_corruption(group, key);
             }
             self.driver.publish(HostEvent::Stopped { group, reason });
             self.proceed(key);
@@ -435,23 +358,5 @@ impl<D: Driver> Groups<D> {
         {
             self.start(key);
         }
-    }
-
-    /// The tombstone that the replica would leave.
-    pub(super) fn tombstone_of(&self, key: ReplicaKey, cause: Cause) -> Option<Tombstone> {
-        let slot = self.slots.get(key)?;
-        let (founding, epoch) = match (slot.tombstone.as_deref(), slot.hosted()) {
-            (Some(earlier), _) => (earlier.founding, earlier.epoch),
-            (None, Some(hosted)) => (hosted.founding(), hosted.epoch),
-            (None, None) => {
-                let origin = Origin::decode(&slot.origin).unwrap_or_default();
-                (slot.founding.or(origin.founding()), origin.epoch)
-            }
-        };
-        Some(Tombstone {
-            founding,
-            epoch,
-            cause,
-        })
     }
 }

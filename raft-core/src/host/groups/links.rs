@@ -8,6 +8,7 @@ use super::driver::Driver;
 use super::neighbor::Neighbor;
 use super::slots::Hosted;
 use super::state::Groups;
+use crate::host::catalog::{Cause, Tombstone};
 use crate::host::link::notice::{HostHeartbeat, Notice, REVISION};
 use crate::host::link::{Link, LinkLimits};
 use crate::host::status::{HostEvent, LinkState};
@@ -57,9 +58,24 @@ impl<D: Driver> Groups<D> {
         self.link_state(peer) == LinkState::Lone
     }
 
-    /// Tells a different host something about a group, if the link is up. Otherwise both begin again when it is.
+    /// Whether the link with `peer` is up, and its build knows only the notices of revision 0.
+    pub(super) fn is_of_first_revision(&self, peer: NodeId) -> bool {
+        let neighbor = self.neighbors.get(&peer);
+        neighbor.is_some_and(|it| it.link.is_up() && it.revision == 0)
+    }
+
+    /// Whether the link takes a notice that the peer's next message would cause again.
+    pub(super) fn has_room_for_notices(&self, peer: NodeId) -> bool {
+        let neighbor = self.neighbors.get(&peer);
+        neighbor.is_some_and(|it| it.link.backlog() < self.settings.notices_max)
+    }
+
+    /// Tells a different host something about a group, if the link is up and the host knows the notice. If the link is down,
+    /// both begin again when it is up.
     pub(super) fn notify(&mut self, peer: NodeId, group: GroupId, notice: Notice) {
-        if let Some(neighbor) = self.neighbors.get_mut(&peer) {
+        if let Some(neighbor) = self.neighbors.get_mut(&peer)
+            && notice.revision() <= neighbor.revision
+        {
             neighbor.link.notify(self.now, group, notice);
             self.links_busy_at = self.now;
         }
@@ -101,6 +117,7 @@ impl<D: Driver> Groups<D> {
         if counts {
             (neighbor.last_contact, neighbor.has_lone_nodes) = (Some(now), false);
             neighbor.is_draining = heartbeat.is_draining;
+            neighbor.revision = heartbeat.revision;
             self.driver.heard(from, now);
         }
         self.review_link(from);
@@ -118,12 +135,36 @@ impl<D: Driver> Groups<D> {
             Notice::Create(origin) => self.on_create(from, group, origin),
             Notice::Present => self.on_present(from, group),
             Notice::Ask => self.on_ask(from, group),
-            Notice::Removed {
+            Notice::Removed(removal) => self.on_removed(group, removal),
+            Notice::Destroyed(founding, epoch) => {
+                let cause = Cause::Destroyed;
+                self.on_tombstone(
+                    from,
+                    group,
+                    Tombstone {
+                        founding,
+                        epoch,
+                        cause,
+                    },
+                );
+            }
+            Notice::FollowsAs { term, label } => self.on_follows_as(from, group, term, label),
+            Notice::Identify(theirs) => self.on_identify(from, group, theirs.as_ref()),
+            Notice::Identity(theirs) => self.on_identity(from, group, &theirs),
+            Notice::AskAfter { committed, last } => self.on_ask_after(from, group, committed, last),
+            Notice::RemovedAfter {
+                removal,
+                membership,
+                holds,
+            } => self.on_removed_after(group, removal, membership, holds),
+            Notice::Destroy { founding, epoch } => self.on_destroy(from, group, founding, epoch),
+            Notice::Tombstone(tombstone) => self.on_tombstone(from, group, tombstone),
+            Notice::Corrupt { serial } => self.on_corrupt(from, group, serial),
+            Notice::Replaceable {
+                serial,
                 founding,
                 epoch,
-                as_of,
-            } => self.on_removed(group, founding, epoch, as_of),
-            Notice::Destroyed(founding, epoch) => self.on_destroyed(from, group, founding, epoch),
+            } => self.on_replaceable(group, serial, founding, epoch),
         }
     }
 

@@ -19,26 +19,34 @@
 //! | `links` | when hosts send heartbeats, and which links exist |
 //! | `ties` | when a follower delegates its election timer to the link |
 //! | `lifecycle` | how a replica is started and stopped |
+//! | `opening` | how long the host's start waits for a replica, and when a failed start is repeated |
+//! | `membership` | when a replica is created |
+//! | `identity` | whether two replicas belong to the same group |
+//! | `deletion` | whether a replica is deleted, by its `facts` and the evidence from `removal`, `destruction` and `repair` |
 //! | `erasure` | how a replica is deleted |
-//! | `membership` | when a replica is created or deleted because of its group's membership |
-//! | `repair` | when a replica with corrupt data is replaced |
 //! | `pacing` | when an election, a creation or a retry has its turn |
 //! | `handover` | which host should lead a group |
 //! | `budget` | each group's share of memory and bandwidth |
 
+mod agenda;
 mod budget;
 mod deletion;
+mod destruction;
 mod driver;
 mod erasure;
+mod facts;
 mod handover;
+mod identity;
 mod inputs;
 mod lifecycle;
 mod links;
 mod membership;
 mod neighbor;
+mod opening;
 mod pacing;
 mod permits;
 mod queries;
+mod removal;
 mod repair;
 mod slots;
 mod state;

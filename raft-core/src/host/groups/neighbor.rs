@@ -31,6 +31,8 @@ pub(super) struct Neighbor {
     /// The flags of its last heartbeat.
     pub(super) needs_link: bool,
     pub(super) is_draining: bool,
+    /// The revision in its last heartbeat that has counted.
+    pub(super) revision: u8,
     /// The number of ties with it.
     pub(super) groups: usize,
     pub(super) in_flight_bytes: usize,
@@ -65,6 +67,7 @@ impl Neighbor {
             broken: 0,
             needs_link: false,
             is_draining: false,
+            revision: 0,
             groups: 0,
             in_flight_bytes: 0,
             fetches: Throttle::default(),

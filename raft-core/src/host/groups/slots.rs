@@ -5,16 +5,19 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::sync::oneshot;
 
-use super::deletion::Disposal;
+use super::deletion::{Disposal, ReplicaFacts};
 use crate::host::catalog::Tombstone;
 use crate::host::machines::GroupInfo;
 use crate::host::status::{GroupCounts, GroupState};
-use crate::id::{FoundingId, GroupId, LogId, NodeId, RecoveryEpoch, Term};
+use crate::id::{FoundingId, GroupId, Incarnation, LogId, NodeId, RecoveryEpoch, Term};
 use crate::membership::Peer;
+use crate::message::Message;
 use crate::node::StopReason;
 use crate::node::replica::Replica;
 use crate::node::requests::request::ReplicaKey;
+use crate::node::results::ReadResult;
 use crate::state_machine::StateMachine;
 use crate::time::Timestamp;
 
@@ -31,13 +34,15 @@ pub(super) struct Slots<W> {
 pub(super) struct Slot<W> {
     pub(super) key: ReplicaKey,
     pub(super) info: GroupInfo,
-    /// The encoded origin.
+    /// The encoded origin. Empty if the record is lost, or is a tombstone.
     pub(super) origin: Bytes,
     pub(super) stage: Stage<W>,
     /// Change it by [`Slots::set_state`].
     pub(super) state: GroupState,
-    /// The bootstrap id that the replica knew when it last stopped.
-    pub(super) founding: Option<FoundingId>,
+    /// The facts about the replica when it last stopped. `None` while it runs, and before.
+    pub(super) facts: Option<Box<ReplicaFacts>>,
+    /// The number of starts that have failed in a row.
+    pub(super) failed_starts: u8,
     /// Whether the store has the record of this replica.
     pub(super) is_stored: bool,
     /// Whether the group was created on this host since it started.
@@ -88,6 +93,10 @@ pub(super) struct Hosted<W> {
     pub(super) introduced: Vec<Peer>,
     /// One for each other member.
     pub(super) ties: Vec<Tie>,
+    /// The replicas whose label is being compared with this one's, or differs from it. Usually none.
+    pub(super) meetings: Vec<Meeting>,
+    /// On a leader: one for each corrupt member that waits for its repair.
+    pub(super) quorum_checks: Vec<QuorumCheck>,
     pub(super) has_new_members: bool,
     /// Whether the membership in force had this node when the ties were made.
     pub(super) is_member: bool,
@@ -104,6 +113,29 @@ pub(super) struct Hosted<W> {
     pub(super) has_resigned: bool,
     pub(super) pace: Pace,
     pub(super) counted: Counted,
+}
+
+/// The comparison of a replica's identity with that of the replica on a different host.
+pub(super) struct Meeting {
+    pub(super) peer: NodeId,
+    pub(super) outcome: Match,
+    /// The peer's messages that wait for the outcome.
+    pub(super) held: Vec<(RecoveryEpoch, Message)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Match {
+    Unknown,
+    /// This incarnation of the peer's replica belongs to the same group.
+    Same(Incarnation),
+    Different,
+}
+
+/// A read that shows whether the group has a quorum without one start of a member's replica.
+pub(super) struct QuorumCheck {
+    pub(super) peer: NodeId,
+    pub(super) serial: u32,
+    pub(super) outcome: oneshot::Receiver<ReadResult>,
 }
 
 /// A replica's relation with one other member.
@@ -203,7 +235,8 @@ impl<W> Slots<W> {
             origin,
             stage: Stage::Queued,
             state: GroupState::Starting,
-            founding: None,
+            facts: None,
+            failed_starts: 0,
             is_stored: false,
             is_founder: false,
             is_awaited: false,
@@ -241,6 +274,11 @@ impl<W> Slots<W> {
 
     pub(super) fn key_of(&self, group: GroupId) -> Option<ReplicaKey> {
         self.by_group.get(&group).copied()
+    }
+
+    /// The replica of a group, if it runs and handles no input.
+    pub(super) fn running(&self, group: GroupId) -> Option<&Hosted<W>> {
+        self.get(self.key_of(group)?)?.hosted()
     }
 
     pub(super) fn key_at(&self, index: usize) -> Option<ReplicaKey> {
@@ -307,6 +345,11 @@ impl<W> Slots<W> {
 }
 
 impl<W> Slot<W> {
+    /// Whether the replica waits to learn its label.
+    pub(super) fn has_lost_record(&self) -> bool {
+        self.is_stored && self.origin.is_empty() && self.tombstone.is_none()
+    }
+
     pub(super) fn hosted(&self) -> Option<&Hosted<W>> {
         match &self.stage {
             Stage::Running(hosted) => hosted.as_deref(),

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use rand_core::SeedableRng;
 use rand_pcg::Pcg64Mcg;
 
+use super::agenda::Agenda;
 use super::driver::Driver;
 use super::neighbor::Neighbor;
 use super::permits::Permits;
-use super::repair::Repairs;
 use super::slots::Slots;
 use crate::address::AddressForm;
 use crate::config::Config;
@@ -26,6 +26,9 @@ use crate::node::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 use crate::transport::HostIdentity;
 
+/// The largest number of members of a hosted group. Each needs a link, and the event loop serves all links.
+pub(crate) const MEMBERS_MAX: usize = 1_024;
+
 /// All replicas of a host, with its links, its catalog and its limits. It has no thread, timer or I/O.
 pub struct Groups<D: Driver> {
     /// Does the I/O.
@@ -37,7 +40,7 @@ pub struct Groups<D: Driver> {
     pub(super) rng: Pcg64Mcg,
     pub(super) slots: Slots<D::Workers>,
     pub(super) tombstones: BTreeMap<GroupId, Tombstone>,
-    pub(super) repairs: Repairs,
+    pub(super) agenda: Agenda,
     /// The number of stored replicas that the start still waits for. Until it is zero the host has no links.
     pub(super) opening: usize,
 
@@ -199,7 +202,7 @@ impl<D: Driver> Groups<D> {
             rng: Pcg64Mcg::seed_from_u64(seed),
             slots: Slots::new(),
             tombstones: BTreeMap::new(),
-            repairs: Repairs::default(),
+            agenda: Agenda::default(),
             opening: 0,
             unsettled: VecDeque::new(),
             touched: Vec::new(),

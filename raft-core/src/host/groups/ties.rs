@@ -46,7 +46,14 @@ impl<D: Driver> Groups<D> {
         self.end_bond(group, tie);
         tie.bond = Bond::Follows(term);
         hosted.replica.set_contact(leader, Contact::Delegated);
-        self.notify(leader, group, Notice::Follows(term));
+        let notice = match self.is_of_first_revision(leader) {
+            true => Notice::Follows(term),
+            false => Notice::FollowsAs {
+                term,
+                label: self.label_checksum(hosted.key),
+            },
+        };
+        self.notify(leader, group, notice);
     }
 
     pub(super) fn on_follows(&mut self, from: NodeId, group: GroupId, term: Term) {
@@ -181,7 +188,7 @@ impl<D: Driver> Groups<D> {
         }
         // The question or its answer may have ended with the link, and the next timeout is far away.
         if hosted.replica.raft().is_removed() {
-            self.notify(peer, hosted.group, Notice::Ask);
+            self.ask_member(hosted, peer);
         }
     }
 

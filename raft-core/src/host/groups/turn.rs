@@ -24,6 +24,7 @@ impl<D: Driver> Groups<D> {
     pub fn wake(&mut self) {
         self.counters.wake_ups += 1;
         if self.lone.is_none() {
+            self.wake_agenda();
             self.wake_links();
             self.watch_disk();
         }
@@ -100,6 +101,7 @@ impl<D: Driver> Groups<D> {
         let deadlines = [
             replicas,
             sweep,
+            self.agenda_deadline(),
             self.links_deadline(),
             self.queues_deadline(),
             self.next_catch_up().map(|_| Timestamp::ZERO),
@@ -266,7 +268,10 @@ impl<D: Driver> Groups<D> {
             self.review_ties(hosted);
             self.review_pace(hosted);
             self.review_handover(hosted);
-            self.review_membership(hosted);
+            self.review_identity(hosted);
+            self.review_quorum_checks(hosted);
+            self.review_removal(hosted);
+            self.review_destruction(hosted);
             self.count(hosted);
         }
         hosted.replica.end_turn();

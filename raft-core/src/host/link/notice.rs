@@ -4,7 +4,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec;
-use crate::id::{FoundingId, GroupId, LogId, RecoveryEpoch, Term};
+use crate::host::catalog::Tombstone;
+use crate::id::{
+    ChainLink, FoundingId, GroupId, Incarnation, LogId, LogIndex, RecoveryEpoch, Term,
+};
 
 /// Shows that a host is alive, and carries its notices.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -45,14 +48,60 @@ pub(crate) enum Notice {
     Present,
     /// The sender has no leader, and asks whether it is still a member.
     Ask,
-    /// The receiver is not a member as of this committed entry.
-    Removed {
-        founding: Option<FoundingId>,
-        epoch: RecoveryEpoch,
-        as_of: LogId,
-    },
+    /// The answer to `Ask`, if the receiver is not a member.
+    Removed(Removal),
     /// The group with this bootstrap id was destroyed, in this recovery epoch.
     Destroyed(Option<FoundingId>, RecoveryEpoch),
+
+    /// Replaces `Follows`, with the checksum of the sender's label. This notice and the following ones are of revision 1.
+    FollowsAs { term: Term, label: u32 },
+    /// Asks for `Identity`, and tells the sender's own unless its record is lost.
+    Identify(Option<Introduction>),
+    /// The group, as the sender's replica knows it.
+    Identity(Introduction),
+    /// Replaces `Ask`, with the last committed entry and the last entry of the sender's log.
+    AskAfter {
+        committed: ChainLink,
+        last: ChainLink,
+    },
+    /// Replaces `Removed`. The sender's log does not contradict the committed entry in the question.
+    RemovedAfter {
+        removal: Removal,
+        /// The index of the sender's last committed membership.
+        membership: LogIndex,
+        /// The last entry in the question, if the sender's log has it.
+        holds: Option<ChainLink>,
+    },
+    /// Asks the leader to destroy the group.
+    Destroy {
+        founding: Option<FoundingId>,
+        epoch: RecoveryEpoch,
+    },
+    /// Replaces `Destroyed`, with the evidence.
+    Tombstone(Tombstone),
+    /// Corruption has stopped the start of the sender's replica that has this serial number.
+    Corrupt { serial: u32 },
+    /// The leader of this group has heard a quorum since it got `Corrupt`.
+    Replaceable {
+        serial: u32,
+        founding: Option<FoundingId>,
+        epoch: RecoveryEpoch,
+    },
+}
+
+/// A node is not a member of this group as of this committed entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Removal {
+    pub(crate) founding: Option<FoundingId>,
+    pub(crate) epoch: RecoveryEpoch,
+    pub(crate) as_of: LogId,
+}
+
+/// A replica's label and latest membership, as an encoded origin.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Introduction {
+    pub(crate) incarnation: Incarnation,
+    pub(crate) origin: Bytes,
 }
 
 /// Tells which notices and fields this build knows. A host cannot skip an unknown notice, so it must never be sent one.
@@ -73,11 +122,36 @@ impl HostHeartbeat {
 }
 
 impl Notice {
+    /// The first revision that knows the notice.
+    pub(crate) fn revision(&self) -> u8 {
+        match self {
+            Self::Follows(_)
+            | Self::Ends(_)
+            | Self::Unknown
+            | Self::Create(_)
+            | Self::Present
+            | Self::Ask
+            | Self::Removed(_)
+            | Self::Destroyed(..) => 0,
+            Self::FollowsAs { .. }
+            | Self::Identify(_)
+            | Self::Identity(_)
+            | Self::AskAfter { .. }
+            | Self::RemovedAfter { .. }
+            | Self::Destroy { .. }
+            | Self::Tombstone(_)
+            | Self::Corrupt { .. }
+            | Self::Replaceable { .. } => 1,
+        }
+    }
+
     /// The size of the notice in a heartbeat, at most.
     pub(crate) fn bytes(&self) -> usize {
         const FIXED: usize = 48;
         match self {
             Self::Create(origin) => FIXED + origin.len(),
+            Self::Identify(Some(it)) | Self::Identity(it) => FIXED + it.origin.len(),
+            Self::AskAfter { .. } | Self::RemovedAfter { .. } | Self::Tombstone(_) => 2 * FIXED,
             _ => FIXED,
         }
     }

@@ -319,11 +319,11 @@ fn every_notice() -> HostHeartbeat {
         Notice::Create(Bytes::from_static(b"origin")),
         Notice::Present,
         Notice::Ask,
-        Notice::Removed {
+        Notice::Removed(notice::Removal {
             founding,
             epoch: RecoveryEpoch::new(13),
             as_of: log_id(14, 15),
-        },
+        }),
         Notice::Destroyed(founding, RecoveryEpoch::new(16)),
         Notice::Destroyed(None, RecoveryEpoch::new(17)),
     ];
@@ -375,11 +375,11 @@ fn a_heartbeat_may_grow_at_its_end() {
 
 #[test]
 fn no_notice_is_larger_than_its_estimate() {
-    let largest = Notice::Removed {
+    let largest = Notice::Removed(notice::Removal {
         founding: Some(FoundingId::new(u64::MAX)),
         epoch: RecoveryEpoch::new(u64::MAX),
         as_of: log_id(u64::MAX, u64::MAX),
-    };
+    });
     let mut heartbeat = HostHeartbeat::default();
     for notice in [largest, Notice::Create(vec![0; 70_000].into())] {
         let (before, estimate) = (heartbeat.encode().len(), notice.bytes());

@@ -14,6 +14,8 @@ use crate::time::Timestamp;
 pub(in crate::host) enum Awaited {
     /// With the time that the caller waits.
     Created(Duration),
+    /// A group that exists already has a leader. With the time that the caller waits.
+    Led(Duration),
     Started,
     Deleted,
 }
@@ -35,7 +37,7 @@ struct Caller {
 impl Callers {
     pub(super) fn add(&mut self, group: GroupId, awaited: Awaited, reply: Reply, now: Timestamp) {
         let deadline = match awaited {
-            Awaited::Created(within) => Some(now + within),
+            Awaited::Created(within) | Awaited::Led(within) => Some(now + within),
             Awaited::Started | Awaited::Deleted => None,
         };
         self.deadlines.extend(deadline.map(|at| (at, group)));
@@ -64,14 +66,24 @@ impl Callers {
             }
             HostEvent::Deleted(group) => self.answer(group, |it| match it.awaited {
                 Awaited::Deleted => Some(Ok(())),
+                // The replica may have given way to that of a different creation.
+                Awaited::Led(_) => None,
                 Awaited::Created(_) | Awaited::Started => Some(Err(GroupError::Deleted(group))),
             }),
             // A replica that did not start can still be deleted.
             HostEvent::Failed { group, ref error } => self.answer(group, |it| {
-                let goes_on = it.awaited == Awaited::Deleted
-                    && matches!(error, GroupError::NotStarted { .. });
+                let goes_on = matches!(
+                    (it.awaited, error),
+                    (Awaited::Deleted, GroupError::NotStarted { .. })
+                        | (Awaited::Led(_), GroupError::Exists(_))
+                );
                 (!goes_on).then(|| Err(error.clone()))
             }),
+            HostEvent::LeadershipChanged { group, leadership } if leadership.leader.is_some() => {
+                self.answer(group, |it| {
+                    matches!(it.awaited, Awaited::Led(_)).then_some(Ok(()))
+                });
+            }
             HostEvent::LeadershipChanged { .. }
             | HostEvent::Stopped { .. }
             | HostEvent::LinkChanged { .. } => {}

@@ -107,18 +107,19 @@ impl Recovered {
 pub(crate) fn recover(
     who: &Who,
     config: &Config,
-    stores: Stores,
+    mut stores: Stores,
     machine: Box<dyn StateMachine>,
     initial_state: Option<InitialState>,
     is_hosted: bool,
 ) -> Result<Recovered, StartError> {
+    MigrationMarker::check(stores.stable.as_ref())?;
+    ProtectiveStop::check(stores.stable.as_ref())?;
+    join_later_epoch(who, &mut stores)?;
     let Stores {
         mut log,
         mut stable,
         snapshots,
     } = stores;
-    MigrationMarker::check(stable.as_ref())?;
-    ProtectiveStop::check(stable.as_ref())?;
     let snapshots = Arc::new(NodeSnapshots::new(snapshots, machine.state_directory()));
     let mut list = snapshots.list()?;
     let unreadable = snapshots.damaged()?.into_iter().next();
@@ -438,12 +439,10 @@ pub(crate) fn check_initial_addresses(
 
 /// Moves stores to the later recovery epoch of `who`, if they hold no more than an initial membership. That
 /// entry is removed first, so after a crash the stores are empty and this is repeated. Blocks.
-pub(crate) fn join_later_epoch(who: &Who, stores: &mut Stores) -> Result<(), StartError> {
+fn join_later_epoch(who: &Who, stores: &mut Stores) -> Result<(), StartError> {
     if who.epoch == RecoveryEpoch::default() {
         return Ok(());
     }
-    MigrationMarker::check(stores.stable.as_ref())?;
-    ProtectiveStop::check(stores.stable.as_ref())?;
     let is_behind = |found: &Identity| {
         (found.cluster, found.group, found.node) == (who.cluster, who.group, who.node)
             && found.epoch < who.epoch

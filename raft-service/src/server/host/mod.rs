@@ -71,6 +71,7 @@ async fn start(
         let host = Host::builder_boxed(config.id, store, transport, app.machines)
             .cluster(ClusterId::from_name(&config.cluster))
             .config(config.raft.tuning.clone())
+            .wait_for_slow_replicas(false)
             .limits(config.raft.host.clone());
         let host = host.start().await;
         let host = host.or_fail(|| format!("node {} cannot start", config.id))?;

@@ -7,16 +7,21 @@
 //!
 //! The value is a [`Record`], encoded by [`crate::codec`]. The checksum is little-endian, and covers the group's id and
 //! everything before it.
+//!
+//! Version 2 adds the flags of an [`Origin`], and the last two kinds of [`Cause`]. A record without these has version 1.
+
+mod origin;
+mod tombstone;
+
+pub(super) use origin::{INITIAL, Origin};
+pub(crate) use tombstone::{Cause, Tombstone};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{self, CodecError};
+use crate::codec::{self};
 use crate::hard_state::Identity;
-use crate::id::{
-    ClusterId, FoundingId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
-};
-use crate::membership::Membership;
+use crate::id::{ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch};
 use crate::node::StartError;
 use crate::store::{HostStore, StableRecord, StoreError};
 use crate::transport::HostIdentity;
@@ -25,6 +30,8 @@ use crate::transport::HostIdentity;
 #[derive(Debug, Default)]
 pub struct Catalog {
     pub(super) entries: Vec<(GroupId, Entry)>,
+    /// The groups that have a [`LOST_RECORD`].
+    pub(super) lost: Vec<GroupId>,
     /// As [`HostStore::may_repair`].
     pub(super) may_repair: bool,
 }
@@ -49,45 +56,11 @@ pub(super) enum Entry {
     Deleted(Tombstone),
 }
 
-/// The facts with which a replica is created. They travel in the notice that creates it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Origin {
-    pub(super) label: String,
-    pub(super) epoch: RecoveryEpoch,
-    /// The entry of `membership`. Earlier memberships need not contain this node, so they never delete the replica.
-    pub(super) since: LogId,
-    /// A membership that contains this node. `None` if the replica was adopted from a lone node.
-    pub(super) membership: Option<Membership>,
-}
-
-/// Keeps a deleted replica from being created by a member whose knowledge is older.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Tombstone {
-    /// `None` if the group had not been bootstrapped.
-    pub(super) founding: Option<FoundingId>,
-    pub(super) epoch: RecoveryEpoch,
-    pub(super) cause: Cause,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Cause {
-    /// This node is not a member as of this committed entry.
-    Removed(LogId),
-    /// An operator has deleted this replica alone, as if its disk had been lost.
-    Discarded,
-    /// The whole group is gone.
-    Destroyed,
-}
-
-/// The entry of an initial membership.
-pub(super) const INITIAL: LogId = LogId::new(Term::new(1), LogIndex::FIRST);
-
 /// The record that a rebuilt store gives a group whose own record is lost. No encoded record is this short.
 pub const LOST_RECORD: &[u8] = b"lost";
 
-/// An origin must fit into one message between hosts, and into a record.
-const ORIGIN_BYTES_MAX: usize = 512 << 10;
-const VERSION: u8 = 1;
+const FIRST_VERSION: u8 = 1;
+const VERSION: u8 = 2;
 pub(super) const PLACE: &str = "the host's catalog";
 
 impl Catalog {
@@ -98,7 +71,12 @@ impl Catalog {
     /// Otherwise those of the store.
     pub fn load(store: &mut dyn HostStore, owner: HostIdentity) -> Result<Self, StartError> {
         let (mut entries, mut adopted) = (Vec::new(), Vec::new());
+        let mut lost = Vec::new();
         for (group, stored) in store.catalog()? {
+            if stored == LOST_RECORD {
+                lost.push(group);
+                continue;
+            }
             let record = match stored.is_empty() {
                 true => adopt(store, group, owner)?,
                 false => Record::decode(group, &stored)?,
@@ -124,6 +102,7 @@ impl Catalog {
         entries.sort_by_key(|(group, _)| *group);
         Ok(Self {
             entries,
+            lost,
             may_repair: store.may_repair(),
         })
     }
@@ -158,6 +137,18 @@ fn replica(cluster: ClusterId, group: GroupId, node: NodeId) -> Box<Identity> {
 }
 
 impl Entry {
+    /// The earliest version that can hold the entry.
+    fn version(&self) -> u8 {
+        let is_extended = match self {
+            Self::Replica(origin) => Origin::decode(origin).is_some_and(|it| it.flags() != 0),
+            Self::Deleting { tombstone, .. } | Self::Deleted(tombstone) => matches!(
+                tombstone.cause,
+                Cause::DestroyedInLog { .. } | Cause::DestroyedBy { .. }
+            ),
+        };
+        if is_extended { VERSION } else { FIRST_VERSION }
+    }
+
     /// The record to store.
     pub(super) fn encode(&self, group: GroupId, owner: HostIdentity) -> Bytes {
         let record = Record {
@@ -166,7 +157,7 @@ impl Entry {
             entry: self.clone(),
         };
         let value = codec::encode(PLACE, &record).expect("origins and labels are bounded");
-        let checked = [&[VERSION], value.as_slice()].concat();
+        let checked = [&[self.version()], value.as_slice()].concat();
         [checked.as_slice(), &checksum(group, &checked)]
             .concat()
             .into()
@@ -179,7 +170,7 @@ impl Record {
         let intact = stored.split_last_chunk();
         let intact = intact.filter(|(checked, sum)| **sum == checksum(group, checked));
         match intact.map(|(checked, _)| checked) {
-            Some([VERSION, value @ ..]) => codec::decode(PLACE, value)
+            Some([FIRST_VERSION..=VERSION, value @ ..]) => codec::decode(PLACE, value)
                 .map_err(|error| StoreError::damaged(PLACE, what(), &error)),
             Some([version, ..]) => Err(StoreError::Format {
                 place: what(),
@@ -195,57 +186,11 @@ fn checksum(group: GroupId, checked: &[u8]) -> [u8; 4] {
     crc32c::crc32c_append(crc32c::crc32c(&group.get().to_le_bytes()), checked).to_le_bytes()
 }
 
-impl Origin {
-    pub(super) fn encode(&self) -> Result<Bytes, CodecError> {
-        let encoded = codec::encode_within("the origin of a replica", self, ORIGIN_BYTES_MAX)?;
-        Ok(encoded.into_boxed_slice().into())
-    }
-
-    /// `None` if the bytes are not an origin.
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let decoded = codec::decode("the origin of a replica", bytes).ok();
-        decoded.filter(|_| bytes.len() <= ORIGIN_BYTES_MAX)
-    }
-
-    pub(super) fn founding(&self) -> Option<FoundingId> {
-        self.membership.as_ref()?.founding()
-    }
-
-    /// The membership with which the replica bootstraps its group. `None` if it joins one.
-    pub(super) fn initial_membership(&self) -> Option<&Membership> {
-        let is_first = self.since == INITIAL && self.epoch == RecoveryEpoch::default();
-        let is_initial = |it: &&Membership| it.is_founding() && it.founding().is_none();
-        self.membership
-            .as_ref()
-            .filter(|it| is_first && is_initial(it))
-    }
-}
-
-impl Tombstone {
-    /// Whether this tombstone takes the place of `earlier`, while the replica is being deleted.
-    pub(super) fn supersedes(&self, earlier: &Self) -> bool {
-        self.cause == Cause::Destroyed && self != earlier
-    }
-
-    /// Whether a member that sends this origin knows more than the deleted replica did.
-    pub(super) fn admits(&self, origin: &Origin) -> bool {
-        let is_different_group = origin.founding().is_some() && origin.founding() != self.founding;
-        match self.cause {
-            Cause::Removed(as_of) => {
-                is_different_group || (origin.epoch, origin.since) > (self.epoch, as_of)
-            }
-            Cause::Discarded => true,
-            // A replica that was destroyed before its bootstrap could not tell the group.
-            Cause::Destroyed if is_different_group => self.founding.is_none(),
-            // Only a replica that a recovery had abandoned was destroyed.
-            Cause::Destroyed => origin.epoch > self.epoch,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::FoundingId;
+    use crate::membership::Membership;
     use crate::memory::MemoryHostStores;
     use crate::memory::fixtures::{hex, log_id};
 
@@ -262,6 +207,7 @@ mod tests {
             epoch: RecoveryEpoch::new(1),
             since: log_id(4, 5),
             membership: Some(Membership::new([(1, "a:1")], [(3, "c:1")]).unwrap()),
+            ..Origin::default()
         }
     }
 
@@ -337,7 +283,7 @@ mod tests {
         let decode =
             |checked: &[u8]| Record::decode(GROUP, &[checked, &checksum(GROUP, checked)].concat());
         assert!(
-            matches!(decode(&[2, 0xff]), Err(StoreError::Format { found, .. }) if found == "2")
+            matches!(decode(&[3, 0xff]), Err(StoreError::Format { found, .. }) if found == "3")
         );
         assert!(matches!(
             decode(&[1, 0xff]),
@@ -373,11 +319,14 @@ mod tests {
     fn a_tombstone_admits_only_an_origin_that_is_later_than_the_removal() {
         let admits = |cause, epoch, since| {
             let epoch = RecoveryEpoch::new(epoch);
-            tombstone(cause).admits(&Origin {
-                epoch,
-                since,
-                ..origin()
-            })
+            tombstone(cause).admits(
+                owner().node,
+                &Origin {
+                    epoch,
+                    since,
+                    ..origin()
+                },
+            )
         };
         let removed = Cause::Removed(log_id(4, 5));
         assert!(!admits(removed, 1, log_id(4, 5)) && !admits(removed, 1, log_id(3, 9)));

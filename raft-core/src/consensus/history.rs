@@ -1,0 +1,61 @@
+//! The facts about a core's log by which a host decides about its replica's data.
+
+use super::Raft;
+use crate::id::{ChainLink, Incarnation, LogId, LogIndex, NodeId};
+
+/// The extent of a replica's log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct History {
+    pub(crate) incarnation: Incarnation,
+    pub(crate) last: ChainLink,
+    pub(crate) committed: ChainLink,
+    /// The index of the last membership that is known to be committed, or zero.
+    pub(crate) committed_membership: LogIndex,
+}
+
+impl Raft {
+    pub(crate) fn history(&self) -> History {
+        let state = &self.state;
+        let membership = state.memberships.committed_at(state.committed);
+        History {
+            incarnation: state.incarnation,
+            last: state.log.last(),
+            committed: state.log.link_at(state.committed).unwrap_or_default(),
+            committed_membership: membership.map_or(LogIndex::ZERO, |at| at.index),
+        }
+    }
+
+    /// Whether the log has exactly this entry, and so the same entries before it. `None` if that part is purged.
+    pub(crate) fn holds(&self, link: ChainLink) -> Option<bool> {
+        let log = &self.state.log;
+        let is_purged = link.id.index < log.base().id.index;
+        (!is_purged).then(|| log.link_at(link.id.index) == Some(link))
+    }
+
+    /// Whether the stores have no snapshot, and no more than an initial membership.
+    pub(crate) fn has_no_data(&self) -> bool {
+        let log = &self.state.log;
+        log.last().id.index <= LogIndex::FIRST && log.base() == ChainLink::ORIGIN
+    }
+
+    /// Whether the stores were rebuilt and have no membership yet. The state machine may still have its state.
+    pub(crate) fn has_lost_its_log(&self) -> bool {
+        self.state.refuses_foundings()
+    }
+
+    /// Whether the membership in force is committed and durable, so that neither a leader nor a crash can undo it.
+    pub(crate) fn has_final_membership(&self) -> bool {
+        let state = &self.state;
+        state.memberships.current_at().index <= state.committed.min(state.log.durable())
+    }
+
+    /// The entry of the last committed membership, if `node` is not a member there or in any later entry.
+    pub(crate) fn removal_of(&self, node: NodeId) -> Option<LogId> {
+        self.state.removal_of(node)
+    }
+
+    /// The entry that has removed this node, according to a member that has rejected its pre-vote.
+    pub(crate) fn reported_removal(&self) -> Option<LogId> {
+        self.state.removed
+    }
+}

@@ -1,0 +1,37 @@
+//! The starts, repairs and destructions that a host has not finished. This file decides nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::id::GroupId;
+use crate::node::requests::request::ReplicaKey;
+use crate::time::Timestamp;
+
+#[derive(Debug, Default)]
+pub(super) struct Agenda {
+    pub(super) tasks: BTreeSet<(Timestamp, Task)>,
+    /// The number of stored replicas whose first start has not ended.
+    pub(super) first_starts: usize,
+    /// The time at which the host makes its links without them.
+    pub(super) opens_at: Timestamp,
+    /// The groups that a caller wants destroyed, while the host tries that through their logs.
+    pub(super) destroying: BTreeSet<GroupId>,
+    /// As [`HostStore::may_repair`](crate::store::HostStore::may_repair).
+    pub(super) may_repair: bool,
+    /// The groups whose replica corruption has stopped since the host started.
+    pub(super) corrupt: BTreeMap<GroupId, Corrupt>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Task {
+    /// Repeat a start that has failed.
+    Start(ReplicaKey),
+    /// Ask the group's leader again.
+    Destroy { group: GroupId, attempt: u32 },
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Corrupt {
+    /// The replica that waits for its repair. A restart gives it a different key.
+    pub(super) waiting: Option<ReplicaKey>,
+    pub(super) repairs: u8,
+}

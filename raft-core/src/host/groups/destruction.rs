@@ -1,0 +1,221 @@
+//! Destroys a group: through its log if it has a quorum, and otherwise on the word of one member (rule 202).
+//!
+//! Either way each host keeps a tombstone, with which it answers the members that have not heard of the destruction.
+
+use tokio::sync::oneshot;
+
+use super::agenda::Task;
+use super::deletion::{Evidence, decide};
+use super::driver::Driver;
+use super::slots::{Hosted, Stage};
+use super::state::Groups;
+use crate::change::MembershipChange;
+use crate::consensus::RoleName;
+use crate::host::catalog::{Cause, Origin, Tombstone};
+use crate::host::error::GroupError;
+use crate::host::link::notice::Notice;
+use crate::host::status::HostEvent;
+use crate::id::{FoundingId, GroupId, NodeId, RecoveryEpoch};
+
+/// The number of times that the leader is asked. The pauses double from an eighth of an election timeout, and add up to 16.
+const ATTEMPTS_MAX: u32 = 7;
+/// The number of those while no quorum is reachable. The host may just have started, and have no links yet.
+const UNREACHABLE_ATTEMPTS_MAX: u32 = 3;
+
+impl<D: Driver> Groups<D> {
+    /// Begins to delete a group on all its members.
+    ///
+    /// # Errors
+    /// If the host has no replica of it, was removed from it, or cannot know its bootstrap id.
+    pub fn destroy(&mut self, group: GroupId) -> Result<(), GroupError> {
+        let key = self.slots.key_of(group).ok_or(GroupError::Unknown(group))?;
+        let slot = self.slots.get(key).ok_or(GroupError::Unknown(group))?;
+        if slot
+            .tombstone
+            .as_ref()
+            .is_some_and(|it| matches!(it.cause, Cause::Removed(_)))
+        {
+            return Err(GroupError::NotAMember(group));
+        }
+        let decision = self
+            .facts_of(key)
+            .and_then(|it| decide(&it, &Evidence::DestroyRequest));
+        if decision.is_none() && slot.tombstone.is_none() && matches!(slot.stage, Stage::Stopped(_))
+        {
+            return Err(GroupError::NotDestroyed(group));
+        }
+        if self.agenda.destroying.insert(group) {
+            let task = Task::Destroy { group, attempt: 0 };
+            self.agenda.tasks.insert((self.now, task));
+        }
+        Ok(())
+    }
+
+    pub(super) fn try_destruction(&mut self, group: GroupId, attempt: u32) {
+        if !self.agenda.destroying.contains(&group) {
+            return;
+        }
+        let Some(slot) = self.slots.key_of(group).and_then(|key| self.slots.get(key)) else {
+            // The replica was new, and its state machine has not opened.
+            return self.fail_destruction(group, GroupError::Unknown(group));
+        };
+        let key = slot.key;
+        let condemned = slot.tombstone.as_deref().map(|it| (*it, slot.disposal));
+        let may_use_log = match slot.stage {
+            _ if attempt >= ATTEMPTS_MAX || condemned.is_some() => false,
+            Stage::Running(_) => {
+                self.visit(key, |groups, hosted| groups.ask_leader(hosted, attempt)) == Some(true)
+            }
+            Stage::Starting(_) => slot.is_stored,
+            _ => slot.restarts,
+        };
+        if may_use_log {
+            let pause = self.settings.config.election_timeout / 8 * 2_u32.pow(attempt);
+            let task = Task::Destroy {
+                group,
+                attempt: attempt + 1,
+            };
+            self.agenda.tasks.insert((self.now + pause, task));
+        } else if let Some((tombstone, disposal)) = condemned.filter(|(it, _)| it.is_destruction())
+        {
+            // The caller repeats a deletion that has failed.
+            self.agenda.destroying.remove(&group);
+            self.delete(key, tombstone, disposal);
+        } else if !self.delete_on(key, &Evidence::DestroyRequest) {
+            self.fail_destruction(group, GroupError::NotDestroyed(group));
+        }
+    }
+
+    /// Answers the callers that wait for the destruction of a group, if there are any.
+    pub(super) fn fail_destruction(&mut self, group: GroupId, error: GroupError) {
+        if self.agenda.destroying.remove(&group) {
+            self.driver.publish(HostEvent::Failed { group, error });
+        }
+    }
+
+    /// Asks the leader to append the destruction. Returns whether that is worth waiting for.
+    fn ask_leader(&mut self, hosted: &mut Hosted<D::Workers>, attempt: u32) -> bool {
+        let raft = hosted.replica.raft();
+        let may_commit = raft.reaches_quorum() || attempt < UNREACHABLE_ATTEMPTS_MAX;
+        match raft.leadership().leader {
+            Some(leader) if leader == self.id() => {
+                request_change(hosted, MembershipChange::destroy())
+            }
+            Some(leader) if self.is_lone_node(leader) || self.is_of_first_revision(leader) => {
+                return false;
+            }
+            Some(leader) => {
+                let request = Notice::Destroy {
+                    founding: hosted.founding(),
+                    epoch: hosted.epoch,
+                };
+                self.notify(leader, hosted.group, request);
+            }
+            None if hosted.founding().is_none() => return false,
+            None => {
+                hosted.pace.has_caller = true;
+                self.ask_members(hosted);
+            }
+        }
+        may_commit
+    }
+
+    /// `from` asks this replica, which it takes for the leader, to destroy the group.
+    pub(super) fn on_destroy(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        founding: Option<FoundingId>,
+        epoch: RecoveryEpoch,
+    ) {
+        let Some(hosted) = self.slots.running(group) else {
+            return self.say_unknown(from, group);
+        };
+        let is_same_group =
+            founding.is_some() && founding == hosted.founding() && epoch == hosted.epoch;
+        if is_same_group && hosted.replica.raft().membership_in_force().1.contains(from) {
+            self.visit(hosted.key, |_, hosted| {
+                request_change(hosted, MembershipChange::destroy())
+            });
+        }
+    }
+
+    /// At the end of a turn: deletes the replica if its own log has the destruction.
+    pub(super) fn review_destruction(&mut self, hosted: &mut Hosted<D::Workers>) {
+        let raft = hosted.replica.raft();
+        let Some(at) = raft.committed_destruction() else {
+            return;
+        };
+        let leadership = raft.leadership();
+        let leads = leadership.role == RoleName::Leader;
+        let evidence = Evidence::LoggedDestruction {
+            at,
+            is_own: leads && leadership.term == at.term,
+        };
+        if !self.delete_running_on(hosted, &evidence) && leads {
+            // The operator has brought the group back since this entry was appended.
+            request_change(hosted, MembershipChange::revive());
+        }
+    }
+
+    /// The tombstone of the group, if it was destroyed.
+    pub(super) fn destruction(&self, group: GroupId) -> Option<Tombstone> {
+        let tombstone = match self.slots.key_of(group) {
+            Some(key) => self.slots.get(key)?.tombstone.as_deref()?,
+            None => self.tombstones.get(&group)?,
+        };
+        tombstone.is_destruction().then_some(*tombstone)
+    }
+
+    /// The notice that tells `peer` of the group's destruction. `invitation` is the peer's membership, if it has sent that.
+    pub(super) fn destruction_notice(
+        &self,
+        peer: NodeId,
+        group: GroupId,
+        invitation: Option<&Origin>,
+    ) -> Option<Notice> {
+        let tombstone = self.destruction(group)?;
+        if !self.is_of_first_revision(peer) {
+            return Some(Notice::Tombstone(tombstone));
+        }
+        // Such a host erases its replica without a check, so this one makes the check.
+        let applies = match invitation {
+            _ if tombstone.founding.is_none() => true,
+            Some(origin) => {
+                origin.founding().is_none() || tombstone.reaches_origin(self.id(), origin)
+            }
+            None => matches!(tombstone.cause, Cause::DestroyedInLog { .. }),
+        };
+        applies.then_some(Notice::Destroyed(tombstone.founding, tombstone.epoch))
+    }
+
+    pub(super) fn on_tombstone(&mut self, from: NodeId, group: GroupId, tombstone: Tombstone) {
+        let Some(slot) = self.slots.key_of(group).and_then(|key| self.slots.get(key)) else {
+            return;
+        };
+        // A replica that is starting hears it again when it knows its own log.
+        let is_starting = slot.is_stored && matches!(slot.stage, Stage::Starting(_));
+        let is_known = slot
+            .tombstone
+            .as_ref()
+            .is_some_and(|it| !tombstone.supersedes(it));
+        if !is_starting
+            && !is_known
+            && !self.delete_on(
+                slot.key,
+                &Evidence::Tombstone {
+                    holder: from,
+                    tombstone,
+                },
+            )
+        {
+            self.on_unknown(from, group);
+        }
+    }
+}
+
+/// Nobody waits for the answer: a request that is rejected is repeated.
+fn request_change<W>(hosted: &mut Hosted<W>, change: MembershipChange) {
+    let (reply, _) = oneshot::channel();
+    hosted.replica.change_membership(change, reply);
+}

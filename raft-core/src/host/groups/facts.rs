@@ -1,0 +1,123 @@
+//! Gathers the facts about a replica for [`decide`], and acts on its decision. Every deletion begins here.
+
+use std::sync::Arc;
+
+use super::deletion::{Contents, Deletion, Evidence, ReplicaFacts, decide};
+use super::driver::Driver;
+use super::slots::Hosted;
+use super::state::Groups;
+use crate::host::catalog::{Cause, Origin};
+use crate::host::error::GroupError;
+use crate::id::GroupId;
+use crate::node::requests::request::ReplicaKey;
+
+impl<D: Driver> Groups<D> {
+    /// Begins to delete this host's replica, as if its disk were lost.
+    ///
+    /// # Errors
+    /// If the host has no replica of the group.
+    pub fn discard(&mut self, group: GroupId) -> Result<(), GroupError> {
+        let key = self.slots.key_of(group).ok_or(GroupError::Unknown(group))?;
+        self.delete_on(key, &Evidence::DiscardRequest);
+        Ok(())
+    }
+
+    /// Deletes a replica if the evidence allows it. Returns whether it does.
+    pub(super) fn delete_on(&mut self, key: ReplicaKey, evidence: &Evidence) -> bool {
+        let deletion = self
+            .facts_of(key)
+            .and_then(|it| self.conclude(key, &it, evidence));
+        if let Some(deletion) = deletion {
+            self.delete(key, deletion.tombstone, deletion.disposal);
+        }
+        deletion.is_some()
+    }
+
+    /// As [`Self::delete_on`], for the replica that handles an input.
+    pub(super) fn delete_running_on(
+        &mut self,
+        hosted: &mut Hosted<D::Workers>,
+        evidence: &Evidence,
+    ) -> bool {
+        let deletion = self.conclude(hosted.key, &self.facts(hosted), evidence);
+        if let Some(deletion) = deletion {
+            self.delete_running(hosted, deletion.tombstone, deletion.disposal);
+        }
+        deletion.is_some()
+    }
+
+    /// Decides, and makes sure that no caller takes a different deletion for the destruction that it waits for.
+    fn conclude(
+        &mut self,
+        key: ReplicaKey,
+        facts: &ReplicaFacts,
+        evidence: &Evidence,
+    ) -> Option<Deletion> {
+        let deletion = decide(facts, evidence)?;
+        let group = self.slots.get(key)?.info.id;
+        match deletion.tombstone.cause {
+            Cause::Removed(_) => self.fail_destruction(group, GroupError::NotAMember(group)),
+            Cause::Discarded => self.fail_destruction(group, GroupError::Deleted(group)),
+            Cause::Destroyed | Cause::DestroyedInLog { .. } | Cause::DestroyedBy { .. } => {
+                self.agenda.destroying.remove(&group);
+            }
+        }
+        Some(deletion)
+    }
+
+    /// The facts about a replica in any stage.
+    pub(super) fn facts_of(&self, key: ReplicaKey) -> Option<ReplicaFacts> {
+        let slot = self.slots.get(key)?;
+        if let Some(hosted) = slot.hosted() {
+            return Some(self.facts(hosted));
+        }
+        if let Some(facts) = &slot.facts {
+            return Some(ReplicaFacts::clone(facts));
+        }
+        let origin = self.origin_of(key);
+        let tombstone = slot.tombstone.as_deref();
+        Some(ReplicaFacts {
+            node: self.id(),
+            founding: tombstone.map_or(origin.founding(), |it| it.founding),
+            epoch: tombstone.map_or(origin.epoch, |it| it.epoch),
+            is_revived: origin.is_revived,
+            membership_at: origin.since,
+            membership: origin.membership.map(Arc::new),
+            leader: None,
+            contents: match slot.is_stored {
+                true => Contents::Unread,
+                false => Contents::Nothing,
+            },
+        })
+    }
+
+    /// The facts about a running replica.
+    pub(super) fn facts(&self, hosted: &Hosted<D::Workers>) -> ReplicaFacts {
+        let origin = self.origin_of(hosted.key);
+        let raft = hosted.replica.raft();
+        let (at, in_force) = raft.membership_in_force();
+        let membership = match at < origin.since || in_force.members().is_empty() {
+            true => origin.membership.map(Arc::new),
+            false => Some(raft.membership()),
+        };
+        ReplicaFacts {
+            node: self.id(),
+            founding: hosted.founding(),
+            epoch: hosted.epoch,
+            is_revived: origin.is_revived,
+            membership_at: at.max(origin.since),
+            membership,
+            leader: raft.leadership().leader,
+            contents: match raft.has_no_data() && !raft.has_lost_its_log() {
+                true => Contents::Nothing,
+                false => Contents::Log(raft.history()),
+            },
+        }
+    }
+
+    pub(super) fn origin_of(&self, key: ReplicaKey) -> Origin {
+        let slot = self.slots.get(key);
+        slot.and_then(|it| Origin::decode(&it.origin))
+            .unwrap_or_default()
+    }
+}

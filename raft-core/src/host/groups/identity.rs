@@ -1,0 +1,316 @@
+//! Makes sure that the replicas which work together belong to one group, with one label (rule 203).
+//!
+//! Every message carries its sender's bootstrap id. A replica that does not know that id yet holds a member's messages back until
+//! the two have compared their labels and initial members. The first election needs every initial voter, so one bootstrap id
+//! never gets two labels. A follower also tells each leader its label, which finds the differences that are already stored.
+//!
+//! A lone node has no label, and a host of the first revision does not tell it. Only their bootstrap ids are compared.
+
+use bytes::Bytes;
+
+use super::deletion::Evidence;
+use super::driver::Driver;
+use super::slots::{Hosted, Match, Meeting, Stage};
+use super::state::{Groups, MEMBERS_MAX};
+use crate::host::catalog::{Entry, INITIAL, Origin};
+use crate::host::error::GroupError;
+use crate::host::link::notice::{Introduction, Notice};
+use crate::host::machines::GroupInfo;
+use crate::host::status::HostEvent;
+use crate::host::work::LogJob;
+use crate::id::{GroupId, NodeId, RecoveryEpoch, Term};
+use crate::message::Message;
+use crate::node::requests::request::ReplicaKey;
+
+/// The number of one member's messages that wait for the comparison. An election begins with two.
+const HELD_MAX: usize = 4;
+
+impl<D: Driver> Groups<D> {
+    /// Returns the message if the replica may have it now.
+    #[inline]
+    pub(super) fn screen(
+        &mut self,
+        hosted: &mut Hosted<D::Workers>,
+        epoch: RecoveryEpoch,
+        message: Message,
+    ) -> Option<Message> {
+        // A core that has a bootstrap id compares it by itself.
+        match hosted.meetings.is_empty() && hosted.replica.raft().founding().is_some() {
+            true => Some(message),
+            false => self.screen_stranger(hosted, epoch, message),
+        }
+    }
+
+    #[cold]
+    fn screen_stranger(
+        &mut self,
+        hosted: &mut Hosted<D::Workers>,
+        epoch: RecoveryEpoch,
+        message: Message,
+    ) -> Option<Message> {
+        let from = message.from;
+        let raft = hosted.replica.raft();
+        let known = hosted.meetings.iter().find(|it| it.peer == from);
+        let outcome = known.map_or(Match::Unknown, |it| it.outcome);
+        let is_identified = raft.founding().is_some()
+            || (hosted.founding.is_some() && hosted.founding == message.founding);
+        // An invitation with the bootstrap entry itself may be from a bootstrap that has failed.
+        let is_final = hosted.since.index > INITIAL.index.next() || raft.has_lost_its_log();
+        if !is_identified && hosted.founding.is_some() && is_final {
+            meeting(hosted, from)?.outcome = Match::Different;
+            return None;
+        }
+        let agrees = match outcome {
+            Match::Unknown => is_identified,
+            Match::Same(incarnation) => is_identified || incarnation == message.incarnation,
+            Match::Different => false,
+        };
+        if agrees || self.is_of_first_revision(from) {
+            return Some(message);
+        }
+        let held = &mut meeting(hosted, from)?.held;
+        if held.len() == HELD_MAX {
+            held.remove(0);
+        }
+        held.push((epoch, message));
+        if let Some(own) = self
+            .introduction(hosted)
+            .filter(|_| self.has_room_for_notices(from))
+        {
+            self.notify(from, hosted.group, Notice::Identify(Some(own)));
+        }
+        None
+    }
+
+    /// The group as this replica knows it.
+    pub(super) fn current_origin(&self, hosted: &Hosted<D::Workers>) -> Origin {
+        let facts = self.facts(hosted);
+        let slot = self.slots.get(hosted.key);
+        Origin {
+            label: slot.map(|it| it.info.label.to_string()).unwrap_or_default(),
+            epoch: facts.epoch,
+            since: facts.membership_at,
+            membership: facts.membership.as_deref().cloned(),
+            may_bootstrap_alone: false,
+            is_revived: facts.is_revived,
+        }
+    }
+
+    fn introduction(&self, hosted: &Hosted<D::Workers>) -> Option<Introduction> {
+        Some(Introduction {
+            incarnation: hosted.replica.raft().history().incarnation,
+            origin: self.current_origin(hosted).encode().ok()?,
+        })
+    }
+
+    /// The checksum of the label of this host's replica.
+    pub(super) fn label_checksum(&self, key: ReplicaKey) -> u32 {
+        let slot = self.slots.get(key);
+        slot.map_or(0, |it| crc32c::crc32c(it.info.label.as_bytes()))
+    }
+
+    pub(super) fn on_follows_as(&mut self, from: NodeId, group: GroupId, term: Term, label: u32) {
+        let hosted = self.slots.running(group);
+        let differing = hosted.filter(|it| self.label_checksum(it.key) != label);
+        match differing.map(|it| self.introduction(it)) {
+            None => self.on_follows(from, group, term),
+            Some(own) => {
+                self.notify(from, group, Notice::Identify(own));
+                self.notify(from, group, Notice::Ends(term));
+            }
+        }
+    }
+
+    pub(super) fn on_identify(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        theirs: Option<&Introduction>,
+    ) {
+        if let Some(own) = self
+            .slots
+            .running(group)
+            .and_then(|it| self.introduction(it))
+        {
+            self.notify(from, group, Notice::Identity(own));
+        }
+        if let Some(theirs) = theirs {
+            self.on_identity(from, group, theirs);
+        }
+    }
+
+    pub(super) fn on_identity(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        introduction: &Introduction,
+    ) {
+        let Some(key) = self.slots.key_of(group) else {
+            return;
+        };
+        let Some(theirs) = Origin::decode(&introduction.origin).filter(Origin::has_valid_label)
+        else {
+            return tracing::warn!(peer = %from, %group, "dropped an invalid notice from a host");
+        };
+        if self.learn_label(key, &theirs) {
+            return;
+        }
+        let released = self.visit(key, |groups, hosted| {
+            let own = groups.current_origin(hosted);
+            let meeting = meeting(hosted, from)?;
+            let held = std::mem::take(&mut meeting.held);
+            if own.agrees_with(&theirs) {
+                meeting.outcome = Match::Same(introduction.incarnation);
+                return Some(held);
+            }
+            let former = std::mem::replace(&mut meeting.outcome, Match::Different);
+            if !groups.give_way(hosted, &own, &theirs) && former != Match::Different {
+                tracing::warn!(
+                    %group,
+                    peer = %from,
+                    label = own.label,
+                    peer_label = theirs.label,
+                    "ignoring a replica that was created with a different label or different members"
+                );
+            }
+            None
+        });
+        for (epoch, message) in released.flatten().into_iter().flatten() {
+            if message.incarnation == introduction.incarnation {
+                self.on_envelope(epoch, message);
+            }
+        }
+    }
+
+    /// Of two creations of one id, every host lets the same one win. Returns whether this replica has lost.
+    fn give_way(&mut self, hosted: &mut Hosted<D::Workers>, own: &Origin, theirs: &Origin) -> bool {
+        // A vote may have elected a leader already.
+        let has_voted = hosted.replica.raft().leadership().term > INITIAL.term;
+        let gives_way = !has_voted
+            && theirs.names(self.id())
+            && theirs.precedes(own)
+            && self.delete_running_on(hosted, &Evidence::RivalCreation);
+        if gives_way && std::mem::take(&mut hosted.pace.is_founder) {
+            let group = hosted.group;
+            let error = GroupError::Exists(group);
+            self.driver.publish(HostEvent::Failed { group, error });
+        }
+        gives_way
+    }
+
+    /// At the end of a turn: stores the bootstrap id in the catalog once it is final. That ends the right to bootstrap, even if
+    /// the replica's data is lost later (rule 204).
+    pub(super) fn review_identity(&mut self, hosted: &mut Hosted<D::Workers>) {
+        let raft = hosted.replica.raft();
+        let Some(founding) = raft.founding() else {
+            return;
+        };
+        if !hosted.meetings.is_empty() {
+            hosted
+                .meetings
+                .retain(|it| it.outcome == Match::Different || !it.held.is_empty());
+            hosted.meetings.shrink_to_fit();
+        }
+        if hosted.founding == Some(founding)
+            || !raft.has_final_membership()
+            || raft.membership_in_force().0 < hosted.since
+        {
+            return;
+        }
+        hosted.founding = Some(founding);
+        if self.origin_of(hosted.key).knows_label() {
+            self.store_origin(hosted.key, &self.current_origin(hosted));
+        }
+    }
+
+    /// Restarts a replica without data in the later recovery epoch that it has heard of, as the service does for a lone node.
+    pub(super) fn join_later_epoch(
+        &mut self,
+        hosted: &mut Hosted<D::Workers>,
+        epoch: RecoveryEpoch,
+    ) {
+        if !hosted.replica.raft().has_no_data() {
+            return;
+        }
+        let origin = self.origin_of(hosted.key);
+        if origin.epoch < epoch {
+            self.store_origin(hosted.key, &Origin { epoch, ..origin });
+            if let Some(slot) = self.slots.get_mut(hosted.key) {
+                slot.restarts = true;
+            }
+            hosted.replica.shut_down();
+        }
+    }
+
+    /// Lists a group whose record is lost. The label chooses the state machine, so the replica cannot start without it.
+    pub(super) fn await_label(&mut self, group: GroupId) {
+        let error = GroupError::LabelLost(group);
+        tracing::warn!(%error, "a replica did not start");
+        let slot = self.slots.insert(GroupInfo::new(group, ""), Bytes::new());
+        slot.is_stored = true;
+        let key = slot.key;
+        self.slots
+            .set_stage(key, Stage::Stopped(Box::new((error.to_string(), None))));
+    }
+
+    /// Restarts a replica with the label of a member, if its own is lost or was never known. Returns whether it did.
+    pub(super) fn learn_label(&mut self, key: ReplicaKey, theirs: &Origin) -> bool {
+        let Some(slot) = self.slots.get(key).filter(|_| theirs.founding().is_some()) else {
+            return false;
+        };
+        let own = self.origin_of(key);
+        let is_same_group =
+            |it: &Hosted<_>| it.founding() == theirs.founding() || it.replica.raft().has_no_data();
+        let origin = if slot.has_lost_record() && theirs.names(self.id()) {
+            theirs.clone()
+        } else if !own.knows_label()
+            && !theirs.label.is_empty()
+            && slot.hosted().is_some_and(is_same_group)
+        {
+            Origin {
+                label: theirs.label.clone(),
+                ..own
+            }
+        } else {
+            return false;
+        };
+        self.restart_with(key, &origin);
+        true
+    }
+
+    pub(super) fn restart_with(&mut self, key: ReplicaKey, origin: &Origin) {
+        self.store_origin(key, origin);
+        if let Some(group) = self.slots.get(key).map(|slot| slot.info.id) {
+            // Fails if the replica is being deleted.
+            let _ = self.restart(group);
+        }
+    }
+
+    fn store_origin(&mut self, key: ReplicaKey, origin: &Origin) {
+        let Some(slot) = self.slots.get_mut(key).filter(|it| it.tombstone.is_none()) else {
+            return;
+        };
+        let group = slot.info.id;
+        match origin.encode() {
+            Ok(encoded) => slot.origin = encoded,
+            Err(error) => return tracing::error!(%group, %error, "failed to update the catalog"),
+        }
+        slot.info = GroupInfo::new(group, &origin.label);
+        slot.is_founder = false;
+        let record = Entry::Replica(slot.origin.clone()).encode(group, self.settings.identity);
+        self.driver.log(LogJob::Update(group, record));
+    }
+}
+
+/// The meeting with `peer`, which is begun if there is none. `None` if there are too many.
+fn meeting<W>(hosted: &mut Hosted<W>, peer: NodeId) -> Option<&mut Meeting> {
+    let meetings = &mut hosted.meetings;
+    if meetings.len() < MEMBERS_MAX && meetings.iter().all(|it| it.peer != peer) {
+        meetings.push(Meeting {
+            peer,
+            outcome: Match::Unknown,
+            held: Vec::new(),
+        });
+    }
+    meetings.iter_mut().find(|it| it.peer == peer)
+}

@@ -1,0 +1,162 @@
+//! Starts the stored replicas when the host starts, and repeats the starts that fail.
+//!
+//! The host makes its links only afterwards, or the other hosts would keep sending to replicas that cannot answer. But it waits
+//! only while the starts make quick progress, so that a slow state machine delays no other group.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::agenda::Task;
+use super::driver::Driver;
+use super::slots::Stage;
+use super::state::Groups;
+use crate::host::catalog::{Catalog, Entry, Origin};
+use crate::host::machines::GroupInfo;
+use crate::node::StartError;
+use crate::node::requests::request::ReplicaKey;
+use crate::store::StoreError;
+use crate::time::Timestamp;
+
+/// The host makes its links if no start has progressed for this many election timeouts.
+const STALL_TIMEOUTS: u32 = 10;
+/// Each step of a start lets the host wait this much longer.
+const STEP_ALLOWANCE: Duration = Duration::from_millis(10);
+/// The longest pause before a failed start is repeated. The first one is an election timeout.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+impl<D: Driver> Groups<D> {
+    /// Begins to start the stored replicas, and to repeat the deletions that a crash has interrupted.
+    pub fn open(&mut self, catalog: Catalog) {
+        self.agenda.may_repair = catalog.may_repair;
+        for (group, entry) in catalog.entries {
+            match entry {
+                Entry::Replica(origin) => {
+                    let label = Origin::decode(&origin).unwrap_or_default().label;
+                    let slot = self.slots.insert(GroupInfo::new(group, &label), origin);
+                    slot.is_stored = true;
+                    slot.is_awaited = true;
+                    let key = slot.key;
+                    self.agenda.first_starts += 1;
+                    self.start(key);
+                }
+                Entry::Deleting { label, tombstone } => {
+                    let slot = self
+                        .slots
+                        .insert(GroupInfo::new(group, &label), Bytes::new());
+                    slot.is_stored = true;
+                    slot.tombstone = Some(Box::new(tombstone));
+                    let key = slot.key;
+                    self.begin_erasure(key);
+                }
+                Entry::Deleted(tombstone) => drop(self.tombstones.insert(group, tombstone)),
+            }
+        }
+        for group in catalog.lost {
+            self.await_label(group);
+        }
+        self.opening = self.agenda.first_starts;
+        self.agenda.opens_at = self.latest_opening();
+    }
+
+    /// Whether the host still starts its stored replicas.
+    pub fn is_opening(&self) -> bool {
+        self.agenda.first_starts > 0
+    }
+
+    /// Whether the replicas that have started take part in their groups. Slow ones may still be starting.
+    pub(in crate::host) fn is_serving(&self) -> bool {
+        self.opening == 0
+    }
+
+    fn latest_opening(&self) -> Timestamp {
+        self.now + STALL_TIMEOUTS * self.settings.config.election_timeout
+    }
+
+    /// A step of some replica's start is done.
+    pub(super) fn note_start_step(&mut self) {
+        let later = self.agenda.opens_at + STEP_ALLOWANCE;
+        self.agenda.opens_at = later.min(self.latest_opening());
+    }
+
+    /// A replica runs, or has failed to start.
+    pub(super) fn end_start(&mut self, key: ReplicaKey) {
+        let slot = self.slots.get_mut(key);
+        if !slot.is_some_and(|slot| std::mem::take(&mut slot.is_awaited)) {
+            return;
+        }
+        self.agenda.first_starts -= 1;
+        self.note_start_step();
+        match self.opening {
+            0 => {} // The host has not waited for this one.
+            1 => self.begin_serving(),
+            _ => self.opening -= 1,
+        }
+    }
+
+    fn begin_serving(&mut self) {
+        self.opening = 0;
+        self.next_heartbeat = self.now;
+        self.announce();
+    }
+
+    /// Plans the next start of a stored replica, with exponential backoff, if the error may pass.
+    pub(super) fn plan_retry(&mut self, key: ReplicaKey, error: &StartError) {
+        let Some(slot) = self.slots.get_mut(key).filter(|_| may_pass(error)) else {
+            return;
+        };
+        let factor = 2_u32.saturating_pow(slot.failed_starts.into());
+        slot.failed_starts = slot.failed_starts.saturating_add(1);
+        let pause = self.settings.config.election_timeout.saturating_mul(factor);
+        let at = self.now + pause.min(RETRY_PAUSE_MAX);
+        self.agenda.tasks.insert((at, Task::Start(key)));
+    }
+
+    /// Does a slice of the tasks that are due.
+    pub(super) fn wake_agenda(&mut self) {
+        if self.opening > 0 && self.agenda.opens_at <= self.now {
+            tracing::warn!(
+                replicas = self.opening,
+                "some replicas are slow to start; the other groups are served meanwhile"
+            );
+            self.begin_serving();
+        }
+        for _ in 0..self.settings.slice {
+            let Some(&(_, task)) = self.agenda.tasks.first().filter(|(at, _)| *at <= self.now)
+            else {
+                break;
+            };
+            self.agenda.tasks.pop_first();
+            match task {
+                Task::Start(key) => self.retry_start(key),
+                Task::Destroy { group, attempt } => self.try_destruction(group, attempt),
+            }
+        }
+    }
+
+    pub(super) fn agenda_deadline(&self) -> Option<Timestamp> {
+        let task = self.agenda.tasks.first().map(|(at, _)| *at);
+        let opening = (self.opening > 0).then_some(self.agenda.opens_at);
+        task.into_iter().chain(opening).min()
+    }
+
+    fn retry_start(&mut self, key: ReplicaKey) {
+        if let Some(slot) = self.slots.get(key)
+            && matches!(slot.stage, Stage::Stopped(_))
+        {
+            // Fails if the replica is being deleted.
+            let _ = self.restart(slot.info.id);
+        }
+    }
+}
+
+/// Whether the same start may succeed later. Corrupt or foreign data stays as it is.
+fn may_pass(error: &StartError) -> bool {
+    match error {
+        StartError::MachineNotOpened(_)
+        | StartError::StateMachine(_)
+        | StartError::Store(StoreError::Io { .. }) => true,
+        StartError::Restore { reason, .. } => !reason.is_damage(),
+        _ => false,
+    }
+}

@@ -1,0 +1,118 @@
+//! Finds out that this host is no longer a member of a group: from the replica's own log, or by asking the members.
+//!
+//! A member's word is not enough, because its host may have returned on an old disk and made a history of its own. So the
+//! question names entries of the replica's log, and the member compares them with its own (rule 198).
+
+use super::deletion::{Evidence, RemovalSource};
+use super::driver::Driver;
+use super::slots::Hosted;
+use super::state::Groups;
+use crate::host::link::notice::{Notice, Removal};
+use crate::id::{ChainLink, GroupId, LogIndex, NodeId};
+
+impl<D: Driver> Groups<D> {
+    /// Asks the members whether this replica is still one of them.
+    pub(super) fn ask_members(&mut self, hosted: &Hosted<D::Workers>) {
+        for tie in &hosted.ties {
+            self.ask_member(hosted, tie.peer);
+        }
+    }
+
+    pub(super) fn ask_member(&mut self, hosted: &Hosted<D::Workers>, peer: NodeId) {
+        let history = hosted.replica.raft().history();
+        let question = match self.is_of_first_revision(peer) {
+            true => Notice::Ask,
+            false => Notice::AskAfter {
+                committed: history.committed,
+                last: history.last,
+            },
+        };
+        self.notify(peer, hosted.group, question);
+    }
+
+    pub(super) fn on_ask_after(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        committed: ChainLink,
+        last: ChainLink,
+    ) {
+        let removal = self.slots.running(group).and_then(|hosted| {
+            let raft = hosted.replica.raft();
+            let as_of = raft.absent_as_of(from)?;
+            let may_continue = raft.holds(committed) != Some(false);
+            may_continue.then(|| Notice::RemovedAfter {
+                removal: Removal {
+                    founding: hosted.founding(),
+                    epoch: hosted.epoch,
+                    as_of,
+                },
+                membership: raft.history().committed_membership,
+                holds: (raft.holds(last) == Some(true)).then_some(last),
+            })
+        });
+        self.answer_question(from, group, removal);
+    }
+
+    /// Answers a host of the first revision, which erases its replica unless it knows a later membership than the answer
+    /// names. So the answer names the membership's own entry: on an old disk that is an old one.
+    pub(super) fn on_ask(&mut self, from: NodeId, group: GroupId) {
+        let removal = self.slots.running(group).and_then(|hosted| {
+            Some(Notice::Removed(Removal {
+                founding: hosted.founding(),
+                epoch: hosted.epoch,
+                as_of: hosted.replica.raft().removal_of(from)?,
+            }))
+        });
+        self.answer_question(from, group, removal);
+    }
+
+    fn answer_question(&mut self, peer: NodeId, group: GroupId, removal: Option<Notice>) {
+        if let Some(notice) = removal.or_else(|| self.destruction_notice(peer, group, None)) {
+            self.notify(peer, group, notice);
+        }
+    }
+
+    /// A host of the first revision does not name the entry of its membership. A voter learns that from its pre-votes.
+    pub(super) fn on_removed(&mut self, group: GroupId, removal: Removal) {
+        let Some(raft) = self.slots.running(group).map(|it| it.replica.raft()) else {
+            return;
+        };
+        let membership = match raft.membership_in_force().1.is_voter(self.id()) {
+            true => raft.reported_removal(),
+            false => Some(removal.as_of),
+        };
+        if let Some(membership) = membership {
+            self.on_removed_after(group, removal, membership.index, None);
+        }
+    }
+
+    pub(super) fn on_removed_after(
+        &mut self,
+        group: GroupId,
+        removal: Removal,
+        membership: LogIndex,
+        holds: Option<ChainLink>,
+    ) {
+        if let Some(key) = self.slots.running(group).map(|it| it.key) {
+            let source = RemovalSource::Member { membership, holds };
+            self.delete_on(key, &Evidence::Removal(removal, source));
+        }
+    }
+
+    /// At the end of a turn: deletes the replica if its own log has its removal. It first answers its callers.
+    pub(super) fn review_removal(&mut self, hosted: &mut Hosted<D::Workers>) {
+        let raft = hosted.replica.raft();
+        if !hosted.is_member
+            && let Some(as_of) = raft.absent_as_of(self.id())
+            && hosted.replica.applied() >= as_of.index
+        {
+            let removal = Removal {
+                founding: raft.founding(),
+                epoch: hosted.epoch,
+                as_of,
+            };
+            self.delete_running_on(hosted, &Evidence::Removal(removal, RemovalSource::OwnLog));
+        }
+    }
+}
