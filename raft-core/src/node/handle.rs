@@ -155,6 +155,9 @@ impl Node {
     /// whenever the node has done something. It may miss a state that lasts only for a moment. For role, term and leader,
     /// [`Node::watch`] is cheaper.
     ///
+    /// While the node is idle, the condition is checked at intervals that double from one heartbeat interval up to ten
+    /// election timeouts. So it may also depend on the time.
+    ///
     /// # Errors
     /// The reason why the node stopped, if the node stops before.
     #[doc(alias = "wait")]
@@ -162,20 +165,39 @@ impl Node {
         &self,
         mut condition: impl FnMut(&Status) -> bool,
     ) -> Result<Status, StopReason> {
+        const IDLE_TIMEOUTS_MAX: u32 = 10;
+        let config = self.shared.config();
+        let mut within = config.heartbeat_interval;
         let mut steps = 0;
         loop {
-            let status = self.status_after(steps).await?;
+            let status = self.status_within(steps, within).await?;
             if condition(&status) {
                 return Ok(*status);
             }
+            within = match status.counters.steps > steps {
+                true => config.heartbeat_interval,
+                false => (2 * within).min(IDLE_TIMEOUTS_MAX * config.election_timeout),
+            };
             steps = status.counters.steps;
         }
     }
 
-    /// The status, as soon as the core has made more than this number of steps. It makes the first when it starts.
+    /// As [`Node::status_within`] an election timeout.
     pub(crate) async fn status_after(&self, steps: u64) -> Result<Box<Status>, StopReason> {
+        let within = self.shared.config().election_timeout;
+        self.status_within(steps, within).await
+    }
+
+    /// The status, as soon as the core has made more than this number of steps, or `within` has passed. The core makes its
+    /// first step when it starts.
+    pub(super) async fn status_within(
+        &self,
+        steps: u64,
+        within: Duration,
+    ) -> Result<Box<Status>, StopReason> {
         let (reply, answer) = oneshot::channel();
-        self.ask(Request::StatusAfter(steps, reply), answer).await
+        self.ask(Request::StatusAfter(steps, within, reply), answer)
+            .await
     }
 
     /// The time since this node last got a heartbeat or entries from a leader. `None` on a leader, and until a leader is

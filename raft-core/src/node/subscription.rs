@@ -238,6 +238,14 @@ impl Cursor {
     }
 }
 
+impl Drop for Cursor {
+    /// Lets the node do the removals that have waited for this subscription.
+    fn drop(&mut self) {
+        self.hold.give_up();
+        self.node.send(Request::CallerLeft);
+    }
+}
+
 impl<T> Question<T> {
     /// Sends the request unless it is open, and waits for its answer.
     async fn ask(

@@ -1,13 +1,17 @@
-//! Input that the replica has taken, and that the core gets later in the same turn.
+//! Input that the replica has taken, and that it handles later.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+use tokio::sync::oneshot;
 
 use crate::consensus::Conditions;
 use crate::entry::Proposal;
 use crate::id::LogIndex;
 use crate::message::ReadId;
+use crate::node::status::Status;
 use crate::node::workers::jobs::{Frozen, Replaced};
+use crate::time::Timestamp;
 
 /// Proposals for one step.
 #[derive(Default)]
@@ -24,6 +28,14 @@ pub(super) struct Reads {
     pub(super) timed: BTreeMap<Duration, Vec<ReadId>>,
     pub(super) bounded: BTreeMap<Duration, Vec<ReadId>>,
     pub(super) known: BTreeMap<LogIndex, Vec<ReadId>>,
+}
+
+/// A caller that wants the status after more than a number of steps.
+pub(super) struct StatusWaiter {
+    pub(super) steps: u64,
+    /// The caller gets the status then in any case, because an idle replica of a host makes no steps.
+    pub(super) deadline: Timestamp,
+    pub(super) reply: oneshot::Sender<Box<Status>>,
 }
 
 /// A part of an input that waits until the core has made the steps of the parts before it.

@@ -48,7 +48,7 @@ use std::sync::atomic::Ordering;
 
 use tokio::sync::oneshot;
 
-use self::deferred::{FollowUp, Proposals, Reads};
+use self::deferred::{FollowUp, Proposals, Reads, StatusWaiter};
 use self::output::Output;
 use self::peers::{Peers, peers_of};
 use self::published::{DELEGATED, Published, ReadView};
@@ -62,7 +62,7 @@ use super::requests::pending_snapshots::Snapshotting;
 use super::requests::retention::Retention;
 use super::requests::waiting_parts::WaitingParts;
 use super::results::ReadPoint;
-use super::status::{Counters, Status};
+use super::status::Counters;
 use super::watched::Watched;
 use super::workers::log_reader::LogRead;
 use crate::consensus::{
@@ -105,8 +105,7 @@ pub struct Replica {
     retention: Retention,
     /// The reads of subscriptions that wait for an entry to be applied.
     log_reads: Vec<LogRead>,
-    /// The callers that want the status after more than a number of steps.
-    status_waiters: Vec<(u64, oneshot::Sender<Box<Status>>)>,
+    status_waiters: Vec<StatusWaiter>,
     /// The caller that waits until the initial membership is durable.
     bootstrapping: Option<oneshot::Sender<Result<(), FoundError>>>,
     peers: Peers,
@@ -216,7 +215,11 @@ impl Replica {
 
     /// The time at which the next caller stops waiting.
     pub fn callers_deadline(&self) -> Option<Timestamp> {
-        let deadlines = [self.pending.deadline(), self.restoring.deadline()];
+        let deadlines = [
+            self.pending.deadline(),
+            self.restoring.deadline(),
+            self.status_waiters.iter().map(|it| it.deadline).min(),
+        ];
         deadlines.into_iter().flatten().min()
     }
 
@@ -290,7 +293,6 @@ impl Replica {
         self.latency
             .committed(self.raft.term_and_commit().1, self.now);
         self.pending.expire(self.now);
-        self.restoring.expire(self.now);
         self.answer_status_waiters();
     }
 

@@ -1,9 +1,11 @@
 //! Turns the requests of callers into events of the core.
 
+use std::time::Duration;
+
 use tokio::sync::oneshot;
 
 use super::Replica;
-use super::deferred::{FollowUp, Proposals};
+use super::deferred::{FollowUp, Proposals, StatusWaiter};
 use super::output::Output;
 use crate::change::MembershipChange;
 use crate::config::Config;
@@ -95,7 +97,7 @@ impl Replica {
     /// Proposes the next part of a backup that is being restored, if there is one and there is room for it.
     /// Returns whether it did.
     pub(super) fn propose_part(&mut self) -> bool {
-        let Some(part) = self.restoring.take_next(&self.raft) else {
+        let Some(part) = self.restoring.take_next(&self.raft, self.now) else {
             return false;
         };
         let adds_state = matches!(
@@ -115,10 +117,20 @@ impl Replica {
         true
     }
 
-    /// Answers at the end of the first turn by which the core has made more than this number of steps. So the status
-    /// shows all earlier proposals, on which a barrier relies.
-    pub(crate) fn status_after(&mut self, steps: u64, reply: oneshot::Sender<Box<Status>>) {
-        self.status_waiters.push((steps, reply));
+    /// Answers at the end of the first turn by which the core has made more than this number of steps, or when
+    /// `within` has passed. So the status shows all earlier proposals, on which a barrier relies.
+    pub(crate) fn status_after(
+        &mut self,
+        steps: u64,
+        within: Duration,
+        reply: oneshot::Sender<Box<Status>>,
+    ) {
+        let deadline = self.now + within;
+        self.status_waiters.push(StatusWaiter {
+            steps,
+            deadline,
+            reply,
+        });
     }
 
     /// Answers the callers that wait for a newer status, if there is one.
@@ -126,11 +138,14 @@ impl Replica {
         if self.status_waiters.is_empty() {
             return;
         }
-        for (steps, reply) in std::mem::take(&mut self.status_waiters) {
-            if steps < self.counters.steps {
-                self.output(Output::Status(Box::new(self.status()), reply));
-            } else if !reply.is_closed() {
-                self.status_waiters.push((steps, reply));
+        for waiter in std::mem::take(&mut self.status_waiters) {
+            if waiter.reply.is_closed() {
+                continue;
+            }
+            if waiter.steps < self.counters.steps || waiter.deadline <= self.now {
+                self.output(Output::Status(Box::new(self.status()), waiter.reply));
+            } else {
+                self.status_waiters.push(waiter);
             }
         }
     }

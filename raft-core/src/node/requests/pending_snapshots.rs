@@ -97,6 +97,8 @@ impl Snapshotting {
             return false;
         }
         if self.in_progress {
+            // A snapshot that hangs would otherwise collect the callers that have given up.
+            self.waiting_for_next.retain(|reply| !reply.is_closed());
             self.waiting_for_next.push(reply);
             return false;
         }

@@ -1,7 +1,8 @@
 //! The requests of handles to the event loop, and the limit on queued proposals.
 
-use std::sync::Weak;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -25,6 +26,7 @@ use crate::node::status::Status;
 use crate::node::workers::log_reader::LogRead;
 use crate::node::workers::replay_start::ReplayStart;
 use crate::snapshot::SnapshotMeta;
+use crate::time::Timestamp;
 
 /// Names one start of one replica in its host. So a late request or report never reaches a later start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,8 +45,8 @@ pub(crate) enum Request {
     ProposeMany(Vec<(Proposal, Responder)>, Conditions),
     Restoration(RestorationPart),
     Read(ReadMode, ReplySender<ReadResult>),
-    /// Asks for the status after more than this number of steps.
-    StatusAfter(u64, oneshot::Sender<Box<Status>>),
+    /// Asks for the status after more than this number of steps, or after this time.
+    StatusAfter(u64, Duration, oneshot::Sender<Box<Status>>),
     Snapshot(oneshot::Sender<Result<SnapshotMeta, SnapshotError>>),
     Change(MembershipChange, oneshot::Sender<ChangeResult>),
     Transfer(TransferTarget, oneshot::Sender<TransferResult>),
@@ -56,6 +58,8 @@ pub(crate) enum Request {
     ReadLog(LogRead),
     StartReplay(ReplayStart),
     Bootstrap(Box<Membership>, oneshot::Sender<Result<(), FoundError>>),
+    /// Gives the replica a turn, in which it frees what it has kept for a caller. An idle replica of a host has no other.
+    CallerLeft,
     Campaign,
     Found,
     Shutdown,
@@ -68,6 +72,33 @@ pub(crate) struct RestorationPart {
     pub(crate) responder: Responder,
     /// The term in which the restoration began.
     pub(crate) expected_term: Option<Term>,
+    /// `None` for an abort, which outlasts the call.
+    pub(crate) cancellation: Option<Cancellation>,
+}
+
+/// Tells whether the call of a restore has ended. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Cancellation(Arc<AtomicBool>);
+
+impl RestorationPart {
+    /// Whether the part must no longer be appended.
+    pub(super) fn is_expired(&self, now: Timestamp) -> bool {
+        self.responder.deadline.is_some_and(|due| due <= now)
+            || self
+                .cancellation
+                .as_ref()
+                .is_some_and(Cancellation::is_cancelled)
+    }
+}
+
+impl Cancellation {
+    pub(crate) fn cancel(&self) {
+        self.0.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.0.load(Ordering::SeqCst)
+    }
 }
 
 impl ReplicaKey {
@@ -131,6 +162,7 @@ impl Request {
             | Self::ReadLog(_)
             | Self::StartReplay(_)
             | Self::Bootstrap(..)
+            | Self::CallerLeft
             | Self::Campaign
             | Self::Found
             | Self::Shutdown => {}

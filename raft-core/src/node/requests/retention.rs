@@ -59,6 +59,11 @@ impl Hold {
         self.position.store(position.get(), Ordering::Relaxed);
     }
 
+    /// Ends the claim, although the hold still exists.
+    pub(crate) fn give_up(&self) {
+        self.is_overrun.store(true, Ordering::Relaxed);
+    }
+
     /// Whether the node has given up the hold.
     pub(crate) fn is_overrun(&self) -> bool {
         self.is_overrun.load(Ordering::Relaxed)
@@ -116,7 +121,7 @@ impl Retention {
             if let Some((_, due)) = deferred.find(|(removal, _)| self.needs(&hold, *removal))
                 && (self.written - due > hold.bytes_max || self.disk_is_full)
             {
-                hold.is_overrun.store(true, Ordering::Relaxed);
+                hold.give_up();
             }
         }
         let mut deferred = self.deferred.iter();

@@ -42,8 +42,9 @@ impl WaitingParts {
         self.waiting.push_back(part);
     }
 
-    /// The next part, if there is one and `raft` has room for it.
-    pub(crate) fn take_next(&mut self, raft: &Raft) -> Option<RestorationPart> {
+    /// The next part, if there is one and `raft` has room for it. Called in every turn.
+    pub(crate) fn take_next(&mut self, raft: &Raft, now: Timestamp) -> Option<RestorationPart> {
+        self.expire(now);
         let room_bytes = self.room_bytes;
         pop_front_if(&mut self.waiting, |part| has_room(raft, part, room_bytes))
     }
@@ -56,15 +57,15 @@ impl WaitingParts {
             .min()
     }
 
-    /// Answers the parts whose deadline has passed. They are in no log.
-    pub(crate) fn expire(&mut self, now: Timestamp) {
-        if self.deadline().is_none_or(|due| due > now) {
+    /// Answers the parts whose deadline has passed, or whose caller has gone. They are in no log.
+    fn expire(&mut self, now: Timestamp) {
+        if !self.waiting.iter().any(|part| part.is_expired(now)) {
             return;
         }
         // Later parts are examined too, even if an earlier one may wait longer. A restoration without one
         // of its parts is incomplete, and never takes effect.
         for part in std::mem::take(&mut self.waiting) {
-            if part.responder.deadline.is_some_and(|due| due <= now) {
+            if part.is_expired(now) {
                 let error = ProposeError::TimedOut { appended: None };
                 part.responder.answer(Err(error));
             } else {

@@ -28,19 +28,25 @@ pub(super) struct Abort {
 type WeakRequests = (ReplicaKey, mpsc::WeakUnboundedSender<(ReplicaKey, Request)>);
 
 impl Abort {
-    /// Proposes to abort the restore that began with the entry `begun`.
-    pub(super) fn propose(node: &Node, begun: LogId) -> Self {
+    /// Proposes to abort the restore that began with the entry `begun`. A thread waits for the result, because the group may be
+    /// unable to commit.
+    pub(super) fn start(node: &Node, begun: LogId) {
         let requests = (node.shared.key, node.requests.downgrade());
-        Self {
+        let abort = Self {
             answer: send(&requests, begun),
             requests,
             begun,
             backoff: node.config().heartbeat_interval,
+        };
+        let thread = thread::Builder::new().name(format!("raft-{}-restore", node.id()));
+        if let Err(error) = thread.spawn(|| abort.repeat_until_done()) {
+            let group = node.identity().group;
+            tracing::warn!(%group, %error, "failed to start a thread to abort a restore; if snapshots stay rejected, transfer the leadership");
         }
     }
 
     /// Blocks until the restore is over, or the node has stopped.
-    pub(super) fn repeat_until_done(self) {
+    fn repeat_until_done(self) {
         let mut answer = self.answer;
         while let Ok(Err(error)) = answer.blocking_recv()
             && is_still_open(&error)
@@ -61,6 +67,7 @@ fn send((key, requests): &WeakRequests, begun: LogId) -> oneshot::Receiver<Propo
             deadline: None,
         },
         expected_term: Some(begun.term),
+        cancellation: None,
     };
     // If the node has stopped, the responder is dropped, which ends the wait for the answer.
     if let Some(requests) = requests.upgrade() {

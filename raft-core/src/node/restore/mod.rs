@@ -7,7 +7,7 @@
 //! 2. There the pieces wait until ordinary proposals leave enough room (`requests/waiting_parts.rs`).
 //! 3. When a member applies the end of the restoration, it turns the pieces in its own log into a snapshot,
 //!    and restores the state machine from it (`workers/replacing.rs`).
-//! 4. If the restore fails instead, an entry aborts it (`abort.rs`).
+//! 4. If the restore fails instead, or its caller leaves (`attempt.rs`), an entry aborts it (`abort.rs`).
 //!
 //! The backup could also be sent as a snapshot, with one small entry that a member acknowledges only when it has
 //! the snapshot. But a member acknowledges entries in order, so every later write would wait until a majority has
@@ -18,6 +18,7 @@
 //! (`checking.rs`). The same is done with the initial state of a new group (`initial_state.rs`).
 
 mod abort;
+mod attempt;
 mod checking;
 mod identifiers;
 mod import;
@@ -29,17 +30,16 @@ pub(crate) use initial_state::InitialState;
 pub use restorer::Restored;
 
 use std::io::Read;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use self::attempt::Attempt;
 use self::restorer::Restorer;
 use super::backup::{BackupDescription, BackupMeta, BackupRejection, check_space};
 use super::error::{Outcome, RestoreError};
-use super::handle::{Node, Shared};
+use super::handle::Node;
 use crate::consensus::RaftStatus;
 use crate::id::NodeId;
 use crate::time::Timestamp;
@@ -74,7 +74,10 @@ impl Node {
     /// `data` is read on a thread, in chunks, and verified against the size and the checksum in `backup`
     /// before the restore is completed. Until the restore ends or is cancelled, no member takes a
     /// whole snapshot. The log keeps the chunks, unless they are those of a [checkpoint](crate::checkpoint).
-    /// A new leader cancels it too. If the future is dropped, the restore is cancelled with its next chunk, or completes.
+    /// A new leader cancels it too.
+    ///
+    /// Dropping the future cancels the restore at once, unless its last entry is in the log already. Either way, it
+    /// never replaces a command that is proposed afterwards. The same holds after every error.
     ///
     /// # Errors
     /// [`RestoreError`]. Its [outcome](RestoreError::outcome) says whether the backup may still become the
@@ -87,8 +90,8 @@ impl Node {
         self.restore_until(backup, Box::new(data), None).await
     }
 
-    /// As [`Node::restore_backup`], but waits at most for `deadline` for the group. A call of `data` that
-    /// does not return is not interrupted.
+    /// As [`Node::restore_backup`], but waits at most for `deadline`. A call of `data` that does not return
+    /// keeps its thread and a handle to the node, and delays neither the result nor the next restore.
     ///
     /// # Errors
     /// As [`Node::restore_backup`], and [`RestoreError::TimedOut`].
@@ -160,21 +163,11 @@ impl Node {
         deadline: Option<Timestamp>,
     ) -> Result<Restored, RestoreError> {
         let status = self.check_backup(&backup).await?;
-        let turn = Turn::take(&self.shared)?;
-        let (reply, answer) = oneshot::channel();
-        let mut restorer = Restorer::new(self.clone(), backup, data, deadline);
-        let run = move || {
-            let outcome = restorer.run(&status, &reply);
-            // The abort is queued before any later restore. The caller does not wait for it, because the
-            // group may be unable to commit.
-            let abort = restorer.into_abort();
-            drop(turn);
-            // Fails if the caller has gone.
-            let _ = reply.send(outcome);
-            if let Some(abort) = abort {
-                abort.repeat_until_done();
-            }
-        };
+        let attempt = Attempt::begin(self)?;
+        let (reply, mut answer) = oneshot::channel();
+        let restorer = Restorer::new(self.clone(), attempt.clone(), backup, data, deadline);
+        // Fails if the caller has gone.
+        let run = move || drop(reply.send(restorer.run(&status)));
         thread::Builder::new()
             .name(format!("raft-{}-restore", self.id()))
             .spawn(run)
@@ -186,6 +179,22 @@ impl Node {
                 "the thread that read it has ended".into(),
             ))
         };
+        if let Some(deadline) = deadline {
+            let left = deadline.since(self.shared.clock.now());
+            let waited = tokio::select! {
+                biased;
+                outcome = &mut answer => return outcome.unwrap_or_else(gone),
+                // No core makes that many steps. The event loop is the timer, because the caller's executor may have none.
+                waited = self.status_within(u64::MAX, left) => waited,
+            };
+            if attempt.cancel_before_end() {
+                let outcome = Outcome::NeverApplied;
+                return Err(match waited {
+                    Ok(_) => RestoreError::TimedOut { end: None },
+                    Err(reason) => RestoreError::Stopped { reason, outcome },
+                });
+            }
+        }
         answer.await.unwrap_or_else(gone)
     }
 
@@ -205,23 +214,5 @@ impl Node {
             }
         }
         Ok(status.raft)
-    }
-}
-
-/// The right to restore a backup. Only one call has it at a time.
-struct Turn(Arc<Shared>);
-
-impl Turn {
-    fn take(shared: &Arc<Shared>) -> Result<Self, RestoreError> {
-        match shared.restores.swap(true, Ordering::AcqRel) {
-            true => Err(RestoreError::InProgress),
-            false => Ok(Self(Arc::clone(shared))),
-        }
-    }
-}
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        self.0.restores.store(false, Ordering::Release);
     }
 }

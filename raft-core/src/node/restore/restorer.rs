@@ -13,7 +13,7 @@ use std::{fmt, thread};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::abort::Abort;
+use super::attempt::Attempt;
 use super::checking::{next_piece, take_all};
 use super::identifiers::{PROGRESS_INTERVAL, check_index, pad, without_sessions};
 use crate::config::Config;
@@ -42,11 +42,10 @@ pub struct Restored {
 /// The thread that restores a backup.
 pub(super) struct Restorer {
     node: Node,
+    attempt: Attempt,
     backup: BackupDescription,
     data: Box<dyn Read + Send>,
     deadline: Option<Timestamp>,
-    /// The begin of a restore that has failed, and may be open in the log.
-    failed: Option<LogId>,
     /// The last index of the voter that has the least, and since when that is so.
     slowest: Option<(LogIndex, ClusterTime)>,
 }
@@ -56,7 +55,7 @@ pub(super) struct Restorer {
 enum Voters {
     HaveAll,
     Behind(NodeId),
-    /// The node no longer leads, or the deadline has passed.
+    /// The node no longer leads, the deadline has passed, or the caller has gone.
     Unknown,
 }
 
@@ -68,27 +67,24 @@ type Answer = oneshot::Receiver<ProposeResult>;
 impl Restorer {
     pub(super) fn new(
         node: Node,
+        attempt: Attempt,
         backup: BackupDescription,
         data: Box<dyn Read + Send>,
         deadline: Option<Timestamp>,
     ) -> Self {
         Self {
             node,
+            attempt,
             backup,
             data,
             deadline,
-            failed: None,
             slowest: None,
         }
     }
 
-    /// Restores the backup, unless the caller of `reply` has gone. `status` is that of the node when it was
+    /// Restores the backup, unless the caller has gone. `status` is that of the node when it was
     /// called. Blocks.
-    pub(super) fn run(
-        &mut self,
-        status: &RaftStatus,
-        reply: &oneshot::Sender<RestoreResult>,
-    ) -> RestoreResult {
+    pub(super) fn run(mut self, status: &RaftStatus) -> RestoreResult {
         if status.leadership.role != RoleName::Leader {
             let leader = status.leadership.leader;
             return Err(RestoreError::NotLeader { leader });
@@ -98,16 +94,15 @@ impl Restorer {
             let node = &self.node;
             node.check_restore_space(&self.backup, node.id(), free, reserve)?;
         }
-        let is_given_up = || reply.is_closed();
         let check = self.node.shared.restore_check.clone();
         if let Some(check) = check.as_ref().filter(|_| !self.is_of_this_log(status)) {
             let rewritten = without_sessions(check, &mut self.backup.snapshot, &mut self.data);
             rewritten.map_err(|error| RestoreError::Unreadable(error.to_string()))?;
         }
-        self.pad_log(status, &is_given_up)?;
+        self.pad_log(status)?;
         // No whole snapshot ends within a restore, and a placeholder cannot be sent.
         if self.node.shared.snapshots.uses_placeholders()
-            && let Voters::Behind(member) = self.await_voters(&is_given_up)
+            && let Voters::Behind(member) = self.await_voters()
         {
             return Err(BackupRejection::VoterBehind { member }.into());
         }
@@ -120,18 +115,18 @@ impl Restorer {
             Ok(Applied { id, .. }) => id,
             Err(error) => {
                 if let ProposeError::TimedOut { appended } = error {
-                    self.failed = appended;
+                    self.attempt.set_open(appended);
                 }
                 return Err(RestoreError::before_end(error));
             }
         };
+        self.attempt.set_open(Some(begun));
         let begun_at = self.status_time();
-        let sent = Pieces::new(self, begun, &is_given_up).send(check.as_ref());
-        let ended = sent.and_then(|()| self.end(begun, begun_at));
-        if let Err(error) = &ended
-            && error.outcome() == Outcome::NeverApplied
-        {
-            self.failed = Some(begun);
+        Pieces::new(&mut self, begun).send(check.as_ref())?;
+        let ended = self.end(begun, begun_at);
+        let has_failed = matches!(&ended, Err(error) if error.outcome() == Outcome::NeverApplied);
+        if !has_failed {
+            self.attempt.set_open(None);
         }
         ended
     }
@@ -146,17 +141,13 @@ impl Restorer {
     }
 
     /// Appends entries until the log has reached the backup's last index.
-    fn pad_log(
-        &self,
-        status: &RaftStatus,
-        is_given_up: &dyn Fn() -> bool,
-    ) -> Result<(), RestoreError> {
+    fn pad_log(&self, status: &RaftStatus) -> Result<(), RestoreError> {
         let (mut reached, target) = (status.last.index, self.backup.snapshot.id().index);
         check_index(target).map_err(RestoreError::Data)?;
         let (node, clock) = (&self.node, &self.node.shared.clock);
         let mut logged_at = clock.now();
         while reached < target {
-            if is_given_up() {
+            if self.is_cancelled() {
                 return Err(RestoreError::Cancelled);
             }
             let before = reached;
@@ -183,9 +174,8 @@ impl Restorer {
         Ok(())
     }
 
-    /// Proposes the abort of the restore, if it has failed after its begin was appended.
-    pub(super) fn into_abort(self) -> Option<Abort> {
-        Some(Abort::propose(&self.node, self.failed?))
+    fn is_cancelled(&self) -> bool {
+        self.attempt.cancellation.is_cancelled()
     }
 
     /// The free space on this node's disk, if it is known.
@@ -203,13 +193,16 @@ impl Restorer {
         time
     }
 
-    /// Waits until `is_done` accepts the node's status, the leadership ends, or the deadline passes.
+    /// Waits until `is_done` accepts the node's status, the leadership ends, the deadline passes, or the caller leaves.
     fn wait_until(&self, mut is_done: impl FnMut(&RaftStatus) -> bool) {
-        let (mut steps, clock) = (0, &self.node.shared.clock);
-        while self.deadline.is_none_or(|deadline| clock.now() < deadline) {
+        let clock = &self.node.shared.clock;
+        // The conditions depend on the time, and an idle replica of a host makes no steps.
+        let within = self.node.config().heartbeat_interval;
+        let mut steps = 0;
+        while !self.is_cancelled() && self.deadline.is_none_or(|deadline| clock.now() < deadline) {
             let (reply, answer) = oneshot::channel();
             // If the node has stopped, the reply is dropped.
-            self.node.send(Request::StatusAfter(steps, reply));
+            self.node.send(Request::StatusAfter(steps, within, reply));
             let Ok(status) = answer.blocking_recv() else {
                 return;
             };
@@ -222,7 +215,7 @@ impl Restorer {
 
     /// Waits until every voter has the log so far. Does not wait for one that has stored nothing for an election
     /// timeout.
-    fn await_voters(&mut self, is_given_up: &dyn Fn() -> bool) -> Voters {
+    fn await_voters(&mut self) -> Voters {
         let timeout = self.node.config().election_timeout;
         let (mut wanted, mut slowest, mut found) = (None, self.slowest, Voters::Unknown);
         self.wait_until(|status| {
@@ -238,7 +231,7 @@ impl Restorer {
             };
             slowest.take_if(|(least, _)| *least < last.matched);
             let (_, since) = *slowest.get_or_insert((last.matched, status.time));
-            let is_over = status.time.since(since) >= timeout || is_given_up();
+            let is_over = status.time.since(since) >= timeout;
             if is_over {
                 found = Voters::Behind(last.id);
             }
@@ -266,6 +259,7 @@ impl Restorer {
             begin: begun.index,
             time: self.backup.snapshot.header.time,
         };
+        self.attempt.set_ending();
         let ended = self.propose(&end, Some(begun.term));
         match self.wait(ended) {
             Ok(Applied { id, response }) if response.is_empty() => Ok(Restored { id }),
@@ -296,6 +290,7 @@ impl Restorer {
                 deadline: self.deadline,
             },
             expected_term,
+            cancellation: Some(self.attempt.cancellation.clone()),
         };
         // If the part cannot be sent, its responder is dropped, and the caller gets the reason of the stop.
         self.node.send(Request::Restoration(part));
@@ -338,7 +333,6 @@ const PURGE_STEP_BYTES_MAX: u64 = 16 << 20;
 struct Pieces<'a> {
     restorer: &'a mut Restorer,
     begun: LogId,
-    is_given_up: &'a dyn Fn() -> bool,
     read: ContentDigest,
     sent: VecDeque<Answer>,
     /// The number of bytes before the last attempt to let the log be purged.
@@ -346,12 +340,11 @@ struct Pieces<'a> {
 }
 
 impl<'a> Pieces<'a> {
-    fn new(restorer: &'a mut Restorer, begun: LogId, is_given_up: &'a dyn Fn() -> bool) -> Self {
+    fn new(restorer: &'a mut Restorer, begun: LogId) -> Self {
         Self {
             purge_step_at: 0,
             restorer,
             begun,
-            is_given_up,
             read: ContentDigest::NOTHING,
             sent: VecDeque::new(),
         }
@@ -374,7 +367,7 @@ impl<'a> Pieces<'a> {
     /// Proposes an empty piece when every voter has the log so far.
     fn permit_purge(&mut self) -> Result<(), RestoreError> {
         self.wait_for_all()?;
-        if self.restorer.await_voters(self.is_given_up) == Voters::HaveAll {
+        if self.restorer.await_voters() == Voters::HaveAll {
             self.propose(self.read.size, Bytes::new())?;
         }
         Ok(())
@@ -382,7 +375,7 @@ impl<'a> Pieces<'a> {
 
     /// Reads the next piece and proposes it. Empty at the end.
     fn next(&mut self) -> Result<Bytes, RestoreError> {
-        if (self.is_given_up)() {
+        if self.restorer.is_cancelled() {
             return Err(RestoreError::Cancelled);
         }
         let (offset, node) = (self.read.size, &self.restorer.node);
