@@ -1,4 +1,4 @@
-//! The items that the simulator (`raft-sim`) and this project's stores use besides the public API.
+//! The items that the simulator (`raft-sim`), `raft-admin` and this project's stores use besides the public API.
 //!
 //! Only those crates of the same version may use this module. Anything in it may change in any release.
 
@@ -17,6 +17,9 @@ use crate::transport::IncomingSnapshot;
 
 pub use crate::checkpoint::store::NodeSnapshots;
 pub use crate::consensus::checker_view::{Belief, Brief};
+pub use crate::consensus::health::verdict::{
+    Evidence, Fault, LAG_MAX, SILENT_MILLIS, SLOW_MACHINE_MILLIS, commits, spare_voters,
+};
 pub use crate::consensus::hosted::Contact;
 pub use crate::host::catalog::{Catalog, LOST_RECORD};
 pub use crate::host::fence::Fence;

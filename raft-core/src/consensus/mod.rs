@@ -34,6 +34,7 @@ mod config_change;
 mod effect;
 mod election;
 mod event;
+pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod hosted;
 mod invariants;

@@ -73,6 +73,7 @@ mod error;
 pub(crate) mod fence;
 pub(crate) mod groups;
 mod handle;
+mod health;
 mod limits;
 pub(crate) mod link;
 pub(crate) mod log;
@@ -87,6 +88,7 @@ pub use builder::HostBuilder;
 pub use create::Create;
 pub use error::GroupError;
 pub use handle::Host;
+pub use health::{Finding, GroupHealth, HealthSums};
 pub use limits::HostLimits;
 pub use machines::{GroupInfo, LABEL_BYTES_MAX, StateMachines};
 pub use status::{

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::error::GroupError;
+use super::health::{Finding, GroupHealth, HealthSums};
 use super::machines::GroupInfo;
 use crate::consensus::Leadership;
 use crate::id::{GroupId, LogIndex, NodeId};
@@ -21,6 +22,8 @@ pub struct HostStatus {
     pub identity: HostIdentity,
     /// The number of replicas in each state.
     pub groups: GroupCounts,
+    /// The sums of the replicas' health verdicts.
+    pub health: HealthSums,
     /// The hosts that share a group with this one.
     pub peers: Vec<PeerHost>,
     /// Whether the host is [drained](super::Host::drain).
@@ -155,6 +158,8 @@ pub struct HostCounters {
     pub groups_declined: u64,
     /// How often a link that was up has ended.
     pub links_ended: u64,
+    /// Snapshots that could not be taken.
+    pub snapshots_failed: u64,
 }
 
 /// One replica in a list. For more, ask its [`Node`](crate::node::Node).
@@ -177,6 +182,8 @@ pub struct GroupSummary {
     pub applied: LogIndex,
     /// On a leader: the members that do not answer, or that are catching up from the disk or by a snapshot.
     pub behind: Vec<NodeId>,
+    /// Its health verdict.
+    pub health: GroupHealth,
 }
 
 /// Selects a page of a host's groups. A group must meet every condition that is set.
@@ -191,6 +198,8 @@ pub struct GroupQuery {
     pub state: Option<GroupState>,
     /// Only leaders with a member that is [behind](GroupSummary::behind).
     pub is_behind: bool,
+    /// Only running replicas with this finding.
+    pub finding: Option<Finding>,
     /// Only running replicas of groups that have been recovered from a lost quorum, so that their epoch is not 0.
     pub is_recovered: bool,
     /// Only groups whose label contains this text.
@@ -276,6 +285,7 @@ impl Default for GroupQuery {
             limit: 1_000,
             state: None,
             is_behind: false,
+            finding: None,
             is_recovered: false,
             label: None,
             member: None,

@@ -46,11 +46,13 @@ impl<D: Driver> Groups<D> {
             is_writing: raft.is_writing(),
             hands_over: raft.hands_over(),
             is_behind: raft.members_behind().next().is_some(),
+            judged: self.judge(hosted, leadership.leader),
             counters: [
                 own.proposals_accepted,
                 own.proposals_refused,
                 own.entries_applied,
                 own.leader_changes,
+                own.snapshots_failed,
             ],
         };
         for tie in &mut hosted.ties {
@@ -95,6 +97,10 @@ impl<D: Driver> Groups<D> {
             former.is_behind,
             now.is_behind,
         );
+        if former.judged != now.judged {
+            self.verdicts
+                .replace(hosted.group, former.judged, now.judged);
+        }
         if former.leader != now.leader {
             if let Some(leader) = former.leader
                 && let Some(count) = self.leaders.get_mut(&leader)
@@ -112,6 +118,7 @@ impl<D: Driver> Groups<D> {
             &mut totals.proposals_refused,
             &mut totals.entries_applied,
             &mut totals.leader_changes,
+            &mut totals.snapshots_failed,
         ];
         for ((total, former), now) in totals.into_iter().zip(former.counters).zip(now.counters) {
             *total += now.saturating_sub(former);
@@ -225,6 +232,7 @@ impl<D: Driver> Groups<D> {
             self.disk.is_stalled = true;
             self.announce();
         }
+        self.judge_disk();
     }
 
     pub(super) fn on_disk_space(&mut self, is_full: bool, free: u64) {

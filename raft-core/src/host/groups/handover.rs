@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use super::driver::Driver;
 use super::slots::Hosted;
 use super::state::{Groups, Queue};
+use crate::consensus::health::verdict::Fault;
 use crate::consensus::{Event, RoleName, TransferTarget};
 use crate::host::status::LinkState;
 use crate::id::NodeId;
@@ -93,15 +94,28 @@ impl<D: Driver> Groups<D> {
 
     /// The voter that should lead in place of this replica, if there is one.
     fn successor(&self, hosted: &Hosted<D::Workers>) -> Option<NodeId> {
+        let faults = self.verdicts.faults(hosted.group);
+        // Fault tolerance comes before balance: a transfer delays a vote, and begins a snapshot again.
+        let awaits_repair =
+            |(_, fault): &(NodeId, Fault)| matches!(fault, Fault::NoVote | Fault::Behind(_));
+        if !self.is_draining && faults.iter().any(awaits_repair) {
+            return None;
+        }
+        let is_faulty = |node: NodeId| faults.iter().any(|(member, _)| *member == node);
         let is_drained = |node: &NodeId| self.neighbors.get(node).is_some_and(|it| it.is_draining);
         let successors = hosted.replica.raft().successors();
         let successors = successors.filter(|(node, _)| !is_drained(node));
         // A drain avoids a voter that has just failed to take over. A rebalance is often meant for a host that has crashed.
         let order = |(node, has_failed): &(NodeId, bool)| {
-            (*has_failed && self.is_draining, rank(hosted, *node))
+            (
+                is_faulty(*node),
+                *has_failed && self.is_draining,
+                rank(hosted, *node),
+            )
         };
         let (best, _) = successors.min_by_key(order)?;
-        (self.is_draining || rank(hosted, best) < rank(hosted, self.id())).then_some(best)
+        let is_better = !is_faulty(best) && rank(hosted, best) < rank(hosted, self.id());
+        (self.is_draining || is_better).then_some(best)
     }
 
     /// Whether this node is the first by rank of the voters that can lead.

@@ -119,6 +119,7 @@ impl<D: Driver> Groups<D> {
             neighbor.is_draining = heartbeat.is_draining;
             neighbor.revision = heartbeat.revision;
             self.driver.heard(from, now);
+            self.note_condition(from, heartbeat.condition);
         }
         self.review_link(from);
         for (group, notice) in heartbeat.notices {
@@ -131,9 +132,15 @@ impl<D: Driver> Groups<D> {
         match notice {
             Notice::Follows(term) => self.on_follows(from, group, term),
             Notice::Ends(term) => self.on_ends(from, group, term),
-            Notice::Unknown => self.on_unknown(from, group),
+            Notice::Unknown => {
+                self.note_absent(from, group);
+                self.on_unknown(from, group);
+            }
             Notice::Create(origin) => self.on_create(from, group, origin),
-            Notice::Present => self.on_present(from, group),
+            Notice::Present => {
+                self.note_present(from, group);
+                self.on_present(from, group);
+            }
             Notice::Ask => self.on_ask(from, group),
             Notice::Removed(removal) => self.on_removed(group, removal),
             Notice::Destroyed(founding, epoch) => {
@@ -232,6 +239,9 @@ impl<D: Driver> Groups<D> {
             LinkState::Up => tracing::info!(%peer, address, "linked with a host"),
             LinkState::Lone => tracing::info!(%peer, address, "the peer is a lone node"),
         }
+        if link != LinkState::Up {
+            self.note_condition(peer, None);
+        }
         self.counters.links_ended += u64::from(former == LinkState::Up && groups > 0);
         self.links_busy_at = self.now;
         self.next_heartbeat = (self.next_heartbeat).min(self.now + self.heartbeat_pause());
@@ -269,6 +279,7 @@ impl<D: Driver> Groups<D> {
             let count = self.neighbors.len();
             (self.neighbors)
                 .retain(|_, it| it.is_needed() || (it.needs_link && it.link.has_heard()));
+            (self.verdicts.peers).retain(|peer, _| self.neighbors.contains_key(peer));
             self.has_new_addresses |= self.neighbors.len() != count;
             self.next_heartbeat = now + self.heartbeat_pause();
         }
@@ -302,6 +313,8 @@ impl<D: Driver> Groups<D> {
                 heartbeat.is_needed = neighbor.is_needed();
                 heartbeat.revision = REVISION;
                 heartbeat.is_draining = self.is_draining;
+                heartbeat.condition =
+                    Some(self.verdicts.condition(neighbor.groups, self.disk.is_full));
                 self.counters.host_heartbeats_sent += 1;
                 (self.driver).send(&neighbor.peer, Envelope::Host(heartbeat.encode()));
             }

@@ -26,6 +26,7 @@
 //! | `erasure` | how a replica is deleted |
 //! | `pacing` | when an election, a creation or a retry has its turn |
 //! | `handover` | which host should lead a group |
+//! | `health` | the health verdict of each replica |
 //! | `budget` | each group's share of memory and bandwidth |
 
 mod agenda;
@@ -36,6 +37,7 @@ mod driver;
 mod erasure;
 mod facts;
 mod handover;
+mod health;
 mod identity;
 mod inputs;
 mod lifecycle;
@@ -52,6 +54,7 @@ mod slots;
 mod state;
 mod ties;
 mod turn;
+mod verdicts;
 
 pub use driver::{Driver, Parts};
 pub use state::{Groups, Settings};

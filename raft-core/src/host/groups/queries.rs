@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::driver::Driver;
 use super::slots::{Slot, Stage};
 use super::state::{Groups, Queue};
+use super::verdicts::Verdicts;
 use crate::consensus::Raft;
 use crate::host::status::{
     GroupCounts, GroupPage, GroupQuery, GroupSummary, HostCounters, HostStatus, PeerHost,
@@ -41,6 +42,7 @@ impl<D: Driver> Groups<D> {
         HostStatus {
             identity: self.settings.identity,
             groups: self.counts(),
+            health: self.health_sums(),
             peers: peers.filter(|peer| peer.groups > 0).collect(),
             is_draining: self.is_draining,
             disk_free: None,
@@ -87,7 +89,8 @@ impl<D: Driver> Groups<D> {
 
     /// Describes one replica.
     pub fn summary(&self, group: GroupId) -> Option<GroupSummary> {
-        self.slots.get(self.slots.key_of(group)?).map(summary)
+        let slot = self.slots.get(self.slots.key_of(group)?)?;
+        Some(summary(slot, &self.verdicts))
     }
 
     /// A page of groups. It looks only at a slice of them, so it may be short although there are more.
@@ -100,7 +103,7 @@ impl<D: Driver> Groups<D> {
             }
             last = Some(slot.info.id);
             page.groups
-                .extend(meets(slot, query).then(|| summary(slot)));
+                .extend(meets(slot, query).then(|| summary(slot, &self.verdicts)));
         }
         page
     }
@@ -139,15 +142,18 @@ fn meets<W>(slot: &Slot<W>, query: &GroupQuery) -> bool {
     let has_member =
         |node| hosted.is_some_and(|it| it.replica.raft().membership_in_force().1.contains(node));
     let has_leader = |node| hosted.is_some_and(|it| it.counted.leader == Some(node));
+    let has_finding = |finding| hosted.is_some_and(|it| it.counted.judged.has(finding));
     query.state.is_none_or(|state| state == slot.state)
         && (query.label.as_deref()).is_none_or(|text| slot.info.label.contains(text))
         && (!query.is_behind || hosted.is_some_and(|it| it.counted.is_behind))
         && (!query.is_recovered || hosted.is_some_and(|it| it.epoch.get() > 0))
+        && query.finding.is_none_or(has_finding)
         && query.member.is_none_or(has_member)
         && query.leader.is_none_or(has_leader)
 }
 
-fn summary<W>(slot: &Slot<W>) -> GroupSummary {
+fn summary<W>(slot: &Slot<W>, verdicts: &Verdicts) -> GroupSummary {
+    let judged = slot.hosted().map(|hosted| hosted.counted.judged);
     let replica = slot.hosted().map(|hosted| &hosted.replica);
     let raft = replica.map(Replica::raft);
     GroupSummary {
@@ -162,6 +168,7 @@ fn summary<W>(slot: &Slot<W>) -> GroupSummary {
         membership: raft.map(Raft::membership),
         committed: raft.map_or(LogIndex::ZERO, |raft| raft.term_and_commit().1),
         applied: replica.map_or(LogIndex::ZERO, Replica::applied),
+        health: verdicts.of_group(slot.info.id, judged.unwrap_or_default()),
         behind: raft.iter().flat_map(|raft| raft.members_behind()).collect(),
     }
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::deletion::{Disposal, ReplicaFacts};
+use super::verdicts::Judged;
 use crate::host::catalog::Tombstone;
 use crate::host::machines::GroupInfo;
 use crate::host::status::{GroupCounts, GroupState};
@@ -195,8 +196,9 @@ pub(super) struct Counted {
     pub(super) is_writing: bool,
     pub(super) hands_over: bool,
     pub(super) is_behind: bool,
-    /// Proposals accepted and rejected, entries applied, and changes of the leader.
-    pub(super) counters: [u64; 4],
+    pub(super) judged: Judged,
+    /// Proposals accepted and rejected, entries applied, changes of the leader, and failed snapshots.
+    pub(super) counters: [u64; 5],
 }
 
 impl<W> Slots<W> {

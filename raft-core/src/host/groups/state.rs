@@ -12,6 +12,7 @@ use super::driver::Driver;
 use super::neighbor::Neighbor;
 use super::permits::Permits;
 use super::slots::Slots;
+use super::verdicts::Verdicts;
 use crate::address::AddressForm;
 use crate::config::Config;
 use crate::consensus::Effects;
@@ -70,6 +71,7 @@ pub struct Groups<D: Driver> {
     pub(super) pacing: Pacing,
     pub(super) disk: Disk,
     pub(super) sums: Sums,
+    pub(super) verdicts: Verdicts,
     /// The number of groups that each node leads, as far as the replicas know.
     pub(super) leaders: BTreeMap<NodeId, usize>,
     pub(super) is_draining: bool,
@@ -225,6 +227,7 @@ impl<D: Driver> Groups<D> {
             },
             disk: Disk::default(),
             sums: Sums::default(),
+            verdicts: Verdicts::default(),
             leaders: BTreeMap::new(),
             is_draining: false,
             handover_news: 0,

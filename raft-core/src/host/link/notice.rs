@@ -31,6 +31,18 @@ pub(crate) struct HostHeartbeat {
     pub(crate) is_draining: bool,
     /// The sender's [`REVISION`]. This field and the following ones are zero if the sender's build lacks them.
     pub(crate) revision: u8,
+    pub(crate) condition: Option<HostCondition>,
+}
+
+/// The facts about the sender that the receiver needs for its health verdict. Nothing else depends on them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct HostCondition {
+    /// The number of the sender's running replicas that have the receiver as a member.
+    pub(crate) shared_groups: u32,
+    /// Whether any replica of the sender may be about to elect a leader.
+    pub(crate) is_electing: bool,
+    pub(crate) disk_is_full: bool,
+    pub(crate) disk_is_stalled: bool,
 }
 
 /// A fact about one group. Within a generation of the link, each arrives once, and in order.

@@ -1,0 +1,85 @@
+//! The facts for the health verdict that a host reads from a core after each turn, without allocating.
+
+use std::time::Duration;
+
+use super::verdict::{Evidence, SILENT_MILLIS, SLOW_MACHINE_MILLIS};
+use crate::consensus::Raft;
+use crate::consensus::reasons::Obstacle;
+use crate::consensus::state::Repair;
+use crate::consensus::state::progress::Replication;
+use crate::id::{LogId, NodeId};
+
+impl Raft {
+    /// The facts about this node, apart from its disk.
+    #[inline]
+    pub(crate) fn own_evidence(&self) -> Evidence {
+        let state = &self.state;
+        let mut evidence = Evidence {
+            lag: (state.relied_on.index.get()).saturating_sub(state.apply.applied.get()),
+            ..Evidence::default()
+        };
+        let membership = state.membership();
+        let is_recorded = membership.incarnation(state.id) == Some(state.incarnation);
+        // A repair lasts until the vote is committed. Before that, a different leader could take it back.
+        let repair = state.repair.as_deref();
+        if !is_recorded || repair.is_some() {
+            evidence.is_repairing = repair.and_then(Repair::in_progress).is_some();
+            evidence.lacks_vote = membership.is_voter(state.id);
+            evidence.has_old_disk = state.other_incarnation_with_vote().is_some()
+                && state.ended_incarnation_with_vote().is_none();
+        }
+        evidence
+    }
+
+    /// On a leader: the facts about each other member.
+    #[inline]
+    pub(crate) fn evidence_of_peers(&self, mut each: impl FnMut(NodeId, Evidence)) {
+        let Some(leader) = self.role.as_leader() else {
+            return;
+        };
+        let state = &self.state;
+        let membership = state.membership();
+        let last = state.log.last().id.index.get();
+        for (id, progress) in leader.peers.iter() {
+            if progress.removed_at.is_some() {
+                continue;
+            }
+            // An idle leader has no timer by which it would notice later that the silence has lasted.
+            let is_silent = state.is_down(*id)
+                || state.now.since(progress.last_contact) >= Duration::from_millis(SILENT_MILLIS);
+            let is_identified = progress.incarnation.is_some();
+            let is_counted = is_identified && progress.incarnation == membership.incarnation(*id);
+            let evidence = Evidence {
+                silent_millis: if is_silent { SILENT_MILLIS } else { 0 },
+                disk_is_full: leader.full_disks.contains(id),
+                is_probing: matches!(progress.state, Replication::Probe { .. }),
+                lacks_vote: !is_counted && membership.is_voter(*id),
+                is_identified,
+                lag: last.saturating_sub(progress.matched.get()),
+                must_catch_up: matches!(progress.state, Replication::Snapshot { .. }),
+                ..Evidence::default()
+            };
+            each(*id, evidence);
+        }
+    }
+
+    /// Whether this node leads, or its log reaches both the entry `since` and the commit index of its leader's last
+    /// heartbeat.
+    pub(crate) fn has_caught_up(&self, since: LogId) -> bool {
+        let state = &self.state;
+        let last = state.log.last().id;
+        self.role.as_leader().is_some()
+            || (state.relied_on != LogId::ORIGIN && state.covers_relied_on(last) && last >= since)
+    }
+
+    /// Whether the state machine is [too far](SLOW_MACHINE_MILLIS) behind.
+    #[inline]
+    pub(crate) fn has_slow_machine(&self) -> bool {
+        self.state.apply.lag(self.state.now) >= Duration::from_millis(SLOW_MACHINE_MILLIS)
+    }
+
+    /// Whether the last election has shown that too many voters have lost their data.
+    pub(crate) fn has_lost_quorum(&self) -> bool {
+        matches!(self.state.obstacle, Some(Obstacle::MajorityReplaced(_)))
+    }
+}

@@ -1,0 +1,180 @@
+//! The rules of the health verdict: which members a group can rely on, and what follows from that.
+//!
+//! `raft-admin` applies them to the reports of one group's nodes. A host applies them to each of its replicas.
+
+use std::fmt;
+
+/// A member that has not been heard for this many milliseconds counts as failed.
+pub const SILENT_MILLIS: u64 = 3_000;
+/// A member that lacks more entries than this cannot take the place of one that fails. Under load, every member lacks a
+/// few. The alert `RaftMemberLags` repeats this limit for leaders that publish no verdict.
+pub const LAG_MAX: u64 = 100_000;
+/// A state machine is reported if it is this many milliseconds behind.
+pub const SLOW_MACHINE_MILLIS: u64 = 3_000;
+
+/// The reason why a group cannot rely on a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Fault {
+    /// The leader has not heard it for this many milliseconds.
+    Silent(u64),
+    /// A recovery has continued the group without it.
+    GivenUp,
+    /// Its free disk space is below the reserve.
+    DiskFull,
+    /// Its disk completes no writes.
+    DiskStalled,
+    /// It gets lost data from the other members.
+    Repairing,
+    /// A different incarnation has its vote, and only an operator can change that.
+    OldDisk,
+    /// It has acknowledged nothing since the leader last reached it.
+    Probing,
+    /// It is a voter, and the group does not count its incarnation.
+    NoVote,
+    /// It lacks this many entries.
+    Behind(u64),
+    /// The leader has heard it recently, but its admin API does not answer. It may have ended a moment ago.
+    ApiSilent,
+    /// It has started with an empty disk, and the leader has not heard it since.
+    NewDisk,
+}
+
+/// The known facts about one member. The default is a member against which nothing is known.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Evidence {
+    /// The time since the leader heard it, in milliseconds.
+    pub silent_millis: u64,
+    /// Its recovery epoch is older than the group's.
+    pub is_given_up: bool,
+    /// Its free disk space is below the reserve.
+    pub disk_is_full: bool,
+    /// Its disk has completed no write for [`SILENT_MILLIS`].
+    pub disk_is_stalled: bool,
+    /// It gets lost data from the other members.
+    pub is_repairing: bool,
+    /// A different incarnation has its vote, and no repair will change that.
+    pub has_old_disk: bool,
+    /// The leader does not know where their logs agree.
+    pub is_probing: bool,
+    /// It is a voter whose vote is not known to count.
+    pub lacks_vote: bool,
+    /// The leader has heard its incarnation. A new leader has heard none yet.
+    pub is_identified: bool,
+    /// The number of entries that it lacks.
+    pub lag: u64,
+    /// It has to catch up, however small its lag is: for instance by a snapshot.
+    pub must_catch_up: bool,
+    /// Its admin API does not answer.
+    pub api_is_silent: bool,
+    /// Its incarnation differs from the one that the leader last heard.
+    pub has_new_disk: bool,
+}
+
+impl Evidence {
+    /// The member's most important fault. `None` if the group can rely on it.
+    #[inline]
+    pub fn fault(&self) -> Option<Fault> {
+        Some(match () {
+            () if self.silent_millis >= SILENT_MILLIS => Fault::Silent(self.silent_millis),
+            () if self.is_given_up => Fault::GivenUp,
+            () if self.disk_is_full => Fault::DiskFull,
+            () if self.disk_is_stalled => Fault::DiskStalled,
+            () if self.is_repairing => Fault::Repairing,
+            () if self.has_old_disk => Fault::OldDisk,
+            () if self.is_probing => Fault::Probing,
+            () if self.lacks_vote => Fault::NoVote,
+            () if self.lag > LAG_MAX || self.must_catch_up => Fault::Behind(self.lag),
+            () if self.api_is_silent => Fault::ApiSilent,
+            () if self.has_new_disk => Fault::NewDisk,
+            () => return None,
+        })
+    }
+
+    /// Whether its acknowledgements can count for a commit.
+    fn counts(&self) -> bool {
+        let has_no_vote = self.is_identified && self.lacks_vote;
+        !has_no_vote && !matches!(self.fault(), Some(Fault::Silent(_) | Fault::GivenUp))
+    }
+}
+
+/// How many more voters work than a quorum needs. During a joint membership, each set needs its own. `None` if the voters
+/// that work do not form a quorum.
+pub fn spare_voters<Id: Copy>(
+    voter_sets: impl Iterator<Item = impl Iterator<Item = Id>>,
+    works: impl Fn(Id) -> bool,
+) -> Option<u64> {
+    let each = voter_sets.map(|voters| {
+        let mut all = 0_u64;
+        let mut working = 0_u64;
+        for voter in voters {
+            all += 1;
+            working += u64::from(works(voter));
+        }
+        working.checked_sub(all / 2 + 1)
+    });
+    each.min().flatten()
+}
+
+/// Whether a quorum stores commands. It overlooks the faults that only delay a commit.
+pub fn commits<Id: Copy>(
+    voter_sets: impl Iterator<Item = impl Iterator<Item = Id>> + Clone,
+    evidence: impl Fn(Id) -> Evidence,
+) -> bool {
+    // The leader accepts a command if a quorum has room. Then a nearly full disk stores it, too.
+    let has_room = |it: Evidence| it.counts() && !it.disk_is_full;
+    let stores = |it: Evidence| it.counts() && !it.disk_is_stalled;
+    spare_voters(voter_sets.clone(), |id| has_room(evidence(id))).is_some()
+        && spare_voters(voter_sets, |id| stores(evidence(id))).is_some()
+}
+
+impl Fault {
+    /// The values of the label `fault` in the metrics.
+    pub const LABELS: [&str; 10] = [
+        "silent",
+        "given_up",
+        "disk_full",
+        "disk_stalled",
+        "repairing",
+        "old_disk",
+        "probing",
+        "no_vote",
+        "behind",
+        "api_silent",
+    ];
+
+    /// The name of the fault for programs: one of [`Self::LABELS`].
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Silent(_) => "silent",
+            Self::GivenUp => "given_up",
+            Self::DiskFull => "disk_full",
+            Self::DiskStalled => "disk_stalled",
+            Self::Repairing => "repairing",
+            Self::OldDisk => "old_disk",
+            Self::Probing => "probing",
+            Self::NoVote | Self::NewDisk => "no_vote",
+            Self::Behind(_) => "behind",
+            Self::ApiSilent => "api_silent",
+        }
+    }
+}
+
+/// The rest of a sentence that begins with the node.
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Silent(millis) => write!(f, "was not heard for {} s", millis / 1000),
+            Self::GivenUp => f.write_str("was given up by a recovery of the group"),
+            Self::DiskFull => f.write_str("has a nearly full disk"),
+            Self::DiskStalled => f.write_str("has a disk that completes no writes"),
+            Self::Repairing => f.write_str("is repairing its data from the other nodes"),
+            Self::OldDisk => f.write_str("runs on an old disk, whose data no longer counts"),
+            Self::Probing => f.write_str("has acknowledged nothing since it was last reached"),
+            Self::NoVote | Self::NewDisk => f.write_str("has no vote yet"),
+            Self::Behind(lag) => write!(f, "is {lag} entries behind"),
+            Self::ApiSilent => f.write_str("does not answer at its admin API"),
+        }
+    }
+}

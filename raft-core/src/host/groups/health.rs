@@ -1,0 +1,194 @@
+//! Applies the rules of the health verdict to each replica that has had input, so that reading the sums visits none.
+//!
+//! An idle group sends nothing, so the facts about whole hosts travel in the host heartbeats. A change of them is news.
+
+use std::time::Duration;
+
+use super::driver::Driver;
+use super::slots::Hosted;
+use super::state::Groups;
+use super::verdicts::Judged;
+use crate::consensus::health::verdict::{Evidence, SILENT_MILLIS, commits, spare_voters};
+use crate::host::health::{Finding, HealthSums};
+use crate::host::link::notice::HostCondition;
+use crate::host::status::LinkState;
+use crate::id::{GroupId, NodeId};
+use crate::membership::Membership;
+
+/// After this many election timeouts without a leader, a replica no longer counts as electing one.
+const ELECTIONS_MAX: u8 = 10;
+
+impl<D: Driver> Groups<D> {
+    /// The verdict on a replica that knows this leader. The caller counts it.
+    pub(super) fn judge(&mut self, hosted: &Hosted<D::Workers>, leader: Option<NodeId>) -> Judged {
+        let raft = hosted.replica.raft();
+        let mut judged = Judged::default();
+        judged.has_caught_up = hosted.counted.judged.has_caught_up
+            || (leader.is_some() && raft.has_caught_up(hosted.since));
+        let mut own = raft.own_evidence();
+        own.disk_is_full = self.disk.is_full;
+        own.disk_is_stalled = self.verdicts.disk_is_stalled;
+        own.must_catch_up = !judged.has_caught_up;
+        // A replica that catches up passes through the memberships of its former incarnations.
+        own.has_old_disk &= judged.has_caught_up;
+        let needs_repair = own.is_repairing || own.lacks_vote;
+        judged.note(Finding::SlowMachine, raft.has_slow_machine());
+        let Some(leader) = leader else {
+            let is_empty = raft.membership_in_force().1.members().is_empty();
+            let is_new = raft.bootstraps() && !own.is_repairing;
+            judged.note(Finding::Unready, true);
+            judged.note(Finding::Unrepaired, is_empty || (needs_repair && !is_new));
+            self.judge_election(hosted, &mut judged);
+            return judged;
+        };
+        let catches_up = own.must_catch_up || (needs_repair && !own.has_old_disk);
+        judged.note(Finding::Unready, own.fault().is_some());
+        judged.note(Finding::CatchingUp, catches_up);
+        judged.note(Finding::OldDisk, own.has_old_disk);
+        if leader == self.id() {
+            self.judge_members(hosted, own, &mut judged);
+        } else if !raft.is_delegated(leader) {
+            // The leader may be gone: a follower remembers it until its election timeout.
+            judged.note(Finding::Electing, !self.is_lone_node(leader));
+        }
+        judged
+    }
+
+    fn judge_members(&mut self, hosted: &Hosted<D::Workers>, own: Evidence, judged: &mut Judged) {
+        let raft = hosted.replica.raft();
+        let mut faulty = Vec::new();
+        if own.fault().is_some() {
+            faulty.push((self.id(), own));
+        }
+        raft.evidence_of_peers(|peer, mut evidence| {
+            if self.verdicts.has_faulty_peer
+                && let Some(host) = self.verdicts.peers.get(&peer)
+            {
+                evidence.disk_is_full |= host.disk_is_full;
+                evidence.disk_is_stalled = host.disk_is_stalled;
+            }
+            if evidence.fault().is_some() {
+                faulty.push((peer, evidence));
+            }
+        });
+        let (at, membership) = raft.membership_in_force();
+        let is_changing = membership.goal().is_some() || at.index > raft.term_and_commit().1;
+        judged.note(Finding::Changing, is_changing);
+        let tolerance = if faulty.is_empty() {
+            // This is every turn of a healthy group, and only the sizes of the sets matter.
+            let sizes = [membership.voters().len(), membership.outgoing().len()];
+            let sets = sizes.into_iter().filter(|size| *size > 0);
+            spare_voters(sets.map(|size| 0..size), |_| true)
+        } else {
+            let evidence = |id| {
+                let found = faulty.iter().find(|(member, _)| *member == id);
+                found.map(|(_, evidence)| *evidence).unwrap_or_default()
+            };
+            judged.note(Finding::Degraded, true);
+            judged.note(
+                Finding::Unavailable,
+                !commits(voter_sets(membership), evidence),
+            );
+            let faults = faulty
+                .iter()
+                .filter_map(|(id, it)| Some((*id, it.fault()?)));
+            self.verdicts.set_faults(hosted.group, faults.collect());
+            spare_voters(voter_sets(membership), |id| evidence(id).fault().is_none())
+        };
+        let tolerance = tolerance.unwrap_or(0);
+        judged.tolerance = Some(u8::try_from(tolerance).unwrap_or(u8::MAX));
+        judged.note(Finding::NoTolerance, tolerance == 0);
+    }
+
+    /// Tells an election that takes a moment from one that needs an operator.
+    fn judge_election(&self, hosted: &Hosted<D::Workers>, judged: &mut Judged) {
+        let raft = hosted.replica.raft();
+        let membership = raft.membership_in_force().1;
+        let absent = self.verdicts.absent.get(&hosted.group);
+        let may_have_replica = |id| {
+            let said_in = absent.and_then(|absent| absent.get(&id));
+            let link = self.neighbors.get(&id).map(|it| &it.changed.0);
+            said_in.is_none() || said_in != link
+        };
+        let may_vote = |id| {
+            id == self.id() || (may_have_replica(id) && self.link_state(id) != LinkState::Down)
+        };
+        // The other members of a new group are about to create their replicas.
+        let has_existed = !membership.voters().is_empty() && !raft.bootstraps();
+        let is_lost = raft.has_lost_quorum()
+            || (has_existed && spare_voters(voter_sets(membership), may_have_replica).is_none());
+        let may_succeed = hosted.pace.failures < ELECTIONS_MAX
+            && spare_voters(voter_sets(membership), may_vote).is_some();
+        judged.note(Finding::QuorumLost, is_lost);
+        judged.note(Finding::Electing, may_succeed && !is_lost);
+    }
+
+    /// `peer` has said that it runs no replica of the group.
+    pub(super) fn note_absent(&mut self, peer: NodeId, group: GroupId) {
+        let Some(key) = self.slots.key_of(group) else {
+            return;
+        };
+        self.visit(key, |groups, hosted| {
+            if hosted.counted.judged.has(Finding::Unready) && hosted.tie(peer).is_some() {
+                let link = groups.neighbor(peer).changed.0;
+                let absent = groups.verdicts.absent.entry(group).or_default();
+                absent.insert(peer, link);
+            }
+        });
+    }
+
+    /// `peer` has said that it runs a replica of the group.
+    pub(super) fn note_present(&mut self, peer: NodeId, group: GroupId) {
+        let absent = self.verdicts.absent.get_mut(&group);
+        if absent.is_some_and(|absent| absent.remove(&peer).is_some())
+            && let Some(key) = self.slots.key_of(group)
+        {
+            self.visit(key, |_, _| ());
+        }
+    }
+
+    /// Records the condition in a host's heartbeat. `None` if it tells none, or if its link has ended.
+    pub(super) fn note_condition(&mut self, peer: NodeId, condition: Option<HostCondition>) {
+        let peers = &mut self.verdicts.peers;
+        let former = match condition {
+            Some(condition) => peers.insert(peer, condition),
+            None => peers.remove(&peer),
+        };
+        let disk = |it: HostCondition| [it.disk_is_full, it.disk_is_stalled];
+        if disk(former.unwrap_or_default()) != disk(condition.unwrap_or_default()) {
+            self.verdicts.has_faulty_peer = peers.values().any(|it| disk(*it).contains(&true));
+            self.announce();
+        }
+    }
+
+    /// Makes news of a disk that has begun or ceased to count as stalled.
+    pub(super) fn judge_disk(&mut self) {
+        let is_stalled =
+            self.disk.is_stalled || self.disk_waits() >= Duration::from_millis(SILENT_MILLIS);
+        if std::mem::replace(&mut self.verdicts.disk_is_stalled, is_stalled) != is_stalled {
+            self.announce();
+        }
+    }
+
+    pub(super) fn health_sums(&self) -> HealthSums {
+        HealthSums {
+            disk_waits: self.disk_waits(),
+            ..self.verdicts.sums()
+        }
+    }
+
+    fn disk_waits(&self) -> Duration {
+        match self.sums.writing {
+            0 => Duration::ZERO,
+            _ => self.now.since(self.disk.progressed),
+        }
+    }
+}
+
+fn voter_sets(
+    membership: &Membership,
+) -> impl Iterator<Item = impl Iterator<Item = NodeId>> + Clone {
+    let sets = [membership.voters(), membership.outgoing()].into_iter();
+    let sets = sets.filter(|voters| !voters.is_empty());
+    sets.map(|voters| voters.iter().copied())
+}

@@ -1,0 +1,131 @@
+//! Stores the health verdicts of a host's replicas, and their sums. `health` makes the verdicts.
+
+use std::collections::BTreeMap;
+
+use crate::consensus::health::verdict::Fault;
+use crate::host::health::{Finding, GroupHealth, HealthSums};
+use crate::host::link::notice::HostCondition;
+use crate::id::{GroupId, NodeId};
+
+/// The part of a verdict that every running replica has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Judged {
+    /// A bit for each [`Finding`].
+    findings: u16,
+    /// `None` unless the replica leads.
+    pub(super) tolerance: Option<u8>,
+    /// Whether the replica has had its leader's committed entries at any time since it started.
+    pub(super) has_caught_up: bool,
+}
+
+/// The sums, and the details of the groups that have a problem. A healthy group needs no memory here.
+#[derive(Debug, Default)]
+pub(super) struct Verdicts {
+    findings: BTreeMap<Finding, usize>,
+    tolerances: BTreeMap<u8, usize>,
+    fault_sums: BTreeMap<(NodeId, &'static str), usize>,
+    faults: BTreeMap<GroupId, Vec<(NodeId, Fault)>>,
+    /// For unready replicas: the members that have said that they run no replica, each with the host's news in which its
+    /// link came up. The statement ends with that link.
+    pub(super) absent: BTreeMap<GroupId, BTreeMap<NodeId, u64>>,
+    /// The last condition of each host whose link is up.
+    pub(super) peers: BTreeMap<NodeId, HostCondition>,
+    /// Whether one of those has a full or stalled disk.
+    pub(super) has_faulty_peer: bool,
+    /// Whether this host's disk counts as stalled in the verdicts.
+    pub(super) disk_is_stalled: bool,
+}
+
+impl Judged {
+    pub(super) fn has(self, finding: Finding) -> bool {
+        self.findings & (1 << finding as u16) != 0
+    }
+
+    pub(super) fn note(&mut self, finding: Finding, is_found: bool) {
+        self.findings |= u16::from(is_found) << finding as u16;
+    }
+
+    fn findings(self) -> impl Iterator<Item = Finding> {
+        Finding::ALL.iter().copied().filter(move |it| self.has(*it))
+    }
+}
+
+impl Verdicts {
+    /// Replaces a replica's share of the sums. A replica that stops has the default verdict.
+    pub(super) fn replace(&mut self, group: GroupId, former: Judged, now: Judged) {
+        recount(&mut self.findings, former.findings(), now.findings());
+        recount(&mut self.tolerances, former.tolerance, now.tolerance);
+        if !now.has(Finding::Degraded) {
+            self.set_faults(group, Vec::new());
+        }
+        if !now.has(Finding::Unready) {
+            self.absent.remove(&group);
+        }
+    }
+
+    pub(super) fn set_faults(&mut self, group: GroupId, faults: Vec<(NodeId, Fault)>) {
+        let former = self.faults.remove(&group).unwrap_or_default();
+        recount(&mut self.fault_sums, named(&former), named(&faults));
+        if !faults.is_empty() {
+            self.faults.insert(group, faults);
+        }
+    }
+
+    /// The faulty members of a group that this host leads.
+    pub(super) fn faults(&self, group: GroupId) -> &[(NodeId, Fault)] {
+        self.faults.get(&group).map_or(&[], Vec::as_slice)
+    }
+
+    /// The condition of this host, for one that shares this many groups with it.
+    pub(super) fn condition(&self, shared_groups: usize, disk_is_full: bool) -> HostCondition {
+        HostCondition {
+            shared_groups: u32::try_from(shared_groups).unwrap_or(u32::MAX),
+            is_electing: self.findings.contains_key(&Finding::Electing),
+            disk_is_full,
+            disk_is_stalled: self.disk_is_stalled,
+        }
+    }
+
+    pub(super) fn of_group(&self, group: GroupId, judged: Judged) -> GroupHealth {
+        GroupHealth {
+            findings: judged.findings().collect(),
+            tolerance: judged.tolerance.map(u64::from),
+            faults: named(self.faults(group)).collect(),
+        }
+    }
+
+    /// The sums, without the state of the disk.
+    pub(super) fn sums(&self) -> HealthSums {
+        let expected = self.peers.iter();
+        let expected = expected.map(|(peer, it)| (*peer, it.shared_groups as usize));
+        HealthSums {
+            findings: self.findings.clone(),
+            tolerance: self.tolerances.keys().next().copied().map(u64::from),
+            faults: self.fault_sums.clone(),
+            expected: expected.collect(),
+            peers_are_electing: self.peers.values().any(|it| it.is_electing),
+            ..HealthSums::default()
+        }
+    }
+}
+
+fn named(faults: &[(NodeId, Fault)]) -> impl Iterator<Item = (NodeId, &'static str)> {
+    faults.iter().map(|(id, fault)| (*id, fault.label()))
+}
+
+/// Counts `added` in place of `removed`, and keeps no count of zero.
+fn recount<K: Ord>(
+    counts: &mut BTreeMap<K, usize>,
+    removed: impl IntoIterator<Item = K>,
+    added: impl IntoIterator<Item = K>,
+) {
+    for key in added {
+        *counts.entry(key).or_default() += 1;
+    }
+    for key in removed {
+        match counts.get_mut(&key) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(counts.remove(&key)),
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The health verdict of each replica on a host, and its sums.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::NodeId;
+
+/// Something that the health verdict has found about a running replica. A replica may have several findings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Finding {
+    /// It leads, and no quorum can store a write.
+    Unavailable,
+    /// It leads, and the group loses its quorum if one more voter fails.
+    NoTolerance,
+    /// It leads, and the group cannot rely on one of its members.
+    Degraded,
+    /// It leads, and a membership change is in progress.
+    Changing,
+    /// It knows no leader, or has a fault itself. A lone node would fail its readiness probe.
+    Unready,
+    /// It knows a leader, and still gets its data or its vote.
+    CatchingUp,
+    /// A different incarnation has its vote, and only an operator can change that.
+    OldDisk,
+    /// It lacks its data or its vote, and knows no leader that could repair it.
+    Unrepaired,
+    /// It has lost contact with its leader, and an election may still succeed.
+    Electing,
+    /// It knows no leader, and too many voters have lost or stopped their replicas to elect one.
+    QuorumLost,
+    /// Its state machine is 3 s or more behind.
+    SlowMachine,
+}
+
+/// The health verdict of one replica. It is empty unless the replica runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupHealth {
+    /// The findings, in the order of [`Finding::ALL`].
+    pub findings: Vec<Finding>,
+    /// On a leader: how many more voters may fail, whichever they are.
+    pub tolerance: Option<u64>,
+    /// On a leader: the members that the group cannot rely on, each with the name of its fault, such as `no_vote`.
+    pub faults: Vec<(NodeId, &'static str)>,
+}
+
+/// The sums of the verdicts of a host's replicas, and what the other hosts expect of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HealthSums {
+    /// The number of replicas with each finding. Findings that no replica has are left out.
+    pub findings: BTreeMap<Finding, usize>,
+    /// The least [tolerance](GroupHealth::tolerance) of the groups that this host leads. `None` if it leads none.
+    pub tolerance: Option<u64>,
+    /// For a member and the name of a [fault](GroupHealth::faults): the number of groups that this host leads, and in which
+    /// the member has that fault.
+    pub faults: BTreeMap<(NodeId, &'static str), usize>,
+    /// For each host with a link that is up: the number of its running replicas that have this host as a member. Compare it
+    /// with [`PeerHost::groups`](super::PeerHost::groups). Hosts of a release that does not tell it are left out.
+    pub expected: BTreeMap<NodeId, usize>,
+    /// Whether one of those hosts has a replica that is [electing](Finding::Electing). Only a leader recreates a lost replica.
+    pub peers_are_electing: bool,
+    /// The time for which the disk has completed no write although one waits.
+    pub disk_waits: Duration,
+}
+
+impl Finding {
+    /// All findings.
+    pub const ALL: &[Self] = &[
+        Self::Unavailable,
+        Self::NoTolerance,
+        Self::Degraded,
+        Self::Changing,
+        Self::Unready,
+        Self::CatchingUp,
+        Self::OldDisk,
+        Self::Unrepaired,
+        Self::Electing,
+        Self::QuorumLost,
+        Self::SlowMachine,
+    ];
+}
