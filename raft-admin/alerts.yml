@@ -136,3 +136,76 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The link from host {{ $labels.node }} of {{ $labels.job }} to host {{ $labels.peer }} is down.
+      - alert: RaftTlsFilesAreRejected
+        expr: raft_tls_files_are_rejected == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Node {{ $labels.node }} of {{ $labels.job }} rejects its changed TLS files, so a revocation may not apply, and its next start may fail.
+      - alert: RaftHostHasUnavailableGroups
+        expr: raft_host_findings{finding="unavailable"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} leads {{ $value }} groups in which no quorum can store a write.
+      - alert: RaftHostGroupsCannotLoseAHost
+        expr: raft_host_findings{finding="no_tolerance"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} leads {{ $value }} groups that lose their quorum if one more voter fails.
+      - alert: RaftHostIsUnreliable
+        expr: sum by (job, member, fault) (raft_host_member_faults) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Host {{ $labels.member }} of {{ $labels.job }} has the fault {{ $labels.fault }} in {{ $value }} groups.
+      - alert: RaftHostIsNotReady
+        expr: raft_host_is_ready == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} fails its readiness probe.
+      - alert: RaftHostLacksReplicas
+        expr: >-
+          raft_host_replicas_missing
+          + sum without (finding) (raft_host_findings{finding=~"catching_up|unrepaired|old_disk"}) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} lacks the data or the vote of some replicas.
+      - alert: RaftHostMayHaveLostGroups
+        expr: raft_host_has_unnamed_loss == 1
+        labels: { severity: warning }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} has lost data to corruption, and cannot tell of which groups.
+      - alert: RaftHostHasGivenUpReplicas
+        expr: raft_host_replicas_given_up > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} runs {{ $value }} replicas that a recovery has given up.
+      - alert: RaftHostStateMachinesLag
+        expr: raft_host_findings{finding="slow_machine"} > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} has {{ $value }} state machines that are 3 s or more behind.
+      - alert: RaftHostBackupIsOld
+        # Each host backs up only the groups that it leads, so the success of one says nothing about the others.
+        expr: >-
+          raft_host_groups_without_backup > 0
+          or time() - raft_backup_last_success_timestamp_seconds{group=""} > 1.5 * raft_backup_interval_seconds
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} leads groups without a recent scheduled backup.
+      - alert: RaftHostHasNoBackupSchedule
+        expr: >-
+          raft_host_replicas{state="leader"} > 0
+          and on (job) raft_backup_interval_seconds
+          unless on (job, node) raft_backup_interval_seconds
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} leads {{ $value }} groups, and lacks the backup schedule that other hosts have.

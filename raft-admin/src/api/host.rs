@@ -6,6 +6,7 @@ use raft_core::host::{
 use raft_core::id::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
+use super::host_health::{GroupVerdict, HostVerdict, name};
 use super::members::NewMember;
 use super::node::{EventReport, MemberReport, millis};
 use crate::printable;
@@ -27,6 +28,8 @@ pub struct HostReport {
     pub address: Option<String>,
     /// The number of replicas in each state.
     pub groups: GroupCounts,
+    /// Its health. `None` for a host of an older release.
+    pub verdict: Option<HostVerdict>,
     /// The hosts that share a group with this one.
     pub peers: Vec<PeerReport>,
     /// Whether the host is drained.
@@ -116,6 +119,8 @@ pub struct GroupReport {
     pub changing_to: Option<String>,
     /// On a leader: the members that do not answer, or that are catching up from the disk or by a snapshot.
     pub behind: Vec<u64>,
+    /// Its health. `None` for a host of an older release.
+    pub verdict: Option<GroupVerdict>,
 }
 
 /// A page of a host's replicas, in the order of their ids.
@@ -219,6 +224,7 @@ impl GroupReport {
             applied: summary.applied.get(),
             members: members.collect(),
             changing_to: membership.and_then(|it| it.goal()).map(ToString::to_string),
+            verdict: Some(GroupVerdict::of(&summary.health)),
             behind: summary.behind.iter().map(|id| id.get()).collect(),
         }
     }
@@ -240,9 +246,4 @@ pub(crate) fn state_name(state: GroupState) -> String {
 
 pub(crate) fn link_name(link: LinkState) -> String {
     name(link)
-}
-
-fn name(variant: impl Serialize) -> String {
-    let name = serde_json::to_value(variant).unwrap_or_default();
-    name.as_str().unwrap_or_default().to_owned()
 }

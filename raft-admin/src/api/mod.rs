@@ -2,6 +2,7 @@
 
 mod about;
 mod host;
+mod host_health;
 mod members;
 mod node;
 mod problem;
@@ -12,6 +13,8 @@ mod settings;
 pub(crate) use about::{About, Clock, Extended};
 pub(crate) use host::{Drained, Rebalanced, link_name, state_name};
 pub use host::{GroupList, GroupReport, HostReport, HostView, NewGroup, PeerReport};
+pub use host_health::{FaultCount, GroupVerdict, HostVerdict};
+pub(crate) use host_health::{missing_replicas, name};
 pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferred};
 pub(crate) use node::now;
 pub use node::{EventReport, MemberReport, NodeReport, NodeView, ProgressReport};

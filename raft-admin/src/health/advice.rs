@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use raft_core::internal::SLOW_MACHINE_MILLIS;
 use serde::{Deserialize, Serialize};
 
 use super::verdict::{Fault, Verdict, can_lose};
@@ -33,14 +34,15 @@ pub enum HealthState {
 }
 
 /// A disk is reported if it has completed no write for this many milliseconds.
-const SLOW_DISK_MILLIS: u64 = 500;
+pub(super) const SLOW_DISK_MILLIS: u64 = 500;
 
 /// A certificate is reported in its last 30 days, or in the last third of its time if that is shorter.
 const CERTIFICATE_DAYS_MIN: u64 = 30;
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 
-/// A state machine is reported if it is this many milliseconds behind.
-const SLOW_MACHINE_MILLIS: u64 = 3_000;
+/// The kind of an event that a node's view has exactly as long as the node rejects its TLS files. The released report types
+/// have no room for a field.
+pub(crate) const TLS_REJECTED: &str = "tls_reload_failed";
 
 /// How many more voters may fail, whichever they are, before the group of this leader can commit nothing.
 ///
@@ -82,7 +84,6 @@ fn trouble_of(
         Fault::Probing => "it is starting, or has just failed",
         Fault::NoVote => "it gets one when it has caught up",
         Fault::NewDisk => "its disk is new",
-        Fault::Behind(_) => "wait until it has caught up before you stop another node",
         Fault::ApiSilent => {
             let (url, error) = (
                 view?.url.as_ref()?,
@@ -92,6 +93,8 @@ fn trouble_of(
                 "the admin API of node {id} does not answer at {url}: the node is starting, or cannot be reached ({error})"
             ));
         }
+        // It is behind.
+        _ => "wait until it has caught up before you stop another node",
     };
     let kind = if member.voter { "node" } else { "learner" };
     Some(format!("{kind} {id} ({address}) {fault}: {remedy}"))
@@ -171,7 +174,9 @@ impl Health {
         let reports = nodes.iter().filter_map(|node| node.report.as_ref());
         let reports: Vec<&NodeReport> = reports.collect();
         let Some(verdict) = Verdict::of(nodes) else {
-            return Self::without_report_of_leader(&reports);
+            let mut health = Self::without_report_of_leader(&reports);
+            health.troubles.extend(nodes.iter().filter_map(tls_trouble));
+            return health;
         };
         let leader = verdict.leader;
         let of_members = leader.members.iter().filter_map(|member| {
@@ -180,6 +185,7 @@ impl Health {
         });
         let mut troubles: Vec<String> = of_members.chain(pending_change(leader)).collect();
         troubles.extend(reports.iter().copied().flat_map(troubles_within));
+        troubles.extend(nodes.iter().filter_map(tls_trouble));
         let removed = reports.iter().filter_map(|report| removed(report, leader));
         troubles.extend(removed);
         let given_up = reports.iter().filter_map(|report| given_up(report, leader));
@@ -236,11 +242,27 @@ impl Health {
 }
 
 /// For how many more days a node's certificate is valid. `None` if it need not be replaced yet.
-pub(crate) fn days_of_old_certificate(report: &NodeReport) -> Option<u64> {
-    let (begin, end) = report.certificate?;
+pub(crate) fn days_of_old_certificate(validity: Option<(u64, u64)>) -> Option<u64> {
+    let (begin, end) = validity?;
     let left = end.saturating_sub(now() / 1000);
     let limit = (CERTIFICATE_DAYS_MIN * DAY_SECONDS).min(end.saturating_sub(begin) / 3);
     (left < limit).then_some(left / DAY_SECONDS)
+}
+
+fn tls_trouble(node: &NodeView) -> Option<String> {
+    let event = node.events.iter().find(|it| it.kind == TLS_REJECTED)?;
+    Some(format!(
+        "node {} {}",
+        node.id,
+        rejected_tls_files(&event.text)
+    ))
+}
+
+/// The rest of a sentence that begins with a node or a host.
+pub(super) fn rejected_tls_files(reason: &str) -> String {
+    format!(
+        "rejects its changed TLS files ({reason}): fix them, because a revocation may not apply, and its next start may fail"
+    )
 }
 
 /// The problems that a node reports about itself.
@@ -258,7 +280,7 @@ fn troubles_within(report: &NodeReport) -> Vec<String> {
             "the disk of node {id} is nearly full: free some space there, or give it a larger disk"
         ));
     }
-    if let Some(days) = days_of_old_certificate(report) {
+    if let Some(days) = days_of_old_certificate(report.certificate) {
         troubles.push(format!(
             "the certificate of node {id} is valid for {days} more days: renew its files (raftctl certs --renew \
              --cluster NAME --node {id} --directory DIRECTORY), or replace its CA if that expires first"
@@ -288,11 +310,13 @@ impl fmt::Display for Health {
 
 #[cfg(test)]
 mod tests {
+    use raft_core::internal::LAG_MAX;
+
     use super::*;
     use crate::api::samples::{follower, leader, views, views_without_third};
     use crate::api::{EventReport, ProgressReport};
     use crate::health::ClusterReport;
-    use crate::health::verdict::{LAG_MAX, readiness};
+    use crate::health::verdict::readiness;
 
     /// A follower in a group of three that knows no leader.
     fn leaderless(id: u64) -> NodeReport {
@@ -582,10 +606,7 @@ mod tests {
         let today = now() / 1000 + 60;
         let days = |before: u64, left: u64| {
             let (begin, end) = (today - before * DAY_SECONDS, today + left * DAY_SECONDS);
-            days_of_old_certificate(&NodeReport {
-                certificate: Some((begin, end)),
-                ..NodeReport::default()
-            })
+            days_of_old_certificate(Some((begin, end)))
         };
         assert_eq!([days(335, 31), days(335, 29)], [None, Some(29)]);
         assert_eq!([days(3, 4), days(5, 2)], [None, Some(2)], "a week in all");

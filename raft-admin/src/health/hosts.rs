@@ -1,11 +1,13 @@
-//! The health of a cluster of hosts, from the counts that each host keeps.
+//! The health of a cluster of hosts, from the sums of its groups' verdicts that each host keeps.
 
 use std::fmt;
 
+use raft_core::host::Finding;
 use serde::{Deserialize, Serialize};
 
-use super::advice::{HealthState, days_of_old_certificate};
-use crate::api::{HostReport, HostView, NodeReport};
+use super::advice::HealthState;
+use super::host_advice::{as_member, counted, faults_of, troubles_of};
+use crate::api::{HostReport, HostView};
 
 /// The response to `GET /hosts`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -17,8 +19,10 @@ pub(crate) struct HostsReport {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct HostHealth {
-    /// Unavailable if any replica knows no leader.
+    /// Unavailable if any group cannot commit, or any running replica knows no leader.
     pub(crate) state: HealthState,
+    /// How many more hosts every group can lose. `None` without groups, and if a host of an older release leads some.
+    pub(crate) tolerance: Option<u64>,
     pub(crate) summary: String,
     /// Each problem, with its remedy.
     pub(crate) troubles: Vec<String>,
@@ -39,48 +43,88 @@ impl HostsReport {
         let health = HostHealth::of(&hosts);
         Self { health, hosts }
     }
+
+    /// The first reason why some group cannot rely on this host. `None` if all can.
+    #[cfg(feature = "client")]
+    pub(crate) fn fault(&self, id: u64) -> Option<String> {
+        let reports = reports_of(&self.hosts);
+        let Some(host) = reports.iter().find(|it| it.id == id) else {
+            return Some(format!("host {id} does not answer"));
+        };
+        let Some(verdict) = &host.verdict else {
+            return Some(format!(
+                "host {id} runs an older release, and has no verdict: add --group"
+            ));
+        };
+        let not_running = verdict
+            .missing
+            .max(host.groups.stopped)
+            .max(host.groups.starting);
+        let unready = verdict.count(Finding::Unready).max(verdict.given_up);
+        match &verdict.unready {
+            Some(reason) => Some(format!("host {id} is not ready: {reason}")),
+            None if not_running > 0 || unready > 0 => {
+                Some(format!("not all replicas of host {id} are ready"))
+            }
+            None => as_member(id, &reports).into_iter().next(),
+        }
+    }
 }
 
 impl HostHealth {
     fn of(hosts: &[HostView]) -> Self {
-        let reports = hosts.iter().flat_map(|host| &host.report);
-        let (mut troubles, answering) =
-            (Vec::new(), Vec::from_iter(reports.clone().map(|it| it.id)));
-        let is_lone = |id| {
-            let mut peers = reports.clone().flat_map(|it| &it.peers);
-            peers.any(|peer| peer.id == id && peer.link == "lone")
-        };
-        for HostView {
-            id, report, error, ..
-        } in hosts
-        {
-            match report {
-                Some(report) => troubles.extend(troubles_of(report, &answering)),
-                None if is_lone(*id) => troubles.push(format!(
+        let reports = reports_of(hosts);
+        let mut troubles = Vec::new();
+        for host in hosts {
+            let id = host.id;
+            match &host.report {
+                Some(report) => troubles.extend(troubles_of(report, &reports)),
+                None if has_link(id, "lone", &reports) => troubles.push(format!(
                     "node {id} is still a lone node: see `status --group ID`, and turn it into a host"
                 )),
-                None => troubles.push(format!(
-                    "host {id} does not answer ({}): start it, or use `replace {id} NEW`",
-                    error.as_deref().unwrap_or_default()
-                )),
+                None => {
+                    let error = host.error.as_deref().unwrap_or_default();
+                    troubles.push(format!(
+                        "host {id} does not answer ({error}): start it, or use `replace {id} NEW`"
+                    ));
+                    troubles.extend(as_member(id, &reports));
+                }
             }
         }
+        let silent = hosts.iter().filter(|host| host.report.is_none());
+        // These may lead groups, or may have died a moment ago.
+        let uncertain = silent
+            .filter(|it| has_link(it.id, "up", &reports) || has_link(it.id, "lone", &reports));
+        let uncertain = uncertain.count() as u64;
+        let knows_all_leaders = uncertain == 0 && reports.iter().all(|it| it.verdict.is_some());
+        let has_outage = reports.iter().any(|host| {
+            has_outage(host) || (knows_all_leaders && has_stopped_group(host, &reports))
+        });
         let (state, word) = match () {
-            () if reports.clone().any(|it| it.groups.leaderless > 0) => {
-                (HealthState::Unavailable, "PARTLY UNAVAILABLE")
-            }
+            () if has_outage => (HealthState::Unavailable, "PARTLY UNAVAILABLE"),
             () if troubles.is_empty() => (HealthState::Healthy, "healthy"),
             () => (HealthState::Degraded, "works"),
         };
-        let led = reports.fold(0_usize, |sum, it| sum.saturating_add(it.groups.leader));
+        let tolerance = match has_outage {
+            true => Some(0),
+            false => least_tolerance(&reports).map(|it| it.saturating_sub(uncertain)),
+        };
+        let can_lose = match tolerance.filter(|_| !has_outage) {
+            None => String::new(),
+            Some(0) => "; not every group can lose another host".to_owned(),
+            Some(1) => "; every group can lose 1 more host".to_owned(),
+            Some(more) => format!("; every group can lose {more} more hosts"),
+        };
+        let led = reports.iter().map(|it| it.groups.leader);
+        let led = counted(led.fold(0, usize::saturating_add), "group");
         let summary = format!(
-            "{word}: {} of {} hosts answer, and lead {}",
-            answering.len(),
-            hosts.len(),
-            counted(led, "group")
+            "{word}: {} of {} hosts answer, and lead {led}{can_lose}",
+            reports.len(),
+            hosts.len()
         );
         Self {
             state,
+            tolerance,
             summary,
             troubles,
         }
@@ -92,44 +136,30 @@ impl HostHealth {
     }
 }
 
-fn troubles_of(host: &HostReport, answering: &[u64]) -> Vec<String> {
-    let (id, groups) = (host.id, &host.groups);
-    let some = |count, noun| (count > 0).then(|| counted(count, noun));
-    let certificate = NodeReport {
-        certificate: host.certificate,
-        ..NodeReport::default()
-    };
-    let own = [
-        some(groups.leaderless, "replica").map(|it| {
-            format!("host {id} has {it} without a leader: see `groups --state leaderless`")
-        }),
-        some(groups.stopped, "stopped replica").map(|it| {
-            format!("host {id} has {it}: see `groups --state stopped`, and `restart-group`")
-        }),
-        some(groups.behind, "group").map(|it| {
-            format!("host {id} leads {it} with a member that is behind: see `groups --behind`")
-        }),
-        (host.disk_is_full).then(|| format!("the disk of host {id} is full: free some space")),
-        (host.disk_is_stalled).then(|| {
-            format!("the disk of host {id} is stalled: fix the disk, or replace the host")
-        }),
-        days_of_old_certificate(&certificate)
-            .map(|_| format!("the certificate of host {id} is due for renewal")),
-    ];
-    // A host that does not answer has its own line.
-    let cut =
-        (host.peers.iter()).filter(|peer| peer.link == "down" && answering.contains(&peer.id));
-    let cut = cut.map(|peer| {
-        format!(
-            "the link from host {id} to host {} is down: check the network, and the address {}",
-            peer.id, peer.address
-        )
-    });
-    own.into_iter().flatten().chain(cut).collect()
+fn reports_of(hosts: &[HostView]) -> Vec<&HostReport> {
+    hosts.iter().flat_map(|host| &host.report).collect()
 }
 
-fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+/// Whether any host has a link in this state with the node `id`.
+fn has_link(id: u64, state: &str, all: &[&HostReport]) -> bool {
+    let mut peers = all.iter().flat_map(|it| &it.peers);
+    peers.any(|peer| peer.id == id && peer.link == state)
+}
+
+fn has_outage(host: &HostReport) -> bool {
+    let verdict = host.verdict.as_ref();
+    host.groups.leaderless > 0 || verdict.is_some_and(|it| it.count(Finding::Unavailable) > 0)
+}
+
+/// Whether the host has a stopped replica that no leader misses. Its group then has none.
+fn has_stopped_group(host: &HostReport, all: &[&HostReport]) -> bool {
+    let missed = faults_of(host.id, all).into_values();
+    host.groups.stopped > missed.fold(0, usize::saturating_add)
+}
+
+fn least_tolerance(all: &[&HostReport]) -> Option<u64> {
+    let leading = all.iter().filter(|host| host.groups.leader > 0);
+    leading.map(|host| host.verdict.as_ref()?.tolerance).min()?
 }
 
 impl fmt::Display for HostHealth {

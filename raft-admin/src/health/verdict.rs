@@ -1,51 +1,34 @@
 //! The one judgement of a group: which members the group can rely on, and what follows from that.
 //!
 //! It is a pure function of the nodes' reports. The readiness probe, `raftctl`, the web UI, the metrics and the
-//! autopilot all read it.
+//! autopilot all read it. Its rules are in `raft-core`, where a host applies them to each of its replicas.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use raft_core::consensus::RaftStatus;
+use raft_core::internal::{Evidence, commits, spare_voters};
+pub(crate) use raft_core::internal::{Fault, SILENT_MILLIS};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{MemberReport, NodeReport, NodeView};
 
-/// A member that has not been heard for this many milliseconds counts as failed.
-pub(crate) const SILENT_MILLIS: u64 = 3_000;
-/// A member that lacks more entries than this cannot take the place of one that fails. Under load, every member lacks a
-/// few. The alert `RaftMemberLags` repeats this limit for leaders that publish no verdict.
-pub(super) const LAG_MAX: u64 = 100_000;
-
-/// The reason why a group cannot rely on a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
-    /// The leader has not heard it for this many milliseconds.
-    Silent(u64),
-    /// A recovery has continued the group without it.
-    GivenUp,
-    DiskFull,
-    DiskStalled,
-    Repairing,
-    /// A different incarnation has its vote, and only an operator can change that.
-    OldDisk,
-    /// It has acknowledged nothing since the leader last reached it.
-    Probing,
-    NoVote,
-    /// It lacks this many entries.
-    Behind(u64),
-    /// The leader has heard it recently, but its admin API does not answer. It may have ended a moment ago.
-    ApiSilent,
-    /// It has started with an empty disk, and the leader has not heard it since.
-    NewDisk,
-}
-
 /// The state of a group that has a leader.
 pub(crate) struct Verdict<'a> {
     pub(crate) leader: &'a NodeReport,
-    faults: BTreeMap<u64, Fault>,
-    /// The nodes whose disks complete no writes, whatever other fault they have.
-    stalled: Vec<u64>,
+    evidence: BTreeMap<u64, Evidence>,
+}
+
+/// The effect of stopping one node on a group that has a leader.
+#[derive(Clone, Copy)]
+pub(crate) enum StopEffect {
+    /// A membership change may give the node a vote, take that of a working node, or be rolled back.
+    Uncertain,
+    /// The node is not a voter.
+    Nothing,
+    /// This many more voters may fail afterwards.
+    Tolerance(u64),
+    QuorumLost,
 }
 
 /// Whether a node can be stopped without an outage of its group. It holds for one node at a time: after a node was
@@ -71,56 +54,40 @@ impl<'a> Verdict<'a> {
 
     /// Judges by the report of a leader, and by the views of any number of nodes.
     pub(crate) fn new(leader: &'a NodeReport, nodes: &[NodeView]) -> Self {
-        let faults = leader.members.iter().filter_map(|member| {
+        let evidence = leader.members.iter().filter_map(|member| {
             let view = nodes.iter().find(|node| node.id == member.id);
-            Some((member.id, fault_of(member, leader, view)?))
+            Some((member.id, evidence_of(member, leader, view)?))
         });
-        let reports = nodes.iter().filter_map(|node| node.report.as_ref());
-        let stalled = reports.filter(|report| report.disk_waits >= SILENT_MILLIS);
         Self {
             leader,
-            faults: faults.collect(),
-            stalled: stalled.map(|report| report.id).collect(),
+            evidence: evidence.collect(),
         }
     }
 
     /// `None` if the group can rely on this member.
     pub(crate) fn fault(&self, id: u64) -> Option<Fault> {
-        self.faults.get(&id).copied()
+        self.evidence.get(&id)?.fault()
     }
 
     /// How many more voters may fail, whichever they are, once the nodes `removed` have left the group. `None` if the
     /// reliable voters do not form a quorum.
     pub(crate) fn tolerance(&self, removed: &[u64]) -> Option<u64> {
-        self.spare_voters(removed, |id| self.fault(id).is_none())
+        spare_voters(self.voter_sets(removed), |id| self.fault(id).is_none())
     }
 
     /// Whether a quorum stores commands, once the nodes `removed` have left the group. Unlike [`Self::tolerance`], it
     /// overlooks the faults that only delay a commit.
     pub(crate) fn commits(&self, removed: &[u64]) -> bool {
-        let counts = |id| {
-            let member = self.leader.members.iter().find(|member| member.id == id);
-            let progress = member.and_then(|member| member.progress.as_ref());
-            // A new leader has not heard any incarnation yet.
-            let has_no_vote =
-                progress.is_some_and(|it| it.incarnation.is_some() && !it.vote_counts);
-            !has_no_vote && !matches!(self.fault(id), Some(Fault::Silent(_) | Fault::GivenUp))
-        };
-        // The leader accepts a command if a quorum has room. Then a nearly full disk stores it, too.
-        let has_room = |id| counts(id) && self.fault(id) != Some(Fault::DiskFull);
-        let stores = |id| counts(id) && !self.stalled.contains(&id);
-        self.spare_voters(removed, has_room).is_some()
-            && self.spare_voters(removed, stores).is_some()
+        let evidence = |id| self.evidence.get(&id).copied().unwrap_or_default();
+        commits(self.voter_sets(removed), evidence)
     }
 
-    /// How many more voters work than a quorum needs. During a joint membership, each set needs its own.
-    fn spare_voters(&self, removed: &[u64], works: impl Fn(u64) -> bool) -> Option<u64> {
-        let each = self.leader.voter_sets.iter().map(|voters| {
-            let voters = || voters.iter().filter(|id| !removed.contains(id));
-            let working = voters().filter(|id| works(**id)).count();
-            working.checked_sub(voters().count() / 2 + 1)
-        });
-        each.min().flatten().map(|spare| spare as u64)
+    fn voter_sets(
+        &self,
+        removed: &[u64],
+    ) -> impl Iterator<Item = impl Iterator<Item = u64>> + Clone {
+        let sets = self.leader.voter_sets.iter();
+        sets.map(|voters| voters.iter().copied().filter(|id| !removed.contains(id)))
     }
 
     /// The unreliable voters except `id`, in words. Empty if there are none.
@@ -135,40 +102,36 @@ impl<'a> Verdict<'a> {
     }
 }
 
-fn fault_of(member: &MemberReport, leader: &NodeReport, view: Option<&NodeView>) -> Option<Fault> {
+fn evidence_of(
+    member: &MemberReport,
+    leader: &NodeReport,
+    view: Option<&NodeView>,
+) -> Option<Evidence> {
     let progress = member.progress.as_ref()?;
-    if progress.last_contact >= SILENT_MILLIS {
-        return Some(Fault::Silent(progress.last_contact));
-    }
     let report = view.and_then(|view| view.report.as_ref());
-    if let Some(fault) = report.and_then(|report| own_fault(report, leader.recovery_epoch)) {
-        return Some(fault);
-    }
-    let lag = leader.last.saturating_sub(progress.matched);
-    let has_new_disk = |report: &NodeReport| {
-        let heard = progress.incarnation;
-        heard.is_some_and(|heard| heard != report.incarnation)
-    };
-    Some(match view {
-        Some(view) if has_old_disk(view, leader) => Fault::OldDisk,
-        _ if progress.state == "probe" => Fault::Probing,
-        _ if member.voter && !progress.vote_counts => Fault::NoVote,
-        _ if lag > LAG_MAX || progress.state == "snapshot" => Fault::Behind(lag),
-        Some(view) if view.url.is_some() && report.is_none() => Fault::ApiSilent,
-        _ if report.is_some_and(has_new_disk) => Fault::NewDisk,
-        _ => return None,
-    })
+    let own = report.map(|report| own_evidence(report, leader.recovery_epoch));
+    let mut evidence = own.unwrap_or_default();
+    evidence.silent_millis = progress.last_contact;
+    evidence.has_old_disk = view.is_some_and(|view| has_old_disk(view, leader));
+    evidence.is_probing = progress.state == "probe";
+    evidence.lacks_vote = member.voter && !progress.vote_counts;
+    evidence.is_identified = progress.incarnation.is_some();
+    evidence.lag = leader.last.saturating_sub(progress.matched);
+    evidence.must_catch_up = progress.state == "snapshot";
+    evidence.api_is_silent = view.is_some_and(|view| view.url.is_some()) && report.is_none();
+    let heard = progress.incarnation.zip(report);
+    evidence.has_new_disk = heard.is_some_and(|(heard, report)| heard != report.incarnation);
+    Some(evidence)
 }
 
-/// The fault that a node's own report shows. `epoch` is the newest known recovery epoch of its group.
-fn own_fault(report: &NodeReport, epoch: u64) -> Option<Fault> {
-    Some(match () {
-        () if report.recovery_epoch < epoch => Fault::GivenUp,
-        () if report.disk_is_full => Fault::DiskFull,
-        () if report.disk_waits >= SILENT_MILLIS => Fault::DiskStalled,
-        () if report.rebuilding.is_some() => Fault::Repairing,
-        () => return None,
-    })
+/// The facts in a node's own report. `epoch` is the newest known recovery epoch of its group.
+fn own_evidence(report: &NodeReport, epoch: u64) -> Evidence {
+    let mut evidence = Evidence::default();
+    evidence.is_given_up = report.recovery_epoch < epoch;
+    evidence.disk_is_full = report.disk_is_full;
+    evidence.disk_is_stalled = report.disk_waits >= SILENT_MILLIS;
+    evidence.is_repairing = report.rebuilding.is_some();
+    evidence
 }
 
 /// A node with a new disk also reports that a different incarnation has its vote: until the leader has taken the vote
@@ -194,17 +157,42 @@ pub(crate) fn has_vote(raft: &RaftStatus) -> bool {
 /// The other members do not matter here: if their faults made a node unready, one failure would take the whole group
 /// out of service.
 pub(crate) fn readiness(report: &NodeReport, has_vote: bool, epoch: u64) -> Result<(), String> {
-    let member = report.members.iter().find(|member| member.id == report.id);
-    let lag = report.heard_commit.saturating_sub(report.applied);
-    let fault = match (own_fault(report, epoch), member) {
-        (Some(fault), _) => fault,
-        _ if report.leader.is_none() => return Err("no leader is known".into()),
-        (None, None) => return Err("this node is not a member of the group".into()),
-        (None, Some(member)) if member.voter && !has_vote => Fault::NoVote,
-        _ if lag > LAG_MAX => Fault::Behind(lag),
-        _ => return Ok(()),
-    };
-    Err(format!("this node {fault}"))
+    let mut evidence = own_evidence(report, epoch);
+    // A fault of the node itself explains more than the lack of a leader.
+    if evidence.fault().is_none() {
+        report.leader.ok_or("no leader is known")?;
+        let member = report.members.iter().find(|member| member.id == report.id);
+        let member = member.ok_or("this node is not a member of the group")?;
+        evidence.lacks_vote = member.voter && !has_vote;
+        evidence.lag = report.heard_commit.saturating_sub(report.applied);
+    }
+    match evidence.fault() {
+        Some(fault) => Err(format!("this node {fault}")),
+        None => Ok(()),
+    }
+}
+
+impl StopEffect {
+    pub(crate) fn of(
+        node: u64,
+        voter_sets: &[Vec<u64>],
+        is_changing: bool,
+        is_reliable: impl Fn(u64) -> bool,
+    ) -> Self {
+        if is_changing {
+            return Self::Uncertain;
+        }
+        if !voter_sets.iter().any(|voters| voters.contains(&node)) {
+            return Self::Nothing;
+        }
+        let sets = voter_sets.iter().map(|voters| voters.iter().copied());
+        let spare = spare_voters(sets, |id| id != node && is_reliable(id));
+        spare.map_or(Self::QuorumLost, Self::Tolerance)
+    }
+
+    pub(crate) fn is_safe(self) -> bool {
+        matches!(self, Self::Nothing | Self::Tolerance(_))
+    }
 }
 
 impl StopVerdict {
@@ -221,25 +209,23 @@ impl StopVerdict {
                 "the group does not know this node: check its id".into(),
             );
         }
-        // The change may give this node a vote, take that of a working node, or be rolled back.
         let leader = verdict.leader;
-        if leader.changing_to.is_some() || leader.membership_at.index.get() > leader.committed {
-            let reason = "a membership change is in progress, so the voters are not certain";
-            return answer(false, reason.into());
-        }
-        if !leader.voter_sets.concat().contains(&node) {
-            return answer(true, "it is not a voter".into());
-        }
-        match verdict.spare_voters(&[], |id| id != node && verdict.fault(id).is_none()) {
-            Some(spare) => {
-                let reason = format!("without it, the group {}", can_lose(spare));
-                answer(true, reason)
+        let is_changing =
+            leader.changing_to.is_some() || leader.membership_at.index.get() > leader.committed;
+        let is_reliable = |id| verdict.fault(id).is_none();
+        let effect = StopEffect::of(node, &leader.voter_sets, is_changing, is_reliable);
+        let reason = match effect {
+            StopEffect::Uncertain => {
+                "a membership change is in progress, so the voters are not certain".into()
             }
-            None => {
+            StopEffect::Nothing => "it is not a voter".into(),
+            StopEffect::Tolerance(spare) => format!("without it, the group {}", can_lose(spare)),
+            StopEffect::QuorumLost => {
                 let faults = verdict.other_faults(node);
-                answer(false, format!("the group would lose its quorum{faults}"))
+                format!("the group would lose its quorum{faults}")
             }
-        }
+        };
+        answer(effect.is_safe(), reason)
     }
 }
 
@@ -258,55 +244,6 @@ impl fmt::Display for StopVerdict {
         match safe {
             true => write!(f, "node {node} can be stopped: {reason}"),
             false => write!(f, "do not stop node {node}: {reason}"),
-        }
-    }
-}
-
-impl Fault {
-    /// The values of the label `fault` in the metrics.
-    pub(crate) const LABELS: [&str; 10] = [
-        "silent",
-        "given_up",
-        "disk_full",
-        "disk_stalled",
-        "repairing",
-        "old_disk",
-        "probing",
-        "no_vote",
-        "behind",
-        "api_silent",
-    ];
-
-    pub(crate) fn label(self) -> &'static str {
-        match self {
-            Self::Silent(_) => "silent",
-            Self::GivenUp => "given_up",
-            Self::DiskFull => "disk_full",
-            Self::DiskStalled => "disk_stalled",
-            Self::Repairing => "repairing",
-            Self::OldDisk => "old_disk",
-            Self::Probing => "probing",
-            Self::NoVote | Self::NewDisk => "no_vote",
-            Self::Behind(_) => "behind",
-            Self::ApiSilent => "api_silent",
-        }
-    }
-}
-
-/// The rest of a sentence that begins with the node.
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Silent(millis) => write!(f, "was not heard for {} s", millis / 1000),
-            Self::GivenUp => f.write_str("was given up by a recovery of the group"),
-            Self::DiskFull => f.write_str("has a nearly full disk"),
-            Self::DiskStalled => f.write_str("has a disk that completes no writes"),
-            Self::Repairing => f.write_str("is repairing its data from the other nodes"),
-            Self::OldDisk => f.write_str("runs on an old disk, whose data no longer counts"),
-            Self::Probing => f.write_str("has acknowledged nothing since it was last reached"),
-            Self::NoVote | Self::NewDisk => f.write_str("has no vote yet"),
-            Self::Behind(lag) => write!(f, "is {lag} entries behind"),
-            Self::ApiSilent => f.write_str("does not answer at its admin API"),
         }
     }
 }

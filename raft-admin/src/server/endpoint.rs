@@ -1,6 +1,6 @@
 //! The part of the admin API that exists once in a process, whether that runs a lone node or a host.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
@@ -21,8 +21,9 @@ use tokio::time::timeout;
 use super::access::Access;
 use super::directory::{Directory, Location};
 use super::options::AdminOptions;
-use crate::api::{About, Problem};
+use crate::api::{About, EventReport, Problem, now};
 use crate::backup::BackupConfig;
+use crate::health::TLS_REJECTED;
 use crate::http::watchdog::while_alive;
 use crate::http::{ConnectTo, HttpClient, OpenConnections};
 
@@ -42,6 +43,8 @@ pub(crate) struct Endpoint {
     connections: OnceLock<OpenConnections>,
     client: HttpClient,
     credentials: Option<Arc<Credentials>>,
+    /// The time at which the current rejection of the TLS files was first seen, in milliseconds since 1970.
+    rejected_since: std::sync::Mutex<Option<u64>>,
     /// Reads the certificates again when they change, until the API is dropped.
     _follows_files: JoinSet<()>,
     /// It has the token for requests to other nodes.
@@ -103,6 +106,7 @@ impl Endpoint {
             connections: OnceLock::new(),
             client,
             credentials: options.credentials.clone(),
+            rejected_since: None.into(),
             _follows_files: follows_files,
             access: options.access.clone(),
         }
@@ -120,6 +124,22 @@ impl Endpoint {
     pub(super) fn certificate(&self) -> Option<(u64, u64)> {
         let time = self.credentials.as_ref()?.validity()?;
         Some((time.start, time.end))
+    }
+
+    /// The event with the reason why the changed TLS files are rejected. `None` if they are in use.
+    pub(super) fn tls_rejection(&self) -> Option<EventReport> {
+        let reason = self.credentials.as_ref()?.rejection();
+        let mut since = self
+            .rejected_since
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        *since = reason.is_some().then(|| since.unwrap_or_else(now));
+        Some(EventReport {
+            at: (*since)?,
+            node: self.id.get(),
+            kind: TLS_REJECTED.into(),
+            text: reason?,
+        })
     }
 
     /// The size of some files in bytes. `None` if it is not known, or if the disk does not answer.

@@ -1,19 +1,23 @@
 //! The state that the handlers and tasks of a host's admin API share. It keeps nothing for an ordinary group.
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use axum::http::StatusCode;
-use raft_core::host::{GroupError, GroupState, Host};
-use raft_core::id::GroupId;
+use raft_core::host::{Finding, GroupError, GroupState, Host, HostStatus, LinkState};
+use raft_core::id::{GroupId, NodeId};
 use raft_core::node::StopReason;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::endpoint::{BackupMeter, Endpoint};
 use super::events::RecentEvents;
 use super::options::AdminOptions;
 use super::recoveries::Recoveries;
 use super::state::Api;
-use crate::api::{HostReport, Problem};
+use crate::api::{HostReport, HostVerdict, Problem, missing_replicas};
+use crate::health::host_readiness::{Answers, HostReadiness, Observation};
 
 /// A handle to the admin API of a host.
 pub(crate) type HostApi = Arc<HostShared>;
@@ -24,7 +28,27 @@ pub(crate) struct HostShared {
     pub(super) recent: Arc<RecentEvents>,
     pub(super) backups: watch::Sender<BackupMeter>,
     pub(super) recoveries: Arc<Recoveries>,
+    pub(super) last_backups: watch::Sender<BackupRound>,
+    pub(super) expectations: watch::Sender<Expectations>,
+    readiness: Mutex<HostReadiness>,
 }
+
+/// The last round of scheduled backups, or the start of the API before the first one.
+pub(super) struct BackupRound {
+    pub(super) ended: Instant,
+    /// The number of groups whose backup has failed in it.
+    pub(super) failed: usize,
+}
+
+/// The answers of the other hosts' admin APIs, before this host has entered service.
+pub(super) struct Expectations {
+    pub(super) answers: Answers,
+    /// For each host that has answered, the number of its groups that have this host as a member.
+    pub(super) groups: BTreeMap<NodeId, usize>,
+}
+
+/// A round of backups is overdue after 1.5 intervals, but not before this time.
+const BACKUPS_OVERDUE_MIN: Duration = Duration::from_secs(60);
 
 impl std::ops::Deref for HostShared {
     type Target = Endpoint;
@@ -38,11 +62,23 @@ impl HostShared {
     pub(super) fn new(host: Host, options: &AdminOptions) -> HostApi {
         let endpoint = Endpoint::new(host.id(), host.identity().cluster, options);
         endpoint.directory.mark_as_host();
+        let answers = match other_urls(&endpoint).is_empty() {
+            true => Answers::NobodyToAsk,
+            false => Answers::Awaited,
+        };
+        let groups = BTreeMap::new();
+        let now = Instant::now();
         Arc::new(Self {
             endpoint: Arc::new(endpoint),
             recent: RecentEvents::of_host(&host),
             backups: watch::Sender::new(BackupMeter::of(&options.backups)),
             recoveries: Arc::default(),
+            last_backups: watch::Sender::new(BackupRound {
+                ended: now,
+                failed: 0,
+            }),
+            expectations: watch::Sender::new(Expectations { answers, groups }),
+            readiness: Mutex::new(HostReadiness::new(now)),
             host,
         })
     }
@@ -69,13 +105,76 @@ impl HostShared {
 
     /// The report of this host, with what only its API knows.
     pub(super) async fn report(&self) -> Result<HostReport, StopReason> {
+        let status = self.host.status().await?;
         Ok(HostReport {
+            verdict: Some(self.verdict(&status)),
             cluster_name: self.cluster_name.clone(),
             version: self.version.clone(),
             address: self.host.local_address().map(str::to_owned),
             certificate: self.certificate(),
             events: self.recent.all(),
-            ..HostReport::of(&self.host.status().await?)
+            ..HostReport::of(&status)
+        })
+    }
+
+    /// The one verdict that the probe, the reports and the metrics show.
+    pub(super) fn verdict(&self, status: &HostStatus) -> HostVerdict {
+        let mut verdict = HostVerdict::of(status);
+        verdict.without_backup = self.without_backup(status.groups.leader);
+        verdict.tls_rejection = self.tls_rejection().map(|event| event.text);
+        let groups = status.groups;
+        let running = groups.leader + groups.follower + groups.leaderless;
+        let mut ready = running.saturating_sub(verdict.count(Finding::Unready));
+        for node in self
+            .recoveries
+            .fenced()
+            .into_iter()
+            .filter_map(|it| self.host.node(it))
+        {
+            verdict.given_up += 1;
+            // The replicas that were given up may have elected a leader among themselves.
+            let seems_ready = node.watch().borrow().leader.is_some();
+            ready = ready.saturating_sub(usize::from(seems_ready));
+        }
+        let mut readiness = self.readiness();
+        let expectations = self.expectations.borrow();
+        if !readiness.is_in_service() {
+            let mut expected = expectations.groups.clone();
+            // The links are more recent.
+            expected.extend(&status.health.expected);
+            verdict.missing = missing_replicas(status, &expected);
+        }
+        let mut down = status.peers.iter().filter(|it| it.link == LinkState::Down);
+        let observation = Observation {
+            groups,
+            verdict,
+            ready,
+            disk_is_full: status.disk_is_full,
+            disk_is_stalled: status.disk_is_stalled,
+            peers_are_electing: status.health.peers_are_electing,
+            has_unheard_peer: down.any(|peer| peer.last_contact.is_none()),
+            answers: expectations.answers,
+        };
+        HostVerdict {
+            unready: readiness.check(&observation, Instant::now()).err(),
+            ..observation.verdict
+        }
+    }
+
+    pub(super) fn readiness(&self) -> MutexGuard<'_, HostReadiness> {
+        self.readiness
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// How many of the `led` groups lack a recent backup. `None` without a schedule.
+    fn without_backup(&self, led: usize) -> Option<usize> {
+        let every = self.backups.borrow().every?;
+        let round = self.last_backups.borrow();
+        let limit = every.saturating_add(every / 2).max(BACKUPS_OVERDUE_MIN);
+        Some(match round.ended.elapsed() > limit {
+            true => led,
+            false => round.failed.min(led),
         })
     }
 
@@ -86,4 +185,16 @@ impl HostShared {
             _ = self.host.stopped() => None,
         }
     }
+}
+
+/// The configured and the announced URLs of the other hosts' admin APIs.
+pub(super) fn other_urls(api: &Endpoint) -> BTreeSet<String> {
+    let directory = &api.directory;
+    let announced = directory
+        .hosts()
+        .into_iter()
+        .filter_map(|id| directory.url(id));
+    let own = directory.url(api.id.get());
+    let all = announced.chain(directory.others.iter().cloned());
+    all.filter(|url| Some(url) != own.as_ref()).collect()
 }

@@ -47,9 +47,10 @@ mod survey;
 mod tasks;
 
 pub use crate::api::{
-    ChangeRequest, Changed, EventReport, GroupList, GroupReport, HostReport, HostView,
-    MemberReport, NewGroup, NewMember, NodeReport, NodeView, PeerReport, Problem, ProgressReport,
-    SettingReport, SettingValues, SettingsChanged, SettingsReport, TransferRequest, Transferred,
+    ChangeRequest, Changed, EventReport, FaultCount, GroupList, GroupReport, GroupVerdict,
+    HostReport, HostVerdict, HostView, MemberReport, NewGroup, NewMember, NodeReport, NodeView,
+    PeerReport, Problem, ProgressReport, SettingReport, SettingValues, SettingsChanged,
+    SettingsReport, TransferRequest, Transferred,
 };
 pub use crate::health::cluster::ClusterReport;
 pub use access::{Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens};

@@ -27,6 +27,13 @@ impl Recoveries {
         self.all().get(&group).cloned()
     }
 
+    /// The groups whose replica on this host was given up.
+    pub(super) fn fenced(&self) -> Vec<GroupId> {
+        let all = self.all();
+        let fenced = all.iter().filter(|(_, it)| it.fence.check().is_err());
+        fenced.map(|(group, _)| *group).collect()
+    }
+
     /// Records the epoch that `node` has announced to the replica with the report `own`. Returns whether the group is new
     /// here. The caller must then watch it until [`Self::forget_if_over`].
     pub(super) fn learn(&self, node: u64, epoch: u64, own: &NodeReport) -> bool {

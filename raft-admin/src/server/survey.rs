@@ -22,13 +22,18 @@ pub(super) async fn own_view(api: &Shared) -> NodeView {
         Ok(report) => (Some(report), None),
         Err(reason) => (None, Some(format!("the node has stopped: {reason}"))),
     };
+    let mut events = api.recent.all();
+    if let Some(rejection) = api.tls_rejection() {
+        let earlier = events.partition_point(|event| event.at <= rejection.at);
+        events.insert(earlier, rejection);
+    }
     NodeView {
         id,
         address: api.node.local_address().unwrap_or_default().to_owned(),
         url: api.url(id),
         report,
         error,
-        events: api.recent.all(),
+        events,
     }
 }
 

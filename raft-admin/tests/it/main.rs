@@ -7,6 +7,7 @@
     reason = "helpers of tests fail by panicking"
 )]
 
+mod alerts;
 mod any_node;
 mod backups;
 mod certificates;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use raft_core::Identity;
 use raft_core::id::{ClusterId, NodeId};
 use rustls::crypto::tls13::OkmBlock;
@@ -39,6 +39,8 @@ pub struct Credentials {
     local: OnceLock<Identity>,
     /// Whether files have ever passed [`Self::verify`]. From then on, new files must pass too.
     is_verified: AtomicBool,
+    /// The error of the last reload, while the files differ from those in use.
+    rejection: ArcSwapOption<String>,
     reloads: AtomicU64,
     reloads_failed: AtomicU64,
 }
@@ -61,6 +63,7 @@ impl Credentials {
             generation: watch::Sender::new(0),
             stamps: Mutex::new(stamps),
             local: OnceLock::new(),
+            rejection: ArcSwapOption::empty(),
             reloads: AtomicU64::new(0),
             reloads_failed: AtomicU64::new(0),
         }))
@@ -127,10 +130,18 @@ impl Credentials {
         self.reload_as(&mut stamps, Stamps::of(&self.config))
     }
 
+    /// The reason why the last [reload](Self::reload) has rejected the files, for people. `None` if the files are in use.
+    /// Never blocks.
+    pub fn rejection(&self) -> Option<String> {
+        self.rejection.load().as_deref().cloned()
+    }
+
     fn reload_if_changed(&self) -> Result<(), TlsError> {
         let mut stamps = self.stamps.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Stamps::of(&self.config);
         if *stamps == now {
+            // The former files may have been put back.
+            self.rejection.store(None);
             return Ok(());
         }
         self.reload_as(&mut stamps, now)
@@ -141,11 +152,13 @@ impl Credentials {
         match Files::read(&self.config).and_then(|files| self.replace(files)) {
             Ok(()) => {
                 *stamps = now;
+                self.rejection.store(None);
                 self.reloads.fetch_add(1, Ordering::Relaxed);
                 tracing::info!(node, certificate = ?self.config.certificate, "reloaded certificates");
                 Ok(())
             }
             Err(error) => {
+                self.rejection.store(Some(Arc::new(error.to_string())));
                 self.reloads_failed.fetch_add(1, Ordering::Relaxed);
                 tracing::error!(node, %error, "failed to reload certificates; keeping the current ones");
                 if self.reload_revocations() {

@@ -5,10 +5,11 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use tokio::time::{Instant, sleep};
 
-use super::client::{AdminClient, LEADER_WITHIN, NEEDS_GROUP, PAUSE, Session, block_on};
+use super::client::{AdminClient, LEADER_WITHIN, PAUSE, Session, block_on};
 use super::flags::ExtraFlags;
 use super::hosts;
 use crate::cli::failure::Failure;
+use crate::health::hosts::HostsReport;
 use crate::health::{ClusterReport, HealthState, StopVerdict, Verdict};
 
 /// Tell whether a node can be stopped without an outage. Fails if it cannot, or if that is not known.
@@ -117,18 +118,13 @@ impl Wait {
                     None => return session.tell(&cluster.health, &cluster.health),
                     Some(missing) => missing,
                 },
-                Err(_) if session.is_for_hosts().await => {
-                    if self.goal.node.is_some() || self.goal.tolerance > 0 {
-                        return Err(Failure::new(NEEDS_GROUP));
-                    }
-                    match hosts::health(&session).await {
-                        Ok(health) if self.goal.state.includes(health.state) => {
-                            return session.tell(&health, &health);
-                        }
-                        Ok(health) => health.to_string(),
-                        Err(failure) => failure.to_string(),
-                    }
-                }
+                Err(_) if session.is_for_hosts().await => match hosts::health(&session).await {
+                    Ok(hosts) => match self.goal.missing_on_hosts(&hosts) {
+                        None => return session.tell(&hosts.health, &hosts.health),
+                        Some(missing) => missing,
+                    },
+                    Err(failure) => failure.to_string(),
+                },
                 Err(failure) => failure.to_string(),
             };
             if began.elapsed() >= within {
@@ -149,6 +145,15 @@ impl State {
 }
 
 impl Goal {
+    /// As [`Self::missing`], for all groups of the hosts.
+    fn missing_on_hosts(&self, hosts: &HostsReport) -> Option<String> {
+        let health = &hosts.health;
+        if !self.state.includes(health.state) || health.tolerance.unwrap_or(0) < self.tolerance {
+            return Some(health.to_string());
+        }
+        hosts.fault(self.node?)
+    }
+
     /// The reason why the group has not reached this goal. `None` if it has.
     fn missing(&self, cluster: &ClusterReport) -> Option<String> {
         let health = &cluster.health;

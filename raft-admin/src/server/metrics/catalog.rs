@@ -50,7 +50,12 @@ pub(super) async fn measure(api: &Shared) -> Result<Vec<Metric>, StopReason> {
             "Whether the node is repairing corrupt data from its peers.",
             flag(report.rebuilding.is_some()),
         )],
-        of_machine(&report, api.stored_bytes().await),
+        of_disk(
+            report.disk_is_full,
+            report.disk_free,
+            api.stored_bytes().await,
+        ),
+        of_tls(api),
         of_connections(status.peer_connections, api.clients()),
         of_sessions(&status),
         of_counters(&status),
@@ -148,24 +153,37 @@ fn of_waiting(status: &Status, report: &NodeReport) -> Vec<Metric> {
     ]
 }
 
-/// The state of the machine that the node runs on, and of its files.
-pub(super) fn of_machine(report: &NodeReport, stored_bytes: Option<u64>) -> Vec<Metric> {
-    let certificate = report.certificate;
+pub(super) fn of_disk(
+    is_full: bool,
+    free_bytes: Option<u64>,
+    stored_bytes: Option<u64>,
+) -> Vec<Metric> {
     vec![
         gauge(
             "raft_disk_is_full",
             "Whether the free space on the disk of the node is below its reserve.",
-            flag(report.disk_is_full),
+            flag(is_full),
         ),
         gauge(
             "raft_disk_free_bytes",
             "The free space on the disk.",
-            report.disk_free.map(number),
+            free_bytes.map(number),
         ),
         gauge(
             "raft_store_bytes",
             "The size of the node's files: the log, the snapshots, and corrupt files that were set aside.",
             stored_bytes.map(number),
+        ),
+    ]
+}
+
+pub(super) fn of_tls(api: &Endpoint) -> Vec<Metric> {
+    let certificate = api.certificate();
+    vec![
+        gauge(
+            "raft_tls_files_are_rejected",
+            "Whether the TLS files have changed and cannot be used.",
+            certificate.map(|_| flag(api.tls_rejection().is_some())),
         ),
         gauge(
             "raft_certificate_expiry_timestamp_seconds",
@@ -175,7 +193,7 @@ pub(super) fn of_machine(report: &NodeReport, stored_bytes: Option<u64>) -> Vec<
         gauge(
             "raft_certificate_expires_soon",
             "Whether the certificate of the node's API is due for renewal.",
-            certificate.map(|_| flag(days_of_old_certificate(report).is_some())),
+            certificate.map(|_| flag(days_of_old_certificate(certificate).is_some())),
         ),
     ]
 }

@@ -1,29 +1,28 @@
 //! The metrics of a host. None has a sample for each group.
 
-use raft_core::host::{GroupState, HostCounters, HostStatus, LinkState, PeerHost};
+use raft_core::host::{Finding, GroupState, HostCounters, HostStatus, LinkState, PeerHost};
 use raft_core::node::StopReason;
 
 use super::catalog::{
-    Metric, Value, counter, flag, gauge, info, metric, number, of_backups, of_connections,
-    of_latencies, of_machine,
+    Metric, Value, counter, flag, gauge, info, metric, number, of_backups, of_connections, of_disk,
+    of_latencies, of_tls,
 };
-use crate::api::{NodeReport, state_name};
+use crate::api::{HostVerdict, name, state_name};
+use crate::health::Fault;
 use crate::server::host_state::HostShared;
 
 pub(super) async fn measure(api: &HostShared) -> Result<Vec<Metric>, StopReason> {
     let (status, host) = (api.host.status().await?, api.host.clone());
     let stored_bytes = api.measure_files(move || host.stored_bytes()).await;
-    let machine = NodeReport {
-        disk_is_full: status.disk_is_full,
-        disk_free: status.disk_free,
-        certificate: api.certificate(),
-        ..NodeReport::default()
-    };
+    let verdict = api.verdict(&status);
     let all = [
         vec![info(api), replicas(&status)],
         of_load(&status),
         of_peers(&status.peers),
-        of_machine(&machine, stored_bytes),
+        of_verdict(&verdict),
+        vec![findings(&verdict), member_faults(&status)],
+        of_disk(status.disk_is_full, status.disk_free, stored_bytes),
+        of_tls(api),
         of_connections(status.peer_connections, api.clients()),
         of_groups(&status.counters),
         of_host(&status.counters),
@@ -49,6 +48,71 @@ fn replicas(status: &HostStatus) -> Metric {
         "raft_host_replicas",
         "The replicas of this host in each state.",
         samples.into(),
+    )
+}
+
+fn of_verdict(verdict: &HostVerdict) -> Vec<Metric> {
+    vec![
+        gauge(
+            "raft_host_is_ready",
+            "Whether the readiness probe of this host succeeds.",
+            flag(verdict.unready.is_none()),
+        ),
+        gauge(
+            "raft_host_failure_tolerance",
+            "How many more voters each group that this host leads can lose.",
+            verdict.tolerance.map(number),
+        ),
+        gauge(
+            "raft_host_replicas_missing",
+            "Replicas that other hosts expect here and that do not exist, at least.",
+            count(verdict.missing),
+        ),
+        gauge(
+            "raft_host_replicas_given_up",
+            "Replicas whose group a recovery has continued without them.",
+            count(verdict.given_up),
+        ),
+        gauge(
+            "raft_host_groups_without_backup",
+            "Groups that this host leads, whose scheduled backup has failed or is overdue.",
+            verdict.without_backup.map(count),
+        ),
+        gauge(
+            "raft_disk_waits_seconds",
+            "How long the disk has completed no write although one waits.",
+            number(verdict.disk_waits) / 1000.0,
+        ),
+    ]
+}
+
+fn findings(verdict: &HostVerdict) -> Metric {
+    let samples = Finding::ALL.iter().map(|finding| {
+        let labels = vec![("finding", name(finding))];
+        (labels, Value::Gauge(count(verdict.count(*finding))))
+    });
+    metric(
+        "raft_host_findings",
+        "The replicas of this host with each finding of the health verdict.",
+        samples.collect(),
+    )
+}
+
+/// Each fault has its sample all the time, so that a series does not end when a member recovers.
+fn member_faults(status: &HostStatus) -> Metric {
+    let peers = status.peers.iter().map(|peer| peer.id);
+    let mut samples = Vec::new();
+    for member in peers.chain([status.identity.node]) {
+        for fault in Fault::LABELS {
+            let groups = status.health.faults.get(&(member, fault)).unwrap_or(&0);
+            let labels = vec![("member", member.to_string()), ("fault", fault.into())];
+            samples.push((labels, Value::Gauge(count(*groups))));
+        }
+    }
+    metric(
+        "raft_host_member_faults",
+        "Groups that this host leads, and that cannot rely on a member because of this fault.",
+        samples,
     )
 }
 
@@ -158,6 +222,11 @@ fn of_groups(counters: &HostCounters) -> Vec<Metric> {
             "raft_proposals_refused_total",
             "Proposals rejected by all groups.",
             counters.proposals_refused,
+        ),
+        counter(
+            "raft_snapshots_failed_total",
+            "Snapshots of all groups that could not be taken.",
+            counters.snapshots_failed,
         ),
     ]
 }

@@ -106,6 +106,11 @@ fn query(text: &str) -> Result<GroupQuery, Problem> {
             "member" => query.member = Some(NodeId::new(parse(name, &value, ID)?)),
             "leader" => query.leader = Some(NodeId::new(parse(name, &value, ID)?)),
             "label" => query.label = Some(value.into_owned()),
+            "finding" => {
+                let finding = serde_json::from_value(value.into());
+                query.finding =
+                    Some(finding.map_err(|error| invalid(&format!("finding: {error}")))?);
+            }
             "state" => {
                 let state = serde_json::from_value(value.into());
                 query.state = Some(state.map_err(|error| invalid(&format!("state: {error}")))?);
@@ -113,7 +118,7 @@ fn query(text: &str) -> Result<GroupQuery, Problem> {
             "node" => {} // The request has reached that host.
             _ => {
                 return Err(invalid(&format!(
-                    "unknown parameter {name:?}: use after, limit, state, behind, label, member, leader or node"
+                    "unknown parameter {name:?}: use after, limit, state, finding, behind, label, member, leader or node"
                 )));
             }
         }

@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::{Method, StatusCode};
 use futures_util::future::join_all;
 
+use super::probes::{Answer, unavailable};
 use crate::api::{Drained, HostReport, HostView, Problem, Rebalanced};
 use crate::health::hosts::HostsReport;
 use crate::server::directory::Location;
@@ -67,29 +68,22 @@ pub(super) async fn rebalance(State(api): State<HostApi>) -> Result<Json<Rebalan
     Ok(Json(Rebalanced { node, transfers }))
 }
 
-pub(super) async fn is_running(State(api): State<HostApi>) -> (StatusCode, String) {
+pub(super) async fn is_running(State(api): State<HostApi>) -> Answer {
     match api.host.status().await {
         Ok(_) => (StatusCode::OK, "ok".into()),
-        Err(reason) => unavailable(format!("the host has stopped: {reason}")),
+        Err(_) => unavailable(HAS_STOPPED.into()),
     }
 }
 
-/// A running host has opened its stored groups. One group without a leader must not take it out of service for all others.
-pub(super) async fn is_ready(State(api): State<HostApi>) -> (StatusCode, String) {
-    let status = match api.host.status().await {
-        Ok(status) => status,
-        Err(reason) => return unavailable(format!("the host has stopped: {reason}")),
+pub(super) async fn is_ready(State(api): State<HostApi>) -> Answer {
+    let Ok(status) = api.host.status().await else {
+        return unavailable(HAS_STOPPED.into());
     };
-    let groups = status.groups;
-    if status.disk_is_stalled {
-        unavailable("the disk of this host is stalled".into())
-    } else if groups.leaderless > 0 && groups.leader + groups.follower == 0 {
-        unavailable("no replica on this host knows a leader: check its links".into())
-    } else {
-        (StatusCode::OK, "ready".into())
+    match api.verdict(&status).unready {
+        Some(reason) => unavailable(reason),
+        None => (StatusCode::OK, "ready".into()),
     }
 }
 
-fn unavailable(why: String) -> (StatusCode, String) {
-    (StatusCode::SERVICE_UNAVAILABLE, why)
-}
+/// A probe needs no credentials, so it does not tell the reason.
+const HAS_STOPPED: &str = "the host has stopped: its log has the reason";

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::{join_all, try_join_all};
+use raft_core::host::Finding;
 
 use crate::api::{GroupList, GroupReport, HostReport, HostView};
 use crate::cli::failure::Failure;
@@ -18,6 +19,8 @@ pub(super) struct Listed {
     pub(super) report: GroupReport,
     /// The hosts that have listed it, beginning with that of the report.
     pub(super) hosts: Vec<u64>,
+    /// Those of them whose replica finds no fault in itself. `None` if one is of an older release, and has no verdict.
+    pub(super) ready: Option<Vec<u64>>,
 }
 
 impl Fleet {
@@ -75,8 +78,7 @@ impl Fleet {
                 match groups.get_mut(&report.id) {
                     Some(known) => known.add(host, report),
                     None => {
-                        let hosts = vec![host];
-                        groups.insert(report.id, Listed { report, hosts });
+                        groups.insert(report.id, Listed::new(host, report));
                     }
                 }
             }
@@ -92,7 +94,16 @@ impl Fleet {
 }
 
 impl Listed {
+    fn new(host: u64, report: GroupReport) -> Self {
+        Self {
+            hosts: vec![host],
+            ready: with_ready(Some(Vec::new()), host, &report),
+            report,
+        }
+    }
+
     fn add(&mut self, host: u64, report: GroupReport) {
+        self.ready = with_ready(self.ready.take(), host, &report);
         // A leader that was cut off has an older term than the followers of its successor.
         let authority = |it: &GroupReport| (it.term, it.state == "leader", it.committed);
         if authority(&report) > authority(&self.report) {
@@ -102,6 +113,14 @@ impl Listed {
             self.hosts.push(host);
         }
     }
+}
+
+/// Adds `host` to [`Listed::ready`] if its replica is ready.
+fn with_ready(ready: Option<Vec<u64>>, host: u64, report: &GroupReport) -> Option<Vec<u64>> {
+    let mut ready = ready?;
+    let is_ready = !report.verdict.as_ref()?.has(Finding::Unready) && report.leader.is_some();
+    ready.extend(is_ready.then_some(host));
+    Some(ready)
 }
 
 /// The first few ids, and the number of the others.

@@ -16,6 +16,9 @@ pub struct ListGroups {
     /// Only groups with a replica in this state.
     #[arg(long, value_parser = ["starting", "leader", "follower", "leaderless", "stopped", "deleting"])]
     state: Option<String>,
+    /// Only groups with a replica that has this finding of the health verdict, such as degraded or no_tolerance.
+    #[arg(long, value_name = "NAME")]
+    finding: Option<String>,
     /// Only groups with a member that does not answer or is catching up.
     #[arg(long)]
     behind: bool,
@@ -94,7 +97,7 @@ impl ListGroups {
             ));
         }
         let groups = fleet.list(&session, &self.query()).await?;
-        let rows = groups.into_values().filter_map(|Listed { report, hosts }| {
+        let rows = groups.into_values().filter_map(|Listed { report, hosts, .. }| {
             let more = Origin {
                 host: *hosts.first()?,
             };
@@ -108,6 +111,9 @@ impl ListGroups {
         let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
         let parts = [
             self.state.as_ref().map(|state| format!("state={state}")),
+            self.finding
+                .as_deref()
+                .map(|name| format!("finding={}", encoded(name))),
             self.behind.then(|| "behind=true".to_owned()),
             self.label
                 .as_deref()

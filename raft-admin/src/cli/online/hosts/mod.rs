@@ -1,5 +1,6 @@
 //! The commands for hosts with many groups.
 
+mod can_stop;
 mod commands;
 mod fleet;
 mod groups;
@@ -7,7 +8,8 @@ mod leaders;
 mod replace;
 mod status;
 
+pub(super) use can_stop::can_stop;
 pub use commands::HostCommand;
-pub(super) use leaders::{can_stop, drain};
+pub(super) use leaders::drain;
 pub(super) use replace::replace;
 pub(super) use status::{health, show as show_status, watch as watch_status};

@@ -8,28 +8,30 @@ use crate::cli::failure::Failure;
 use crate::cli::online::client::Session;
 use crate::cli::online::status::watch_with;
 use crate::cli::terminal::{Table, thousands};
-use crate::health::hosts::{HostHealth, HostsReport};
+use crate::health::hosts::HostsReport;
 use crate::printable;
 
 pub(crate) async fn show(session: &Session<'_>) -> Result<(), Failure> {
-    let report = HostsReport::new(Fleet::survey(session).await?.0);
+    let report = health(session).await?;
     session.tell(&report, &text(&report))?;
     match report.health.is_available() {
         true => Ok(()),
-        false => Err(Failure::new("some replicas know no leader")),
+        false => Err(Failure::new(
+            "some groups cannot commit, or some replicas know no leader",
+        )),
     }
 }
 
 pub(crate) async fn watch(session: &Session<'_>) -> Result<(), Failure> {
     let look = async || -> Result<(Value, String), Failure> {
-        let report = HostsReport::new(Fleet::survey(session).await?.0);
+        let report = health(session).await?;
         Ok((json!(report), text(&report)))
     };
     watch_with(session, look).await
 }
 
-pub(crate) async fn health(session: &Session<'_>) -> Result<HostHealth, Failure> {
-    Ok(HostsReport::new(Fleet::survey(session).await?.0).health)
+pub(crate) async fn health(session: &Session<'_>) -> Result<HostsReport, Failure> {
+    Ok(HostsReport::new(Fleet::survey(session).await?.0))
 }
 
 fn text(report: &HostsReport) -> String {
@@ -75,7 +77,12 @@ fn row(host: &HostView) -> Vec<String> {
         let peers = report.peers.iter().filter(|peer| peer.link == link);
         some_of(&Vec::from_iter(peers.map(|peer| peer.id)))
     });
-    row.push(if report.is_draining { "drained" } else { "up" }.into());
+    let state = match &report.verdict {
+        Some(verdict) if verdict.unready.is_some() => "unready",
+        _ if report.is_draining => "drained",
+        _ => "up",
+    };
+    row.push(state.into());
     row.extend(counts.map(|count| thousands(count as u64)));
     row.extend(links);
     row.push(report.version.clone());

@@ -1,5 +1,6 @@
 //! The autopilot, the rebalancing and the backups of a host: one task each, for all groups that the host leads.
 
+mod enter_service;
 mod sweep;
 #[cfg(test)]
 mod tests;
@@ -12,8 +13,9 @@ use axum::http::Method;
 use futures_util::future::join_all;
 use raft_core::host::LinkState;
 use raft_core::node::StopReason;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
+pub(crate) use self::enter_service::enter_service;
 use self::sweep::Sweep;
 use super::backup::pause;
 use crate::api::{HostReport, now};
@@ -22,7 +24,7 @@ use crate::autopilot::{Autopilot, LOOK_EVERY, Mode};
 use crate::backup::BackupConfig;
 use crate::backup::host_schedule::{HostSchedule, Round};
 use crate::server::directory::Location;
-use crate::server::host_state::HostShared;
+use crate::server::host_state::{BackupRound, HostShared};
 use crate::server::survey::ANSWER_WITHIN;
 
 /// Runs until the API is dropped or the host has stopped.
@@ -101,6 +103,11 @@ pub(crate) async fn backups(api: Weak<HostShared>, config: BackupConfig) {
         let Some(round) = api.while_running(round).await else {
             return;
         };
+        api.last_backups.send_replace(BackupRound {
+            ended: Instant::now(),
+            // Without a destination, no group has a backup.
+            failed: round.as_ref().map_or(usize::MAX, |round| round.failed),
+        });
         let round = round.unwrap_or_else(|error| Round {
             written: 0,
             failed: 1,

@@ -14,7 +14,7 @@ const SAME_WITHIN = 5000;
 /** These events name an entry of the log. A node that restarts or catches up reports them again, long after the fact. */
 const OF_AN_ENTRY = ["membership_changed", "backup_restored"];
 /** The texts of these events do not say what has happened. */
-const NEEDS_KIND = /^(snapshot|backup|settings|rebuilding|invalid)/;
+const NEEDS_KIND = /^(snapshot|backup|settings|rebuilding|invalid|tls)/;
 const LINES_MAX = 200;
 
 /**

@@ -100,10 +100,12 @@ function describe(group) {
   const path = `groups/${group.id}`;
   /** @param {boolean} votes */
   const members = (votes) => group.members.flatMap(({ id, voter }) => (voter === votes ? id : [])).join(", ");
-  const note = group.problem ?? (group.changing_to && `changing to ${group.changing_to}`);
+  const findings = group.verdict?.findings ?? [];
+  const note = group.problem ?? (group.changing_to ? `changing to ${group.changing_to}` : findings.join(", ").replaceAll("_", " "));
+  const isFaulty = findings.includes("degraded") || findings.includes("unready");
   const isLed = group.leader !== null;
   return {
-    className: isLed ? (group.behind.length ? "faulty" : "up") : "down",
+    className: isLed && !findings.includes("unavailable") ? (isFaulty ? "faulty" : "up") : "down",
     cells: [
       host.value === own ? make("a", { href: `${path}/page` }, group.id) : linkToNode(url ? `${url}/${path}` : null, group.id),
       // A label must not change the direction of its neighbors.

@@ -10,7 +10,7 @@ import { offerHosts, refreshGroups, select } from "./groups.js";
 
 /** In milliseconds. A search may look at every group of a host. */
 const POLL_EVERY = 2000;
-const COLUMNS = ["Host", "State", "Replicas", "Leaders", "Leaderless", "Behind", "Stopped", "Link down to", "Version", ""];
+const COLUMNS = ["Host", "State", "Can lose", "Replicas", "Leaders", "Leaderless", "Behind", "Stopped", "Link down to", "Version", ""];
 
 /** @type {HostView[]} */
 let hosts = [];
@@ -62,12 +62,13 @@ function describe({ id, url, report }, most) {
   /** @type {(count: number, state: string) => Node | string} */
   const listed = (count, state) => (count ? button(count.toLocaleString(), { action: "list", host, state }) : "0");
   const down = report.peers.filter((peer) => peer.link === "down").map((peer) => peer.id);
-  const fault = (report.disk_is_stalled && "disk stalled") || (report.disk_is_full && "disk full");
+  const { verdict } = report;
   return {
-    className: fault || leaderless || stopped ? "faulty" : "up",
+    className: verdict?.unready || verdict?.findings.unready || leaderless || stopped ? "faulty" : "up",
     cells: [
       linkToNode(url, host),
-      condition(fault || (report.is_draining ? "drained" : "up")),
+      condition(verdict?.unready ? "unready" : report.is_draining ? "drained" : "up"),
+      verdict?.tolerance === 0 ? button("0", { action: "list", host, state: "finding=no_tolerance" }) : String(verdict?.tolerance ?? ""),
       (starting + leader + follower + leaderless + stopped + deleting).toLocaleString(),
       make("span", {}, make("meter", { max: most, value: leader, ariaHidden: "true" }), ` ${leader.toLocaleString()}`),
       listed(leaderless, "state=leaderless"),

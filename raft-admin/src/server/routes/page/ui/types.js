@@ -61,6 +61,7 @@
  * @property {string | null} cluster_name
  * @property {string} version
  * @property {GroupCounts} groups
+ * @property {{unready: string | null, tolerance: number | null, findings: Record<string, number | undefined>} | null} [verdict]
  * @property {{id: number, link: string}[]} peers
  * @property {boolean} is_draining
  * @property {boolean} disk_is_full
@@ -80,6 +81,7 @@
  * @property {number} committed
  * @property {{id: string, voter: boolean}[]} members
  * @property {number[]} behind
+ * @property {{findings: string[]} | null} [verdict]
  */
 
 export {};

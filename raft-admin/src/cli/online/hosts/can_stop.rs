@@ -1,0 +1,112 @@
+//! Tells whether a host is safe to stop: it is if the verdict of each of its groups allows it.
+
+use std::fmt;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use raft_core::host::Finding;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use super::fleet::{Fleet, Listed, some_of};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{PAUSE, Session};
+use crate::health::{StopEffect, StopVerdict};
+
+/// The number of groups that are asked for their own verdict at a time.
+const ASKED_MAX: usize = 16;
+
+#[derive(Serialize)]
+pub(super) struct HostStopVerdict {
+    node: u64,
+    pub(super) safe: bool,
+    /// The groups that are not known to keep their quorum.
+    groups: Vec<u64>,
+}
+
+pub(crate) async fn can_stop(
+    session: &Session<'_>,
+    id: u64,
+    within: Duration,
+) -> Result<(), Failure> {
+    let verdict = stop_verdict(session, id, within).await?;
+    if verdict.safe || session.is_for_program() {
+        session.tell(&verdict, &verdict)?;
+    }
+    match verdict.safe {
+        true => Ok(()),
+        false => Err(Failure::new(verdict.to_string())),
+    }
+}
+
+/// Asks until every group keeps its quorum without the host, or the time is over.
+pub(super) async fn stop_verdict(
+    session: &Session<'_>,
+    node: u64,
+    within: Duration,
+) -> Result<HostStopVerdict, Failure> {
+    let began = Instant::now();
+    loop {
+        let groups = groups_at_risk(session, node).await?;
+        let safe = groups.is_empty();
+        if safe || began.elapsed() >= within {
+            return Ok(HostStopVerdict { node, safe, groups });
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+async fn groups_at_risk(session: &Session<'_>, id: u64) -> Result<Vec<u64>, Failure> {
+    let fleet = Fleet::survey(session).await?;
+    if fleet.0.iter().all(|host| host.id != id) {
+        fleet.host(id)?;
+    }
+    let groups = fleet.list(session, &format!("member={id}")).await?;
+    let each = stream::iter(groups).map(async |(group, listed)| {
+        let is_safe = match is_safe(&listed, id) {
+            Some(is_safe) => is_safe,
+            None => ask_group(session, &fleet, &listed, id).await,
+        };
+        (!is_safe).then_some(group)
+    });
+    let at_risk: Vec<_> = each.buffered(ASKED_MAX).collect().await;
+    Ok(at_risk.into_iter().flatten().collect())
+}
+
+/// `None` if a host of an older release has listed the group, without a verdict.
+fn is_safe(group: &Listed, id: u64) -> Option<bool> {
+    let leader = &group.report;
+    if leader.state != "leader" {
+        return Some(false);
+    }
+    let verdict = leader.verdict.as_ref()?;
+    let ready = group.ready.as_ref()?;
+    let voters = leader.members.iter().filter(|it| it.voter).map(|it| it.id);
+    // A replica knows of its new disk before its leader does, and a host that has just died lists nothing.
+    let is_reliable = |host| ready.contains(&host) && !verdict.unreliable.contains(&host);
+    let is_changing = verdict.has(Finding::Changing);
+    Some(StopEffect::of(id, &[voters.collect()], is_changing, is_reliable).is_safe())
+}
+
+async fn ask_group(session: &Session<'_>, fleet: &Fleet, group: &Listed, id: u64) -> bool {
+    let Some(Ok((_, url))) = group.hosts.first().map(|leader| fleet.host(*leader)) else {
+        return false;
+    };
+    let path = format!("/groups/{}/can-stop?node={id}", group.report.id);
+    let verdict = session.look::<StopVerdict>(url, &path).await;
+    verdict.is_ok_and(|verdict| verdict.safe)
+}
+
+impl fmt::Display for HostStopVerdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let id = self.node;
+        match self.safe {
+            true => write!(f, "every group keeps its quorum without host {id}"),
+            false => write!(
+                f,
+                "do not stop host {id}: these groups need it for their quorum, have no leader, or are changing their members: {}",
+                some_of(&self.groups)
+            ),
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Prometheus evaluates the alert rules: each fires for its fault, and none for a healthy cluster. Needs `promtool`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+const RULES: &str = include_str!("../../alerts.yml");
+
+/// The series of a healthy lone leader, and of two healthy hosts. There is a sample each minute, for two hours.
+const HEALTHY: &str = r#"
+raft_has_leader{LONE} 1x120
+raft_is_available{LONE} 1x120
+raft_failure_tolerance{LONE} 1x120
+raft_leader_changes_total{LONE} 1x120
+raft_member_fault{LONE,member="2",fault="silent"} 0x120
+raft_member_fault{LONE,member="2",fault="behind"} 0x120
+raft_member_lag_entries{LONE,member="2"} 5x120
+raft_disk_is_full{LONE} 0x120
+raft_disk_free_bytes{LONE} 9000x120
+raft_log_sync_seconds_bucket{LONE,le="0.1"} 0+9x120
+raft_log_sync_seconds_bucket{LONE,le="1"} 0+9x120
+raft_log_sync_seconds_bucket{LONE,le="+Inf"} 0+9x120
+raft_apply_lag_seconds{LONE} 0x120
+raft_proposals_refused_total{LONE} 7x120
+raft_is_rebuilding{LONE} 0x120
+raft_certificate_expires_soon{LONE} 0x120
+raft_tls_files_are_rejected{LONE} 0x120
+raft_backup_interval_seconds{LONE} 600x120
+raft_backup_last_success_timestamp_seconds{LONE} 0+60x120
+raft_backups_failed_total{LONE} 0x120
+raft_leader_changes_total{HOST} 0+9x120
+raft_snapshots_failed_total{HOST} 0x120
+raft_host_is_draining{HOST} 0x120
+raft_host_is_ready{HOST} 1x120
+raft_host_replicas{HOST,state="leader"} 500x120
+raft_host_replicas{HOST,state="leaderless"} 0x120
+raft_host_replicas{HOST,state="stopped"} 0x120
+raft_host_replicas_missing{HOST} 0x120
+raft_host_replicas_given_up{HOST} 0x120
+raft_host_has_unnamed_loss{HOST} 0x120
+raft_host_findings{HOST,finding="unavailable"} 0x120
+raft_host_findings{HOST,finding="no_tolerance"} 0x120
+raft_host_findings{HOST,finding="unrepaired"} 0x120
+raft_host_findings{HOST,finding="slow_machine"} 0x120
+raft_host_member_faults{HOST,member="2",fault="no_vote"} 0x120
+raft_host_peer_is_up{HOST,peer="2"} 1x120
+raft_host_groups_without_backup{HOST} 0x120
+raft_backup_interval_seconds{HOST} 600x120
+raft_backup_last_success_timestamp_seconds{HOST} 0+60x120
+raft_backup_interval_seconds{OTHER} 600x120
+raft_backup_last_success_timestamp_seconds{OTHER} 0+60x120
+"#;
+
+/// The only alert that fires if one of the healthy series has these values. `1x9` ends early.
+const FAULTS: &str = r#"
+RaftHasNoLeader raft_has_leader{LONE} 0x120
+RaftHasNoMetrics raft_has_leader{LONE} 1x9
+RaftIsUnavailable raft_is_available{LONE} 0x120
+RaftCannotLoseANode raft_failure_tolerance{LONE} 0x120
+RaftLeaderChangesOften raft_leader_changes_total{LONE} 0+1x120
+RaftMemberIsSilent raft_member_fault{LONE,member="2",fault="silent"} 1x120
+RaftMemberLags raft_member_fault{LONE,member="2",fault="behind"} 1x120
+RaftDiskIsFull raft_disk_is_full{LONE} 1x120
+RaftDiskFillsUp raft_disk_free_bytes{LONE} 9000-10x120
+RaftDiskIsSlow raft_log_sync_seconds_bucket{LONE,le="0.1"} 0x120
+RaftStateMachineLags raft_apply_lag_seconds{LONE} 4x120
+RaftRefusesProposals raft_proposals_refused_total{LONE} 0+90x120
+RaftSnapshotFails raft_snapshots_failed_total{HOST} 0+1x120
+RaftIsRebuilding raft_is_rebuilding{LONE} 1x120
+RaftCertificateExpires raft_certificate_expires_soon{LONE} 1x120
+RaftTlsFilesAreRejected raft_tls_files_are_rejected{LONE} 1x120
+RaftBackupIsOld raft_backup_last_success_timestamp_seconds{LONE} 1x120
+RaftBackupFails raft_backups_failed_total{LONE} 0+1x120
+RaftHostHasLeaderlessGroups raft_host_replicas{HOST,state="leaderless"} 1x120
+RaftHostsHaveNoMetrics raft_host_is_draining{HOST} 0x9
+RaftHostHasStoppedReplicas raft_host_replicas{HOST,state="stopped"} 1x120
+RaftHostLinkIsDown raft_host_peer_is_up{HOST,peer="2"} 0x120
+RaftHostHasUnavailableGroups raft_host_findings{HOST,finding="unavailable"} 1x120
+RaftHostGroupsCannotLoseAHost raft_host_findings{HOST,finding="no_tolerance"} 1x120
+RaftHostIsUnreliable raft_host_member_faults{HOST,member="2",fault="no_vote"} 1x120
+RaftHostIsNotReady raft_host_is_ready{HOST} 0x120
+RaftHostLacksReplicas raft_host_replicas_missing{HOST} 1x120
+RaftHostLacksReplicas raft_host_findings{HOST,finding="unrepaired"} 1x120
+RaftHostMayHaveLostGroups raft_host_has_unnamed_loss{HOST} 1x120
+RaftHostHasGivenUpReplicas raft_host_replicas_given_up{HOST} 1x120
+RaftHostStateMachinesLag raft_host_findings{HOST,finding="slow_machine"} 1x120
+RaftHostBackupIsOld raft_host_groups_without_backup{HOST} 1x120
+RaftHostBackupIsOld raft_backup_last_success_timestamp_seconds{HOST} 1x120
+RaftHostHasNoBackupSchedule raft_backup_interval_seconds{HOST} 600x9
+"#;
+
+/// The first word and the rest of each line.
+fn rows(table: &str) -> impl Iterator<Item = (&str, &str)> {
+    table.lines().filter_map(|line| line.split_once(' '))
+}
+
+/// A test of `promtool` in which exactly this alert fires after the change of one series.
+fn test_of(alert: Option<&str>, change: &str) -> Value {
+    let series: BTreeMap<_, _> = rows(HEALTHY).chain(rows(change)).collect();
+    let series = series.into_iter().map(|(name, values)| {
+        let name = name
+            .replace("LONE", r#"job="lone",node="1",group="0""#)
+            .replace("HOST", r#"job="hosts",node="1""#)
+            .replace("OTHER", r#"job="hosts",node="2""#);
+        json!({ "series": name, "values": values })
+    });
+    let labels = alert.map(|name| format!(r#"{{alertname="{name}"}}"#));
+    let firing = labels.map(|labels| json!({ "labels": labels, "value": 1 }));
+    json!({
+        "interval": "1m",
+        "input_series": Vec::from_iter(series),
+        "promql_expr_test": [{
+            "expr": r#"group by (alertname) (ALERTS{alertstate="firing"})"#,
+            "eval_time": "2h",
+            "exp_samples": Vec::from_iter(firing),
+        }],
+    })
+}
+
+#[test]
+fn every_alert_has_a_fault_that_tests_it() {
+    let rules = RULES.lines().filter_map(|it| it.split_once("- alert: "));
+    let alerts: BTreeSet<&str> = rules.map(|(_, name)| name).collect();
+    assert_eq!(alerts, rows(FAULTS).map(|(name, _)| name).collect());
+}
+
+#[test]
+fn promtool_fires_each_alert_for_its_fault_alone() {
+    let mut tests = vec![test_of(None, "")];
+    tests.extend(rows(FAULTS).map(|(alert, change)| test_of(Some(alert), change)));
+    // JSON is valid YAML.
+    let file = json!({ "rule_files": ["alerts.yml"], "evaluation_interval": "5m", "tests": tests });
+    let place = tempfile::tempdir().unwrap();
+    fs::write(place.path().join("alerts.yml"), RULES).unwrap();
+    fs::write(place.path().join("tests.yml"), file.to_string()).unwrap();
+    let mut promtool = Command::new("promtool");
+    promtool.args(["test", "rules", "tests.yml"]);
+    let output = promtool.current_dir(place.path()).output();
+    let output = output.expect("promtool is missing: install Prometheus, or skip this test");
+    assert!(output.status.success(), "{output:?}");
+}
