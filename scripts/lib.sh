@@ -122,6 +122,24 @@ need_browser() {
   need_package chromedriver chromium chromium-driver
 }
 
+# The tests of the alerts use promtool. It is only unpacked, because installing Debian's package starts a server.
+need_promtool() {
+  command -v promtool >/dev/null && return
+  echo "unpacking promtool into $tools_directory/bin"
+  mkdir -p "$tools_directory/bin"
+  local scratch
+  scratch="$(mktemp -d)"
+  (
+    cd "$scratch" && command -v apt-get >/dev/null || exit
+    [ "$(id -u)" != 0 ] || apt-get update -qq
+    # Before Debian 13, it is part of the server's package.
+    apt-get download -qq promtool 2>/dev/null || apt-get download -qq prometheus
+    dpkg-deb -x ./*.deb . && mv usr/bin/promtool "$tools_directory/bin"
+  ) || true
+  rm -rf "$scratch"
+  command -v promtool >/dev/null || fail "promtool is missing: install Prometheus, and put promtool on the PATH"
+}
+
 # The default settings make the next build quick, and this one slow. These take much less time for a single build.
 # Backtraces then have function names, but no line numbers.
 choose_single_build() {

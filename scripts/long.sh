@@ -16,7 +16,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   packages     the crates can be packaged, and used outside the checkout
   platforms    the minimum Rust version, macOS and Windows
   versions     the lone nodes and the hosts of each release are upgraded one at a time
-  rolling      every disk of a group is replaced in turn under load
+  rolling      every disk is replaced in turn under load, of lone nodes and of hosts with 500 groups
   s3           scheduled backups to a real S3 server (SeaweedFS) on loopback
   complete     every test with all features and without sampling: every disk fault, every flipped byte
   loom         the interleavings of the sequence lock behind published reads
@@ -74,6 +74,7 @@ step_s3() {
 
 step_complete() {
   need_browser
+  need_promtool
   RAFT_LONG=1 run_tests
 }
 

@@ -43,8 +43,13 @@ left_out="Left out: RocksDB, which .ci/run tests, and the long checks of scripts
 skipped=()
 if ! command -v chromedriver >/dev/null; then
   skipped=(${separator:+"$separator"} --skip in_a_browser::)
+  separator=""
   left_out+=$'\nLeft out: the tests in a browser, because chromedriver is missing'
   left_out+=" (Debian: apt-get install chromium chromium-driver)."
+fi
+if ! command -v promtool >/dev/null; then
+  skipped+=(${separator:+"$separator"} --skip alerts::promtool_)
+  left_out+=$'\nLeft out: the test of the alerts, because promtool is missing (Debian: apt-get install prometheus).'
 fi
 echo "$left_out"
 
