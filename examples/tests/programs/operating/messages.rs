@@ -97,7 +97,15 @@ fn troubles() -> Vec<String> {
         url: Some("http://127.0.0.1:8003/raft".into()),
         ..NodeView::default()
     };
+    let mut rejects_files = leader();
+    rejects_files.events.push(raft_admin::server::EventReport {
+        at: 0,
+        node: 1,
+        kind: "tls_reload_failed".into(),
+        text: "revoked.pem is invalid".into(),
+    });
     let groups = [
+        vec![rejects_files],
         vec![sick],
         vec![ahead],
         vec![leader(), node(2, |it| it.incarnation = 8), silent],
