@@ -12,6 +12,7 @@ cd "$(dirname "$0")/.."
 checkout="$PWD"
 version="$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)"
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/target}/packages"
+published=(--workspace --exclude 'raft-test-*')
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
 
@@ -19,7 +20,7 @@ trap 'rm -rf "$work"' EXIT
 unpack() {
   [ ! -d "$work/crates" ] || return 0
   rm -f "$CARGO_TARGET_DIR"/package/*.crate
-  cargo package --quiet --locked --workspace --allow-dirty --no-verify
+  cargo package --quiet --locked "${published[@]}" --allow-dirty --no-verify
   mkdir "$work/crates"
   local package
   for package in "$CARGO_TARGET_DIR"/package/*.crate; do tar -xzmf "$package" -C "$work/crates"; done
@@ -105,7 +106,7 @@ step_newest() {
 # with which a compiler cache knows it.
 step_verify() {
   need_rocksdb
-  cargo package --locked --workspace --allow-dirty \
+  cargo package --locked "${published[@]}" --allow-dirty \
     --config profile.dev.package.librocksdb-sys.opt-level=1 --config profile.dev.package.librocksdb-sys.debug=false
 }
 

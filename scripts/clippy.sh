@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Clippy on all crates, targets and features. Also fails on a public type that is exhaustive and was not released
-# that way: such a type can never get another field or variant.
+# that way: such a type can never get another field or variant. The crates in tests/ have no users, and are exempt.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -19,7 +19,7 @@ touch "$scratch/found"
 sift() {
   awk -v found="$scratch/found" '
     /^warning: exported (enums|structs) should not be exhaustive/ { inside = 1; file = ""; name = ""; next }
-    inside && /^$/ { print file, name >found; inside = 0; next }
+    inside && /^$/ { if (file !~ /^tests\//) print file, name >found; inside = 0; next }
     inside && file == "" && $1 == "-->" { file = $2; sub(/:[0-9]+:[0-9]+$/, "", file) }
     inside && name == "" && match($0, /pub (enum|struct) [$A-Za-z0-9_]+/) {
       name = substr($0, RSTART, RLENGTH); sub(/.* /, "", name); next

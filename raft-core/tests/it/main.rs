@@ -3,12 +3,10 @@
 #![cfg(test)] // Tells Clippy that the helpers are test code too.
 
 mod agreement;
-mod assertions;
 #[path = "../../src/memory/fixtures.rs"]
 mod fixtures;
 mod fuzzing;
 mod golden;
-mod hooks;
 mod host;
 mod memory_network;
 mod migration;
@@ -20,3 +18,5 @@ mod wire;
 
 // The fixtures find these in `crate`, as they do in the library.
 use raft_core::{Identity, entry, id, membership, snapshot, time};
+use raft_test_support as assertions;
+use raft_test_support as hooks;

@@ -8,9 +8,10 @@ mod handover;
 mod idle;
 mod limits;
 mod pacing;
-mod parts;
 mod queries;
 mod removal;
 mod start;
-mod support;
 mod threads;
+
+use raft_test_support as parts;
+use raft_test_support as support;

@@ -4,15 +4,14 @@ use raft_core::address::AddressForm;
 use raft_core::change::MembershipChange;
 use raft_core::id::RecoveryEpoch;
 use raft_core::membership::Membership;
-use raft_core::memory::{MemoryStores, Network};
-use raft_core::node::{ChangeMembershipError, Node, StartError};
+use raft_core::node::{ChangeMembershipError, StartError};
 use raft_core::recover::{force_membership, plan};
+use raft_test_support::{
+    AlteredTransport, Book, Cluster, Disk, assert_matches, assert_says, cluster_test, is_hosted,
+    members, soon, succeeds,
+};
 
-use crate::assertions::{assert_matches, assert_says};
-use crate::node::altered::AlteredTransport;
-use crate::node::support::{Book, Cluster, members, soon, succeeds};
-
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_change_with_an_unusable_address_is_rejected_and_writes_go_on() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -30,14 +29,16 @@ async fn a_change_with_an_unusable_address_is_rejected_and_writes_go_on() {
         .unwrap();
 }
 
-#[tokio::test]
+#[cluster_test(lone = "a host checks a membership in `create`")]
 async fn an_initial_membership_is_checked_only_before_it_is_stored() {
-    let disk = MemoryStores::new();
+    let cluster = Cluster::unstarted(1);
     let start = |form| {
-        let mut transport = AlteredTransport::new(Network::new().transport(1));
+        let mut transport = AlteredTransport::new(cluster.network.transport(1));
         transport.form = form;
         let members = Membership::of_voters([(1, "a:1"), (2, "no port")]).unwrap();
-        Node::builder(1, disk.open(), transport, Book::new())
+        cluster
+            .builder(1, Book::new())
+            .transport(transport)
             .initial_membership(members)
             .start()
     };
@@ -56,30 +57,33 @@ async fn recovered() -> (Cluster, RecoveryEpoch) {
     cluster.network.lose_when(|_| true);
     cluster.stop_all().await;
     cluster.network.heal();
-    let plan = plan(&cluster.disks[&1].open(), members(1)).unwrap();
-    force_membership(&mut cluster.disks[&1].open(), &plan).unwrap();
+    let plan = plan(&cluster.disks[&1].open_replica(), members(1)).unwrap();
+    force_membership(&mut cluster.disks[&1].open_replica(), &plan).unwrap();
     (cluster, plan.epoch)
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn an_empty_disk_learns_the_epoch_of_a_recovered_group_and_joins_it() {
     let (mut cluster, epoch) = recovered().await;
-    cluster.disks.insert(3, MemoryStores::new());
+    cluster.disks.insert(3, Disk::default());
     for id in [1, 3] {
         cluster.start_node(id).await;
     }
     cluster.write_at_leader(5..6).await;
     let change = MembershipChange::new().add_learner(3, "memory:3");
     succeeds(cluster.node(1).change_membership(change)).await;
-    assert_eq!(succeeds(cluster.node(3).later_epoch()).await, epoch);
-    cluster.stop_node(3).await;
-    cluster
-        .start_by(3, |it, book| it.builder(3, book).recovery_epoch(epoch))
-        .await;
+    // A host takes the epoch from its invitation.
+    if !is_hosted() {
+        assert_eq!(succeeds(cluster.node(3).later_epoch()).await, epoch);
+        cluster.stop_node(3).await;
+        cluster
+            .start_by(3, |it, book| it.builder(3, book).recovery_epoch(epoch))
+            .await;
+    }
     cluster.book(3).has(6).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_disk_with_data_keeps_its_epoch() {
     let (cluster, epoch) = recovered().await;
     let builder = cluster.builder(3, Book::new()).recovery_epoch(epoch);

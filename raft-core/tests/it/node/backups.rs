@@ -6,14 +6,12 @@ use std::io::{self, Cursor, Write};
 
 use raft_core::change::MembershipChange;
 use raft_core::id::ClusterId;
-use raft_core::node::{BackupMeta, NodeBuilder, Outcome, RestoreError, StartError};
+use raft_core::node::{BackupMeta, Outcome, RestoreError, StartError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{SnapshotSink, StoreError};
-
-use crate::assertions::{assert_matches, assert_says};
-use crate::hooks::on_snapshot_create;
-use crate::node::support::{
-    Book, Cluster, fails, found_if_new, in_memory, known_leader, lines, soon, succeeds,
+use raft_test_support::{
+    Book, Cluster, ReplicaBuilder, assert_matches, assert_says, cluster_test, fails, found_if_new,
+    in_memory, known_leader, lines, on_snapshot_create, soon, succeeds,
 };
 
 /// A backup of a group of three after `lines` lines.
@@ -38,12 +36,12 @@ async fn start_with_state(cluster: &mut Cluster, id: u64, meta: &BackupMeta, byt
     cluster.start_by(id, build).await;
 }
 
-fn with_state(builder: NodeBuilder, meta: &BackupMeta, bytes: &[u8]) -> NodeBuilder {
+fn with_state(builder: ReplicaBuilder, meta: &BackupMeta, bytes: &[u8]) -> ReplicaBuilder {
     builder.initial_state(meta.clone(), Cursor::new(bytes.to_vec()))
 }
 
 /// The new group may have other members than the old one.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn a_group_begins_with_a_backup_and_goes_on_from_it() {
     for count in [1, 2, 100, 1_000] {
         let (meta, bytes) = backup_of(count).await;
@@ -63,7 +61,7 @@ async fn a_group_begins_with_a_backup_and_goes_on_from_it() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn a_member_that_joins_later_gets_the_initial_state_as_a_snapshot() {
     let (meta, bytes) = backup_of(5).await;
     let mut cluster = begun_with(&meta, &bytes).await;
@@ -74,7 +72,7 @@ async fn a_member_that_joins_later_gets_the_initial_state_as_a_snapshot() {
     cluster.book(4).reaches(&lines(0..5)).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn a_state_that_is_not_what_it_should_be_is_refused_and_leaves_the_stores_empty() {
     let (meta, bytes) = backup_of(5).await;
     let cluster = Cluster::unstarted(1);
@@ -94,17 +92,17 @@ async fn a_state_that_is_not_what_it_should_be_is_refused_and_leaves_the_stores_
 }
 
 /// Another backup would not help.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn a_full_disk_is_not_blamed_on_the_state_that_it_does_not_take() {
     let (meta, bytes) = backup_of(5).await;
     let cluster = Cluster::unstarted(1);
     let disk = &cluster.disks[&1];
-    let stores = on_snapshot_create(disk.open(), |_, _| Ok(Box::new(FullSink)));
-    let builder = cluster.builder_on(1, stores, Book::new());
+    let full = |stores| on_snapshot_create(stores, |_, _| Ok(Box::new(FullSink)));
+    let builder = cluster.builder(1, Book::new()).stores(full);
     let error = with_state(builder, &meta, &bytes).start().await;
     let error = error.unwrap_err();
     assert_matches!(error, StartError::Store(StoreError::Io { .. }));
-    assert!(!disk.open().has_state().unwrap());
+    assert!(!disk.open_replica().has_state().unwrap());
 }
 
 /// Accepts no byte of a snapshot.
@@ -128,7 +126,7 @@ impl SnapshotSink for FullSink {
     fn discard(self: Box<Self>) {}
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn founding_members_with_different_states_do_not_go_on_together() {
     let (meta, bytes) = backup_of(5).await;
     let (other_meta, other_bytes) = backup_of(6).await;
@@ -144,7 +142,7 @@ async fn founding_members_with_different_states_do_not_go_on_together() {
 }
 
 /// This protects against mixing up a production cluster with a test cluster.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn another_cluster_begins_with_a_backup_only_if_that_is_meant() {
     let (meta, bytes) = backup_of(5).await;
     let (production, test) = (meta.cluster.unwrap(), ClusterId::from_name("test"));
@@ -174,7 +172,7 @@ async fn another_cluster_begins_with_a_backup_only_if_that_is_meant() {
     assert_eq!(taken.cluster, Some(test), "from now on it is its own");
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_running_group_takes_a_backup_of_another_cluster_only_if_that_is_meant() {
     let (mut meta, bytes) = backup_of(5).await;
     let here = meta.cluster.replace(ClusterId::from_name("elsewhere"));
@@ -195,7 +193,7 @@ async fn a_running_group_takes_a_backup_of_another_cluster_only_if_that_is_meant
 }
 
 /// The user may store the description in any form, and read it with a later version.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn the_description_of_a_backup_keeps_its_fields_in_a_file() {
     let (meta, _) = backup_of(5).await;
     let mut kept = serde_json::to_value(&meta).unwrap();

@@ -4,15 +4,12 @@
 
 use std::io::{Cursor, Read};
 
-use raft_core::memory::MemoryStores;
 use raft_core::node::{BackupMeta, Node, Outcome, RestoreError, Restored, StartError};
 use raft_core::sessions::Sessions;
 use raft_core::state_machine::{RestoreCheck, StateMachine, StateMachineError};
-
-use crate::assertions::{assert_matches, assert_says};
-use crate::node::altered::Altered;
-use crate::node::support::{
-    Book, Cluster, Unreadable, found_if_new, in_memory, lines, snapshot_of, soon, succeeds,
+use raft_test_support::{
+    Altered, Book, Cluster, Disk, Unreadable, assert_matches, assert_says, cluster_test,
+    found_if_new, in_memory, lines, snapshot_of, soon, succeeds,
 };
 
 type Check = fn(&mut dyn Read) -> Result<(), StateMachineError>;
@@ -94,7 +91,7 @@ fn assert_is_unreadable(error: &RestoreError) {
 }
 
 /// Without the check every member would have stopped for good.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_backup_that_the_machine_cannot_restore_is_given_up_and_the_group_goes_on() {
     let good = backup_with(&lines(100..120).join("\n")).await;
     let mut text = lines(100..120);
@@ -112,7 +109,7 @@ async fn a_backup_that_the_machine_cannot_restore_is_given_up_and_the_group_goes
     cluster.all_hold(&lines(100..120)).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn what_a_check_does_not_read_is_restored_all_the_same() {
     let cluster = group(looks_at_the_beginning).await;
     let good = backup_with(&lines(100..120).join("\n")).await;
@@ -122,7 +119,7 @@ async fn what_a_check_does_not_read_is_restored_all_the_same() {
 
 /// The check has found nothing, or failed only because the data ended. The error names the data as the
 /// cause.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn data_that_are_not_what_they_should_be_are_told_as_such_whatever_a_check_says() {
     let (meta, bytes) = backup_with(&lines(100..120).join("\n")).await;
     let mut flipped = bytes.clone();
@@ -141,7 +138,7 @@ async fn data_that_are_not_what_they_should_be_are_told_as_such_whatever_a_check
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_check_that_panics_takes_nobody_with_it() {
     let cluster = group(panics).await;
     let leader = cluster.leader().await;
@@ -153,7 +150,7 @@ async fn a_check_that_panics_takes_nobody_with_it() {
 }
 
 /// This does not depend on the checks of the inner state machine.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn sessions_take_a_backup_that_was_taken_without_and_none_of_a_later_version() {
     let cluster = group_of(Sessions::new).await;
     let backup = backup_with(&lines(100..120).join("\n")).await;
@@ -173,12 +170,12 @@ async fn sessions_take_a_backup_that_was_taken_without_and_none_of_a_later_versi
 
 /// A group of one on `disk` that begins with a state.
 async fn begin(
-    disk: &MemoryStores,
+    disk: &Disk,
     machine: impl StateMachine,
     meta: &BackupMeta,
     data: impl Read + Send + 'static,
 ) -> Result<Node, StartError> {
-    let builder = Cluster::unstarted(1).builder_on(1, disk.open(), machine);
+    let builder = Cluster::unstarted(1).builder(1, machine).disk(disk);
     let node = builder.initial_state(meta.clone(), data).start().await?;
     found_if_new(&node).await;
     Ok(node)
@@ -186,7 +183,7 @@ async fn begin(
 
 async fn begin_by(
     check: Check,
-    disk: &MemoryStores,
+    disk: &Disk,
     (meta, bytes): &(BackupMeta, Vec<u8>),
 ) -> Result<Book, StartError> {
     let book = Book::new();
@@ -197,14 +194,14 @@ async fn begin_by(
 }
 
 /// Without the check, the state would become a snapshot first, and the node could never start again.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn a_group_is_not_founded_with_a_state_that_the_machine_cannot_restore() {
     let good = backup_with(&lines(100..120).join("\n")).await;
     let mut text = lines(100..120);
     text[0] = "something else".to_owned();
     let bad = backup_with(&text.join("\n")).await;
     for check in [looks_at_everything, looks_at_the_beginning, panics] {
-        let disk = MemoryStores::new();
+        let disk = Disk::default();
         for _ in 0..2 {
             let error = begin_by(check, &disk, &bad).await.unwrap_err();
             let StartError::UnreadableState(reason) = &error else {
@@ -217,19 +214,19 @@ async fn a_group_is_not_founded_with_a_state_that_the_machine_cannot_restore() {
                 "{reason}"
             );
             assert!(!error.is_damage());
-            assert!(!disk.open().has_state().unwrap());
+            assert!(!disk.open_replica().has_state().unwrap());
         }
         let book = begin_by(looks_at_everything, &disk, &good).await.unwrap();
         assert_eq!(book.lines(), lines(100..120));
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn what_a_check_does_not_read_is_in_the_initial_state_all_the_same() {
     let many = 0..20_000;
     let good = backup_with(&lines(many.clone()).join("\n")).await;
     for check in [looks_at_the_beginning, |_: &mut dyn Read| Ok(())] {
-        let disk = MemoryStores::new();
+        let disk = Disk::default();
         let book = begin_by(check, &disk, &good).await.unwrap();
         assert_eq!(book.lines(), lines(many.clone()));
     }
@@ -237,7 +234,7 @@ async fn what_a_check_does_not_read_is_in_the_initial_state_all_the_same() {
 
 /// The data end too early or too late, never end, return an error, or panic. A check that reads that far
 /// gets an error, too.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn an_initial_state_that_is_not_what_it_should_be_is_told_as_such_whatever_a_check_says() {
     let (meta, bytes) = backup_with(&lines(100..120).join("\n")).await;
     let some = |count: usize| Cursor::new(bytes[..count].to_vec());
@@ -252,19 +249,20 @@ async fn an_initial_state_that_is_not_what_it_should_be_is_told_as_such_whatever
     };
     for check in [looks_at_everything, |_: &mut dyn Read| Ok(())] {
         for data in wrong() {
-            let disk = MemoryStores::new();
+            let disk = Disk::default();
             let machine = strict(Book::new(), check);
             let error = begin(&disk, machine, &meta, data).await.unwrap_err();
             assert_matches!(error, StartError::InitialState(_));
-            assert!(!disk.open().has_state().unwrap());
+            assert!(!disk.open_replica().has_state().unwrap());
         }
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn a_machine_with_sessions_begins_with_a_state_that_was_kept_without() {
     let (meta, bytes) = backup_with(&lines(100..120).join("\n")).await;
-    let (disk, book) = (MemoryStores::new(), Book::new());
+    let disk = Disk::default();
+    let book = Book::new();
     let machine = Sessions::new(book.clone());
     let begun = begin(&disk, machine, &meta, Cursor::new(bytes)).await;
     let node = begun.unwrap();

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::id::LogIndex;
 use raft_core::node::{Counters, ProposeError, ReadMode};
+use raft_test_support::{
+    BOOKS, Cluster, assert_matches, cluster_test, id, known_leader, leads, lines, soon, succeeds,
+};
 
-use crate::assertions::assert_matches;
-use crate::node::support::{BOOKS, Cluster, id, known_leader, leads, lines, soon, succeeds};
-
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_single_node_applies_and_reads() {
     let cluster = Cluster::start(1).await;
     assert_eq!(cluster.leader().await, 1);
@@ -23,7 +23,7 @@ async fn a_single_node_applies_and_reads() {
     node.shutdown().await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn three_nodes_go_on_without_their_leader_and_take_it_back() {
     let (mut cluster, first) = Cluster::with_lines(3, 0..10).await;
     cluster.stop_node(first).await;
@@ -35,7 +35,7 @@ async fn three_nodes_go_on_without_their_leader_and_take_it_back() {
     cluster.all_reach(&lines(0..21)).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_node_that_was_killed_comes_back_with_all_it_had_acknowledged() {
     let (mut cluster, _) = Cluster::with_lines(3, 0..5).await;
     let ids: Vec<u64> = cluster.members.keys().copied().collect();
@@ -43,7 +43,7 @@ async fn a_node_that_was_killed_comes_back_with_all_it_had_acknowledged() {
         cluster.disks[node].crash();
         // The store fails while the node is running. The node notices it at its next write, or here.
         let member = cluster.members.remove(node).unwrap();
-        let _ = soon(member.node.shutdown()).await;
+        let _ = soon(member.node().shutdown()).await;
     }
     for node in ids {
         cluster.start_node(node).await;
@@ -52,7 +52,7 @@ async fn a_node_that_was_killed_comes_back_with_all_it_had_acknowledged() {
     cluster.all_have(6).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_batch_is_applied_in_the_order_it_was_given() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -67,16 +67,16 @@ async fn a_batch_is_applied_in_the_order_it_was_given() {
     assert_eq!(cluster.book(leader).lines(), lines);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn every_member_serves_linearizable_reads() {
     let (cluster, _) = Cluster::with_lines(3, 0..3).await;
     for member in cluster.members.values() {
-        succeeds(member.node.read_barrier(ReadMode::Linearizable)).await;
+        succeeds(member.node().read_barrier(ReadMode::Linearizable)).await;
         assert_eq!(member.book.lines().len(), 3);
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_local_read_waits_for_nobody() {
     let (cluster, leader) = Cluster::with_lines(3, 0..3).await;
     cluster.network.isolate(leader);
@@ -84,7 +84,7 @@ async fn a_local_read_waits_for_nobody() {
     assert!(index.unwrap() > LogIndex::new(3));
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_node_that_does_not_lead_names_the_leader() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let follower = cluster.other_than(leader);
@@ -93,7 +93,7 @@ async fn a_node_that_does_not_lead_names_the_leader() {
     assert_matches!(error, ProposeError::NotLeader { leader: Some(hint) } if hint == id(leader));
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_campaign_moves_the_leadership_at_once() {
     let cluster = Cluster::start(1).await;
     cluster.node(1).campaign();
@@ -103,7 +103,10 @@ async fn a_campaign_moves_the_leadership_at_once() {
 /// A write in an idle group wakes its leader twice, for the request and for the acknowledgements. It wakes
 /// a follower once, for the entry; the commit comes with the next heartbeat. Each node syncs once. No time
 /// passes during the test, so no heartbeat is counted.
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    memory = "the log thread of a real store wakes the event loop too"
+)]
 async fn a_single_write_at_rest_costs_at_most_two_wake_ups_a_node() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     cluster.all_have(1).await;
@@ -125,12 +128,12 @@ async fn a_single_write_at_rest_costs_at_most_two_wake_ups_a_node() {
 async fn counters(cluster: &Cluster) -> Vec<Counters> {
     let mut all = Vec::new();
     for member in cluster.members.values() {
-        all.push(member.node.status().await.unwrap().counters);
+        all.push(member.node().status().await.unwrap().counters);
     }
     all
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn threads_and_the_event_loop_give_the_same_results() {
     for book in BOOKS {
         let cluster = Cluster::start_with(3, Config::default(), book).await;

@@ -3,25 +3,18 @@
 use std::fs;
 use std::io::Read as _;
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use raft_core::memory::MemoryStores;
 use raft_core::node::{Node, NodeEvent};
-use raft_core::store::{FileSnapshotStore, Stores};
+use raft_test_support::{Book, Cluster, cluster_test, event, found_if_new, snapshots_in, succeeds};
 use tempfile::TempDir;
-
-use crate::node::support::{Book, event, sole_voter, succeeds};
 
 const LINE: &str = "the only line of the state";
 
 /// A group of one with a snapshot, and the file of that snapshot.
 async fn with_snapshot(directory: &TempDir) -> (Node, PathBuf) {
-    let stores = Stores {
-        snapshots: Arc::new(FileSnapshotStore::open(directory.path()).unwrap()),
-        ..MemoryStores::new().open()
-    };
-    let node = sole_voter(stores, Book::new()).start().await.unwrap();
-    succeeds(node.found()).await;
+    let builder = Cluster::unstarted(1).builder(1, Book::new());
+    let node = succeeds(builder.stores(snapshots_in(directory.path())).start()).await;
+    found_if_new(&node).await;
     succeeds(node.propose(LINE)).await;
     succeeds(node.snapshot()).await;
     let files = fs::read_dir(directory.path()).unwrap();
@@ -30,7 +23,7 @@ async fn with_snapshot(directory: &TempDir) -> (Node, PathBuf) {
     (node, file.unwrap())
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn a_backup_replaces_a_corrupt_or_missing_snapshot() {
     let directory = tempfile::tempdir().unwrap();
     let (node, file) = with_snapshot(&directory).await;
@@ -63,7 +56,7 @@ async fn a_backup_replaces_a_corrupt_or_missing_snapshot() {
     }
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn an_intact_snapshot_is_not_written_again() {
     let directory = tempfile::tempdir().unwrap();
     let (node, file) = with_snapshot(&directory).await;

@@ -2,16 +2,14 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use raft_core::config::Config;
-use raft_core::memory::MemoryStores;
 use raft_core::node::{Node, NodeEvent, StartError};
-use raft_core::store::{FileSnapshotStore, Stores};
+use raft_test_support::{
+    Book, Cluster, Disk, Member, assert_matches, assert_says, cluster_test, event, lines,
+    next_snapshot, snapshots_in, succeeds,
+};
 use tempfile::TempDir;
-
-use crate::assertions::{assert_matches, assert_says};
-use crate::node::support::{Book, Cluster, Member, event, lines, next_snapshot, succeeds};
 
 fn often() -> Config {
     let mut config = Config::default();
@@ -20,21 +18,12 @@ fn often() -> Config {
     config
 }
 
-/// The stores of a node: log and records in memory, snapshots as files in `directory`.
-fn stores(cluster: &Cluster, id: u64, directory: &Path) -> Stores {
-    let snapshots = FileSnapshotStore::open(directory).unwrap();
-    Stores {
-        snapshots: Arc::new(snapshots),
-        ..cluster.disks[&id].open()
-    }
-}
-
 async fn start_on(cluster: &Cluster, id: u64, directory: &Path) -> Result<Member, StartError> {
     let book = Book::new();
-    let stores = stores(cluster, id, directory);
-    let node = cluster.builder_on(id, stores, book.clone()).start().await?;
+    let builder = cluster.builder(id, book.clone());
+    let node = builder.stores(snapshots_in(directory)).start().await?;
     node.campaign();
-    Ok(Member { node, book })
+    Ok(Member::new(node, book))
 }
 
 /// The snapshot files, the newest first.
@@ -87,7 +76,7 @@ async fn with_two_snapshots(directory: &Path) -> Cluster {
     cluster
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn damaged_data_of_the_newest_snapshot_give_way_to_an_older_one_that_the_log_continues() {
     for spoil in [spoil_data, spoil_description] {
         let directory = TempDir::new().unwrap();
@@ -95,11 +84,11 @@ async fn damaged_data_of_the_newest_snapshot_give_way_to_an_older_one_that_the_l
         spoil(&files(directory.path())[0]);
         let member = start_on(&cluster, 1, directory.path()).await.unwrap();
         member.book.reaches(&lines(0..27)).await;
-        succeeds(member.node.shutdown()).await;
+        succeeds(member.node().shutdown()).await;
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn without_any_intact_snapshot_a_purged_log_does_not_start_and_the_file_is_named() {
     for spoil in [spoil_data, spoil_description] {
         let directory = TempDir::new().unwrap();
@@ -121,21 +110,21 @@ async fn without_any_intact_snapshot_a_purged_log_does_not_start_and_the_file_is
 }
 
 /// An unreadable snapshot is all that is left of this node. It shows that the node had data.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_damaged_snapshot_alone_is_no_empty_store() {
     let directory = TempDir::new().unwrap();
     let mut cluster = with_two_snapshots(directory.path()).await;
     for file in files(directory.path()) {
         spoil_description(&file);
     }
-    cluster.disks.insert(1, MemoryStores::new());
+    cluster.disks.insert(1, Disk::default());
     let error = start_on(&cluster, 1, directory.path()).await.err().unwrap();
     assert_matches!(error, StartError::NoIdentity { .. });
     assert!(error.is_damage());
 }
 
 /// Node 3 joins a group whose leader has a damaged snapshot.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_leader_whose_snapshot_rots_says_so_and_hands_over() {
     let directories = [(); 2].map(|()| TempDir::new().unwrap());
     let mut cluster = Cluster::start_with(3, often(), Book::new).await;

@@ -1,22 +1,15 @@
 //! Kind, command version and free space are checked before a backup changes anything.
 
 use std::io::{self, Cursor, Read};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use raft_core::memory::MemoryStores;
 use raft_core::node::{
     BackupDescription, BackupMeta, BackupRejection, Node, Outcome, ProposeError, RestoreError,
 };
 use raft_core::sessions::Sessions;
 use raft_core::state_machine::{CommandVersions, StateMachine};
-use raft_core::store::Stores;
-
-use crate::assertions::assert_matches;
-use crate::hooks::with_free_bytes;
-use crate::node::altered::Altered;
-use crate::node::support::{
-    Book, Cluster, fails, id, in_memory, snapshot_of, sole_voter, soon, succeeds,
+use raft_test_support::{
+    Altered, Book, Cluster, Disk, assert_matches, cluster_test, fails, found_if_new, id, in_memory,
+    snapshot_of, soon, succeeds,
 };
 
 /// A book of a different type, whose commands have the latest version that it knows.
@@ -27,21 +20,22 @@ fn diary(book: Book, version: u16) -> Altered {
 }
 
 /// A group of one that has applied `line`.
-async fn alone_on(stores: Stores, machine: impl StateMachine, line: &'static str) -> Node {
-    let node = sole_voter(stores, machine).start().await.unwrap();
-    succeeds(node.found()).await;
+async fn alone_on(disk: &Disk, machine: impl StateMachine, line: &'static str) -> Node {
+    let builder = Cluster::unstarted(1).builder(1, machine);
+    let node = succeeds(builder.disk(disk).start()).await;
+    found_if_new(&node).await;
     succeeds(node.propose(line)).await;
     node
 }
 
 async fn alone(machine: impl StateMachine) -> Node {
-    alone_on(MemoryStores::new().open(), machine, "current").await
+    alone_on(&Disk::default(), machine, "current").await
 }
 
 const SAVED: &str = "saved";
 
 async fn backup_of(machine: impl StateMachine) -> (BackupDescription, Cursor<Vec<u8>>) {
-    let node = alone_on(MemoryStores::new().open(), machine, SAVED).await;
+    let node = alone_on(&Disk::default(), machine, SAVED).await;
     let (description, bytes) = in_memory(succeeds(node.create_backup()).await);
     (description, Cursor::new(bytes))
 }
@@ -59,14 +53,14 @@ async fn rejection(node: &Node, backup: &BackupDescription) -> BackupRejection {
     }
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn a_backup_of_a_different_kind_is_restored_only_with_the_override() {
     let (backup, data) = backup_of(diary(Book::new(), 0)).await;
     let book = Book::new();
     let node = alone(book.clone()).await;
     let expected = BackupRejection::WrongKind {
-        backup: "it::Altered".into(),
-        here: "it::Book".into(),
+        backup: "raft_test_support::Altered".into(),
+        here: "raft_test_support::Book".into(),
     };
     assert_eq!(rejection(&node, &backup).await, expected);
     assert_eq!(backup.clone().into_meta_for(&book), Err(expected));
@@ -75,7 +69,7 @@ async fn a_backup_of_a_different_kind_is_restored_only_with_the_override() {
     assert_eq!(book.lines(), [SAVED]);
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn adding_sessions_does_not_change_the_kind() {
     let (backup, data) = backup_of(Book::new()).await;
     let book = Book::new();
@@ -84,7 +78,7 @@ async fn adding_sessions_does_not_change_the_kind() {
     assert_eq!(book.lines(), [SAVED]);
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn stored_descriptions_with_and_without_a_kind_are_read_as_each_other() {
     let (mut backup, data) = backup_of(Book::new()).await;
     backup.cluster_name = Some("default".into());
@@ -101,7 +95,7 @@ async fn stored_descriptions_with_and_without_a_kind_are_read_as_each_other() {
     assert_eq!(book.lines(), [SAVED]);
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn a_backup_needs_its_command_version_and_gives_it_to_the_group() {
     let (backup, data) = backup_of(diary(Book::new(), 2)).await;
     let expected = BackupRejection::TooNew {
@@ -114,22 +108,27 @@ async fn a_backup_needs_its_command_version_and_gives_it_to_the_group() {
 
     let version = async |node: &Node| node.status().await.unwrap().raft.command_version;
     let new = || diary(Book::new(), 2);
-    let running = sole_voter(MemoryStores::new().open(), new()).start().await;
-    let running = running.unwrap();
-    succeeds(running.found()).await;
+    let running = Cluster::unstarted(1).start_machine(1, new()).await;
+    found_if_new(&running).await;
     let failed = soon(running.restore_backup(backup.clone(), io::empty())).await;
     assert_matches!(failed, Err(RestoreError::Data(_)));
     assert_eq!(version(&running).await, 0);
     let restored = running.restore_backup(backup.clone(), data.clone());
     succeeds(restored).await;
     assert_eq!(version(&running).await, 2);
-
-    let meta = backup.into_meta_for(&new()).unwrap();
-    let begun = sole_voter(MemoryStores::new().open(), new()).initial_state(meta, data);
-    assert_eq!(version(&begun.start().await.unwrap()).await, 2);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(lone = "a hosted group has no initial state")]
+async fn an_initial_state_gives_its_command_version_to_the_group() {
+    let (backup, data) = backup_of(diary(Book::new(), 2)).await;
+    let machine = diary(Book::new(), 2);
+    let meta = backup.into_meta_for(&machine).unwrap();
+    let builder = Cluster::unstarted(1).builder(1, machine);
+    let node = succeeds(builder.initial_state(meta, data).start()).await;
+    assert_eq!(succeeds(node.status()).await.raft.command_version, 2);
+}
+
+#[cluster_test(start_paused = true)]
 async fn a_backup_is_rejected_while_one_member_is_too_old_for_it() {
     let (backup, data) = backup_of(diary(Book::new(), 1)).await;
     let mut cluster = Cluster::stopped(3).await;
@@ -161,21 +160,22 @@ async fn a_backup_is_rejected_while_one_member_is_too_old_for_it() {
 }
 
 /// Leaves one free byte on the disk when it is read.
-struct Filling(Arc<AtomicU64>);
+struct Filling(Disk);
 
 impl Read for Filling {
     fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
-        self.0.store(1, Ordering::SeqCst);
+        self.0.set_free_bytes(1);
         Ok(0)
     }
 }
 
-#[tokio::test]
+#[cluster_test(lone = "the test cannot set the free space of a host")]
 async fn free_space_is_checked_before_the_first_and_the_last_entry() {
     let (backup, data) = backup_of(Book::new()).await;
-    let (book, free) = (Book::new(), Arc::new(AtomicU64::new(u64::MAX / 2)));
-    let stores = with_free_bytes(MemoryStores::new().open(), &free);
-    let node = alone_on(stores, book.clone(), "current").await;
+    let book = Book::new();
+    let disk = Disk::default();
+    disk.set_free_bytes(u64::MAX / 2);
+    let node = alone_on(&disk, book.clone(), "current").await;
     let no_space = |free, needed| BackupRejection::NoSpace {
         member: id(1),
         free,
@@ -184,7 +184,7 @@ async fn free_space_is_checked_before_the_first_and_the_last_entry() {
     let mut config = node.config();
     let (size, reserve) = (backup.snapshot.size, config.disk_reserve);
     let needed = 2 * size + reserve;
-    free.store(needed - 1, Ordering::SeqCst);
+    disk.set_free_bytes(needed - 1);
     assert_eq!(
         rejection(&node, &backup).await,
         no_space(needed - 1, needed)
@@ -193,7 +193,7 @@ async fn free_space_is_checked_before_the_first_and_the_last_entry() {
     // Without a reserve the log accepts every entry, so only the check before the last one can reject.
     config.disk_reserve = 0;
     succeeds(node.set_config(config)).await;
-    let filling = data.clone().chain(Filling(Arc::clone(&free)));
+    let filling = data.clone().chain(Filling(disk.clone()));
     let error = soon(node.restore_backup(backup.clone(), filling)).await;
     let Err(RestoreError::Rejected(late)) = error else {
         panic!("{error:?}");
@@ -202,7 +202,7 @@ async fn free_space_is_checked_before_the_first_and_the_last_entry() {
     assert_eq!(book.lines(), ["current"]);
     snapshot_of(&node).await;
 
-    free.store(2 * size, Ordering::SeqCst);
+    disk.set_free_bytes(2 * size);
     succeeds(node.restore_backup(backup, data)).await;
     assert_eq!(book.lines(), [SAVED]);
 }

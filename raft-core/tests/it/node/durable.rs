@@ -10,9 +10,10 @@ use raft_core::sessions::{SessionLimits, Sessions, execute_named};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::time::ClusterTime;
 use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records, TypedNode};
-use raft_core::{MemoryStores, ReadMode, SnapshotView, codec};
-
-use crate::node::support::{Cluster, event, found_if_new, in_memory, known_leader, members, soon};
+use raft_core::{ReadMode, SnapshotView, codec};
+use raft_test_support::{
+    Cluster, cluster_test, event, found_if_new, in_memory, known_leader, soon,
+};
 
 #[derive(Clone, Debug, Default)]
 struct Disk {
@@ -105,21 +106,16 @@ type TillNode = TypedNode<Sessions<Durable<Till>>>;
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// The empty stores and the network of a node that purges its whole log at each snapshot.
-async fn place() -> Cluster {
-    let mut cluster = Cluster::start(1).await;
-    cluster.stop_node(1).await;
-    cluster.disks.insert(1, MemoryStores::new());
+fn place() -> Cluster {
+    let mut cluster = Cluster::unstarted(1);
     cluster.config.trailing_entries = 0;
     cluster.config.snapshots_retained = 1;
     cluster
 }
 
 async fn start(cluster: &Cluster, till: &Till) -> TillNode {
-    let (stores, transport) = (cluster.disks[&1].open(), cluster.network.transport(1));
-    let node = TypedNode::builder(1, stores, transport, Durable::open(till.clone()).unwrap())
-        .config(cluster.config.clone())
-        .initial_membership(members(1));
-    let node = node.start().await.unwrap();
+    let machine = Durable::open(till.clone()).unwrap();
+    let node = cluster.start_typed(1, machine).await;
     found_if_new(&node).await;
     known_leader(&node).await;
     let caught_up = node.read_barrier(ReadMode::Linearizable);
@@ -134,10 +130,10 @@ async fn pay_once(node: &TillNode, name: u128, amount: u64) -> u64 {
     codec::decode("response", &soon(response).await.unwrap()).unwrap()
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_retry_is_applied_once_after_a_restart_with_any_state_of_the_disk() {
     for (kept, has_snapshot) in (0..3).flat_map(|kept| [(kept, false), (kept, true)]) {
-        let (cluster, till) = (place().await, Till::default());
+        let (cluster, till) = (place(), Till::default());
         let node = start(&cluster, &till).await;
         let mut disks = vec![till.disk().clone()];
         for (name, total) in [(1, 5), (2, 10)] {
@@ -159,9 +155,9 @@ async fn a_retry_is_applied_once_after_a_restart_with_any_state_of_the_disk() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_write_changes_only_the_position_and_its_own_session() {
-    let (cluster, till) = (place().await, Till::default());
+    let (cluster, till) = (place(), Till::default());
     let node = start(&cluster, &till).await;
     for name in 0..20 {
         pay_once(&node, name, 1).await;
@@ -178,15 +174,15 @@ async fn a_write_changes_only_the_position_and_its_own_session() {
     assert_eq!(sizes(&till.disk()), (1, 21));
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_node_restarts_after_the_backup_of_a_longer_log_was_restored() {
-    let other = start(&place().await, &Till::default()).await;
+    let other = start(&place(), &Till::default()).await;
     for name in 0..20 {
         pay_once(&other, name, 1).await;
     }
     let (description, backup) = in_memory(soon(other.create_backup()).await.unwrap());
 
-    let (cluster, till) = (place().await, Till::default());
+    let (cluster, till) = (place(), Till::default());
     let node = start(&cluster, &till).await;
     pay_once(&node, 100, 7).await;
     let restored = node.restore_backup(description, Cursor::new(backup));
@@ -198,19 +194,19 @@ async fn a_node_restarts_after_the_backup_of_a_longer_log_was_restored() {
     assert_eq!(till.disk().restores, 1);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn an_error_stops_the_node_even_if_the_machine_ignores_it() {
     for (amount, expected) in [(FAILS, "the disk fails"), (IS_SWALLOWED, "Batch::run")] {
-        let node = start(&place().await, &Till::default()).await;
+        let node = start(&place(), &Till::default()).await;
         soon(node.propose(&amount)).await.unwrap_err();
         let reason = soon(node.stopped()).await.to_string();
         assert!(reason.contains(expected), "{reason}");
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_machine_that_lacks_nothing_is_not_restored_although_the_log_is_purged() {
-    let (cluster, till) = (place().await, Till::default());
+    let (cluster, till) = (place(), Till::default());
     for round in 0..5 {
         let node = start(&cluster, &till).await;
         if round == 2 {
@@ -223,9 +219,9 @@ async fn a_machine_that_lacks_nothing_is_not_restored_although_the_log_is_purged
     assert_eq!((disk.total, disk.restores), (5, 0));
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_node_continues_after_a_declined_snapshot_and_asks_again() {
-    let (mut cluster, till) = (place().await, Till::default());
+    let (mut cluster, till) = (place(), Till::default());
     cluster.config.snapshot_entries = 10;
     till.disk().is_busy = true;
     let node = start(&cluster, &till).await;

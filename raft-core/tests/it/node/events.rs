@@ -2,11 +2,10 @@
 
 use raft_core::consensus::{LeadershipReason, TransferTarget};
 use raft_core::node::NodeEvent;
-
-use crate::node::support::{Cluster, id, soon, succeeds};
+use raft_test_support::{Cluster, cluster_test, id, soon, succeeds};
 
 /// More events happen than the stream holds, and nobody reads it.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_listener_that_does_not_read_holds_up_nobody_and_learns_the_end() {
     let cluster = Cluster::start(3).await;
     cluster.leader().await;

@@ -8,14 +8,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::task::{Context, Waker};
 
 use raft_core::Identity;
-use raft_core::membership::Peer;
-use raft_core::memory::{MemoryStores, Network};
+use raft_core::membership::{Membership, Peer};
 use raft_core::message::Message;
-use raft_core::node::{Node, StartError};
-use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
-
-use crate::assertions::assert_matches;
-use crate::node::support::Book;
+use raft_core::node::StartError;
+use raft_core::transport::{HostIdentity, Inbox, OutboundSnapshot, Transport};
+use raft_test_support::{Book, Cluster, Member, assert_matches, cluster_test};
 
 /// A transport that can be started once. Clones share one port.
 #[derive(Clone, Default)]
@@ -34,12 +31,22 @@ impl Drop for SlowClose {
     }
 }
 
-impl Transport for Port {
-    fn start(&self, _: Identity, _: Inbox) -> io::Result<()> {
+impl Port {
+    fn open(&self) -> io::Result<()> {
         match self.closing.is_some() || self.is_open.swap(true, Ordering::SeqCst) {
             true => Err(io::Error::other("cannot start")),
             false => Ok(()),
         }
+    }
+}
+
+impl Transport for Port {
+    fn start(&self, _: Identity, _: Inbox) -> io::Result<()> {
+        self.open()
+    }
+
+    fn start_host(&self, _: HostIdentity, _: Inbox) -> io::Result<()> {
+        self.open()
     }
 
     fn send(&self, _: &Peer, _: Message) {}
@@ -51,11 +58,9 @@ impl Transport for Port {
     }
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn a_failed_start_drops_its_transport_before_it_reports() {
-    let disk = MemoryStores::new();
-    let owner = Node::builder(1, disk.open(), Network::new().transport(1), Book::new());
-    owner.start().await.unwrap().shutdown().await.unwrap();
+    let cluster = Cluster::stopped(1).await;
     // Node 2 fails at the stores, and node 1 at the transport.
     for id in [2, 1] {
         let ((closes, is_closing), (finish, may_finish)) = (channel(), channel());
@@ -63,7 +68,10 @@ async fn a_failed_start_drops_its_transport_before_it_reports() {
             closing: Some(Arc::new(SlowClose(closes, Mutex::new(may_finish)))),
             ..Port::default()
         };
-        let mut start = Box::pin(Node::builder(id, disk.open(), port, Book::new()).start());
+        let builder = cluster
+            .builder_that_joins(id, Book::new())
+            .disk(&cluster.disks[&1]);
+        let mut start = Box::pin(builder.transport(port).start());
         let mut context = Context::from_waker(Waker::noop());
         assert!(start.as_mut().poll(&mut context).is_pending());
         is_closing.recv().unwrap();
@@ -74,15 +82,22 @@ async fn a_failed_start_drops_its_transport_before_it_reports() {
     }
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn a_failed_start_on_a_clone_leaves_the_transport_of_the_first_node_running() {
     let port = Port::default();
-    let start =
-        |id| Node::builder(id, MemoryStores::new().open(), port.clone(), Book::new()).start();
+    let mut cluster = Cluster::unstarted(1);
+    let start = |id| {
+        cluster
+            .builder(id, Book::new())
+            .initial_membership(Membership::of_voters([(id, "a")]).unwrap())
+            .transport(port.clone())
+            .start()
+    };
     let first = start(1).await.unwrap();
     let error = start(2).await.unwrap_err();
     assert_matches!(error, StartError::Transport { .. });
     assert!(port.is_open.load(Ordering::SeqCst));
-    first.shutdown().await.unwrap();
+    cluster.members.insert(1, Member::new(first, Book::new()));
+    cluster.stop_node(1).await;
     assert!(!port.is_open.load(Ordering::SeqCst));
 }

@@ -6,18 +6,17 @@ use raft_core::consensus::Fault;
 use raft_core::entry::{Payload, Proposal};
 use raft_core::id::{ChainLink, NodeId};
 use raft_core::membership::Membership;
-use raft_core::memory::{MemoryStores, Network};
-use raft_core::node::{Node, NodeEvent, Outcome, ProposeError, ReadMode, StopReason};
+use raft_core::node::{NodeEvent, Outcome, ProposeError, ReadMode, StopReason};
 use raft_core::store::{ProtectiveStop, StableRecord};
-use tokio::runtime::Handle;
-
-use crate::assertions::{assert_matches, assert_says};
-use crate::fixtures::{chained, identity};
-use crate::node::support::{
-    BOOKS, Book, Cluster, event, fails, known_leader, members, soon, succeeds,
+use raft_test_support::{
+    BOOKS, Book, Cluster, Disk, POLL, assert_matches, assert_says, block_while_threads_work,
+    cluster_test, event, fails, known_leader, members, soon, succeeds,
 };
+use tokio::time::timeout;
 
-#[tokio::test(start_paused = true)]
+use crate::fixtures::{chained, identity};
+
+#[cluster_test(start_paused = true)]
 async fn a_deposed_leader_says_that_it_does_not_know() {
     let (cluster, old) = Cluster::with_lines(3, 0..1).await;
     cluster.network.isolate(old);
@@ -33,7 +32,7 @@ async fn a_deposed_leader_says_that_it_does_not_know() {
     assert_eq!(cluster.book(old).lines(), ["line 0", "line 1"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn every_future_resolves_on_shutdown() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     cluster.network.isolate(leader);
@@ -77,7 +76,7 @@ async fn every_future_resolves_on_shutdown() {
 }
 
 /// Requests in the queue of an event loop that is not running are answered, too: they were never applied.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn what_was_queued_behind_the_shutdown_was_never_applied() {
     let cluster = Cluster::start(1).await;
     cluster.leader().await;
@@ -100,7 +99,7 @@ async fn what_was_queued_behind_the_shutdown_was_never_applied() {
     assert_eq!(cluster.book(1).lines().len(), applied);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_failing_store_stops_the_node_and_is_named_to_everybody() {
     let cluster = Cluster::start(1).await;
     cluster.leader().await;
@@ -113,13 +112,13 @@ async fn a_failing_store_stops_the_node_and_is_named_to_everybody() {
     };
     assert_eq!(outcome, Outcome::Unknown);
     assert_matches!(reason, StopReason::Store(_));
-    assert_says(reason, "memory store: append failed");
+    assert_says(reason, "store: append failed");
     assert_matches!(soon(node.stopped()).await, StopReason::Store(_));
     assert_matches!(soon(node.shutdown()).await, Err(StopReason::Store(_)));
 }
 
 /// The change was in force from its append on. An append that failed leaves nothing behind.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_change_that_could_not_be_written_is_not_in_force_after_a_restart() {
     let (mut cluster, _) = Cluster::with_lines(1, 0..1).await;
     cluster.disks[&1].fail_writes();
@@ -135,7 +134,7 @@ async fn a_change_that_could_not_be_written_is_not_in_force_after_a_restart() {
     assert_eq!(cluster.book(1).lines(), ["line 0", "line 1"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_failing_or_panicking_machine_stops_the_node_and_answers_everybody() {
     for book in BOOKS {
         for (command, said) in [("fail", "told to fail"), ("panic", "told to panic")] {
@@ -155,7 +154,7 @@ async fn a_failing_or_panicking_machine_stops_the_node_and_answers_everybody() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted replica runs without handles")]
 async fn dropping_the_last_handle_stops_the_node() {
     let mut cluster = Cluster::start(1).await;
     let mut events = cluster.node(1).events();
@@ -169,17 +168,19 @@ async fn dropping_the_last_handle_stops_the_node() {
 }
 
 /// One of the configuration files was edited, before or after the group was founded.
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    lone = "hosts get the membership from its creator"
+)]
 async fn a_founder_that_was_given_another_initial_membership_takes_that_of_its_leader() {
-    let network = Network::new();
+    let cluster = Cluster::unstarted(2);
     let mut nodes = Vec::new();
     for id in [1, 2] {
         let other_address = format!("as {id} has it");
         let membership = Membership::of_voters([(1, "a".to_owned()), (2, other_address)]).unwrap();
-        let stores = MemoryStores::new().open();
-        let node = Node::builder(id, stores, network.transport(id), Book::new())
-            .initial_membership(membership)
-            .runtime(Handle::current());
+        let node = cluster
+            .builder(id, Book::new())
+            .initial_membership(membership);
         nodes.push(node.start().await.unwrap());
     }
     let leader = known_leader(&nodes[0]).await;
@@ -196,17 +197,12 @@ async fn a_founder_that_was_given_another_initial_membership_takes_that_of_its_l
 
 /// Two disks have different entries with the same index and term, as after a disk has reported a false
 /// sync. One of the two nodes stops, and no supervisor can restart it.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_node_that_stopped_to_protect_its_data_starts_again_when_somebody_has_decided() {
-    let network = Network::new();
-    let disks = [MemoryStores::new(), MemoryStores::new()];
-    let start = |id: u64| {
-        let stores = disks[usize::try_from(id).unwrap() - 1].open();
-        let builder = Node::builder(id, stores, network.transport(id), Book::new());
-        builder.runtime(Handle::current()).start()
-    };
-    for (id, disk) in [(1, &disks[0]), (2, &disks[1])] {
-        write_history(id, disk, &format!("as {id} has it"));
+    let cluster = Cluster::unstarted(2);
+    let start = |id| cluster.builder_that_joins(id, Book::new()).start();
+    for (id, disk) in &cluster.disks {
+        write_history(*id, disk, &format!("as {id} has it"));
     }
     let nodes = [start(1).await.unwrap(), start(2).await.unwrap()];
     let stopped = soon(async {
@@ -221,7 +217,7 @@ async fn a_node_that_stopped_to_protect_its_data_starts_again_when_somebody_has_
     for part in ["to protect its data", "entry 2.2 differs", "recover"] {
         assert_says(&refused, part);
     }
-    let mut stores = disks[usize::try_from(id).unwrap() - 1].open();
+    let mut stores = cluster.disks[&id].open_replica();
     let settled = ProtectiveStop::settle(stores.stable.as_mut()).unwrap();
     assert!(settled.unwrap().contains("entry 2.2 differs"));
     drop(stores);
@@ -230,8 +226,8 @@ async fn a_node_that_stopped_to_protect_its_data_starts_again_when_somebody_has_
 
 /// Writes a log of two entries to the disk of a member of a group of two. The second entry has this
 /// command.
-fn write_history(id: u64, disk: &MemoryStores, command: &str) {
-    let mut stores = disk.open();
+fn write_history(id: u64, disk: &Disk, command: &str) {
+    let mut stores = disk.open_replica();
     identity(id).save(stores.stable.as_mut()).unwrap();
     let known = members(2).with_incarnations([(1, 1), (2, 2)]);
     let first = Proposal::new(Payload::membership(known).unwrap());
@@ -242,31 +238,34 @@ fn write_history(id: u64, disk: &MemoryStores, command: &str) {
 }
 
 /// The runtime of the node is dropped while the node is running.
-#[test]
-fn a_runtime_that_ends_first_answers_everybody() {
-    let runtime = || {
-        tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .unwrap()
-    };
-    let (outer, inner) = (runtime(), runtime());
-    let network = Network::new();
-    let stores = MemoryStores::new().open();
-    let builder = Node::builder(1, stores, network.transport(1), Book::that_may_block())
-        .initial_membership(members(2))
-        .runtime(inner.handle().clone());
-    let node = inner.block_on(builder.start()).unwrap();
-    let handle = node.clone();
-    let read = outer.spawn(async move { handle.read_barrier(ReadMode::Linearizable).await });
-    drop(inner);
-    outer.block_on(async {
-        let reason = soon(node.stopped()).await;
-        assert_matches!(reason, StopReason::RuntimeGone);
-        assert!(soon(read).await.unwrap().is_err());
-        let error = fails(node.propose("x")).await;
-        assert_eq!(error.outcome(), Outcome::NeverApplied);
+#[cluster_test]
+async fn a_runtime_that_ends_first_answers_everybody() {
+    let (node, read) = on_a_runtime_that_ends(async || {
+        let cluster = Cluster::start_with(2, Config::default(), Book::that_may_block).await;
+        let node = cluster.node(cluster.leader().await).clone();
+        cluster.network.isolate(1);
+        let handle = node.clone();
+        let mut read = Box::pin(async move { handle.read_barrier(ReadMode::Linearizable).await });
+        assert!(timeout(POLL, &mut read).await.is_err());
+        (node, read)
     });
+    assert_matches!(soon(node.stopped()).await, StopReason::RuntimeGone);
+    fails(read).await;
+    let error = fails(node.propose("x")).await;
+    assert_eq!(error.outcome(), Outcome::NeverApplied);
+}
+
+/// The runtime has a paused clock, so the event loops of a cluster run on it.
+pub(super) fn on_a_runtime_that_ends<T: Send>(work: impl AsyncFnOnce() -> T + Send) -> T {
+    let run = || {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder
+            .enable_all()
+            .start_paused(true)
+            .on_thread_park(block_while_threads_work);
+        builder.build().unwrap().block_on(work())
+    };
+    std::thread::scope(|scope| scope.spawn(run).join().unwrap())
 }
 
 fn stop_reason(event: &NodeEvent) -> Option<StopReason> {

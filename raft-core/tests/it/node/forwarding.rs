@@ -8,9 +8,7 @@ use raft_core::consensus::TransferTarget;
 use raft_core::id::Term;
 use raft_core::message::Body;
 use raft_core::node::{Outcome, ProposeError, ProposeOptions, ReadMode};
-
-use crate::assertions::assert_matches;
-use crate::node::support::{Book, Cluster, fails, id, soon, succeeds};
+use raft_test_support::{Book, Cluster, assert_matches, cluster_test, fails, id, soon, succeeds};
 
 /// A group in which all nodes know the leader. Returns it, the leader, and another node.
 async fn three(config: Config) -> (Cluster, u64, u64) {
@@ -25,7 +23,7 @@ fn forward() -> ProposeOptions {
     ProposeOptions::new().forward()
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_forwarded_command_is_answered_and_can_be_read_where_it_was_proposed() {
     let (cluster, leader, follower) = three(Config::default()).await;
     let node = cluster.node(follower);
@@ -49,7 +47,7 @@ async fn a_forwarded_command_is_answered_and_can_be_read_where_it_was_proposed()
     assert_eq!(node.status().await.unwrap().proposals_waiting, 0);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_lost_question_is_unknown_and_is_not_asked_again() {
     let (cluster, leader, follower) = three(Config::default()).await;
     cluster
@@ -69,7 +67,7 @@ async fn a_lost_question_is_unknown_and_is_not_asked_again() {
     assert_eq!(cluster.book(leader).lines(), ["line 0", "line 1"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_lost_answer_is_unknown_and_the_command_applies_once() {
     let (cluster, leader, follower) = three(Config::default()).await;
     cluster
@@ -81,7 +79,7 @@ async fn a_lost_answer_is_unknown_and_the_command_applies_once() {
     assert_eq!(cluster.book(leader).lines(), ["line 0", "a"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_forwarded_proposal_survives_the_leader_that_took_it() {
     let (mut cluster, leader, follower) = three(Config::default()).await;
     // This leader tells the node neither the commit nor the response.
@@ -100,9 +98,9 @@ async fn a_forwarded_proposal_survives_the_leader_that_took_it() {
     assert_eq!(applied.unwrap().response, "2");
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_node_that_is_cut_off_answers_all_the_same() {
-    let (cluster, _, follower) = three(Config::default()).await;
+    let (cluster, leader, follower) = three(Config::default()).await;
     let node = cluster.node(follower).clone();
     cluster
         .network
@@ -112,11 +110,16 @@ async fn a_node_that_is_cut_off_answers_all_the_same() {
             }
             _ => message.from == id(follower) && !matches!(message.body, Body::Propose { .. }),
         });
-    let error = fails(node.propose_with("a", forward())).await;
+    // The link between hosts has outlasted the messages of the group so far.
+    let cut_off = async {
+        cluster.book(leader).has(2).await;
+        cluster.network.isolate(follower);
+    };
+    let (error, ()) = tokio::join!(fails(node.propose_with("a", forward())), cut_off);
     assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn overload_at_the_leader_comes_back_as_overload() {
     let mut config = Config::default();
     config.unapplied_bytes_max = 100;
@@ -138,7 +141,7 @@ async fn overload_at_the_leader_comes_back_as_overload() {
     assert_eq!(error.outcome(), Outcome::NeverApplied);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn an_expected_term_of_the_past_refuses_everywhere() {
     let (cluster, leader, follower) = three(Config::default()).await;
     let term = cluster.node(leader).watch().borrow().term;
@@ -151,9 +154,9 @@ async fn an_expected_term_of_the_past_refuses_everywhere() {
     let successor = succeeds(successor).await.get();
     cluster.write(successor, 1..2).await;
     for member in cluster.members.values() {
-        let mut leadership = member.node.watch();
+        let mut leadership = member.node().watch();
         succeeds(leadership.wait_for(|now| now.term > term)).await;
-        let error = fails(member.node.propose_with("c", bound)).await;
+        let error = fails(member.node().propose_with("c", bound)).await;
         let (was, is) = (term, Term::new(term.get() + 1));
         assert_matches!(error, ProposeError::TermChanged { expected, current } if (expected, current) == (was, is));
         assert_eq!(error.outcome(), Outcome::NeverApplied);

@@ -7,9 +7,9 @@ use raft_core::change::MembershipChange;
 use raft_core::id::LogIndex;
 use raft_core::node::{BackupDescription, Node, RestoreError};
 use raft_core::sessions::{SessionClient, SessionError, SessionLimits, Sessions};
-
-use crate::assertions::assert_matches;
-use crate::node::support::{Book, Cluster, found_if_new, in_memory, succeeds};
+use raft_test_support::{
+    Book, Cluster, assert_matches, cluster_test, found_if_new, in_memory, succeeds,
+};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
@@ -33,7 +33,7 @@ async fn backup_of(node: &Node) -> (BackupDescription, Cursor<Vec<u8>>) {
     (meta, Cursor::new(bytes))
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn no_client_inherits_a_session_of_a_different_group() {
     let (former, _, theirs) = group_with_session().await;
     for line in ["a", "b", "c"] {
@@ -51,7 +51,7 @@ async fn no_client_inherits_a_session_of_a_different_group() {
     assert_eq!(book.lines(), ["a", "b", "c", "d"]);
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn the_log_continues_above_the_backup() {
     let (former, _, _session) = group_with_session().await;
     let (mut meta, data) = backup_of(&former).await;
@@ -69,7 +69,7 @@ async fn the_log_continues_above_the_backup() {
     assert_matches!(error, RestoreError::Data(_));
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn a_flipped_bit_after_a_rewritten_table_is_found() {
     let (former, _, session) = group_with_session().await;
     session.execute("line", WITHIN).await.unwrap();
@@ -80,7 +80,10 @@ async fn a_flipped_bit_after_a_rewritten_table_is_found() {
     assert_matches!(error, RestoreError::Data(_));
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    lone = "a host bootstraps a group when it creates it"
+)]
 async fn only_found_bootstraps_a_group_of_one_and_it_then_accepts_changes() {
     let (node, _) = unfounded().await;
     node.campaign();

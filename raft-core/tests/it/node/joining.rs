@@ -1,24 +1,24 @@
 //! The bootstrap of running nodes, idempotent changes of the membership, and the import of a raw snapshot.
 
-use std::io::{self, Cursor, ErrorKind};
+use std::io::{Cursor, ErrorKind};
 use std::time::Duration;
 
 use raft_core::change::MembershipChange;
 use raft_core::consensus::ChangeRefusal;
 use raft_core::id::LogIndex;
-use raft_core::membership::{Membership, Peer};
-use raft_core::message::Message;
+use raft_core::membership::Membership;
 use raft_core::node::{BackupDescription, ChangeMembershipError, FoundError, ReadError, ReadMode};
 use raft_core::sessions::Sessions;
-use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
-use raft_core::{Identity, MemoryStores, Node};
-use tokio::runtime::Handle;
+use raft_test_support::{
+    AlteredTransport, Book, Cluster, assert_matches, cluster_test, fails, found_if_new, id,
+    members, soon, succeeds,
+};
 use tokio::time::sleep;
 
-use crate::assertions::assert_matches;
-use crate::node::support::{Book, Cluster, fails, found_if_new, id, members, soon, succeeds};
-
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    lone = "a host bootstraps a group when it creates it"
+)]
 async fn running_nodes_bootstrap_when_one_or_all_are_told_their_members() {
     for told in [1, 3] {
         let mut cluster = Cluster::unstarted(0);
@@ -31,35 +31,22 @@ async fn running_nodes_bootstrap_when_one_or_all_are_told_their_members() {
         cluster.write_at_leader(0..2).await;
         for member in cluster.members.values() {
             member.book.has(2).await;
-            let again = soon(member.node.bootstrap(members(3))).await;
+            let again = soon(member.node().bootstrap(members(3))).await;
             assert_matches!(again, Err(FoundError::Exists));
         }
     }
 }
 
-/// The transport of a sole member that advertises an address.
-struct Advertising;
-
-impl Transport for Advertising {
-    fn start(&self, _: Identity, _: Inbox) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn send(&self, _: &Peer, _: Message) {}
-
-    fn send_snapshot(&self, _: &Peer, _: OutboundSnapshot) {}
-
-    fn stop(&self) {}
-
-    fn stated_address(&self) -> Option<String> {
-        Some("advertised:1".to_owned())
-    }
-}
-
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    lone = "a host bootstraps a group when it creates it"
+)]
 async fn a_node_that_is_bootstrapped_with_a_placeholder_records_its_advertised_address() {
-    let builder = Node::builder(1, MemoryStores::new().open(), Advertising, Book::new());
-    let node = builder.runtime(Handle::current()).start().await.unwrap();
+    let cluster = Cluster::unstarted(1);
+    let mut transport = AlteredTransport::new(cluster.network.transport(1));
+    transport.stated_address = Some("advertised:1".to_owned());
+    let builder = cluster.builder_that_joins(1, Book::new());
+    let node = succeeds(builder.transport(transport).start()).await;
     let sole = Membership::of_voters([(1, "placeholder:0")]).unwrap();
     soon(node.bootstrap(sole)).await.unwrap();
     soon(node.found()).await.unwrap();
@@ -70,7 +57,10 @@ async fn a_node_that_is_bootstrapped_with_a_placeholder_records_its_advertised_a
     soon(recorded).await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    lone = "a host bootstraps a group when it creates it"
+)]
 async fn a_bootstrap_is_checked_and_durable_and_leaves_no_read_waiting() {
     let mut cluster = Cluster::unstarted(0);
     cluster.join(1).await;
@@ -97,7 +87,7 @@ async fn a_bootstrap_is_checked_and_durable_and_leaves_no_read_waiting() {
     cluster.write(1, 0..1).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn concurrent_and_repeated_changes_have_the_effect_of_one() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -136,7 +126,7 @@ fn described(last_index: u64) -> BackupDescription {
     serde_json::from_str(&json).unwrap()
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_running_group_imports_raw_bytes_and_continues_above_their_index() {
     let cluster = Cluster::start(3).await;
     let node = cluster.node(cluster.leader().await);
@@ -147,7 +137,7 @@ async fn a_running_group_imports_raw_bytes_and_continues_above_their_index() {
     assert_eq!(error.unwrap_err().kind(), ErrorKind::InvalidInput);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn a_new_group_with_sessions_begins_with_raw_bytes_at_their_index() {
     let cluster = Cluster::unstarted(1);
     let machine = Sessions::new(Book::new());

@@ -12,18 +12,14 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::time::ClusterTime;
 use raft_core::typed::DurableStateMachine;
 use raft_core::{
-    Committed, MembershipChange, MemoryStores, Node, ReadMode, SnapshotView, StartError,
-    StateMachine, StateMachineError, codec,
+    Committed, MembershipChange, Node, ReadMode, SnapshotView, StartError, StateMachine,
+    StateMachineError, codec,
 };
-
-use crate::node::shelf::Shelf;
-use crate::node::support::{Book, Cluster, event, found_if_new, soon};
+use raft_test_support::{Book, Cluster, Disk, Shelf, cluster_test, event, found_if_new, soon};
 
 /// Empty stores for a sole voter and a learner. Each purges its whole log after every entry.
-async fn place() -> Cluster {
-    let mut cluster = Cluster::start(1).await;
-    cluster.stop_node(1).await;
-    cluster.disks.insert(1, MemoryStores::new());
+fn place() -> Cluster {
+    let mut cluster = Cluster::unstarted(1);
     cluster.config.snapshot_entries = 1;
     cluster.config.trailing_entries = 0;
     cluster.config.snapshots_retained = 1;
@@ -57,9 +53,9 @@ async fn add(node: &Node, name: u128) -> u64 {
     response
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn the_log_is_purged_and_the_node_restarts_without_a_snapshot() {
-    let (cluster, shelf) = (place().await, Shelf::new(true));
+    let (cluster, shelf) = (place(), Shelf::new(true));
     for name in 1..=3 {
         let node = start(&cluster, shelf.machine()).await;
         assert_eq!(u128::from(add(&node, name).await), name);
@@ -67,13 +63,13 @@ async fn the_log_is_purged_and_the_node_restarts_without_a_snapshot() {
         soon(node.shutdown()).await.unwrap();
     }
     assert_eq!(shelf.snapshots_and_restores(), (0, 0));
-    let stored = cluster.disks[&1].open().snapshots.list().unwrap();
+    let stored = cluster.disks[&1].open_replica().snapshots.list().unwrap();
     assert!(stored.iter().all(|meta| meta.size < 999), "{stored:?}");
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_subscription_finds_the_sessions_in_a_placeholder() {
-    let node = start(&place().await, Shelf::new(true).machine()).await;
+    let node = start(&place(), Shelf::new(true).machine()).await;
     add(&node, 1).await;
     let retry = node.status().await.unwrap().raft.last.index.next();
     let mut subscription = node.subscribe(retry, u64::MAX);
@@ -86,9 +82,9 @@ async fn a_subscription_finds_the_sessions_in_a_placeholder() {
     assert_eq!(first.id.index, retry.next());
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_machine_that_has_lost_its_durable_state_is_corrupt() {
-    let cluster = place().await;
+    let cluster = place();
     let node = start(&cluster, Shelf::new(true).machine()).await;
     add(&node, 1).await;
     soon(node.shutdown()).await.unwrap();
@@ -102,22 +98,24 @@ async fn a_machine_that_has_lost_its_durable_state_is_corrupt() {
     );
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_new_member_gets_a_snapshot_that_is_taken_for_it() {
     for (sender_knows, receiver_knows) in [(true, true), (true, false), (false, true)] {
-        let (mut cluster, shelf) = (place().await, Shelf::new(sender_knows));
+        let (mut cluster, shelf) = (place(), Shelf::new(sender_knows));
         let leader = start(&cluster, shelf.machine()).await;
         for name in 1..=3 {
             add(&leader, name).await;
         }
         shelf.calls.declines.store(true, Relaxed);
-        cluster.disks.insert(2, MemoryStores::new());
+        cluster.disks.insert(2, Disk::default());
         let copy = Shelf::new(receiver_knows);
-        let member = cluster.builder_that_joins(2, copy.machine());
-        let member = member.start().await.unwrap();
+        cluster
+            .start_by(2, |it, _| it.builder_that_joins(2, copy.machine()))
+            .await;
         let change = MembershipChange::new().add_learner(2, "memory:2");
         soon(leader.change_membership(change)).await.unwrap();
         let last = leader.status().await.unwrap().raft.last.index;
+        let member = cluster.members[&2].replica().await;
         let read = ReadMode::AtLeast(last);
         soon(async { while member.read_barrier(read).await.is_err() {} }).await;
         assert_eq!((copy.count(), copy.snapshots_and_restores()), (3, (0, 1)));
@@ -129,9 +127,9 @@ async fn a_new_member_gets_a_snapshot_that_is_taken_for_it() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_backup_has_the_state_although_a_placeholder_is_at_its_entry() {
-    let other = start(&place().await, Shelf::new(true).machine()).await;
+    let other = start(&place(), Shelf::new(true).machine()).await;
     for name in 1..=3 {
         add(&other, name).await;
     }
@@ -139,7 +137,7 @@ async fn a_backup_has_the_state_although_a_placeholder_is_at_its_entry() {
     let mut backup = Vec::new();
     reader.read_to_end(&mut backup).unwrap();
 
-    let (cluster, shelf) = (place().await, Shelf::new(true));
+    let (cluster, shelf) = (place(), Shelf::new(true));
     let node = start(&cluster, shelf.machine()).await;
     add(&node, 9).await;
     let restored = node.restore_backup(description, Cursor::new(backup));
@@ -149,14 +147,14 @@ async fn a_backup_has_the_state_although_a_placeholder_is_at_its_entry() {
     assert_eq!((add(&node, 2).await, add(&node, 9).await), (2, 4));
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_database_that_has_outlived_its_log_becomes_the_state_of_a_new_cluster() {
     let mut survivor = Shelf::new(true);
-    let node = start(&place().await, survivor.machine()).await;
+    let node = start(&place(), survivor.machine()).await;
     add(&node, 1).await;
     add(&node, 2).await;
     soon(node.shutdown()).await.unwrap();
-    let cluster = place().await;
+    let cluster = place();
     let started = cluster.builder(1, survivor.machine()).start().await;
     let Err(StartError::MachineAhead { machine, .. }) = started else {
         panic!("{started:?}");
@@ -164,7 +162,7 @@ async fn a_database_that_has_outlived_its_log_becomes_the_state_of_a_new_cluster
     let mut file = Vec::new();
     survivor.snapshot().unwrap().write(&mut file).unwrap();
     let description = BackupDescription::of_raw(file.as_slice(), machine.index).unwrap();
-    let node = start(&place().await, Shelf::new(true).machine()).await;
+    let node = start(&place(), Shelf::new(true).machine()).await;
     let restored = node.restore_backup(description, Cursor::new(file));
     soon(restored).await.unwrap();
     assert_eq!(add(&node, 3).await, 3);
@@ -199,9 +197,9 @@ impl StateMachine for Forgetful {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_placeholder_counts_only_if_the_machine_reports_its_entry_as_applied() {
-    let cluster = place().await;
+    let cluster = place();
     let node = start(&cluster, Forgetful(Book::new())).await;
     let mut events = node.events();
     let written = soon(node.propose("kept")).await.unwrap().id;

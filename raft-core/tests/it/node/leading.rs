@@ -6,10 +6,9 @@ use raft_core::consensus::TransferTarget;
 use raft_core::id::Term;
 use raft_core::message::Body;
 use raft_core::node::{Node, NodeEvent, ProposeOptions, ReadError, StopReason};
+use raft_test_support::{Book, Cluster, cluster_test, event, id, soon};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
-
-use crate::node::support::{Book, Cluster, event, id, soon};
 
 #[derive(Debug, PartialEq)]
 enum Task {
@@ -46,7 +45,7 @@ async fn transfer(cluster: &Cluster, from: u64, to: u64) {
     soon(transferred).await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_leader_task_runs_once_in_each_leadership_and_ends_with_it() {
     let mut cluster = Cluster::start(3).await;
     let first = cluster.leader().await;
@@ -73,7 +72,7 @@ async fn a_leader_task_runs_once_in_each_leadership_and_ends_with_it() {
     assert!(matches!(soon(task).await.unwrap(), StopReason::Shutdown));
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_leader_task_waits_for_the_entries_of_earlier_terms() {
     let (cluster, first) = Cluster::with_lines(3, 0..3).await;
     let second = cluster.other_than(first);
@@ -95,7 +94,7 @@ async fn a_leader_task_waits_for_the_entries_of_earlier_terms() {
     assert_eq!(soon(task).await.unwrap().unwrap().response, "4");
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn only_a_leader_with_a_quorum_is_verified() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let (node, follower) = (
@@ -119,7 +118,7 @@ async fn only_a_leader_with_a_quorum_is_verified() {
     assert!(matches!(error, ReadError::Stopped(_)), "{error}");
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_barrier_waits_for_commands_that_are_still_queued() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let (node, network) = (cluster.node(leader), &cluster.network);
@@ -137,7 +136,7 @@ async fn a_barrier_waits_for_commands_that_are_still_queued() {
     assert_eq!(passed, (applied.unwrap().id.index, 2));
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_follower_knows_how_long_it_has_not_heard_a_leader() {
     let cluster = Cluster::start(3).await;
     let first = cluster.leader().await;
@@ -154,7 +153,7 @@ async fn a_follower_knows_how_long_it_has_not_heard_a_leader() {
     assert!(follower.last_contact().unwrap() >= away);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_leader_reports_once_that_a_member_is_silent_and_that_it_resumes() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -168,9 +167,9 @@ async fn a_leader_reports_once_that_a_member_is_silent_and_that_it_resumes() {
     for _ in 0..2 {
         sleep(Duration::from_secs(1)).await;
         let network = &cluster.network;
-        network.lose_when(move |message| message.from == follower);
+        network.cut_one_way(follower, leader);
         sleep(Duration::from_secs(1)).await;
-        network.lose_when(|_| false);
+        network.heal();
         assert_eq!(event(&mut events, contact).await, (follower, false));
         assert_eq!(event(&mut events, contact).await, (follower, true));
     }
@@ -180,7 +179,7 @@ async fn a_leader_reports_once_that_a_member_is_silent_and_that_it_resumes() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_wait_ends_with_its_condition_or_with_the_node() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use raft_core::config::Config;
 use raft_core::node::{Outcome, ProposeError};
+use raft_test_support::{Book, Cluster, assert_matches, cluster_test, soon, succeeds};
 
-use crate::assertions::assert_matches;
-use crate::node::support::{Book, Cluster, soon, succeeds};
-
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_command_over_the_limit_is_refused_with_the_limit() {
     let mut config = Config::default();
     config.entry_bytes_max = 10;
@@ -26,7 +24,7 @@ async fn a_command_over_the_limit_is_refused_with_the_limit() {
     cluster.node(1).propose("ten bytes!").await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn too_many_bytes_in_flight_are_overload_and_pass_later() {
     let mut config = Config::default();
     config.unapplied_bytes_max = 100;
@@ -44,7 +42,7 @@ async fn too_many_bytes_in_flight_are_overload_and_pass_later() {
         .expect("one command passes alone, however large");
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_deadline_that_passes_after_the_append_leaves_the_outcome_unknown() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     cluster.network.isolate(leader);
@@ -55,7 +53,7 @@ async fn a_deadline_that_passes_after_the_append_leaves_the_outcome_unknown() {
     assert_eq!(error.outcome(), Outcome::Unknown);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_deadline_that_has_passed_already_means_never_applied() {
     let cluster = Cluster::start(1).await;
     cluster.leader().await;

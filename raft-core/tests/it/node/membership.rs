@@ -7,10 +7,8 @@ use raft_core::membership::Membership;
 use raft_core::node::{
     ChangeMembershipError, Node, NodeEvent, StopReason, TransferLeadershipError,
 };
+use raft_test_support::{Cluster, assert_matches, cluster_test, happens, id, soon, succeeds};
 use tokio::task::JoinHandle;
-
-use crate::assertions::assert_matches;
-use crate::node::support::{Cluster, happens, id, soon, succeeds};
 
 async fn membership(node: &Node) -> Membership {
     let status = succeeds(node.status()).await;
@@ -47,7 +45,7 @@ async fn begin_endless_change(node: &Node) -> JoinHandle<Result<LogId, ChangeMem
     change
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn an_empty_node_joins_gets_a_vote_and_can_lead() {
     let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
     cluster.join(4).await;
@@ -63,7 +61,7 @@ async fn an_empty_node_joins_gets_a_vote_and_can_lead() {
     cluster.write(4, 5..6).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn several_members_are_replaced_at_once() {
     let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
     cluster.join(4).await;
@@ -82,7 +80,7 @@ async fn several_members_are_replaced_at_once() {
     has_voters(cluster.node(4), &[leader, 4, 5]).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_leader_that_demotes_itself_reports_success() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let node = cluster.node(leader);
@@ -94,7 +92,7 @@ async fn a_leader_that_demotes_itself_reports_success() {
     assert!(status.membership.contains(node.id()) && !status.membership.is_voter(node.id()));
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_leader_that_removes_itself_hands_over_and_its_successor_completes_the_change() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let change = MembershipChange::new().remove(leader);
@@ -111,7 +109,7 @@ async fn a_leader_that_removes_itself_hands_over_and_its_successor_completes_the
     );
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_change_that_is_given_up_says_so_to_its_caller() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let node = cluster.node(leader);
@@ -130,7 +128,7 @@ async fn a_change_that_is_given_up_says_so_to_its_caller() {
     assert!(membership(node).await.goal().is_none());
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_change_that_the_leader_aborts_says_so_to_its_caller() {
     let (mut cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let dead = cluster.other_than(leader);
@@ -144,7 +142,7 @@ async fn a_change_that_the_leader_aborts_says_so_to_its_caller() {
     assert_matches!(error, ChangeMembershipError::Aborted { at: aborted } if aborted == at);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_change_under_way_resolves_when_leadership_is_lost() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let change = begin_endless_change(cluster.node(leader)).await;
@@ -153,7 +151,7 @@ async fn a_change_under_way_resolves_when_leadership_is_lost() {
     assert_matches!(error, ChangeMembershipError::LeadershipLost { .. });
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn changes_and_transfers_resolve_on_shutdown() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let node = cluster.node(leader).clone();
@@ -178,7 +176,7 @@ async fn changes_and_transfers_resolve_on_shutdown() {
     );
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn leadership_goes_where_it_is_sent_and_stays_where_it_cannot() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let away = cluster.other_than(leader);

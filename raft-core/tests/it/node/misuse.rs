@@ -7,11 +7,10 @@ use raft_core::config::Config;
 use raft_core::consensus::TransferTarget;
 use raft_core::id::{ClusterId, Term};
 use raft_core::membership::Membership;
-use raft_core::memory::MemoryStores;
-use raft_core::node::{Node, NodeEvent, ProposeOptions, ReadMode};
-
-use crate::assertions::assert_says;
-use crate::node::support::{Book, Cluster, fails, happens, id, lone, members, soon, succeeds};
+use raft_core::node::{Node, NodeEvent, ProposeOptions, ReadMode, StartError};
+use raft_test_support::{
+    Book, Cluster, assert_matches, assert_says, cluster_test, fails, happens, id, soon, succeeds,
+};
 
 async fn refused(node: &Node, change: MembershipChange) -> String {
     let answer = soon(node.change_membership(change)).await;
@@ -23,7 +22,7 @@ async fn not_handed_over(node: &Node, to: u64) -> String {
     answer.unwrap_err().to_string()
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_bad_change_or_transfer_names_the_fix() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let node = cluster.node(leader);
@@ -61,7 +60,7 @@ async fn a_bad_change_or_transfer_names_the_fix() {
     assert!(status.raft.membership.goal().is_none());
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_change_within_a_change_names_the_fix() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let node = cluster.node(leader).clone();
@@ -81,7 +80,7 @@ async fn a_change_within_a_change_names_the_fix() {
     assert_says(said, "was aborted");
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_bad_start_names_the_fix() {
     let nobody = Membership::of_voters(Vec::<(u64, String)>::new());
     let twice = Membership::of_voters([(1, "a"), (1, "b")]);
@@ -95,18 +94,22 @@ async fn a_bad_start_names_the_fix() {
     let mut cluster = Cluster::start(3).await;
     cluster.leader().await;
     cluster.stop_node(1).await;
-    let own = lone(1, cluster.disks[&1].open(), Book::new());
+    let own = cluster.builder(1, Book::new());
     let started = own.cluster(ClusterId::from_name("another")).start().await;
     assert_says(started.unwrap_err(), "give this node its own stores");
-    let stranger = lone(9, MemoryStores::new().open(), Book::new());
-    let started = stranger.initial_membership(members(3)).start().await;
+}
+
+#[cluster_test(lone = "a host checks a membership in `create`")]
+async fn an_initial_membership_without_the_node_names_the_fix() {
+    let started = Cluster::unstarted(3).builder(9, Book::new()).start().await;
+    assert_matches!(started, Err(StartError::NotAMember { .. }));
     assert_says(
         started.unwrap_err(),
         "add it, or give no initial membership",
     );
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_bad_proposal_or_read_names_the_fix() {
     let mut config = Config::default();
     config.entry_bytes_max = 100;

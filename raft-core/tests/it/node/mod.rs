@@ -1,11 +1,9 @@
-//! Tests of whole nodes, with stores in memory and a network within the process. Time passes only when all
-//! tasks and threads wait, except in tests of threads that block.
+//! Tests of `Node`. Each runs on lone nodes and on an idle group of hosts, in memory and on real stores, unless its attribute
+//! says why not.
 
 mod addresses;
-pub(crate) mod altered;
 mod backups;
 mod checked_backups;
-pub(crate) mod clock;
 mod cluster;
 mod corrupt_snapshots;
 mod damage;
@@ -33,14 +31,15 @@ mod restorations;
 mod restoring;
 mod sessions;
 mod settings;
-mod shelf;
 mod shutdown;
 mod snapshots;
 mod spooled_backups;
 mod stalls;
 mod start;
 mod subscriptions;
-pub(crate) mod support;
 mod threads;
 mod typed;
 mod versions;
+
+pub(crate) use raft_test_support as altered;
+pub(crate) use raft_test_support as support;

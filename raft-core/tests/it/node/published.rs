@@ -9,10 +9,9 @@ use raft_core::consensus::TransferTarget;
 use raft_core::id::LogIndex;
 use raft_core::message::{Body, Message};
 use raft_core::node::{Node, ReadError, ReadMode};
+use raft_test_support::{Book, Cluster, cluster_test, id, soon};
 use tokio::task::unconstrained;
 use tokio::time::advance;
-
-use crate::node::support::{Book, Cluster, id, soon};
 
 const LAG: Duration = Duration::from_millis(200);
 const BOUNDED: ReadMode = ReadMode::Bounded { lag: LAG };
@@ -59,7 +58,7 @@ fn read_when_sending(
     reads
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn only_reads_that_need_not_wait_are_answered_at_once() {
     let (mut cluster, leader, applied) = with_lease().await;
     let node = cluster.node(leader).clone();
@@ -84,7 +83,7 @@ async fn only_reads_that_need_not_wait_are_answered_at_once() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_lease_and_a_bound_expire_although_the_event_loop_stands_still() {
     let (cluster, leader, _) = with_lease().await;
     // The first poll moves the clock, and no other task runs.
@@ -95,7 +94,7 @@ async fn a_lease_and_a_bound_expire_although_the_event_loop_stands_still() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn the_lease_is_withdrawn_before_the_leader_answers_in_a_later_term() {
     let (cluster, leader, _) = with_lease().await;
     let node = cluster.node(leader);
@@ -111,7 +110,7 @@ async fn the_lease_is_withdrawn_before_the_leader_answers_in_a_later_term() {
     assert!(!reads.is_empty() && reads.iter().all(Option::is_none));
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn no_lease_read_misses_a_commit_that_a_follower_is_told() {
     let (cluster, leader, applied) = with_lease().await;
     let tells_commit = move |message: &Message| match &message.body {
@@ -134,7 +133,7 @@ async fn no_lease_read_misses_a_commit_that_a_follower_is_told() {
     );
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_loop_of_local_reads_lets_other_tasks_run() {
     let cluster = Cluster::start(1).await;
     let node = cluster.node(1).clone();

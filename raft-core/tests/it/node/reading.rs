@@ -8,15 +8,12 @@ use raft_core::config::Config;
 use raft_core::entry::{Entries, Entry, Proposal};
 use raft_core::id::{GroupId, Incarnation, LogId, LogIndex, NodeId, Term};
 use raft_core::membership::Peer;
-use raft_core::memory::MemoryStores;
 use raft_core::message::{Body, Message, ReadId};
-use raft_core::node::{Node, Outcome};
+use raft_core::node::Outcome;
 use raft_core::time::ClusterTime;
 use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
-use tokio::runtime::Handle;
+use raft_test_support::{Book, Cluster, cluster_test, soon, succeeds};
 use tokio::sync::mpsc;
-
-use crate::node::support::{Book, members, soon, succeeds};
 
 /// Passes sent messages to the test, and delivers messages of the test.
 struct Wire {
@@ -98,7 +95,10 @@ const GRANTED: Body = Body::PreVoteReply {
     removed: None,
 };
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    lone = "the test plays peers that have no host link"
+)]
 async fn entries_that_are_replaced_before_they_are_read_do_not_stop_the_node() {
     let (sent, received) = mpsc::unbounded_channel();
     let inbox = Arc::new(OnceLock::new());
@@ -112,9 +112,8 @@ async fn entries_that_are_replaced_before_they_are_read_do_not_stop_the_node() {
     };
     let mut config = Config::default();
     config.cached_bytes_max = 1;
-    let builder = Node::builder(1, MemoryStores::new().open(), wire, Book::new());
-    let builder = builder.config(config).runtime(Handle::current());
-    let builder = builder.initial_membership(members(3));
+    let builder = Cluster::unstarted(3).builder(1, Book::new());
+    let builder = builder.config(config).transport(wire);
     let node = builder.start().await.unwrap();
 
     node.campaign();

@@ -6,15 +6,14 @@ use raft_core::config::Config;
 use raft_core::id::LogIndex;
 use raft_core::node::{ReadError, ReadMode};
 use raft_core::time::ClusterTime;
+use raft_test_support::{Book, Cluster, cluster_test, fails, soon, succeeds};
 use tokio::time::{Instant, advance};
-
-use crate::node::support::{Book, Cluster, fails, soon, succeeds};
 
 const LAG: ReadMode = ReadMode::Bounded {
     lag: Duration::from_millis(200),
 };
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_bounded_read_asks_the_leader_once_for_all_within_its_lag() {
     let (cluster, leader) = Cluster::with_lines(3, 0..3).await;
     let follower = cluster.other_than(leader);
@@ -39,7 +38,7 @@ async fn a_bounded_read_asks_the_leader_once_for_all_within_its_lag() {
     assert!(behind > lag && lag == Duration::from_millis(200), "{error}");
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_bounded_read_waits_for_the_next_leader() {
     let (mut cluster, leader) = Cluster::with_lines(3, 0..3).await;
     let follower = cluster.other_than(leader);
@@ -48,19 +47,19 @@ async fn a_bounded_read_waits_for_the_next_leader() {
     assert_eq!(cluster.book(follower).lines().len(), 3);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn every_member_reads_by_the_leaders_lease() {
     let mut config = Config::default();
     config.lease_reads = true;
     let cluster = Cluster::start_with(3, config, Book::new).await;
     cluster.write_at_leader(0..3).await;
     for member in cluster.members.values() {
-        succeeds(member.node.read_barrier(ReadMode::Lease)).await;
+        succeeds(member.node().read_barrier(ReadMode::Lease)).await;
         assert_eq!(member.book.lines().len(), 3);
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_read_of_every_mode_resolves_on_a_node_that_is_cut_off() {
     let (cluster, _) = Cluster::with_lines(3, 0..3).await;
     let everyone: Vec<u64> = cluster.members.keys().copied().collect();
@@ -84,7 +83,7 @@ async fn a_read_of_every_mode_resolves_on_a_node_that_is_cut_off() {
 }
 
 /// Nothing is written. The group's time advances for reads that ask for it.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_read_tells_the_groups_time_and_later_ones_never_an_earlier_one() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

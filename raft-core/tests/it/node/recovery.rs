@@ -2,12 +2,8 @@
 
 use raft_core::id::{NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;
-use raft_core::memory::MemoryStores;
-use raft_core::node::Node;
 use raft_core::recover::{RecoveryPlan, follow, force_membership, join, plan};
-use tokio::runtime::Handle;
-
-use crate::node::support::{Book, Cluster, Member, lines, members, succeeds};
+use raft_test_support::{Book, Cluster, Disk, Member, cluster_test, lines, members, succeeds};
 
 /// Three stopped nodes with twenty lines. Returns the one that will survive, and the others.
 async fn stopped() -> (Cluster, u64, Vec<u64>) {
@@ -21,7 +17,7 @@ async fn stopped() -> (Cluster, u64, Vec<u64>) {
 fn recover(cluster: &Cluster, survivor: u64, members: &[u64]) -> RecoveryPlan {
     let voters = members.iter().map(|id| (*id, format!("memory:{id}")));
     let membership = Membership::of_voters(voters).unwrap();
-    let mut stores = cluster.disks[&survivor].open();
+    let mut stores = cluster.disks[&survivor].open_replica();
     let plan = plan(&stores, membership).unwrap();
     let others = members.iter().filter(|id| **id != survivor);
     let plan = plan.with_new_disks(others.map(|id| NodeId::new(*id)));
@@ -31,20 +27,20 @@ fn recover(cluster: &Cluster, survivor: u64, members: &[u64]) -> RecoveryPlan {
 
 /// Starts a node with new stores. A recovered group ignores an initial membership.
 async fn start_new(cluster: &mut Cluster, id: u64, epoch: RecoveryEpoch) {
-    let (disk, book) = (MemoryStores::new(), Book::new());
-    let mut builder = Node::builder(id, disk.open(), cluster.network.transport(id), book.clone())
-        .recovery_epoch(epoch)
-        .runtime(Handle::current());
-    if epoch > RecoveryEpoch::default() {
-        builder = builder.initial_membership(members(5));
-    }
-    let node = builder.start().await.unwrap();
+    cluster.disks.insert(id, Disk::default());
+    let build = |it: &Cluster, book| {
+        let builder = it.builder_that_joins(id, book).recovery_epoch(epoch);
+        match epoch > RecoveryEpoch::default() {
+            true => builder.initial_membership(members(5)),
+            false => builder,
+        }
+    };
+    cluster.start_by(id, build).await;
+    let node = cluster.members[&id].replica().await;
     assert_eq!(node.identity().epoch, epoch);
-    cluster.disks.insert(id, disk);
-    cluster.members.insert(id, Member { node, book });
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_survivor_goes_on_alone_with_every_entry_it_had() {
     let (mut cluster, survivor, _) = stopped().await;
     let plan = recover(&cluster, survivor, &[survivor]);
@@ -58,7 +54,7 @@ async fn a_survivor_goes_on_alone_with_every_entry_it_had() {
     assert_eq!(cluster.node(survivor).identity().epoch, plan.epoch);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_survivor_goes_on_with_new_peers_on_empty_stores() {
     let (mut cluster, survivor, _) = stopped().await;
     let plan = recover(&cluster, survivor, &[survivor, 4, 5]);
@@ -76,7 +72,7 @@ async fn a_survivor_goes_on_with_new_peers_on_empty_stores() {
 
 /// The lost nodes return. They have a majority of their own, and elect a leader. Neither side hears the
 /// other.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn the_old_majority_that_comes_back_is_not_heard() {
     let (mut cluster, survivor, lost) = stopped().await;
     recover(&cluster, survivor, &[survivor]);
@@ -98,7 +94,10 @@ async fn the_old_majority_that_comes_back_is_not_heard() {
 }
 
 /// Without the recovery epoch of the group, a new node looks like one of the old ones.
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    lone = "a host takes the epoch from its invitation"
+)]
 async fn a_new_peer_of_the_wrong_epoch_is_not_heard_until_it_has_the_right_one() {
     let (mut cluster, survivor, _) = stopped().await;
     let plan = recover(&cluster, survivor, &[survivor, 4]);
@@ -112,7 +111,7 @@ async fn a_new_peer_of_the_wrong_epoch_is_not_heard_until_it_has_the_right_one()
     cluster.book(4).has(20).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn two_of_five_recover_together_and_keep_their_data() {
     let mut cluster = Cluster::start(5).await;
     let leader = cluster.leader().await;
@@ -124,7 +123,7 @@ async fn two_of_five_recover_together_and_keep_their_data() {
     cluster.stop_all().await;
     cluster.network.heal();
     let plan = recover(&cluster, leader, &[leader, behind]);
-    follow(&mut cluster.disks[&behind].open(), &plan).unwrap();
+    follow(&mut cluster.disks[&behind].open_replica(), &plan).unwrap();
     for id in [leader, behind] {
         cluster.start_node(id).await;
     }
@@ -136,16 +135,24 @@ async fn two_of_five_recover_together_and_keep_their_data() {
 
 /// Both other nodes follow the recovery, and start before the recovered node. They are a majority of the
 /// membership that they have, but their decisions would be lost when the recovered node starts.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn followers_wait_for_the_recovered_node() {
     let (mut cluster, _, _) = stopped().await;
     // The last nodes to stop may have elected each other.
-    let last = |id: &u64| cluster.disks[id].open().log.bounds().unwrap().last.id;
+    let last = |id: &u64| {
+        cluster.disks[id]
+            .open_replica()
+            .log
+            .bounds()
+            .unwrap()
+            .last
+            .id
+    };
     let survivor = (1..=3).max_by_key(last).unwrap();
     let others: Vec<u64> = (1..=3).filter(|id| *id != survivor).collect();
     let plan = recover(&cluster, survivor, &[1, 2, 3]);
     for id in &others {
-        follow(&mut cluster.disks[id].open(), &plan).unwrap();
+        follow(&mut cluster.disks[id].open_replica(), &plan).unwrap();
         cluster.start_node(*id).await;
     }
     tokio::time::advance(std::time::Duration::from_secs(30)).await;
@@ -160,22 +167,23 @@ async fn followers_wait_for_the_recovered_node() {
 }
 
 /// The configuration of a new node still has the initial membership, and does not mention the recovery.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_node_that_joined_a_plan_founds_no_group() {
     let (mut cluster, survivor, _) = stopped().await;
     let plan = recover(&cluster, survivor, &[survivor, 4]);
-    let (disk, book) = (MemoryStores::new(), Book::new());
-    join(&mut disk.open(), &plan, NodeId::new(4)).unwrap();
-    let transport = cluster.network.transport(4);
-    let node = Node::builder(4, disk.open(), transport, book.clone())
-        .initial_membership(members(5))
-        .runtime(Handle::current());
+    let disk = Disk::default();
+    let book = Book::new();
+    join(&mut disk.open_replica(), &plan, NodeId::new(4)).unwrap();
+    let node = cluster
+        .builder(4, book.clone())
+        .disk(&disk)
+        .initial_membership(members(5));
     let node = node.start().await.unwrap();
     assert_eq!(node.identity().epoch, plan.epoch);
     let status = node.status().await.unwrap();
     assert_eq!(status.raft.last.index.get(), 0);
     cluster.disks.insert(4, disk);
-    cluster.members.insert(4, Member { node, book });
+    cluster.members.insert(4, Member::new(node, book));
     cluster.start_node(survivor).await;
     assert_eq!(cluster.leader().await, survivor);
     cluster.book(4).has(20).await;

@@ -6,27 +6,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use raft_core::config::Config;
 use raft_core::consensus::TransferTarget;
 use raft_core::id::{LogId, NodeId, RecoveryEpoch};
-use raft_core::memory::MemoryStores;
 use raft_core::node::{Node, NodeEvent, ReadMode, StartError};
 use raft_core::store::{StableRecord, StoreError, Stores, begin_new_incarnation};
 use raft_core::{FormerIncarnations, Identity};
-
-use crate::assertions::assert_matches;
-use crate::hooks::on_log_read;
-use crate::node::on_disk::Ledger;
-use crate::node::support::{
-    Book, Cluster, Member, event, happens, known_leader, lines, soon, succeeds,
+use raft_test_support::{
+    Book, Cluster, Disk, Ledger, assert_matches, cluster_test, event, happens, in_memory,
+    known_leader, lines, on_log_read, soon, succeeds,
 };
 
 /// Replaces the stores of node `id` by new ones, which know whose they are.
 pub(super) fn rebuild(cluster: &mut Cluster, id: u64) {
-    let old = cluster.disks[&id].open();
+    let old = cluster.disks[&id].open_replica();
     let identity = Identity::load(&*old.stable).unwrap();
     let before = FormerIncarnations::load(&*old.stable).unwrap();
     drop(old);
-    let renewed = MemoryStores::new();
+    let renewed = Disk::default();
     let former = FormerIncarnations::new(identity, before, "rot");
-    former.save(&mut *renewed.open().stable).unwrap();
+    former.save(&mut *renewed.open_replica().stable).unwrap();
     cluster.disks.insert(id, renewed);
 }
 
@@ -45,7 +41,7 @@ async fn is_repaired(node: &Node) {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_damaged_voter_says_so_abstains_and_is_a_voter_again() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -98,7 +94,7 @@ async fn a_damaged_voter_says_so_abstains_and_is_a_voter_again() {
 }
 
 /// The disks of the group are damaged one after the other, and no acknowledged write is lost.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn one_disk_after_the_other_may_rot() {
     let mut cluster = Cluster::start(3).await;
     let mut written = 0;
@@ -114,35 +110,39 @@ async fn one_disk_after_the_other_may_rot() {
     cluster.all_reach(&lines(0..written + 1)).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn rebuilt_stores_keep_their_owner() {
     let mut cluster = Cluster::start(3).await;
     cluster.stop_node(3).await;
     rebuild(&mut cluster, 3);
-    let stores = cluster.disks[&3].open();
-    let error = cluster.builder_on(2, stores, Book::new()).start().await;
+    cluster.stop_node(2).await;
+    let builder = cluster.builder(2, Book::new());
+    let error = builder.disk(&cluster.disks[&3]).start().await;
     let error = error.unwrap_err();
     assert_matches!(error, StartError::WrongIdentity { .. });
     assert!(!error.is_damage());
 }
 
 /// The snapshot of an earlier epoch belongs to a history that the later epoch may have replaced.
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    lone = "a host takes the epoch from its invitation"
+)]
 async fn rebuilt_stores_with_a_snapshot_stay_in_their_epoch() {
     for keeps in [true, false] {
         let (mut cluster, _) = Cluster::with_lines(3, 0..3).await;
         has_all(cluster.node(3)).await;
-        let (meta, mut bytes) = succeeds(cluster.node(3).create_backup()).await;
+        let (meta, bytes) = in_memory(succeeds(cluster.node(3).create_backup()).await);
         cluster.stop_node(3).await;
         rebuild(&mut cluster, 3);
-        let stores = cluster.disks[&3].open();
         if keeps {
+            let stores = cluster.disks[&3].open_replica();
             let mut sink = stores.snapshots.create(&meta.snapshot.header).unwrap();
-            std::io::copy(&mut bytes, &mut sink).unwrap();
+            std::io::copy(&mut bytes.as_slice(), &mut sink).unwrap();
             sink.finish().unwrap();
         }
         let later = RecoveryEpoch::new(1);
-        let builder = cluster.builder_on(3, stores, Book::new());
+        let builder = cluster.builder(3, Book::new());
         let node = builder.recovery_epoch(later).start().await.unwrap();
         let epoch = node.status().await.unwrap().identity.epoch;
         assert_eq!(epoch == later, !keeps);
@@ -151,14 +151,14 @@ async fn rebuilt_stores_with_a_snapshot_stay_in_their_epoch() {
 }
 
 /// The state machine has stored everything on its own disk, and the log is lost.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_machine_that_outlived_its_log_is_given_nothing_twice() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let victim = cluster.other_than(leader);
     cluster.stop_node(victim).await;
     let ledger = Ledger::default();
-    let node = ledger.start(&cluster, victim).await;
+    let node = cluster.start_machine(victim, ledger.clone()).await;
     cluster.write(leader, 0..20).await;
     has_all(&node).await;
     assert_eq!(ledger.lines(), lines(0..20));
@@ -166,7 +166,7 @@ async fn a_machine_that_outlived_its_log_is_given_nothing_twice() {
     succeeds(node.shutdown()).await;
     rebuild(&mut cluster, victim);
     let ledger = ledger.restarted();
-    let node = ledger.start(&cluster, victim).await;
+    let node = cluster.start_machine(victim, ledger.clone()).await;
     is_repaired(&node).await;
     cluster.write(leader, 20..25).await;
     has_all(&node).await;
@@ -187,7 +187,7 @@ fn rotting(stores: Stores, rotten: Arc<AtomicBool>) -> Stores {
 
 /// A leader reads damaged data when a follower needs an old entry. The others continue, and restore the
 /// data.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
     let mut config = Config::default();
     config.cached_bytes_max = 1;
@@ -195,9 +195,10 @@ async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
     let victim = 1;
     cluster.stop_node(victim).await;
     let rotten = Arc::new(AtomicBool::new(false));
-    let stores = rotting(cluster.disks[&victim].open(), Arc::clone(&rotten));
+    let is_rotten = Arc::clone(&rotten);
+    let hook = move |stores| rotting(stores, Arc::clone(&is_rotten));
     cluster
-        .start_by(victim, |it, book| it.builder_on(victim, stores, book))
+        .start_by(victim, |it, book| it.builder(victim, book).stores(hook))
         .await;
     has_all(cluster.node(victim)).await;
     let leader = cluster.leader().await;
@@ -209,7 +210,7 @@ async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
     cluster.write(victim, 0..20).await;
     rotten.store(true, Ordering::SeqCst);
     cluster.start_node(2).await;
-    let Member { node, .. } = cluster.members.remove(&victim).unwrap();
+    let node = cluster.members.remove(&victim).unwrap().node().clone();
     let reason = soon(node.stopped()).await;
     assert!(reason.is_damage(), "{reason}");
     drop(node);
@@ -221,7 +222,7 @@ async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
 }
 
 /// A node keeps its log and continues with a new incarnation, also after a crash between the two steps.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_new_incarnation_with_the_old_log_gets_the_vote_back() {
     for is_cut in [false, true] {
         let mut cluster = Cluster::start(3).await;
@@ -231,7 +232,7 @@ async fn a_new_incarnation_with_the_old_log_gets_the_vote_back() {
         cluster.book(renewed).has(5).await;
         let before = cluster.node(renewed).identity();
         cluster.stop_node(renewed).await;
-        let mut stable = cluster.disks[&renewed].open().stable;
+        let mut stable = cluster.disks[&renewed].open_replica().stable;
         if is_cut {
             let former = FormerIncarnations::new(Some(before), None, "old");
             former.save(&mut *stable).unwrap();

@@ -14,15 +14,12 @@ use raft_core::node::{
     BackupMeta, Node, NodeEvent, Outcome, ReadMode, RestoreError, Restored, SnapshotError,
 };
 use raft_core::snapshot::SnapshotMeta;
+use raft_test_support::{
+    BOOKS, Book, Cluster, Ledger, Unreadable, assert_matches, cluster_test, fails, happens, id,
+    in_memory, known_leader, lines, snapshot_of, soon, succeeds, time_of,
+};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-
-use crate::assertions::assert_matches;
-use crate::node::on_disk::Ledger;
-use crate::node::support::{
-    BOOKS, Book, Cluster, Unreadable, fails, happens, id, in_memory, known_leader, lines,
-    snapshot_of, soon, succeeds, time_of,
-};
 
 /// A backup has many pieces, and the log is purged as soon as possible.
 fn in_pieces() -> Config {
@@ -122,7 +119,7 @@ async fn a_running_group_is_restored(book: fn() -> Book, config: Config) {
     cluster.all_hold(&lines(0..11)).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_running_group_is_restored_and_goes_on_from_the_backup() {
     for book in BOOKS {
         a_running_group_is_restored(book, Config::default()).await;
@@ -130,7 +127,7 @@ async fn a_running_group_is_restored_and_goes_on_from_the_backup() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn an_empty_backup_empties_the_machine() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -141,7 +138,7 @@ async fn an_empty_backup_empties_the_machine() {
     cluster.all_hold(&[]).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn commands_before_the_end_act_on_the_old_state_and_go_with_it() {
     let (meta, bytes) = backup_with(100..120).await;
     let (cluster, leader) = group_with(0..3).await;
@@ -152,7 +149,7 @@ async fn commands_before_the_end_act_on_the_old_state_and_go_with_it() {
     cluster.all_hold(&lines(100..120)).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_leader_lost_in_the_middle_leaves_the_old_state_and_says_so() {
     let (meta, bytes) = backup_with(100..120).await;
     let (cluster, leader) = group_with(0..3).await;
@@ -175,7 +172,7 @@ async fn a_leader_lost_in_the_middle_leaves_the_old_state_and_says_so() {
     cluster.all_hold(&lines(100..120)).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn an_end_that_was_appended_and_not_committed_leaves_the_outcome_unknown() {
     let (mut meta, mut bytes) = backup_with(100..120).await;
     bytes.truncate(3 * PIECE);
@@ -188,10 +185,7 @@ async fn an_end_that_was_appended_and_not_committed_leaves_the_outcome_unknown()
     cluster.network.isolate(leader);
     let last = cluster.node(leader).status().await.unwrap().raft.last;
     halted.go_on.send(Ok(())).unwrap();
-    // Time does not pass while a request is answered.
-    while cluster.node(leader).status().await.unwrap().raft.last == last {
-        tokio::task::yield_now().await;
-    }
+    succeeds(cluster.node(leader).wait_for(|it| it.raft.last != last)).await;
     let error = soon(halted.outcome).await.unwrap().unwrap_err();
     assert_matches!(error, RestoreError::LeadershipLost { end: Some(_) });
     assert_eq!(error.outcome(), Outcome::Unknown);
@@ -201,7 +195,7 @@ async fn an_end_that_was_appended_and_not_committed_leaves_the_outcome_unknown()
     cluster.all_hold(&lines(0..4)).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_member_that_restarts_in_the_middle_finds_the_pieces_in_its_log() {
     let (meta, bytes) = backup_with(100..120).await;
     for book in BOOKS {
@@ -224,7 +218,7 @@ async fn a_member_that_restarts_in_the_middle_finds_the_pieces_in_its_log() {
 }
 
 /// The member was cut off before the beginning of the restoration, or between its beginning and its end.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_member_that_was_cut_off_gets_the_backup_as_a_snapshot() {
     let (meta, bytes) = backup_with(100..120).await;
     for pieces in [0, 3] {
@@ -259,14 +253,14 @@ async fn sees(node: &Node, index: LogIndex) {
 }
 
 /// The machine has stored the commands between beginning and end, so it does not get them again.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_machine_on_disk_goes_on_in_the_middle() {
     let (meta, bytes) = backup_with(100..120).await;
     let (mut cluster, leader) = group_with(0..0).await;
     let follower = cluster.other_than(leader);
     cluster.stop_node(follower).await;
     let ledger = Ledger::default();
-    let node = ledger.start(&cluster, follower).await;
+    let node = cluster.start_machine(follower, ledger.clone()).await;
     let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
     let applied = succeeds(cluster.node(leader).propose("line 0")).await;
     sees(&node, applied.id.index).await;
@@ -274,7 +268,7 @@ async fn a_machine_on_disk_goes_on_in_the_middle() {
     succeeds(node.shutdown()).await;
     let ledger = ledger.restarted();
     assert_eq!(ledger.lines(), lines(0..1));
-    let node = ledger.start(&cluster, follower).await;
+    let node = cluster.start_machine(follower, ledger.clone()).await;
     let restored = halted.end().await.unwrap();
     sees(&node, restored.id.index).await;
     assert_eq!(ledger.lines(), lines(100..120));
@@ -283,14 +277,14 @@ async fn a_machine_on_disk_goes_on_in_the_middle() {
     ledger.sync();
     succeeds(node.shutdown()).await;
     let ledger = ledger.restarted();
-    let node = ledger.start(&cluster, follower).await;
+    let node = cluster.start_machine(follower, ledger.clone()).await;
     let applied = succeeds(cluster.node(leader).propose("line 120")).await;
     sees(&node, applied.id.index).await;
     assert_eq!(ledger.lines(), lines(100..121));
     assert_eq!(ledger.restored(), []);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_backup_that_is_not_what_it_should_be_changes_nothing() {
     let (meta, bytes) = backup_with(100..120).await;
     let (cluster, leader) = group_with(0..3).await;
@@ -317,7 +311,7 @@ async fn a_backup_that_is_not_what_it_should_be_changes_nothing() {
     cluster.all_hold(&lines(100..120)).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn one_backup_is_restored_at_a_time() {
     let (meta, bytes) = backup_with(100..120).await;
     let (cluster, leader) = group_with(0..0).await;
@@ -328,7 +322,7 @@ async fn one_backup_is_restored_at_a_time() {
     restore(cluster.node(leader), &meta, &bytes).await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn only_a_leader_restores_and_not_while_it_hands_over() {
     let (meta, bytes) = backup_with(100..120).await;
     let (cluster, leader) = group_with(0..1).await;
@@ -351,7 +345,7 @@ async fn only_a_leader_restores_and_not_while_it_hands_over() {
     restore(cluster.node(leader), &meta, &bytes).await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_restoration_goes_on_after_a_transfer_that_failed() {
     let (meta, bytes) = backup_with(100..120).await;
     let (cluster, leader) = group_with(0..0).await;
@@ -367,7 +361,7 @@ async fn a_restoration_goes_on_after_a_transfer_that_failed() {
     cluster.all_hold(&lines(100..120)).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_snapshot_in_the_middle_is_refused_to_callers_and_delayed_for_the_core() {
     let (meta, bytes) = backup_with(100..120).await;
     for is_complete in [true, false] {
@@ -381,7 +375,7 @@ async fn a_snapshot_in_the_middle_is_refused_to_callers_and_delayed_for_the_core
         cluster.all_hold(&lines(0..30)).await;
         let begun = cluster.node(leader).status().await.unwrap().raft;
         for member in cluster.members.values() {
-            let refused: Result<SnapshotMeta, SnapshotError> = soon(member.node.snapshot()).await;
+            let refused: Result<SnapshotMeta, SnapshotError> = soon(member.node().snapshot()).await;
             assert_matches!(refused, Err(SnapshotError::Restoring));
         }
         assert!(
@@ -397,7 +391,7 @@ async fn a_snapshot_in_the_middle_is_refused_to_callers_and_delayed_for_the_core
         let ended = soon(halted.outcome).await.unwrap();
         assert_eq!(ended.is_ok(), is_complete);
         for member in cluster.members.values() {
-            let taken = snapshot_of(&member.node).await;
+            let taken = snapshot_of(member.node()).await;
             assert!(taken.id().index >= begun.applied, "{taken}");
             if let Ok(restored) = &ended {
                 assert_eq!(
@@ -409,7 +403,7 @@ async fn a_snapshot_in_the_middle_is_refused_to_callers_and_delayed_for_the_core
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_backup_larger_than_every_limit_of_the_log_is_restored() {
     let (meta, bytes) = backup_with(10_000..15_000).await;
     let mut config = Config::default();
@@ -432,6 +426,8 @@ async fn a_backup_larger_than_every_limit_of_the_log_is_restored() {
         while !restoring.is_finished() {
             cluster.write(leader, written..written + 1).await;
             written += 1;
+            // On a real store the restore waits for the members to report their free space.
+            tokio::time::sleep(Duration::from_millis(1)).await;
         }
         restoring.await.unwrap().unwrap();
         for member in cluster.members.values() {
@@ -440,7 +436,7 @@ async fn a_backup_larger_than_every_limit_of_the_log_is_restored() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn the_time_of_the_group_goes_on_from_the_time_of_the_backup() {
     let (meta, bytes) = backup_with(0..3).await;
     let cluster = Cluster::start(3).await;
@@ -466,7 +462,7 @@ async fn the_time_of_the_group_goes_on_from_the_time_of_the_backup() {
     assert!(time_of(node).await >= last);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_deadline_ends_a_restoration_that_cannot_go_on() {
     let (meta, bytes) = backup_with(100..120).await;
     let (cluster, leader) = group_with(0..3).await;
@@ -487,7 +483,7 @@ async fn a_deadline_ends_a_restoration_that_cannot_go_on() {
     cluster.snapshot_all().await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn who_waits_no_more_gives_the_restoration_up() {
     let (meta, bytes) = backup_with(100..120).await;
     let (cluster, leader) = group_with(0..3).await;
@@ -500,7 +496,7 @@ async fn who_waits_no_more_gives_the_restoration_up() {
     cluster.all_hold(&lines(0..3)).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_node_that_stops_in_the_middle_answers_the_caller() {
     let (meta, bytes) = backup_with(100..120).await;
     let (mut cluster, leader) = group_with(0..0).await;

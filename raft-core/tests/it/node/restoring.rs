@@ -8,11 +8,9 @@ use raft_core::config::Config;
 use raft_core::node::StopReason;
 use raft_core::state_machine::StateMachineError;
 use raft_core::store::SnapshotRead;
-
-use crate::assertions::assert_matches;
-use crate::hooks::on_snapshot_open;
-use crate::node::altered::Altered;
-use crate::node::support::{Book, Cluster, next_snapshot, soon};
+use raft_test_support::{
+    Altered, Book, Cluster, assert_matches, cluster_test, next_snapshot, on_snapshot_open, soon,
+};
 
 /// Accepts commands, and refuses every snapshot.
 fn stubborn() -> Altered {
@@ -43,7 +41,7 @@ impl Drop for Opened {
 
 /// The node stops, and leaves nothing open. The snapshot is already in its store, so a machine that accepts
 /// it can continue from there.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_machine_that_does_not_restore_stops_the_node_and_a_better_one_goes_on() {
     let mut config = Config::default();
     config.snapshot_entries = 10;
@@ -58,13 +56,21 @@ async fn a_machine_that_does_not_restore_stops_the_node_and_a_better_one_goes_on
     let open = Arc::new(AtomicUsize::new(0));
     for start in 0..4 {
         let count = Arc::clone(&open);
-        let stores = on_snapshot_open(cluster.disks[&follower].open(), move |snapshots, last| {
-            let (meta, data) = snapshots.open(last)?;
-            count.fetch_add(1, Ordering::SeqCst);
-            Ok((meta, Box::new(Opened(data, Arc::clone(&count)))))
-        });
+        let hook = move |stores| {
+            let count = Arc::clone(&count);
+            on_snapshot_open(stores, move |snapshots, last| {
+                let (meta, data) = snapshots.open(last)?;
+                count.fetch_add(1, Ordering::SeqCst);
+                Ok((meta, Box::new(Opened(data, Arc::clone(&count)))))
+            })
+        };
         let machine = stubborn();
-        let said = match cluster.builder_on(follower, stores, machine).start().await {
+        let said = match cluster
+            .builder(follower, machine)
+            .stores(hook)
+            .start()
+            .await
+        {
             Ok(node) => {
                 let reason = soon(node.stopped()).await;
                 assert_matches!(reason, StopReason::StateMachine(_));

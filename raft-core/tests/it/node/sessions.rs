@@ -7,29 +7,28 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::message::Body;
 use raft_core::node::{Node, Outcome};
 use raft_core::sessions::{SessionClient, SessionError, SessionLimits, Sessions, execute_once};
-
-use crate::assertions::{assert_matches, assert_says};
-use crate::node::altered::Altered;
-use crate::node::support::{
-    Book, Cluster, Member, fails, found_if_new, in_memory, lines, soon, succeeds,
+use raft_test_support::{
+    Altered, Cluster, PATIENCE, assert_matches, assert_says, cluster_test, fails, found_if_new,
+    in_memory, lines, soon, succeeds,
 };
 
 /// Starts a node with sessions. Returns the number of commands that reach them.
 async fn start(cluster: &mut Cluster, id: u64) -> Arc<AtomicU64> {
-    let (book, committed) = (Book::new(), Arc::new(AtomicU64::new(0)));
-    let mut machine = Altered::new(Sessions::new(book.clone()));
+    let committed = Arc::new(AtomicU64::new(0));
     let count = Arc::clone(&committed);
-    machine.before_apply = Box::new(move |batch| {
-        count.fetch_add(batch.len() as u64, Ordering::Relaxed);
-    });
-    let node = cluster.builder(id, machine).start().await.unwrap();
+    let build = |it: &Cluster, book| {
+        let mut machine = Altered::new(Sessions::new(book));
+        machine.before_apply = Box::new(move |batch| {
+            count.fetch_add(batch.len() as u64, Ordering::Relaxed);
+        });
+        it.builder(id, machine)
+    };
+    cluster.start_by(id, build).await;
     if cluster.disks.len() == 1 {
-        found_if_new(&node).await;
+        found_if_new(cluster.node(id)).await;
     }
-    cluster.members.insert(id, Member { node, book });
     committed
 }
 
@@ -44,7 +43,7 @@ async fn cluster(size: u64) -> (Cluster, BTreeMap<u64, Arc<AtomicU64>>) {
 
 fn nodes(cluster: &Cluster) -> Vec<Node> {
     let members = cluster.members.values();
-    members.map(|member| member.node.clone()).collect()
+    members.map(|member| member.node().clone()).collect()
 }
 
 async fn open(cluster: &Cluster, limits: SessionLimits) -> SessionClient<Vec<Node>> {
@@ -53,19 +52,13 @@ async fn open(cluster: &Cluster, limits: SessionLimits) -> SessionClient<Vec<Nod
 }
 
 fn lose_answers_to(cluster: &Cluster, leader: u64) {
-    cluster.network.lose_when(move |message| {
-        message.to.get() == leader
-            && matches!(
-                message.body,
-                Body::AppendAccepted { .. } | Body::HeartbeatReply { .. }
-            )
-    });
+    for follower in cluster.members.keys() {
+        cluster.network.cut_one_way(*follower, leader);
+    }
 }
 
-const PATIENCE: Duration = Duration::from_secs(60);
-
 /// The answers of the leader are lost. The next leader commits its proposals, and gets them a second time.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn each_command_is_applied_once_across_a_change_of_leaders() {
     let (cluster, committed) = cluster(3).await;
     let first = cluster.leader().await;
@@ -103,7 +96,7 @@ async fn each_command_is_applied_once_across_a_change_of_leaders() {
 }
 
 /// The answer of the leader is lost, and the client proposes the command again at the next leader.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_single_command_is_applied_once_across_a_change_of_leaders_without_a_session() {
     let (cluster, committed) = cluster(3).await;
     let first = cluster.leader().await;
@@ -158,7 +151,7 @@ async fn all<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
 }
 
 /// After a restart from a snapshot, a node still knows the earlier answers.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_session_survives_a_snapshot_and_a_restart() {
     let (mut cluster, _) = cluster(1).await;
     cluster.leader().await;
@@ -187,7 +180,7 @@ async fn a_session_survives_a_snapshot_and_a_restart() {
 
 /// A lock service ran without sessions. Then all its nodes were restarted with sessions. A lock that was
 /// held was granted again, because the old commands in the log and the snapshot were ignored.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_group_that_gets_sessions_keeps_what_was_committed_before() {
     for has_snapshot in [false, true] {
         let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
@@ -213,7 +206,7 @@ async fn a_group_that_gets_sessions_keeps_what_was_committed_before() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_session_that_was_not_used_is_gone_and_says_so() {
     let (cluster, _) = cluster(1).await;
     cluster.leader().await;
@@ -238,7 +231,7 @@ async fn a_session_that_was_not_used_is_gone_and_says_so() {
     assert_eq!(cluster.book(1).lines(), ["a"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_restored_backup_brings_its_sessions_and_ends_the_others() {
     let (cluster, _) = cluster(1).await;
     cluster.leader().await;
@@ -257,7 +250,7 @@ async fn a_restored_backup_brings_its_sessions_and_ends_the_others() {
     assert_eq!(cluster.book(1).lines(), ["a", "c", "e"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn without_a_leader_the_client_learns_that_nothing_was_applied() {
     let (mut cluster, _) = cluster(3).await;
     let leader = cluster.leader().await;
@@ -277,7 +270,7 @@ async fn without_a_leader_the_client_learns_that_nothing_was_applied() {
     assert_matches!(error, SessionError::Unanswered { .. });
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn limits_that_make_no_session_are_refused() {
     let (cluster, _) = cluster(1).await;
     let limits = SessionLimits {

@@ -5,10 +5,18 @@ use std::time::Duration;
 use raft_core::config::Config;
 use raft_core::node::{NodeEvent, ProposeError, SetConfigError};
 use raft_core::units::{ByteSize, HumanDuration};
+use raft_test_support::{
+    Book, Cluster, assert_matches, assert_says, cluster_test, event, is_hosted, soon,
+};
 use serde_json::{Value, json};
 
-use crate::assertions::{assert_matches, assert_says};
-use crate::node::support::{Book, Cluster, event, soon};
+const OF_THE_HOST: &[&str] = &[
+    "heartbeat_interval",
+    "election_timeout",
+    "disk_stall_timeout",
+    "disk_reserve",
+    "spin_timeout",
+];
 
 /// The configuration with another value of the setting `name`.
 fn with_another(config: &Config, name: &str) -> Config {
@@ -31,11 +39,12 @@ fn with_another(config: &Config, name: &str) -> Config {
     serde_json::from_value(file).unwrap()
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn every_setting_changes_at_once_or_is_refused_by_name() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let mut events = cluster.node(leader).events();
+    let mut first_changed = None;
     for setting in Config::default().settings() {
         for node in [leader, cluster.other_than(leader)] {
             let node = cluster.node(node);
@@ -48,11 +57,17 @@ async fn every_setting_changes_at_once_or_is_refused_by_name() {
                 Ok(changes) => {
                     assert!(!setting.needs_restart, "{}", setting.name);
                     assert_eq!(changes, expected);
+                    first_changed.get_or_insert(setting.name);
                     assert_eq!(node.config(), wanted);
                 }
                 Err(SetConfigError::NeedsRestart(fixed)) => {
                     assert!(setting.needs_restart, "{}", setting.name);
                     assert_eq!(fixed, expected);
+                    assert_eq!(node.config(), before);
+                }
+                Err(error) if is_hosted() && OF_THE_HOST.contains(&setting.name) => {
+                    assert_says(&error, setting.name);
+                    assert_says(&error, "the same for all groups of a host");
                     assert_eq!(node.config(), before);
                 }
                 Err(error) => panic!("{}: {error}", setting.name),
@@ -63,11 +78,11 @@ async fn every_setting_changes_at_once_or_is_refused_by_name() {
         NodeEvent::SettingsChanged(changes) => Some(changes.clone()),
         _ => None,
     });
-    assert_eq!(first.await[0].name, "heartbeat_interval");
+    assert_eq!(first.await[0].name, first_changed.unwrap());
     cluster.write_at_leader(0..3).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn settings_that_contradict_each_other_change_nothing() {
     let cluster = Cluster::start(1).await;
     let node = cluster.node(1);
@@ -79,7 +94,7 @@ async fn settings_that_contradict_each_other_change_nothing() {
     assert_eq!(node.config(), cluster.config);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_limit_on_commands_counts_from_the_next_one() {
     let cluster = Cluster::start_with(1, Config::default(), Book::new).await;
     cluster.leader().await;

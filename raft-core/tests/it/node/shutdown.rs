@@ -3,12 +3,12 @@
 use raft_core::config::Config;
 use raft_core::consensus::{LeadershipReason, RoleName};
 use raft_core::node::SnapshotError;
+use raft_test_support::{BOOKS, Cluster, assert_matches, cluster_test, fails, soon, succeeds};
 use tokio::time::Instant;
 
-use crate::assertions::assert_matches;
-use crate::node::support::{BOOKS, Cluster, fails, soon, succeeds};
+use crate::node::failures::on_a_runtime_that_ends;
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_leader_hands_over_before_it_stops() {
     let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
     let began = Instant::now();
@@ -18,7 +18,7 @@ async fn a_leader_hands_over_before_it_stops() {
     assert!(began.elapsed() < election_timeout, "{:?}", began.elapsed());
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted replica runs without handles")]
 async fn the_last_handle_that_is_dropped_hands_over_too() {
     let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
     let began = Instant::now();
@@ -27,7 +27,7 @@ async fn the_last_handle_that_is_dropped_hands_over_too() {
     assert!(began.elapsed() < cluster.config.election_timeout);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_single_node_stops_at_once() {
     let (mut cluster, leader) = Cluster::with_lines(1, 0..5).await;
     let began = Instant::now();
@@ -35,7 +35,7 @@ async fn a_single_node_stops_at_once() {
     assert!(began.elapsed() < cluster.config.heartbeat_interval);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_leader_that_reaches_nobody_stops_within_an_election_timeout() {
     let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
     cluster.network.isolate(leader);
@@ -48,14 +48,14 @@ async fn a_leader_that_reaches_nobody_stops_within_an_election_timeout() {
     assert!(began.elapsed() <= patience, "{:?}", began.elapsed());
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn the_last_of_three_stops_as_well() {
     let mut cluster = Cluster::start(3).await;
     cluster.leader().await;
     cluster.stop_all().await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_follower_stops_at_once_and_its_leader_stays() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -67,7 +67,7 @@ async fn a_follower_stops_at_once_and_its_leader_stays() {
 }
 
 /// Both callers are answered, whichever event comes first.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_stop_and_a_snapshot_do_not_wait_for_each_other() {
     for book in BOOKS {
         for yields in 0..10 {
@@ -88,7 +88,7 @@ async fn a_stop_and_a_snapshot_do_not_wait_for_each_other() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_leader_that_has_stopped_no_longer_says_that_it_leads() {
     for disk_fails in [false, true] {
         let cluster = Cluster::start(1).await;
@@ -105,13 +105,10 @@ async fn a_leader_that_has_stopped_no_longer_says_that_it_leads() {
     }
 }
 
-#[test]
-fn a_leader_whose_runtime_is_gone_no_longer_says_that_it_leads() {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_all().start_paused(true).build().unwrap();
-    let cluster = runtime.block_on(Cluster::start(1));
-    let leadership = cluster.node(runtime.block_on(cluster.leader())).watch();
-    drop(runtime);
+#[cluster_test]
+async fn a_leader_whose_runtime_is_gone_no_longer_says_that_it_leads() {
+    let (cluster, leader) = on_a_runtime_that_ends(async || Cluster::with_lines(1, 0..1).await);
+    let leadership = cluster.node(leader).watch();
     let last = *leadership.borrow();
     assert_eq!((last.role, last.leader), (RoleName::Follower, None));
 }

@@ -9,13 +9,12 @@ use raft_core::id::LogId;
 use raft_core::node::{Node, NodeEvent, SnapshotError, StartError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::StoreError;
-
-use crate::assertions::{assert_matches, assert_says};
-use crate::fixtures::{header, link};
-use crate::hooks::{on_snapshot_create, on_snapshot_open};
-use crate::node::support::{
-    Book, Cluster, event, fails, id, known_leader, members, next_snapshot, succeeds,
+use raft_test_support::{
+    Book, Cluster, assert_matches, assert_says, cluster_test, event, fails, id, is_hosted,
+    known_leader, members, next_snapshot, on_snapshot_create, on_snapshot_open, succeeds,
 };
+
+use crate::fixtures::{header, link};
 
 fn often() -> Config {
     let mut config = Config::default();
@@ -48,17 +47,17 @@ async fn a_lagging_follower_gets_a_snapshot(book: fn() -> Book) {
     assert!(status.raft.snapshot.is_some());
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_lagging_follower_gets_a_snapshot_on_its_event_loop() {
     a_lagging_follower_gets_a_snapshot(Book::new).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_lagging_follower_gets_a_snapshot_on_its_apply_thread() {
     a_lagging_follower_gets_a_snapshot(Book::that_may_block).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_restart_begins_with_the_snapshot_and_goes_on_with_the_log() {
     let mut cluster = Cluster::start_with(1, often(), Book::new).await;
     cluster.leader().await;
@@ -78,14 +77,17 @@ async fn a_restart_begins_with_the_snapshot_and_goes_on_with_the_log() {
     assert!(status.raft.purged.get() > 0, "the log was never purged");
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_snapshot_on_request_holds_all_that_was_applied() {
     let builder = Cluster::unstarted(1).builder(1, Book::new());
     let node = builder.start().await.unwrap();
-    let early = node.snapshot().await;
-    // Entry one, the membership, is not applied before there is a leader.
-    assert_matches!(early, Err(SnapshotError::NothingApplied));
-    succeeds(node.found()).await;
+    // A host creates a group together with its first leader.
+    if !is_hosted() {
+        let early = node.snapshot().await;
+        // Entry one, the membership, is not applied before there is a leader.
+        assert_matches!(early, Err(SnapshotError::NothingApplied));
+        succeeds(node.found()).await;
+    }
     let applied = node.propose("a").await.unwrap();
     let meta = succeeds(node.snapshot()).await;
     assert_eq!(meta.id(), applied.id);
@@ -94,7 +96,7 @@ async fn a_snapshot_on_request_holds_all_that_was_applied() {
 }
 
 /// The leader no longer has the old entries in memory, and reads them from its log store.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_follower_behind_the_cache_is_fed_from_the_log() {
     let mut config = Config::default();
     config.cached_bytes_max = 1;
@@ -109,7 +111,7 @@ async fn a_follower_behind_the_cache_is_fed_from_the_log() {
 }
 
 /// The node was killed after a leader's snapshot was durable, and before the log was purged.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_snapshot_that_overtook_the_log_is_where_the_log_goes_on() {
     let (mut cluster, _) = Cluster::with_lines(1, 0..5).await;
     let incarnation = cluster.node(1).identity().incarnation;
@@ -117,7 +119,11 @@ async fn a_snapshot_that_overtook_the_log_is_where_the_log_goes_on() {
     let last = link(7, 100, 5);
     let mut header = header(last);
     header.membership = Arc::new(members(1).with_incarnations([(1, incarnation)]));
-    let mut sink = cluster.disks[&1].open().snapshots.create(&header).unwrap();
+    let mut sink = cluster.disks[&1]
+        .open_replica()
+        .snapshots
+        .create(&header)
+        .unwrap();
     sink.write_all(b"far\nahead").unwrap();
     sink.finish().unwrap();
     cluster.start_node(1).await;
@@ -129,7 +135,7 @@ async fn a_snapshot_that_overtook_the_log_is_where_the_log_goes_on() {
     assert!(applied.id.index > last.id.index && applied.id.term > last.id.term);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_damaged_snapshot_gives_way_to_the_log_that_still_has_everything() {
     let (mut cluster, _) = Cluster::with_lines(1, 0..5).await;
     let meta = succeeds(cluster.node(1).snapshot()).await;
@@ -139,13 +145,13 @@ async fn a_damaged_snapshot_gives_way_to_the_log_that_still_has_everything() {
     node.shutdown().await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_damaged_snapshot_without_which_the_log_is_no_history_is_named() {
     let mut cluster = Cluster::start_with(1, often(), Book::new).await;
     cluster.write_at_leader(0..40).await;
     succeeds(cluster.node(1).snapshot()).await;
     cluster.stop_node(1).await;
-    let list = cluster.disks[&1].open().snapshots.list().unwrap();
+    let list = cluster.disks[&1].open_replica().snapshots.list().unwrap();
     let spoilt = list.iter().map(SnapshotMeta::id).collect();
     let error = start_spoilt(&cluster, spoilt).await.unwrap_err();
     assert_matches!(&error, StartError::Store(store) if store.is_damage());
@@ -154,26 +160,29 @@ async fn a_damaged_snapshot_without_which_the_log_is_no_history_is_named() {
 
 /// Starts node 1 on stores in which these snapshots cannot be opened, and none can be written.
 async fn start_spoilt(cluster: &Cluster, spoilt: Vec<LogId>) -> Result<(Node, Book), StartError> {
-    let stores = on_snapshot_create(cluster.disks[&1].open(), |_, _| {
-        Err(StoreError::io("spoilt", "create")(
-            ErrorKind::StorageFull.into(),
-        ))
-    });
-    let stores = on_snapshot_open(stores, move |snapshots, last| {
-        if spoilt.contains(&last) {
-            let what = last.to_string();
-            return Err(StoreError::damaged("spoilt", what, &"told to be"));
-        }
-        snapshots.open(last)
-    });
+    let hook = move |stores| {
+        let spoilt = spoilt.clone();
+        let stores = on_snapshot_create(stores, |_, _| {
+            Err(StoreError::io("spoilt", "create")(
+                ErrorKind::StorageFull.into(),
+            ))
+        });
+        on_snapshot_open(stores, move |snapshots, last| {
+            if spoilt.contains(&last) {
+                let what = last.to_string();
+                return Err(StoreError::damaged("spoilt", what, &"told to be"));
+            }
+            snapshots.open(last)
+        })
+    };
     let book = Book::new();
-    let builder = cluster.builder_on(1, stores, book.clone());
+    let builder = cluster.builder(1, book.clone()).stores(hook);
     let node = builder.start().await?;
     node.campaign();
     Ok((node, book))
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_snapshot_that_cannot_be_written_does_not_stop_the_node() {
     let mut cluster = Cluster::start_with(1, often(), Book::new).await;
     cluster.stop_node(1).await;
@@ -195,7 +204,7 @@ async fn a_snapshot_that_cannot_be_written_does_not_stop_the_node() {
     assert_eq!(book.lines().len(), 16);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_group_that_is_seldom_written_takes_its_snapshots_by_time() {
     let minute = Duration::from_secs(60);
     let mut config = Config::default();

@@ -2,8 +2,7 @@
 
 use std::fs;
 use std::io::{self, Cursor, Read};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 
 use bytes::Bytes;
 use raft_core::change::MembershipChange;
@@ -17,17 +16,15 @@ use raft_core::recover::{self, RecoverError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_core::typed::DurableStateMachine;
-use raft_core::{Membership, MemoryStores, Node, ProposeError, ReadMode};
+use raft_core::{Membership, Node, ProposeError, ReadMode};
+use raft_test_support::{
+    Cluster, Disk, Shelf, assert_matches, cluster_test, happens, in_memory, known_leader,
+    snapshot_of, soon, succeeds,
+};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::assertions::assert_matches;
-use crate::hooks::with_free_bytes;
 use crate::node::repair::rebuild;
-use crate::node::shelf::Shelf;
-use crate::node::support::{
-    Cluster, happens, in_memory, known_leader, snapshot_of, sole_voter, soon, succeeds,
-};
 
 const FILES: u64 = 30;
 const CHUNK_BYTES: u64 = 1024;
@@ -61,10 +58,9 @@ impl Read for Pause {
 /// Three voters that keep few entries. The first one leads.
 struct Group {
     cluster: Cluster,
-    /// Each with its id.
-    nodes: Vec<(u64, Node)>,
+    /// The ids of the nodes, by their ranks.
+    ids: [u64; 3],
     shelves: [Shelf; 3],
-    free: [Arc<AtomicU64>; 3],
 }
 
 /// A restore that waits for the rest of its backup.
@@ -87,16 +83,15 @@ impl Group {
         cluster.config.disk_reserve = 0;
         let mut group = Self {
             cluster,
-            nodes: Vec::new(),
+            ids: [1, 2, 3],
             shelves: [(); 3].map(|()| Shelf::new(true)),
-            free: [(); 3].map(|()| Arc::new(AtomicU64::new(1 << 40))),
         };
-        for id in 1..=3 {
-            let node = group.open(id).await;
-            group.nodes.push((id, node));
+        for rank in 0..3 {
+            group.disk(rank).set_free_bytes(1 << 40);
+            group.start_node(rank).await;
         }
-        let leader = known_leader(group.node(0)).await;
-        group.nodes.sort_by_key(|(_, node)| node.id() != leader);
+        let leader = group.cluster.leader().await;
+        group.ids.sort_by_key(|id| *id != leader);
         let is_founded = |it: &Status| {
             it.raft.membership.unrecorded().next().is_none()
                 && it.raft.applied == it.raft.last.index
@@ -105,25 +100,24 @@ impl Group {
         group
     }
 
-    async fn open(&self, id: u64) -> Node {
-        let at = usize::try_from(id - 1).unwrap();
-        let stores = with_free_bytes(self.cluster.disks[&id].open(), &self.free[at]);
-        let builder = self
-            .cluster
-            .builder_on(id, stores, self.shelves[at].machine());
-        builder.start().await.unwrap()
+    fn disk(&self, rank: usize) -> &Disk {
+        &self.cluster.disks[&self.ids[rank]]
     }
 
     fn node(&self, rank: usize) -> &Node {
-        &self.nodes[rank].1
+        self.cluster.node(self.ids[rank])
     }
 
     fn place(&self, rank: usize) -> usize {
-        usize::try_from(self.nodes[rank].0 - 1).unwrap()
+        usize::try_from(self.ids[rank] - 1).unwrap()
     }
 
-    async fn start_again(&mut self, rank: usize) {
-        self.nodes[rank].1 = self.open(self.nodes[rank].0).await;
+    async fn start_node(&mut self, rank: usize) {
+        let id = self.ids[rank];
+        let machine = self.shelves[self.place(rank)].machine();
+        self.cluster
+            .start_by(id, |it, _| it.builder(id, machine))
+            .await;
     }
 
     async fn begin_restore(&self) -> Paused {
@@ -164,7 +158,7 @@ impl Group {
         succeeds(self.node(rank).wait_for(has_applied)).await;
         let shelf = &self.shelves[self.place(rank)];
         assert_eq!(shelf.count(), FILES);
-        assert_no_stream(&self.cluster.disks[&self.nodes[rank].0]);
+        assert_no_stream(self.disk(rank));
     }
 
     fn checkpoints(&self, rank: usize) -> usize {
@@ -183,19 +177,19 @@ impl Paused {
     }
 }
 
-fn assert_no_stream(disk: &MemoryStores) {
-    let stored = disk.open().snapshots.list().unwrap();
+fn assert_no_stream(disk: &Disk) {
+    let stored = disk.snapshots().list().unwrap();
     assert!(stored.iter().all(|meta| meta.size < 999), "{stored:?}");
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn the_log_is_purged_during_the_restore_and_a_member_restarts_within_it() {
     let mut group = Group::start().await;
     let restore = group.begin_restore().await;
     group.purges_within(0, &restore).await;
     group.purges_within(1, &restore).await;
     succeeds(group.node(1).shutdown()).await;
-    group.start_again(1).await;
+    group.start_node(1).await;
     let restored = restore.finish().await.unwrap();
     for rank in 0..3 {
         group.has_backup(rank, restored).await;
@@ -204,7 +198,7 @@ async fn the_log_is_purged_during_the_restore_and_a_member_restarts_within_it() 
     assert_eq!(shelf.snapshots_and_restores(), (0, 1));
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn no_chunk_is_purged_that_a_voter_lacks() {
     let mut group = Group::start().await;
     succeeds(group.node(2).shutdown()).await;
@@ -213,14 +207,14 @@ async fn no_chunk_is_purged_that_a_voter_lacks() {
     let status = succeeds(group.node(0).wait_for(|it| it.raft.applied >= most)).await;
     assert!(status.raft.purged < restore.begin);
     // The quorum now needs the voter that was away.
-    group.start_again(2).await;
+    group.start_node(2).await;
     succeeds(group.node(2).wait_for(|it| it.raft.applied >= most)).await;
     succeeds(group.node(1).shutdown()).await;
     let restored = restore.finish().await.unwrap();
     group.has_backup(2, restored).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn behind_placeholders_no_restore_begins_while_a_voter_lags() {
     let mut group = Group::start().await;
     let first = group.begin_restore().await;
@@ -235,7 +229,7 @@ async fn behind_placeholders_no_restore_begins_while_a_voter_lags() {
     assert_matches!(error, RestoreError::Rejected(BackupRejection::VoterBehind { member }) if member == lagging);
     assert_eq!(succeeds(group.node(0).status()).await.raft.last, missed);
 
-    group.start_again(2).await;
+    group.start_node(2).await;
     succeeds(group.node(2).wait_for(|it| it.raft.applied >= missed.index)).await;
     let restored = group.begin_restore().await.finish().await.unwrap();
     succeeds(
@@ -246,7 +240,7 @@ async fn behind_placeholders_no_restore_begins_while_a_voter_lags() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_failed_restore_frees_its_spool_although_a_placeholder_names_it() {
     let mut group = Group::start().await;
     let restore = group.begin_restore().await;
@@ -257,7 +251,7 @@ async fn a_failed_restore_frees_its_spool_although_a_placeholder_names_it() {
     config.snapshot_bytes = 1 << 30;
     succeeds(group.node(1).shutdown()).await;
     group.cluster.config = config;
-    group.start_again(1).await;
+    group.start_node(1).await;
     // Once the leader replicates to it again, it cannot fall behind the purged log, and receive a checkpoint.
     let is_back = |it: &Status| it.raft.peers.iter().all(|peer| peer.state == "replicate");
     known_leader(group.node(1)).await;
@@ -273,12 +267,12 @@ async fn a_failed_restore_frees_its_spool_although_a_placeholder_names_it() {
     succeeds(group.node(1).wait_for(|it| it.raft.applied >= abort)).await;
     assert_eq!(group.checkpoints(1), 0);
     succeeds(group.node(1).shutdown()).await;
-    group.start_again(1).await;
+    group.start_node(1).await;
     succeeds(group.node(1).wait_for(|it| it.raft.applied >= abort)).await;
     assert_eq!(group.shelves[group.place(1)].count(), 0);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_subscription_that_begins_within_a_restore_reports_it() {
     let group = Group::start().await;
     let restore = group.begin_restore().await;
@@ -290,28 +284,29 @@ async fn a_subscription_that_begins_within_a_restore_reports_it() {
     assert_matches!(reported, Err(SubscriptionError::Restored { at: end, .. }) if end == at);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_member_that_is_repaired_does_not_rely_on_its_spool() {
     let mut group = Group::start().await;
     let restore = group.begin_restore().await;
     group.purges_within(1, &restore).await;
     group.is_at_pause(1, &restore).await;
     succeeds(group.node(1).shutdown()).await;
-    let member = group.nodes[1].0;
-    let kept = group.cluster.disks[&member].open().snapshots;
+    let member = group.ids[1];
+    let kept = group.cluster.disks[&member].open_replica().snapshots;
     let (meta, mut stub) = kept.open(kept.list().unwrap()[0].id()).unwrap();
     rebuild(&mut group.cluster, member);
-    let rebuilt = group.cluster.disks[&member].open().snapshots;
+    let rebuilt = group.cluster.disks[&member].open_replica().snapshots;
     let mut sink = rebuilt.create(&meta.header).unwrap();
     io::copy(&mut stub, &mut sink).unwrap();
     sink.finish().unwrap();
-    group.start_again(1).await;
+    drop(rebuilt);
+    group.start_node(1).await;
     assert_eq!(succeeds(group.node(1).status()).await.raft.snapshot, None);
     let restored = restore.finish().await.unwrap();
     group.has_backup(1, restored).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_survivor_within_a_restore_is_recovered_alone() {
     let mut group = Group::start().await;
     let restore = group.begin_restore().await;
@@ -320,8 +315,8 @@ async fn a_survivor_within_a_restore_is_recovered_alone() {
     for rank in [1, 2, 0] {
         succeeds(group.node(rank).shutdown()).await;
     }
-    let own = group.nodes[0].0;
-    let mut stores = group.cluster.disks[&own].open();
+    let own = group.ids[0];
+    let mut stores = group.cluster.disks[&own].open_replica();
     let two = Membership::of_voters([(own, format!("memory:{own}")), (9, "memory:9".into())]);
     let plan = recover::plan(&stores, Some(two.unwrap())).unwrap();
     let forced = recover::force_membership(&mut stores, &plan);
@@ -329,22 +324,26 @@ async fn a_survivor_within_a_restore_is_recovered_alone() {
     let plan = recover::plan(&stores, None).unwrap();
     recover::force_membership(&mut stores, &plan).unwrap();
     drop(stores);
-    group.start_again(0).await;
+    group.start_node(0).await;
     known_leader(group.node(0)).await;
     succeeds(group.node(0).read_barrier(ReadMode::Linearizable)).await;
     assert_eq!(group.checkpoints(0), 0);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    lone = "the test cannot set the free space of a host"
+)]
 async fn a_member_without_room_for_the_rest_of_the_backup_ends_the_restore() {
     let group = Group::start().await;
     let (small, leader, config) = (group.node(1), group.node(0), &group.cluster.config);
-    let (free, mut events) = (&group.free[group.place(1)], small.events());
+    let disk = group.disk(1);
+    let mut events = small.events();
     // A disk that had really been full would not count as usable with this little.
     let mut with_reserve = config.clone();
     with_reserve.disk_reserve = 8 * CHUNK_BYTES;
     succeeds(small.set_config(with_reserve)).await;
-    free.store(9 * CHUNK_BYTES, Ordering::SeqCst);
+    disk.set_free_bytes(9 * CHUNK_BYTES);
     let restore = group.begin_restore().await;
     happens(&mut events, |it| matches!(it, NodeEvent::DiskFull { .. })).await;
     tokio::time::sleep(config.election_timeout).await;
@@ -361,7 +360,7 @@ async fn a_member_without_room_for_the_rest_of_the_backup_ends_the_restore() {
     assert_eq!(group.shelves.each_ref().map(Shelf::count), [0; 3]);
 
     // Even the smallest restore leaves the members time to report.
-    free.store(1 << 40, Ordering::SeqCst);
+    disk.set_free_bytes(1 << 40);
     tokio::time::sleep(config.election_timeout).await;
     let (description, bytes) = in_memory(succeeds(leader.create_backup()).await);
     let began = tokio::time::Instant::now();
@@ -369,13 +368,16 @@ async fn a_member_without_room_for_the_rest_of_the_backup_ends_the_restore() {
     assert!(began.elapsed() >= 3 * config.heartbeat_interval);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
 async fn a_cluster_that_is_bootstrapped_from_a_checkpoint_stores_no_stream() {
     let ((description, bytes), shelf) = (backup(), Shelf::new(true));
-    let (disk, machine) = (MemoryStores::new(), shelf.machine());
+    let (disk, machine) = (Disk::default(), shelf.machine());
     let meta = description.into_meta_for(&machine).unwrap();
-    let builder = sole_voter(disk.open(), machine).initial_state(meta, Cursor::new(bytes));
-    builder.start().await.unwrap();
+    let builder = Cluster::unstarted(1)
+        .builder(1, machine)
+        .disk(&disk)
+        .initial_state(meta, Cursor::new(bytes));
+    let _node = builder.start().await.unwrap();
     assert_eq!(shelf.count(), FILES);
     assert_no_stream(&disk);
 }
@@ -405,13 +407,13 @@ impl StateMachine for Idle {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_machine_on_the_event_loop_needs_room_for_the_backup_twice() {
     let (description, _) = backup();
     for (may_block, copies) in [(true, 1), (false, 2)] {
         let shelf = Shelf::new(true);
         let machine = Idle(shelf.directory.clone(), may_block);
-        let builder = sole_voter(MemoryStores::new().open(), machine);
+        let builder = Cluster::unstarted(1).builder(1, machine);
         let node = builder.start().await.unwrap();
         let fits = |free| {
             node.check_restore_space(&description, node.id(), free, 0)

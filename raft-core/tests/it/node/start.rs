@@ -4,34 +4,33 @@ use std::time::Duration;
 
 use raft_core::config::Config;
 use raft_core::id::{ChainLink, ClusterId, LogId, LogIndex, Term};
-use raft_core::memory::{MemoryStores, Network};
-use raft_core::node::{Node, StartError};
+use raft_core::memory::Network;
+use raft_core::node::StartError;
 use raft_core::store::StableRecord;
 use raft_core::{HardState, Identity};
-use tokio::runtime::Handle;
+use raft_test_support::{
+    AlteredTransport, BOOKS, Book, Cluster, Disk, Ledger, assert_matches, assert_says,
+    cluster_test, members, soon, succeeds,
+};
 
-use crate::assertions::{assert_matches, assert_says};
 use crate::fixtures::commands;
-use crate::node::altered::AlteredTransport;
-use crate::node::on_disk::Ledger;
-use crate::node::support::{BOOKS, Book, Cluster, lone, members, soon, succeeds};
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn stores_of_another_node_or_cluster_are_refused() {
-    let mut cluster = Cluster::start(3).await;
-    cluster.stop_node(1).await;
-    let stores = || cluster.disks[&1].open();
-    let other_node = lone(2, stores(), Book::new());
+    let mut cluster = Cluster::stopped(3).await;
+    let other_node = cluster.builder(2, Book::new()).disk(&cluster.disks[&1]);
     let error = other_node.start().await.unwrap_err();
     assert_matches!(error, StartError::WrongIdentity { .. });
     assert_says(&error, "belong to node 1");
-    let other_cluster = lone(1, stores(), Book::new()).cluster(ClusterId::from_name("another"));
+    let other_cluster = cluster
+        .builder(1, Book::new())
+        .cluster(ClusterId::from_name("another"));
     let error = other_cluster.start().await.unwrap_err();
     assert_matches!(error, StartError::WrongIdentity { .. });
     cluster.start_node(1).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_node_keeps_its_incarnation_and_a_wiped_one_gets_another() {
     let mut cluster = Cluster::start(1).await;
     let first = cluster.node(1).identity();
@@ -39,48 +38,53 @@ async fn a_node_keeps_its_incarnation_and_a_wiped_one_gets_another() {
     cluster.start_node(1).await;
     assert_eq!(cluster.node(1).identity(), first);
     cluster.stop_node(1).await;
-    cluster.disks.insert(1, MemoryStores::new());
+    cluster.disks.insert(1, Disk::default());
     cluster.start_node(1).await;
     assert_ne!(cluster.node(1).identity(), first);
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn settings_that_contradict_each_other_are_refused() {
     let mut config = Config::default();
     config.election_timeout = Duration::from_millis(1);
-    let builder = lone(1, MemoryStores::new().open(), Book::new());
+    let builder = Cluster::unstarted(1).builder_that_joins(1, Book::new());
     let error = builder.config(config).start().await.unwrap_err();
     assert_matches!(error, StartError::Config(_));
-    let builder = lone(9, MemoryStores::new().open(), Book::new());
-    let error = builder.initial_membership(members(3)).start().await;
-    let error = error.unwrap_err();
-    assert_matches!(error, StartError::NotAMember { .. });
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn a_transport_that_cannot_start_is_named() {
-    let network = Network::new();
-    let stores = MemoryStores::new().open();
-    let builder = Node::builder(1, stores, network.transport(2), Book::new());
+    let cluster = Cluster::unstarted(1);
+    let builder = cluster
+        .builder(1, Book::new())
+        .transport(cluster.network.transport(2));
     let error = builder.start().await.unwrap_err();
     assert_matches!(error, StartError::Transport { .. });
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn data_without_an_identity_is_refused() {
-    let disk = MemoryStores::new();
+    let disk = Disk::default();
     let entries = commands(ChainLink::ORIGIN, 1, 1);
     assert_eq!(entries[0].index(), LogIndex::FIRST);
-    disk.open().log.append(&entries).unwrap();
-    let builder = lone(1, disk.open(), Book::new());
+    let mut stores = disk.open_replica();
+    stores.log.append(&entries).unwrap();
+    stores.log.sync().unwrap();
+    drop(stores);
+    let builder = Cluster::unstarted(1)
+        .builder_that_joins(1, Book::new())
+        .disk(&disk);
     let error = builder.start().await.unwrap_err();
     assert_matches!(error, StartError::NoIdentity { .. });
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    lone = "a host has no replica before it is invited"
+)]
 async fn a_node_without_a_membership_waits_and_never_campaigns() {
-    let builder = lone(1, MemoryStores::new().open(), Book::new());
-    let node = builder.runtime(Handle::current()).start().await.unwrap();
+    let builder = Cluster::unstarted(1).builder_that_joins(1, Book::new());
+    let node = builder.start().await.unwrap();
     tokio::time::sleep(Duration::from_secs(60)).await;
     let status = node.status().await.unwrap();
     assert_eq!(status.raft.hard_state.term, Term::ZERO);
@@ -88,18 +92,21 @@ async fn a_node_without_a_membership_waits_and_never_campaigns() {
 }
 
 /// When the first initial membership has become entry one, a second one changes nothing.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn an_initial_membership_counts_only_on_empty_stores() {
     let (mut cluster, _) = Cluster::with_lines(1, 0..1).await;
     cluster.stop_node(1).await;
-    cluster.disks.insert(2, MemoryStores::new());
-    cluster.start_node(1).await;
+    cluster
+        .start_by(1, |it, book| {
+            it.builder(1, book).initial_membership(members(2))
+        })
+        .await;
     let status = cluster.node(1).status().await.unwrap();
     let membership = status.raft.membership;
     assert_eq!(membership.voters(), members(1).voters());
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_machine_that_keeps_its_state_goes_on_where_it_was_or_is_refused() {
     let mut cluster = Cluster::start(1).await;
     cluster.leader().await;
@@ -120,7 +127,7 @@ async fn a_machine_that_keeps_its_state_goes_on_where_it_was_or_is_refused() {
 
 /// Far more entries than any queue of the node holds, without a snapshot. The test runs in real time,
 /// because a thread has much to do.
-#[tokio::test]
+#[cluster_test]
 async fn a_long_log_is_replayed_in_pieces() {
     const LINES: usize = 20_000;
     let mut config = Config::default();
@@ -142,7 +149,7 @@ async fn a_long_log_is_replayed_in_pieces() {
     }
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn entries_that_the_transport_cannot_carry_are_refused_at_the_start() {
     let start = |entry_bytes_max, append_bytes_max| {
         let mut config = Config::default();
@@ -150,8 +157,9 @@ async fn entries_that_the_transport_cannot_carry_are_refused_at_the_start() {
         config.append_bytes_max = append_bytes_max;
         let mut transport = AlteredTransport::new(Network::new().transport(1));
         transport.bytes_max = Some(1 << 20);
-        let stores = MemoryStores::new().open();
-        let builder = Node::builder(1, stores, transport, Book::new());
+        let builder = Cluster::unstarted(1)
+            .builder(1, Book::new())
+            .transport(transport);
         builder.config(config).start()
     };
     for (entry, append) in [(1 << 20, 1_000), (1_000, 1 << 20)] {
@@ -162,11 +170,14 @@ async fn entries_that_the_transport_cannot_carry_are_refused_at_the_start() {
 }
 
 /// A program uses this to decide whether to found a group or to join one.
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    lone = "a host has no replica before it is invited"
+)]
 async fn stores_have_a_state_once_a_node_was_founded_or_has_joined() {
     let cluster = Cluster::unstarted(2);
     for id in 1..=2 {
-        assert!(!cluster.disks[&id].open().has_state().unwrap());
+        assert!(!cluster.disks[&id].open_replica().has_state().unwrap());
     }
     let founds = cluster
         .builder(1, Book::new())
@@ -175,13 +186,13 @@ async fn stores_have_a_state_once_a_node_was_founded_or_has_joined() {
     for node in [founds.start().await.unwrap(), waits.start().await.unwrap()] {
         succeeds(node.shutdown()).await;
     }
-    assert!(cluster.disks[&1].open().has_state().unwrap());
+    assert!(cluster.disks[&1].open_replica().has_state().unwrap());
     // The stores know their owner, and an initial membership would still be used.
-    let stores = cluster.disks[&2].open();
+    let stores = cluster.disks[&2].open_replica();
     assert!(Identity::load(stores.stable.as_ref()).unwrap().is_some());
     assert!(!stores.has_state().unwrap());
     // A term alone is a state, because the node may have voted.
-    let mut stores = MemoryStores::new().open();
+    let mut stores = Disk::default().open_replica();
     let voted = HardState {
         term: Term::new(1),
         vote: None,

@@ -9,9 +9,8 @@ use raft_core::id::LogIndex;
 use raft_core::internal::{Call, Request, Sequence};
 use raft_core::node::{Node, StopReason, Subscription, SubscriptionError};
 use raft_core::sessions::{SessionId, SessionLimits, Sessions, plain};
+use raft_test_support::{Book, Cluster, cluster_test, found_if_new, in_memory, snapshot_of, soon};
 use tokio::time::{sleep, timeout};
-
-use crate::node::support::{Book, Cluster, Member, found_if_new, in_memory, snapshot_of, soon};
 
 const MUCH: u64 = 1 << 30;
 
@@ -52,17 +51,13 @@ async fn first_index(node: &Node) -> LogIndex {
 }
 
 async fn start_with_sessions(cluster: &mut Cluster) -> Node {
-    cluster.disks.entry(1).or_default();
-    let book = Book::new();
-    let node = cluster.builder(1, Sessions::new(book.clone())).start();
-    let node = node.await.unwrap();
+    cluster
+        .start_by(1, |it, book| it.builder(1, Sessions::new(book)))
+        .await;
+    let node = cluster.node(1).clone();
     found_if_new(&node).await;
     soon(node.while_leader(|_| async {})).await.unwrap();
-    let member = Member {
-        node: node.clone(),
-        book,
-    };
-    cluster.members.insert(1, member);
+
     node
 }
 
@@ -88,9 +83,9 @@ async fn execute(node: &Node, session: SessionId, sequence: u64, line: &'static 
     propose(node, Request::Execute { call, command }.encode()).await
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_subscriber_advances_although_it_cancels_every_call_that_would_wait() {
-    let node = start_with_sessions(&mut Cluster::start(0).await).await;
+    let node = start_with_sessions(&mut Cluster::unstarted(1)).await;
     let at = propose(&node, plain(b"line".to_vec())).await;
     let mut subscription = node.subscribe(at, MUCH);
     let first = soon(async {
@@ -106,12 +101,12 @@ async fn a_subscriber_advances_although_it_cancels_every_call_that_would_wait() 
     assert_eq!(first.await.unwrap().id.index, at);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn every_member_has_the_same_commands_from_the_past_and_as_they_come() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     let from = propose(cluster.node(leader), "past".into()).await;
     let members = cluster.members.values();
-    let mut all: Vec<_> = members.map(|it| it.node.subscribe(from, MUCH)).collect();
+    let mut all: Vec<_> = members.map(|it| it.node().subscribe(from, MUCH)).collect();
     for subscription in &mut all {
         assert_eq!(soon(subscription.next()).await.unwrap().id.index, from);
         has_no_more(subscription).await;
@@ -129,9 +124,10 @@ async fn every_member_has_the_same_commands_from_the_past_and_as_they_come() {
     ));
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn retries_and_rejected_commands_are_left_out_from_every_index_also_after_a_restart() {
-    let mut cluster = Cluster::start_with(0, forgetful(), Book::new).await;
+    let mut cluster = Cluster::unstarted(1);
+    cluster.config = forgetful();
     let node = start_with_sessions(&mut cluster).await;
     let session = open(&node).await;
     execute(&node, session, 1, "before the snapshot").await;
@@ -160,9 +156,10 @@ async fn retries_and_rejected_commands_are_left_out_from_every_index_also_after_
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_subscriber_that_lags_resumes_after_a_restart_and_then_lets_go() {
-    let mut cluster = Cluster::start_with(0, forgetful(), Book::new).await;
+    let mut cluster = Cluster::unstarted(1);
+    cluster.config = forgetful();
     let node = start_with_sessions(&mut cluster).await;
     let session = open(&node).await;
     let from = snapshot_of(&node).await.id().index.next();
@@ -186,7 +183,7 @@ async fn a_subscriber_that_lags_resumes_after_a_restart_and_then_lets_go() {
     assert_eq!(first_index(&node).await, newest.next());
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_subscriber_holds_back_the_purge_up_to_its_limit() {
     let cluster = Cluster::start_with(1, forgetful(), Book::new).await;
     let node = cluster.node(1);
@@ -194,6 +191,10 @@ async fn a_subscriber_holds_back_the_purge_up_to_its_limit() {
         [MUCH, 100, MUCH].map(|limit| node.subscribe(LogIndex::FIRST, limit));
     cluster.write(1, 0..2).await;
     let purged = snapshot_of(node).await.id().index;
+    // The bytes count from the moment at which the purge is due.
+    soon(node.wait_for(|it| it.raft.purged == purged))
+        .await
+        .unwrap();
     propose(node, "x".repeat(101).into()).await;
     let error = end_of(beyond).await;
     assert!(
@@ -208,7 +209,7 @@ async fn a_subscriber_holds_back_the_purge_up_to_its_limit() {
     assert_eq!(lines(&mut within, 1).await, ["line 2"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn an_installed_snapshot_ends_the_subscriptions_that_it_overtakes() {
     let cluster = Cluster::start_with(3, forgetful(), Book::new).await;
     let leader = cluster.leader().await;
@@ -228,13 +229,16 @@ async fn an_installed_snapshot_ends_the_subscriptions_that_it_overtakes() {
     assert_eq!(lines(&mut later, 1).await, ["line 3"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_restore_ends_the_subscriptions_from_before_it_and_from_within_it() {
     for has_sessions in [false, true] {
-        let mut cluster = Cluster::start(u64::from(!has_sessions)).await;
+        let mut cluster = Cluster::unstarted(1);
         let node = match has_sessions {
             true => start_with_sessions(&mut cluster).await,
-            false => cluster.node(1).clone(),
+            false => {
+                cluster.start_node(1).await;
+                cluster.node(1).clone()
+            }
         };
         let (backup, bytes) = in_memory(soon(node.create_backup()).await.unwrap());
         let session = match has_sessions {
@@ -262,7 +266,7 @@ async fn a_restore_ends_the_subscriptions_from_before_it_and_from_within_it() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_restore_is_reported_although_its_begin_is_purged() {
     let mut config = forgetful();
     config.trailing_entries = 1;

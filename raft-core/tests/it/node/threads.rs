@@ -8,19 +8,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::id::LogIndex;
-use raft_core::memory::{MemoryStores, Network};
-use raft_core::node::{Node, Outcome, StopReason};
+use raft_core::node::{Outcome, StopReason};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_core::store::{StoreError, Stores};
-
-use crate::assertions::{assert_matches, assert_says};
-use crate::hooks::{LogWrite, before_log_write, count_down};
-use crate::node::support::{Book, fails, found_if_new, leads, members, sole_voter, soon, succeeds};
+use raft_test_support::{
+    Book, Cluster, LogWrite, assert_matches, assert_says, before_log_write, cluster_test,
+    count_down, fails, found_if_new, leads, soon, succeeds,
+};
 
 /// Stores whose log may block, and fails after this many syncs.
-fn slow(syncs_left: Arc<AtomicUsize>) -> Stores {
-    before_log_write(MemoryStores::new().open(), move |write| match write {
+fn slow(stores: Stores, syncs_left: Arc<AtomicUsize>) -> Stores {
+    before_log_write(stores, move |write| match write {
         LogWrite::Sync if !count_down(&syncs_left) => {
             let full = ErrorKind::StorageFull.into();
             Err(StoreError::io("slow.log", "fsync")(full))
@@ -29,35 +28,39 @@ fn slow(syncs_left: Arc<AtomicUsize>) -> Stores {
     })
 }
 
-async fn start_three(syncs_left: &Arc<AtomicUsize>) -> (Vec<Node>, Vec<Book>) {
-    let network = Network::new();
-    let (mut nodes, mut books) = (Vec::new(), Vec::new());
-    for id in 1..=3_u64 {
-        let stores = slow(Arc::clone(syncs_left));
-        let book = Book::that_may_block();
-        let builder = Node::builder(id, stores, network.transport(id), book.clone());
-        let mut config = Config::default();
-        // A slow machine must not cause a change of the leader.
-        config.election_timeout = Duration::from_secs(10);
-        config.disk_stall_timeout = Duration::from_secs(20);
-        let builder = builder.config(config).initial_membership(members(3));
-        nodes.push(builder.start().await.unwrap());
-        books.push(book);
+/// Disks that get a thread also on a host.
+fn unstarted(size: u64) -> Cluster {
+    let cluster = Cluster::unstarted(size);
+    for disk in cluster.disks.values() {
+        disk.state().may_block = true;
     }
-    (nodes, books)
+    cluster
 }
 
-async fn leader(nodes: &[Node]) -> &Node {
-    nodes[0].campaign();
-    leads(&nodes[0]).await;
-    &nodes[0]
+/// Node 1 leads.
+async fn start_three(syncs_left: &Arc<AtomicUsize>) -> Cluster {
+    let mut cluster = unstarted(3);
+    cluster.book = Book::that_may_block;
+    // A slow machine must not cause a change of the leader.
+    cluster.config.election_timeout = Duration::from_secs(10);
+    cluster.config.disk_stall_timeout = Duration::from_secs(20);
+    for id in 1..=3 {
+        let syncs_left = Arc::clone(syncs_left);
+        let hook = move |stores| slow(stores, Arc::clone(&syncs_left));
+        cluster
+            .start_by(id, |it, book| it.builder(id, book).stores(hook))
+            .await;
+    }
+    cluster.node(1).campaign();
+    leads(cluster.node(1)).await;
+    cluster
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn concurrent_writers_share_syncs() {
     let syncs_left = Arc::new(AtomicUsize::new(usize::MAX));
-    let (nodes, books) = start_three(&syncs_left).await;
-    let leader = leader(&nodes).await;
+    let cluster = start_three(&syncs_left).await;
+    let leader = cluster.node(1);
     let writers: Vec<_> = (0..200)
         .map(|line| {
             let leader = leader.clone();
@@ -67,22 +70,20 @@ async fn concurrent_writers_share_syncs() {
     for writer in writers {
         soon(writer).await.unwrap().unwrap();
     }
-    for book in &books {
-        book.has(200).await;
-        assert_eq!(book.lines(), books[0].lines());
-    }
+    cluster.all_reach(&cluster.book(1).lines()).await;
+    assert_eq!(cluster.book(1).lines().len(), 200);
     let counters = leader.status().await.unwrap().counters;
     assert!(counters.log_syncs < 200, "{counters:?}");
-    for node in &nodes {
-        succeeds(node.shutdown()).await;
+    for member in cluster.members.values() {
+        succeeds(member.node().shutdown()).await;
     }
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn a_failed_sync_on_the_log_thread_stops_the_node_and_names_the_file() {
     let syncs_left = Arc::new(AtomicUsize::new(usize::MAX));
-    let (nodes, _) = start_three(&syncs_left).await;
-    let leader = leader(&nodes).await;
+    let cluster = start_three(&syncs_left).await;
+    let leader = cluster.node(1);
     succeeds(leader.propose("a")).await;
     syncs_left.store(0, Ordering::SeqCst);
     let error = fails(leader.propose("b")).await;
@@ -93,18 +94,23 @@ async fn a_failed_sync_on_the_log_thread_stops_the_node_and_names_the_file() {
     assert_says(reason, "slow.log: fsync failed");
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn a_panicking_store_is_a_reason_to_stop_and_not_a_hang() {
-    let stores = before_log_write(MemoryStores::new().open(), |write| {
-        if let LogWrite::Append(entries) = write {
-            assert!(entries[0].index() < LogIndex::new(3), "told to panic");
-        }
-        Ok(())
-    });
+    let hook = |stores| {
+        before_log_write(stores, |write| {
+            if let LogWrite::Append(entries) = write {
+                assert!(entries[0].index() < LogIndex::new(3), "told to panic");
+            }
+            Ok(())
+        })
+    };
     // To print a backtrace may take seconds, which must not count as a stalled disk.
     let mut config = Config::default();
     config.disk_stall_timeout = Duration::from_secs(600);
-    let builder = sole_voter(stores, Book::new()).config(config);
+    let builder = unstarted(1)
+        .builder(1, Book::new())
+        .stores(hook)
+        .config(config);
     let node = builder.start().await.unwrap();
     found_if_new(&node).await;
     leads(&node).await;
@@ -136,16 +142,19 @@ impl StateMachine for ThreadName {
     }
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn the_log_thread_runs_the_event_loop_only_if_syncs_may_block_it() {
     for timeout in [
         Config::default().blocking_sync_timeout,
         Some(Duration::from_millis(10)),
     ] {
-        let stores = slow(Arc::new(AtomicUsize::new(usize::MAX)));
+        let hook = |stores| slow(stores, Arc::new(AtomicUsize::new(usize::MAX)));
         let mut config = Config::default();
         config.blocking_sync_timeout = timeout;
-        let builder = sole_voter(stores, ThreadName).config(config);
+        let builder = unstarted(1)
+            .builder(1, ThreadName)
+            .stores(hook)
+            .config(config);
         let node = builder.start().await.unwrap();
         found_if_new(&node).await;
         let mut on_log_thread = false;

@@ -2,19 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::time::Duration;
 
 use raft_core::codec;
 use raft_core::node::{Outcome, ProposeError, StopReason};
 use raft_core::sessions::{SessionLimits, Sessions};
 use raft_core::state_machine::{SnapshotView, StateMachine as _, StateMachineError};
 use raft_core::typed::{EntryMeta, TypedAdapter, TypedCommands, TypedNode, TypedStateMachine};
-use serde::{Deserialize, Serialize};
-
-use crate::assertions::{assert_matches, assert_says};
-use crate::node::support::{
-    Book, Cluster, fails, found_if_new, known_leader, members, soon, succeeds,
+use raft_test_support::{
+    Book, Cluster, PATIENCE, assert_matches, assert_says, cluster_test, fails, found_if_new,
+    known_leader, soon, succeeds,
 };
+use serde::{Deserialize, Serialize};
 
 #[derive(Default)]
 struct Accounts {
@@ -72,19 +70,13 @@ fn deposit(amount: i64) -> Command {
 }
 
 async fn start<S: TypedCommands>(cluster: &Cluster, machine: S) -> TypedNode<S> {
-    let stores = cluster.disks[&1].open();
-    let node = TypedNode::builder(1, stores, cluster.network.transport(1), machine)
-        .config(cluster.config.clone())
-        .initial_membership(members(1))
-        .start()
-        .await
-        .unwrap();
+    let node = cluster.start_typed(1, machine).await;
     found_if_new(&node).await;
     known_leader(&node).await;
     node
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn typed_commands_get_typed_responses_before_and_after_a_restart() {
     let cluster = Cluster::stopped(1).await;
     let node = start(&cluster, TypedAdapter(Accounts::default())).await;
@@ -103,7 +95,7 @@ async fn typed_commands_get_typed_responses_before_and_after_a_restart() {
 
 /// A later program has proposed a command without a version, and this program cannot decode it. Skipping it
 /// would make the replicas diverge.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_command_that_cannot_be_decoded_is_not_proposed_and_stops_the_node() {
     let mut cluster = Cluster::start_with(1, Default::default(), Book::new).await;
     let leader = cluster.leader().await;
@@ -119,7 +111,7 @@ async fn a_command_that_cannot_be_decoded_is_not_proposed_and_stops_the_node() {
     assert_says(reason, "malformed command");
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_typed_machine_in_sessions_takes_commands_with_and_without_one() {
     let cluster = Cluster::stopped(1).await;
     let node = start(&cluster, Sessions::new(TypedAdapter(Accounts::default()))).await;
@@ -134,7 +126,7 @@ async fn a_typed_machine_in_sessions_takes_commands_with_and_without_one() {
 }
 
 /// A node is started without sessions, although the group has used them.
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_typed_machine_without_sessions_refuses_theirs_and_names_the_remedy() {
     for has_snapshot in [false, true] {
         let cluster = Cluster::stopped(1).await;
@@ -164,8 +156,6 @@ async fn a_typed_machine_without_sessions_refuses_theirs_and_names_the_remedy() 
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(60);
-
 /// Answers with as many bytes as the command says.
 struct Verbose;
 
@@ -194,7 +184,7 @@ impl TypedStateMachine for Verbose {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_response_above_the_limit_of_the_codec_reaches_its_proposer() {
     let cluster = Cluster::stopped(1).await;
     let node = start(&cluster, TypedAdapter(Verbose)).await;
@@ -231,7 +221,7 @@ impl<const VERSION: u16> TypedStateMachine for Echo<VERSION> {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_large_command_is_limited_only_by_the_size_of_an_entry() {
     let mut cluster = Cluster::stopped(1).await;
     cluster.config.entry_bytes_max = 2 * codec::CONTROL_BYTES_MAX;

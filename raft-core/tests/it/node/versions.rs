@@ -3,10 +3,10 @@
 use raft_core::id::NodeId;
 use raft_core::node::{Node, Outcome, ProposeError, ProposeOptions};
 use raft_core::state_machine::CommandVersions;
-
-use crate::assertions::assert_matches;
-use crate::node::altered::Altered;
-use crate::node::support::{Book, Cluster, fails, found_if_new, known_leader, soon, succeeds};
+use raft_test_support::{
+    Altered, Book, Cluster, assert_matches, cluster_test, fails, found_if_new, known_leader, soon,
+    succeeds,
+};
 
 /// A book in which lines that begin with `new` are commands of version 1.
 fn program(book: Book, knows: u16) -> Altered {
@@ -24,7 +24,7 @@ async fn start(cluster: &Cluster, id: u64, knows: u16) -> (Node, Book) {
     (builder.start().await.unwrap(), book)
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_new_command_is_refused_until_the_last_member_knows_it() {
     let cluster = Cluster::stopped(3).await;
     let (first, book) = start(&cluster, 1, 1).await;
@@ -48,7 +48,7 @@ async fn a_new_command_is_refused_until_the_last_member_knows_it() {
     assert_eq!(book.lines(), last.lines());
 }
 
-#[tokio::test(start_paused = true)]
+#[cluster_test(start_paused = true)]
 async fn a_program_that_is_too_old_stops_and_names_entry_and_remedy() {
     for has_snapshot in [false, true] {
         let cluster = Cluster::stopped(1).await;

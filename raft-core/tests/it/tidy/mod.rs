@@ -97,7 +97,8 @@ mod workspace {
             .map(|entry| entry.unwrap().path());
         let is_ours = |path: &PathBuf| {
             let name = relative(root, path);
-            name.starts_with("raft-") || ["benches", "docs", "examples"].contains(&name.as_str())
+            name.starts_with("raft-")
+                || ["benches", "docs", "examples", "tests"].contains(&name.as_str())
         };
         let mut folders: Vec<PathBuf> = entries.filter(is_ours).collect();
         folders.sort();

@@ -105,8 +105,7 @@ fn is_test(text: &str, function: &str) -> bool {
     text.match_indices(&format!("fn {function}("))
         .any(|(at, _)| {
             let before = text[..at].rsplit('\n').skip(1).map(str::trim);
-            let mut above =
-                before.take_while(|line| line.starts_with("#[") || line.starts_with("//"));
+            let mut above = before.take_while(|line| !line.is_empty() && *line != "}");
             above.any(|line| line.starts_with("#[") && line.contains("test"))
         })
 }

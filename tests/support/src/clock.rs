@@ -8,9 +8,9 @@
     reason = "threads run in real time, which only bounds the wait for them"
 )]
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinHandle;
@@ -20,14 +20,17 @@ const STEP: Duration = Duration::from_millis(100);
 
 /// Bounds the wait for a thread that never blocks, which may belong to a different test.
 const WAIT_MAX: Duration = Duration::from_secs(5);
+const LOOK_INTERVAL: Duration = Duration::from_micros(50);
 
 thread_local! {
     static PACER: RefCell<Option<JoinHandle<()>>> = const { RefCell::new(None) };
+    /// Whether the runtime calls [`block_while_threads_work`], so that the pacer only limits the steps of the clock.
+    static WAITS_FOR_ALL: Cell<bool> = const { Cell::new(false) };
 }
 
 /// From now on the paused clock of this runtime advances only while the threads of all nodes are blocked.
 /// Does nothing if the clock is not paused, or if the system has no `/proc`.
-pub(crate) fn wait_for_threads() {
+pub fn wait_for_threads() {
     PACER.with_borrow_mut(|pacer| {
         if pacer.as_ref().is_none_or(JoinHandle::is_finished) && is_paused() {
             *pacer = Some(tokio::spawn(pace()));
@@ -35,8 +38,28 @@ pub(crate) fn wait_for_threads() {
     });
 }
 
-fn is_paused() -> bool {
-    let (before, real) = (tokio::time::Instant::now(), Instant::now());
+/// Blocks until every other thread of the process is blocked. A runtime that calls this before it advances its clock lets no
+/// time pass during an fsync.
+pub fn block_while_threads_work() {
+    WAITS_FOR_ALL.set(true);
+    let Ok(own) = fs::read_link("/proc/thread-self") else {
+        return;
+    };
+    let others_work = || {
+        let mut others = threads().filter(|it| it.file_name() != own.file_name());
+        others.any(|thread| name_if_working(&thread).is_some())
+    };
+    let began = Instant::now();
+    // One look can miss a thread that a later one in the list wakes.
+    while (0..2).any(|_| others_work()) && began.elapsed() < WAIT_MAX {
+        std::thread::park_timeout(LOOK_INTERVAL);
+    }
+}
+
+/// Whether the clock of the current runtime is paused.
+pub(crate) fn is_paused() -> bool {
+    let before = tokio::time::Instant::now();
+    let real = Instant::now();
     while real.elapsed().is_zero() {}
     tokio::time::Instant::now() == before
 }
@@ -44,12 +67,11 @@ fn is_paused() -> bool {
 async fn pace() {
     loop {
         let began = Instant::now();
-        let threads = fs::read_dir("/proc/self/task").into_iter().flatten();
-        for thread in threads.flatten() {
-            let stat = thread.path().join("stat");
-            while is_working(&stat) && began.elapsed() < WAIT_MAX {
+        for thread in threads().take_while(|_| !WAITS_FOR_ALL.get()) {
+            let is_of_node = |name: String| name.contains("(raft-");
+            while name_if_working(&thread).is_some_and(is_of_node) && began.elapsed() < WAIT_MAX {
                 // Tasks go on meanwhile. The clock stands still, because this one stays ready.
-                std::thread::park_timeout(Duration::from_micros(50));
+                std::thread::park_timeout(LOOK_INTERVAL);
                 tokio::task::yield_now().await;
             }
         }
@@ -57,11 +79,16 @@ async fn pace() {
     }
 }
 
-/// Whether this is a node's thread that runs, waits for a core, or waits for the disk.
-fn is_working(stat: &Path) -> bool {
-    let stat = fs::read_to_string(stat).unwrap_or_default();
-    let (name, state) = stat.rsplit_once(") ").unwrap_or_default();
-    name.contains("(raft-") && state.starts_with(['R', 'D'])
+fn threads() -> impl Iterator<Item = PathBuf> {
+    let threads = fs::read_dir("/proc/self/task").into_iter().flatten();
+    threads.flatten().map(|thread| thread.path())
+}
+
+/// The id and the name of a thread that runs, waits for a core, or waits for the disk.
+fn name_if_working(thread: &Path) -> Option<String> {
+    let stat = fs::read_to_string(thread.join("stat")).ok()?;
+    let (name, state) = stat.rsplit_once(") ")?;
+    state.starts_with(['R', 'D']).then(|| name.to_owned())
 }
 
 #[cfg(target_os = "linux")]

@@ -1,62 +1,51 @@
-//! Hosts on the test's own runtime, and the waits that most tests need.
+//! The cluster fixture with many groups on each host, and the waits that its tests need.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::ops::{Range, RangeInclusive};
+use std::ops::{Deref, DerefMut, Range, RangeInclusive};
 use std::panic::Location;
 use std::time::Duration;
 
 use raft_core::MembershipChange;
-use raft_core::config::Config;
 use raft_core::host::{
-    GroupCounts, GroupQuery, GroupState, Host, HostBuilder, HostCounters, HostLimits, HostStatus,
+    GroupCounts, GroupQuery, GroupState, Host, HostBuilder, HostCounters, HostStatus,
 };
-use raft_core::id::GroupId;
-use raft_core::memory::Network;
 use raft_core::node::Node;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-use super::parts::{Books, Disk};
-use crate::node::clock;
-use crate::node::support::{lines, members, patiently, soon, succeeds, write};
+use super::group::Cluster;
+use crate::machines::Books;
+use crate::nodes::{group, lines, members, write};
+use crate::waits::{POLL, patiently, soon, succeeds};
 
 /// The default election timeout.
-pub(super) const TIMEOUT: Duration = Duration::from_millis(300);
-/// The pause between two looks at a condition.
-pub(super) const POLL: Duration = Duration::from_millis(20);
+pub const TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Hosts 1 to n, their parts, and the network between them.
-pub(super) struct Hosts {
-    pub(super) network: Network,
-    pub(super) config: Config,
-    pub(super) limits: HostLimits,
-    pub(super) disks: BTreeMap<u64, Disk>,
-    pub(super) books: BTreeMap<u64, Books>,
-    pub(super) running: BTreeMap<u64, Host>,
+/// Hosts 1 to n. Their network, settings and disks are the fields of a [`Cluster`].
+pub struct Hosts {
+    cluster: Cluster,
+    pub books: BTreeMap<u64, Books>,
+    pub running: BTreeMap<u64, Host>,
 }
 
 impl Hosts {
     /// The parts of `size` hosts.
-    pub(super) fn unstarted(size: u64) -> Self {
-        clock::wait_for_threads();
+    pub fn unstarted(size: u64) -> Self {
         Self {
-            network: Network::new(),
-            config: Config::default(),
-            limits: HostLimits::default(),
-            disks: (1..=size).map(|id| (id, Disk::default())).collect(),
+            cluster: Cluster::unstarted(size),
             books: (1..=size).map(|id| (id, Books::default())).collect(),
             running: BTreeMap::new(),
         }
     }
 
     /// `size` hosts, with idle groups 1 to `groups`. Hosts 1 to 3 are their voters, and host 1 leads them.
-    pub(super) async fn with_groups(size: u64, groups: u64) -> Self {
+    pub async fn with_groups(size: u64, groups: u64) -> Self {
         Self::unstarted(size).and_groups(groups).await
     }
 
     /// As [`Hosts::with_groups`], on these parts.
-    pub(super) async fn and_groups(mut self, groups: u64) -> Self {
+    pub async fn and_groups(mut self, groups: u64) -> Self {
         self.start_all().await;
         let create = |number| self.host(1).create(group(number), members(3)).into_future();
         let created: Vec<_> = (1..=groups).map(create).map(tokio::spawn).collect();
@@ -68,63 +57,60 @@ impl Hosts {
         self
     }
 
-    pub(super) fn builder(&self, id: u64) -> HostBuilder {
-        let (store, books) = (self.disks[&id].open(), self.books[&id].clone());
-        Host::builder(id, store, self.network.transport(id), books)
-            .config(self.config.clone())
-            .limits(self.limits.clone())
+    pub fn builder(&self, id: u64) -> HostBuilder {
+        self.cluster.host_builder(id, self.books[&id].clone())
     }
 
-    pub(super) async fn start(&mut self, id: u64) {
+    pub async fn start(&mut self, id: u64) {
         let host = succeeds(self.builder(id).runtime(Handle::current()).start()).await;
         self.running.insert(id, host);
     }
 
-    pub(super) async fn start_all(&mut self) {
+    pub async fn start_all(&mut self) {
         for id in 1..=self.disks.len() as u64 {
             self.start(id).await;
         }
     }
 
-    pub(super) async fn shut_down(&mut self, id: u64) {
+    pub async fn shut_down(&mut self, id: u64) {
         succeeds(self.running.remove(&id).unwrap().shutdown()).await;
     }
 
     /// Cuts the power of a host, which sends nothing more. Heals the network afterwards.
-    pub(super) async fn crash(&mut self, id: u64) {
+    pub async fn crash(&mut self, id: u64) {
         let host = self.running.remove(&id).unwrap();
         self.network.isolate(id);
-        self.disks[&id].stores.crash();
+        self.disks[&id].crash();
         // The host stops at its next write.
         drop(soon(host.create(group(u64::MAX), members(id)).into_future()).await);
         drop(soon(host.shutdown()).await);
         self.network.heal();
     }
 
-    pub(super) fn host(&self, id: u64) -> &Host {
+    pub fn host(&self, id: u64) -> &Host {
         &self.running[&id]
     }
 
     #[track_caller]
-    pub(super) fn node(&self, id: u64, number: u64) -> Node {
+    pub fn node(&self, id: u64, number: u64) -> Node {
         self.host(id).node(group(number)).unwrap()
     }
 
-    pub(super) async fn status(&self, id: u64) -> HostStatus {
+    pub async fn status(&self, id: u64) -> HostStatus {
         self.host(id).status().await.unwrap()
     }
 
-    pub(super) async fn counts(&self, id: u64) -> GroupCounts {
+    pub async fn counts(&self, id: u64) -> GroupCounts {
         self.status(id).await.groups
     }
 
-    pub(super) async fn state(&self, id: u64, number: u64) -> Option<GroupState> {
+    pub async fn state(&self, id: u64, number: u64) -> Option<GroupState> {
         let summary = self.host(id).group(group(number)).await.unwrap();
         summary.map(|summary| summary.state)
     }
 
     /// The sum of a counter over the running hosts.
-    pub(super) async fn total(&self, counter: fn(HostCounters) -> u64) -> u64 {
+    pub async fn total(&self, counter: fn(HostCounters) -> u64) -> u64 {
         let mut total = 0;
         for id in self.running.keys() {
             total += counter(self.status(*id).await.counters);
@@ -132,13 +118,13 @@ impl Hosts {
         total
     }
 
-    pub(super) async fn change(&self, id: u64, number: u64, change: MembershipChange) {
+    pub async fn change(&self, id: u64, number: u64, change: MembershipChange) {
         succeeds(self.node(id, number).change_membership(change)).await;
     }
 
     /// Waits for a condition. A failure names the line of the caller, and describes the hosts.
     #[track_caller]
-    pub(super) fn until(&self, holds: impl AsyncFn() -> bool) -> impl Future<Output = ()> {
+    pub fn until(&self, holds: impl AsyncFn() -> bool) -> impl Future<Output = ()> {
         let caller = Location::caller();
         async move {
             let polled = patiently(async {
@@ -153,13 +139,13 @@ impl Hosts {
 
     /// Waits until no group has sent a message for longer than any election timeout.
     #[track_caller]
-    pub(super) fn become_idle(&self) -> impl Future<Output = ()> {
+    pub fn become_idle(&self) -> impl Future<Output = ()> {
         self.until(async || self.messages_during(3 * TIMEOUT).await == 0)
     }
 
     /// Waits until these hosts together lead this number of groups.
     #[track_caller]
-    pub(super) fn lead(&self, ids: RangeInclusive<u64>, count: usize) -> impl Future<Output = ()> {
+    pub fn lead(&self, ids: RangeInclusive<u64>, count: usize) -> impl Future<Output = ()> {
         self.until(async move || {
             let mut led = 0;
             for id in ids.clone() {
@@ -171,7 +157,7 @@ impl Hosts {
 
     /// Waits until a replica is in this state, or with `None` until there is none.
     #[track_caller]
-    pub(super) fn reaches(
+    pub fn reaches(
         &self,
         id: u64,
         number: u64,
@@ -183,25 +169,20 @@ impl Hosts {
 
     /// Waits until a replica's machine has exactly these lines.
     #[track_caller]
-    pub(super) fn holds(
-        &self,
-        id: u64,
-        number: u64,
-        numbers: Range<usize>,
-    ) -> impl Future<Output = ()> {
+    pub fn holds(&self, id: u64, number: u64, numbers: Range<usize>) -> impl Future<Output = ()> {
         let expected = Some(lines(numbers));
         self.until(async move || self.books[&id].lines(number) == expected)
     }
 
     /// The number of messages that the groups send in this time.
-    pub(super) async fn messages_during(&self, time: Duration) -> u64 {
+    pub async fn messages_during(&self, time: Duration) -> u64 {
         let before = self.total(|it| it.messages_sent).await;
         sleep(time).await;
         self.total(|it| it.messages_sent).await - before
     }
 
     /// Waits until exactly one running host leads the group, and returns it.
-    pub(super) async fn leader(&self, number: u64) -> u64 {
+    pub async fn leader(&self, number: u64) -> u64 {
         let leaders = async || {
             let mut leaders = Vec::new();
             for id in self.running.keys() {
@@ -215,7 +196,7 @@ impl Hosts {
     }
 
     /// Proposes lines at the leader of each of these groups.
-    pub(super) async fn write(&self, groups: RangeInclusive<u64>, numbers: Range<usize>) {
+    pub async fn write(&self, groups: RangeInclusive<u64>, numbers: Range<usize>) {
         for number in groups {
             let leader = self.leader(number).await;
             write(&self.node(leader, number), numbers.clone()).await;
@@ -223,7 +204,8 @@ impl Hosts {
     }
 
     async fn describe(&self) -> String {
-        let (mut text, mut query) = (String::new(), GroupQuery::default());
+        let mut text = String::new();
+        let mut query = GroupQuery::default();
         query.limit = 3;
         for (id, host) in &self.running {
             let status = host.status().await;
@@ -239,21 +221,18 @@ impl Hosts {
     }
 }
 
-/// A group's id.
-pub(super) fn group(number: u64) -> GroupId {
-    GroupId::new(number)
+impl Deref for Hosts {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.cluster
+    }
 }
 
-pub(super) fn add_voter(id: u64) -> MembershipChange {
-    MembershipChange::new().add_voter(id, format!("memory:{id}"))
-}
-
-pub(super) fn add_learner(id: u64) -> MembershipChange {
-    MembershipChange::new().add_learner(id, format!("memory:{id}"))
-}
-
-pub(super) fn remove(id: u64) -> MembershipChange {
-    MembershipChange::new().remove(id)
+impl DerefMut for Hosts {
+    fn deref_mut(&mut self) -> &mut Cluster {
+        &mut self.cluster
+    }
 }
 
 #[tokio::test(start_paused = true)]

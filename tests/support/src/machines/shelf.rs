@@ -16,23 +16,23 @@ use tempfile::TempDir;
 
 /// Counts its commands, and keeps each in a file of its own. Clones share everything.
 #[derive(Clone)]
-pub(super) struct Shelf {
-    pub(super) directory: StateDirectory,
+pub struct Shelf {
+    pub directory: StateDirectory,
     /// Whether the node is told of the directory.
     is_known: bool,
-    pub(super) calls: Arc<Calls>,
+    pub calls: Arc<Calls>,
     _root: Arc<TempDir>,
 }
 
 #[derive(Default)]
-pub(super) struct Calls {
+pub struct Calls {
     snapshots: AtomicU32,
     restores: AtomicU32,
-    pub(super) declines: AtomicBool,
+    pub declines: AtomicBool,
 }
 
 impl Shelf {
-    pub(super) fn new(is_known: bool) -> Self {
+    pub fn new(is_known: bool) -> Self {
         let root = TempDir::new().unwrap();
         Self {
             directory: StateDirectory::open(root.path(), |name| name != "records").unwrap(),
@@ -42,16 +42,16 @@ impl Shelf {
         }
     }
 
-    pub(super) fn machine(&self) -> Sessions<Durable<Self>> {
+    pub fn machine(&self) -> Sessions<Durable<Self>> {
         Durable::open(self.clone()).unwrap()
     }
 
-    pub(super) fn count(&self) -> u64 {
+    pub fn count(&self) -> u64 {
         let files = fs::read_dir(self.directory.current()).unwrap();
         files.count().saturating_sub(1) as u64
     }
 
-    pub(super) fn snapshots_and_restores(&self) -> (u32, u32) {
+    pub fn snapshots_and_restores(&self) -> (u32, u32) {
         let calls = &self.calls;
         (calls.snapshots.load(Relaxed), calls.restores.load(Relaxed))
     }

@@ -4,12 +4,13 @@ use std::fmt::Display;
 
 /// Asserts that the text of `value` has these words.
 #[track_caller]
-pub(crate) fn assert_says(value: impl Display, words: &str) {
+pub fn assert_says(value: impl Display, words: &str) {
     let text = value.to_string();
     assert!(text.contains(words), "{words:?} is not in: {text}");
 }
 
 /// Asserts that a value matches a pattern.
+#[macro_export]
 macro_rules! assert_matches {
     ($value:expr, $pattern:pat $(if $guard:expr)? $(,)?) => {{
         let value = &$value;
@@ -17,5 +18,3 @@ macro_rules! assert_matches {
         assert!(matches!(*value, $pattern $(if $guard)?), "{value:?} is not {pattern}");
     }};
 }
-
-pub(crate) use assert_matches;

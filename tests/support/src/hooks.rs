@@ -2,32 +2,33 @@
 
 use std::io;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
-use raft_core::entry::Entry;
+use raft_core::entry::{Entries, Entry, LogOutline};
 use raft_core::id::{ChainLink, LogId, LogIndex};
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::{
-    LogBounds, LogReader, LogStore, SnapshotRead, SnapshotSink, SnapshotStore, StableKey,
-    StableStore, StoreError, Stores,
+    FileSnapshotStore, LogBounds, LogReader, LogStore, SnapshotRead, SnapshotSink, SnapshotStore,
+    StableKey, StableStore, StoreError, Stores,
 };
 
 /// Blocks threads while it is closed.
 #[derive(Clone, Default)]
-pub(crate) struct Gate(Arc<(Mutex<bool>, Condvar)>);
+pub struct Gate(Arc<(Mutex<bool>, Condvar)>);
 
 impl Gate {
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         *self.0.0.lock().unwrap() = true;
     }
 
-    pub(crate) fn open(&self) {
+    pub fn open(&self) {
         *self.0.0.lock().unwrap() = false;
         self.0.1.notify_all();
     }
 
-    pub(crate) fn pass(&self) {
+    pub fn pass(&self) {
         let (is_closed, opened) = &*self.0;
         let guard = is_closed.lock().unwrap();
         drop(opened.wait_while(guard, |is_closed| *is_closed).unwrap());
@@ -36,16 +37,17 @@ impl Gate {
 
 /// A call that changes a log.
 #[derive(Clone, Copy)]
-pub(crate) enum LogWrite<'a> {
+pub enum LogWrite<'a> {
     Append(&'a [Entry]),
     Truncate,
     Purge,
+    /// Also the call that hands the writes to a host's commit.
     Sync,
 }
 
 /// Calls `hook` before each write to the log, which fails if the hook does. The hook may block, so a node gives
 /// this log a thread.
-pub(crate) fn before_log_write(
+pub fn before_log_write(
     stores: Stores,
     hook: impl Fn(LogWrite<'_>) -> Result<(), StoreError> + Send + 'static,
 ) -> Stores {
@@ -58,7 +60,7 @@ pub(crate) fn before_log_write(
 }
 
 /// Lets `hook` answer each read of the log, with the help of the real reader.
-pub(crate) fn on_log_read(
+pub fn on_log_read(
     stores: Stores,
     hook: impl Fn(&mut dyn LogReader, Range<LogIndex>, usize) -> ReadResult + Send + Sync + 'static,
 ) -> Stores {
@@ -71,7 +73,7 @@ pub(crate) fn on_log_read(
 }
 
 /// Lets `hook` begin each snapshot, with the help of the real store.
-pub(crate) fn on_snapshot_create(
+pub fn on_snapshot_create(
     stores: Stores,
     hook: impl Fn(&dyn SnapshotStore, &SnapshotHeader) -> CreateResult + Send + Sync + 'static,
 ) -> Stores {
@@ -79,20 +81,29 @@ pub(crate) fn on_snapshot_create(
 }
 
 /// Lets `hook` open each snapshot, with the help of the real store.
-pub(crate) fn on_snapshot_open(
+pub fn on_snapshot_open(
     stores: Stores,
     hook: impl Fn(&dyn SnapshotStore, LogId) -> OpenResult + Send + Sync + 'static,
 ) -> Stores {
     with_snapshots(stores, |snapshots| snapshots.open = Box::new(hook))
 }
 
+/// A hook that keeps the snapshots as files in `directory`, where a test can corrupt them.
+pub fn snapshots_in(directory: &Path) -> impl Fn(Stores) -> Stores + use<> {
+    let directory = directory.to_owned();
+    move |stores| Stores {
+        snapshots: Arc::new(FileSnapshotStore::open(&directory).unwrap()),
+        ..stores
+    }
+}
+
 /// Puts the snapshots on a disk with this many free bytes.
-pub(crate) fn with_free_bytes(stores: Stores, free: &Arc<AtomicU64>) -> Stores {
+pub fn with_free_bytes(stores: Stores, free: &Arc<AtomicU64>) -> Stores {
     with_snapshots(stores, |snapshots| snapshots.free = Some(Arc::clone(free)))
 }
 
 /// Stores that fail after this many writes to any of them.
-pub(crate) fn failing_after(mut stores: Stores, writes: &Arc<AtomicUsize>) -> Stores {
+pub fn failing_after(mut stores: Stores, writes: &Arc<AtomicUsize>) -> Stores {
     let (of_log, of_snapshots) = (Arc::clone(writes), Arc::clone(writes));
     stores.stable = Box::new(FailingStable(stores.stable, Arc::clone(writes)));
     let stores = before_log_write(stores, move |_| spend(&of_log));
@@ -103,7 +114,7 @@ pub(crate) fn failing_after(mut stores: Stores, writes: &Arc<AtomicUsize>) -> St
 }
 
 /// Subtracts one, unless the number is zero. Returns whether it has.
-pub(crate) fn count_down(left: &AtomicUsize) -> bool {
+pub fn count_down(left: &AtomicUsize) -> bool {
     let one_less = |left: usize| left.checked_sub(1);
     left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less)
         .is_ok()
@@ -144,6 +155,11 @@ impl LogStore for Log {
         self.log.append(entries)
     }
 
+    fn append_shared(&mut self, entries: &Entries) -> Result<(), StoreError> {
+        self.before(LogWrite::Append(entries))?;
+        self.log.append_shared(entries)
+    }
+
     fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
         self.before(LogWrite::Truncate)?;
         self.log.truncate_suffix(from)
@@ -157,6 +173,15 @@ impl LogStore for Log {
     fn sync(&mut self) -> Result<(), StoreError> {
         self.before(LogWrite::Sync)?;
         self.log.sync()
+    }
+
+    fn stage(&mut self) -> Result<(), StoreError> {
+        self.before(LogWrite::Sync)?;
+        self.log.stage()
+    }
+
+    fn outline(&mut self) -> Result<LogOutline, StoreError> {
+        self.log.outline()
     }
 
     fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
@@ -228,7 +253,10 @@ impl SnapshotStore for Snapshots {
     }
 
     fn free_bytes(&self) -> Result<Option<u64>, StoreError> {
-        Ok(self.free.as_ref().map(|free| free.load(Ordering::SeqCst)))
+        match &self.free {
+            Some(free) => Ok(Some(free.load(Ordering::SeqCst))),
+            None => self.snapshots.free_bytes(),
+        }
     }
 
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {

@@ -1,0 +1,9 @@
+//! The cluster fixture.
+
+mod builder;
+mod group;
+mod hosts;
+
+pub use builder::ReplicaBuilder;
+pub use group::{Cluster, Member};
+pub use hosts::*;

@@ -1,0 +1,53 @@
+//! A state machine for tests that need little state, or one of a given size.
+
+use std::io::Read;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+
+/// A machine whose state is its last command. A clone shares the state.
+#[derive(Clone, Default)]
+pub struct Last {
+    kind: &'static str,
+    state: Arc<Mutex<Vec<u8>>>,
+}
+
+impl Last {
+    /// A machine of this kind, with a state of this size.
+    pub fn of(kind: &'static str, bytes: usize) -> Self {
+        let mut state = Vec::from_iter(0..251).repeat(bytes.div_ceil(251));
+        state.truncate(bytes);
+        let state = Arc::new(Mutex::new(state));
+        Self { kind, state }
+    }
+
+    pub fn state(&self) -> Bytes {
+        self.state.lock().unwrap().clone().into()
+    }
+}
+
+impl StateMachine for Last {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        if let Some(last) = batch.last() {
+            *self.state.lock().unwrap() = last.command.to_vec();
+        }
+        Ok(vec![Bytes::new(); batch.len()])
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::of_bytes(self.state()))
+    }
+
+    fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
+        let mut state = Vec::new();
+        from.read_to_end(&mut state)?;
+        *self.state.lock().unwrap() = state;
+        Ok(())
+    }
+
+    fn backup_kind(&self) -> String {
+        self.kind.into()
+    }
+}

@@ -1,0 +1,15 @@
+//! State machines.
+
+mod altered;
+mod book;
+mod books;
+mod last;
+mod ledger;
+mod shelf;
+
+pub use altered::*;
+pub use book::*;
+pub use books::*;
+pub use last::*;
+pub use ledger::*;
+pub use shelf::*;
