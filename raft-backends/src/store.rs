@@ -251,6 +251,26 @@ impl StoreConfig {
         opened.map_err(|source| OpenError::of(directory, source))
     }
 
+    /// As [`Self::open_host_read_only`], but corruption is never an error: [`ReadOnlyHostStore::damage`] reports it, and
+    /// [`Remains::read_group`](raft_core::recover::Remains::read_group) reads what is left of a group.
+    ///
+    /// # Errors
+    /// [`OpenError`], also if the host is running.
+    pub fn salvage_host(&self) -> Result<ReadOnlyHostStore, OpenError> {
+        self.refuse_other_kind()?;
+        #[cfg(feature = "redb")]
+        if self.kind == StoreKind::Redb {
+            let opened = raft_store_redb::salvage_host(&self.directory, &self.redb);
+            return opened.map_err(|source| OpenError::of(&self.directory, source));
+        }
+        #[cfg(feature = "rocksdb")]
+        if self.kind == StoreKind::Rocksdb {
+            let opened = raft_store_rocksdb::salvage_host(&self.directory, &self.rocksdb);
+            return opened.map_err(|source| OpenError::of(&self.directory, source));
+        }
+        self.open_host_read_only()
+    }
+
     fn refuse_other_kind(&self) -> Result<(), OpenError> {
         match kind_in(&self.directory) {
             Some(found) if found != self.kind => Err(OpenError::OtherKind {

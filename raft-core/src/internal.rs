@@ -25,6 +25,7 @@ pub use crate::host::catalog::{Catalog, LOST_RECORD};
 pub use crate::host::fence::Fence;
 pub use crate::host::groups::{Driver, Groups, Parts, Settings};
 pub use crate::host::log::HostLog;
+pub use crate::host::recovered_record::recovered_record;
 pub use crate::host::work::{Chore, LogJob, Opening, Report};
 pub use crate::node::replica::Replica;
 pub use crate::node::replica::output::Output;
@@ -40,12 +41,17 @@ pub use crate::node::workers::completion::Completion;
 pub use crate::node::workers::jobs::{Delivery, Frozen, Job, Progress, Replaced};
 pub use crate::node::workers::log_writer::{LogWriter, Persisted};
 pub use crate::node::workers::snapshot_worker::SnapshotKeeper;
+pub use crate::recover::scan::read_what_is_left;
 pub use crate::sessions::reply::Reply;
 pub use crate::sessions::request::{Call, Once, Request, Sequence};
 pub use crate::store::error::unreadable_as_invalid;
 pub use crate::store::file_snapshot::{open_inner_snapshots, remove_snapshot};
 pub use crate::store::marks::{Found, MARK_BYTES, encode_mark, marks_head};
-pub use crate::store::rebuild::{former_incarnations, move_unsound_snapshots, name_for_damaged};
+pub use crate::store::read_only_host::with_salvage;
+pub use crate::store::rebuild::{
+    former_incarnations, move_unsound_snapshots, name_for_damaged, names_for_damaged,
+};
+pub use crate::store::salvage::{Salvage, note_unnamed_loss, unless_corrupt, unnamed_loss};
 pub use crate::store::support::directory::{lock_host_directory, share_host_directory};
 pub use crate::store::support::directory_format::{host_format_files, record_format};
 pub use crate::store::support::reserve::{LackOfSpace, WriteSize, is_reserve_in_use, with_reserve};

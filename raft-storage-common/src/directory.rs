@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use raft_core::internal::{
     WriteSize, host_format_files, record_format, share_host_directory, with_reserve,
 };
+use raft_core::recover::Remains;
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     DirectoryLock, DirectoryPerGroup, FileSnapshotStore, Rebuild, SnapshotStore, StoreError,
@@ -190,7 +191,9 @@ pub fn is_of_host(directory: &Path) -> Result<bool, StoreError> {
 /// As [`DirectoryLock::share`], and [`StoreError::Misuse`] if it is not the directory of a host.
 pub fn share_with_readers(directory: &Path) -> Result<DirectoryLock, StoreError> {
     let lock = share_host_directory(directory)?;
-    match is_of_host(directory)? {
+    // The first release with hosts has set stores aside without their format file.
+    let is_kept_by_host = Remains::is_set_aside(directory) && is_of_host(&directory.join(".."))?;
+    match is_kept_by_host || is_of_host(directory)? {
         true => Ok(lock),
         false => Err(StoreError::Misuse {
             place: directory.display().to_string(),

@@ -12,6 +12,7 @@ mod directory;
 mod engine;
 mod functions;
 mod host;
+mod loss;
 mod open;
 
 pub use database::{ALL_RECORDS, Commit, KeyedDatabase, LONE_KEY, Layout, Records};
@@ -22,4 +23,6 @@ pub use directory::{
 pub use engine::{Engine, StableUpdate, by_key, stores, upgrade};
 pub use host::HostDatabase;
 pub use host::read_only::read_only_host;
+pub use host::salvage::{FoundEntry, SalvagedDatabase};
+pub use loss::{Loss, affected_group, copy_watermark};
 pub use open::DatabaseFormat;

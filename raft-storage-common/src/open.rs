@@ -3,14 +3,18 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use raft_core::internal::{WriteSize, lock_host_directory, with_reserve};
-use raft_core::store::{DirectoryLock, FileSnapshotStore, StoreError, Stores, create_directory};
+use raft_core::internal::{WriteSize, lock_host_directory, unless_corrupt, with_reserve};
+use raft_core::store::{
+    DirectoryLock, FileSnapshotStore, ReadOnlyHostStore, StoreError, Stores, create_directory,
+};
 
 use crate::database::{KeyedDatabase, Layout, Records};
 use crate::directory::{
     Format, Paths, exists, is_of_host, prepare_locked, reject_directory_per_group,
+    share_with_readers,
 };
 use crate::engine::stores;
+use crate::host::salvage::{CorruptHost, SalvagedDatabase};
 use crate::host::{HostDatabase, rebuild};
 
 /// A [`Format`] whose directory holds one [`KeyedDatabase`]. A store implements the first two functions.
@@ -29,11 +33,27 @@ pub trait DatabaseFormat: Format {
         layout: Layout,
     ) -> Result<Self::Database, StoreError>;
 
-    /// Reads the records that are still readable in a corrupt database, without changing it.
+    /// Reads what is still readable in the corrupt database of a host, without changing it.
     ///
     /// # Errors
-    /// [`StoreError`] if they are unreadable.
-    fn salvage_records(&self, paths: &Paths) -> Result<Records, StoreError>;
+    /// [`StoreError::Damaged`] if nothing is readable, [`StoreError::Io`].
+    fn salvage_database(&self, paths: &Paths) -> Result<SalvagedDatabase, StoreError>;
+
+    /// Opens the directory of a host for reading, after its ordinary opening has failed with `error`.
+    ///
+    /// # Errors
+    /// `error`, unless it is corruption; [`StoreError::InUse`], [`StoreError::Io`].
+    fn salvage_host(
+        &self,
+        directory: &Path,
+        error: StoreError,
+    ) -> Result<ReadOnlyHostStore, StoreError> {
+        if !error.is_damage() {
+            return Err(error);
+        }
+        let lock = share_with_readers(directory)?;
+        Ok(read_corrupt(self, directory)?.into_read_only(error, lock))
+    }
 
     /// Opens the stores of a lone node, and creates them if the directory is new. On a full disk it uses the directory's
     /// reserved space.
@@ -86,21 +106,25 @@ pub trait DatabaseFormat: Format {
             Err(error) if error.is_damage() && is_of_host(directory)? => error.to_string(),
             opened => return opened,
         };
-        let (lock, paths) = (
-            lock_host_directory(directory)?,
-            Paths::new::<Self>(directory),
-        );
-        let salvaged = match exists(&paths.main)?.then(|| self.salvage_records(&paths)) {
-            Some(Err(error)) if !error.is_damage() => return Err(error),
-            Some(Ok(records)) => records,
-            Some(Err(_)) | None => Records::new(),
-        };
+        let lock = lock_host_directory(directory)?;
         let create = |new: &Path| self.open_host(new);
-        rebuild::begin(directory, (&paths.place(), &salvaged), &reason, create)?;
-        tracing::warn!(%reason, "rebuilding a corrupt store: each group gets its data from its other members");
+        rebuild::begin(directory, &read_corrupt(self, directory)?, &reason, create)?;
         drop(lock);
         open()
     }
+}
+
+fn read_corrupt<F: DatabaseFormat>(
+    format: &F,
+    directory: &Path,
+) -> Result<CorruptHost, StoreError> {
+    let paths = Paths::new::<F>(directory);
+    let salvaged = match exists(&paths.main)? {
+        true => unless_corrupt(format.salvage_database(&paths))?,
+        false => None,
+    };
+    let nothing = || SalvagedDatabase::new(Records::new());
+    CorruptHost::new(&paths, salvaged.unwrap_or_else(nothing))
 }
 
 fn open_lone<F: DatabaseFormat>(

@@ -50,8 +50,9 @@
 //! | `snapshots/<key mod 256>/<key>/` | a group's snapshots, from its first one on. Those of key 0 are in `snapshots/` |
 //! | `rebuilding/` | exists while [`open_host_or_rebuild`] replaces the files |
 //!
-//! Corruption is detected as for a lone node. If it is found while the database opens, it concerns all groups. If it is
-//! found later, it stops the replica that reads it.
+//! Corruption is detected as for a lone node. If it is found while the database opens, [`open_host_or_rebuild`] keeps
+//! each group whose entries are intact, and whose records are in pages that match their checksums. If it is
+//! found later, it stops the replica that reads it. After a crash the database is verified twice, first without writing.
 //!
 //! # After a crash
 //!
@@ -113,6 +114,8 @@ mod deprecated;
 mod error;
 mod open;
 mod overlay;
+mod pages;
+mod salvage;
 mod tables;
 mod verified;
 
@@ -123,5 +126,5 @@ pub use config::RedbConfig;
 pub use deprecated::*;
 pub use open::{
     compact, open, open_host, open_host_or_rebuild, open_host_read_only, open_or_rebuild,
-    open_read_only, open_with, rebuild,
+    open_read_only, open_with, rebuild, salvage_host,
 };

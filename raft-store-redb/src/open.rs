@@ -13,16 +13,18 @@ use raft_core::store::{
     StoreError, Stores, WatermarkRecord,
 };
 use raft_storage_common::{
-    ALL_RECORDS, DatabaseFormat, Format, LONE_KEY, Layout, Paths, Records, by_key, read_only_host,
+    DatabaseFormat, Format, LONE_KEY, Layout, Paths, SalvagedDatabase, by_key, read_only_host,
     share_with_readers,
 };
+use redb::ReadableDatabase;
 use redb::backends::FileBackend;
-use redb::{ReadTransaction, ReadableDatabase};
 
 use crate::config::RedbConfig;
 use crate::database::{self, Database};
 use crate::error::{Failure, guarded};
 use crate::overlay::Overlay;
+use crate::pages::Pages;
+use crate::salvage::salvage;
 use crate::tables;
 
 /// Opens the stores in `directory` with default settings; creates them if it is new.
@@ -67,9 +69,10 @@ pub fn open_host(
 
 /// As [`open_host`], and rebuilds a corrupt database instead of failing.
 ///
-/// The database and all snapshots move to `damaged-N` in the directory. **Every** group gets an empty log and a new
-/// incarnation, and is repaired from its other members; without them it stays unavailable. A group whose record is unreadable
-/// is missing until its leader creates the replica again. After a crash, the next opening completes the rebuild.
+/// Intact groups keep all their data. Each group that may have lost a vote or an entry gets an empty log and a new
+/// incarnation, and is repaired from its other members; without them it stays unavailable. The corrupt files move to
+/// `damaged-N` in the directory. The rebuild needs disk space for a copy of the intact logs, and memory for the largest of
+/// them. After a crash, the next opening completes it.
 ///
 /// Corruption that a replica finds later, such as in its snapshot, costs only that replica: the host
 /// [replaces](HostStore::may_repair) it.
@@ -135,6 +138,21 @@ pub fn open_host_read_only(
     read_only_host(database, &paths.snapshots, ())
 }
 
+/// As [`open_host_read_only`], but a corrupt database is not an error: [`ReadOnlyHostStore::damage`] reports it. The groups that
+/// [`open_host_or_rebuild`] would keep can be opened, and [`Remains::read_group`](raft_core::recover::Remains::read_group)
+/// reads what is left of the others.
+///
+/// # Errors
+/// As [`open_host_read_only`], except [`StoreError::Damaged`].
+pub fn salvage_host(
+    directory: impl AsRef<Path>,
+    config: &RedbConfig,
+) -> Result<ReadOnlyHostStore, StoreError> {
+    let directory = directory.as_ref();
+    open_host_read_only(directory, config)
+        .or_else(|error| Redb(config).salvage_host(directory, error))
+}
+
 raft_storage_common::rebuild_functions!(RedbConfig, Redb);
 
 /// Shrinks the database of a lone node or a host in `directory`, which must not be open. redb uses the space of purged entries
@@ -157,6 +175,13 @@ impl DatabaseFormat for Redb<'_> {
         lock: DirectoryLock,
         layout: Layout,
     ) -> Result<Database, StoreError> {
+        if layout == Layout::Host && !Pages::open(&paths.main)?.was_closed() {
+            // redb would take a corrupt last commit for a torn one, and overwrite it. That would cost every group.
+            let (_, commits, bounds) =
+                database::open_checked(&paths.place(), overlay(paths)?, self.0, layout)?;
+            let last = bounds.last;
+            paths.check_watermark(WatermarkRecord { commits, last })?;
+        }
         let backend = file_backend(&paths.main, File::options().read(true).write(true))?;
         let watermark = |commits, lock: &DirectoryLock| paths.open_watermark(commits, lock);
         let database = Database::open(paths.place(), backend, self.0, layout, lock, watermark)?;
@@ -164,10 +189,8 @@ impl DatabaseFormat for Redb<'_> {
         Ok(database)
     }
 
-    fn salvage_records(&self, paths: &Paths) -> Result<Records, StoreError> {
-        self.look_at(paths, |transaction, _| {
-            tables::records_in(transaction, ALL_RECORDS)
-        })
+    fn salvage_database(&self, paths: &Paths) -> Result<SalvagedDatabase, StoreError> {
+        salvage(&paths.main)
     }
 }
 
@@ -184,21 +207,11 @@ impl Format for Redb<'_> {
 
     /// Reads only the pages on the path to the stable records.
     fn salvage(&self, paths: &Paths) -> Result<StableRecords, StoreError> {
-        self.look_at(paths, tables::stable_records)
-    }
-}
-
-impl Redb<'_> {
-    /// Reads from a corrupt database, without verifying or changing it.
-    fn look_at<T>(
-        &self,
-        paths: &Paths,
-        read: impl FnOnce(&ReadTransaction, &str) -> Result<T, Failure>,
-    ) -> Result<T, StoreError> {
-        let (place, overlay) = (paths.place(), overlay(paths)?);
+        let place = paths.place();
+        let overlay = overlay(paths)?;
         guarded(&place, "read", || {
             let database = database::builder(self.0).create_with_backend(overlay)?;
-            read(&database.begin_read()?, &place)
+            tables::stable_records(&database.begin_read()?, &place)
         })
     }
 }

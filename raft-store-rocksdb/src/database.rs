@@ -16,8 +16,8 @@ use raft_core::store::{
 };
 use raft_storage_common::{Commit, KeyedDatabase, LONE_KEY, Layout, Records};
 use rocksdb::{
-    BottommostLevelCompaction, ColumnFamilyDescriptor, CompactOptions, DB, DBRecoveryMode,
-    FlushOptions, Options, properties,
+    BottommostLevelCompaction, ColumnFamilyDescriptor, CompactOptions, DB, FlushOptions, Options,
+    properties,
 };
 
 use crate::config::RocksdbConfig;
@@ -261,25 +261,11 @@ impl fmt::Debug for Database {
     }
 }
 
-/// Reads from a damaged database. `path` must be a copy of it. Broken records in the
-/// write-ahead log are left out, and later ones are not: the newest intact record counts.
-pub(crate) fn look_at<T>(
+pub(crate) fn open_families(
     path: &Path,
+    options: &Options,
     config: &RocksdbConfig,
-    read: impl FnOnce(&ReadTransaction<'_>, &str) -> Result<T, Failure>,
-) -> Result<T, StoreError> {
-    let place = path.display().to_string();
-    guarded(&place, "read", || {
-        verified::leave_whole_records(path)?;
-        let mut options = config.options();
-        options.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
-        options.set_track_and_verify_wals_in_manifest(false);
-        let rocks = open_families(path, &options, config)?;
-        read(&ReadTransaction::new(&rocks, &place)?, &place)
-    })
-}
-
-fn open_families(path: &Path, options: &Options, config: &RocksdbConfig) -> Result<DB, Failure> {
+) -> Result<DB, Failure> {
     let cache = config.cache();
     let families = ["default", ENTRIES, RECORDS]
         .map(|name| ColumnFamilyDescriptor::new(name, config.family_options(&cache)));

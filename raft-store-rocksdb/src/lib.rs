@@ -155,6 +155,7 @@ mod database;
 mod deprecated;
 mod error;
 mod open;
+mod salvage;
 mod transaction;
 mod verified;
 
@@ -168,5 +169,5 @@ pub use config::RocksdbConfig;
 pub use deprecated::*;
 pub use open::{
     compact, open, open_host, open_host_or_rebuild, open_host_read_only, open_or_rebuild,
-    open_read_only, open_with, rebuild,
+    open_read_only, open_with, rebuild, salvage_host,
 };

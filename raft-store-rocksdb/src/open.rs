@@ -10,14 +10,15 @@ use raft_core::store::{
     Stores,
 };
 use raft_storage_common::{
-    ALL_RECORDS, DatabaseFormat, Format, Layout, Paths, Records, WATERMARK, exists, read_only_host,
+    DatabaseFormat, Format, Layout, Paths, SalvagedDatabase, WATERMARK, exists, read_only_host,
     share_with_readers, stores,
 };
 use tempfile::TempDir;
 
 use crate::config::RocksdbConfig;
 use crate::database::{self, Database};
-use crate::transaction::{records_in, stable_records};
+use crate::salvage::CorruptCopy;
+use crate::transaction::stable_records;
 use crate::verified::{TORN, remove_directory};
 
 /// Opens the stores in `directory` with default settings; creates them if it is new.
@@ -66,8 +67,8 @@ pub fn open_host(
 /// As [`open_host`], and rebuilds a corrupt database instead of failing.
 ///
 /// The database and all snapshots move to `damaged-N` in the directory. **Every** group gets an empty log and a new
-/// incarnation, and is repaired from its other members; without them it stays unavailable. A group whose record is unreadable
-/// is missing until its leader creates the replica again. After a crash, the next opening completes the rebuild.
+/// incarnation, and is repaired from its other members; without them it stays unavailable. RocksDB does not tell which groups a
+/// corrupt commit has changed. After a crash, the next opening completes the rebuild.
 ///
 /// Corruption that a replica finds later, such as in its snapshot, costs only that replica: the host
 /// [replaces](HostStore::may_repair) it.
@@ -126,6 +127,21 @@ pub fn open_host_read_only(
     host.map_err(|error| named(error, &copy, directory))
 }
 
+/// As [`open_host_read_only`], but a corrupt database is not an error: [`ReadOnlyHostStore::damage`] reports it. The groups that
+/// [`open_host_or_rebuild`] would keep can be opened, and [`Remains::read_group`](raft_core::recover::Remains::read_group)
+/// reads what is left of the others.
+///
+/// # Errors
+/// As [`open_host_read_only`], except [`StoreError::Damaged`].
+pub fn salvage_host(
+    directory: impl AsRef<Path>,
+    config: &RocksdbConfig,
+) -> Result<ReadOnlyHostStore, StoreError> {
+    let directory = directory.as_ref();
+    open_host_read_only(directory, config)
+        .or_else(|error| Rocksdb(config).salvage_host(directory, error))
+}
+
 raft_storage_common::rebuild_functions!(RocksdbConfig, Rocksdb);
 
 /// Shrinks the database of a lone node or a host in `directory`, which must not be open. Purged entries leave marks and parts of
@@ -166,11 +182,9 @@ impl DatabaseFormat for Rocksdb<'_> {
         Database::open(&paths.main, self.0, layout, lock, watermark)
     }
 
-    fn salvage_records(&self, paths: &Paths) -> Result<Records, StoreError> {
-        let (_aside, copied) = copy(paths)?;
-        database::look_at(&copied.main, self.0, |transaction, _| {
-            records_in(transaction, ALL_RECORDS)
-        })
+    fn salvage_database(&self, paths: &Paths) -> Result<SalvagedDatabase, StoreError> {
+        let (directory, copied) = copy(paths)?;
+        CorruptCopy::open(directory, &copied.main, self.0)?.salvage()
     }
 }
 
@@ -185,8 +199,8 @@ impl Format for Rocksdb<'_> {
     }
 
     fn salvage(&self, paths: &Paths) -> Result<StableRecords, StoreError> {
-        let (_aside, copied) = copy(paths)?;
-        database::look_at(&copied.main, self.0, stable_records)
+        let (directory, copied) = copy(paths)?;
+        CorruptCopy::open(directory, &copied.main, self.0)?.read(stable_records)
     }
 }
 

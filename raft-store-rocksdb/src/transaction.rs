@@ -273,7 +273,7 @@ pub(crate) fn read_range(
 }
 
 /// Reads and verifies an entry that must exist.
-fn read_entry(
+pub(crate) fn read_entry(
     transaction: &ReadTransaction<'_>,
     place: &str,
     key: GroupId,

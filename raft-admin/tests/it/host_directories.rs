@@ -2,7 +2,7 @@
 
 #![cfg(all(feature = "redb", feature = "wal"))]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 
@@ -91,16 +91,58 @@ impl Place {
 
     /// Flips a bit in every copy of `text` in the files with this ending.
     fn flip(&self, ending: &str, text: &str) {
-        let files = self.files().into_iter();
+        self.flip_in("", ending, text);
+    }
+
+    /// As [`Place::flip`], within one directory.
+    fn flip_in(&self, directory: &str, ending: &str, text: &str) {
+        let files = read_files(&self.path(directory)).unwrap().into_iter();
         for (name, mut bytes) in files.filter(|(name, _)| name.ends_with(ending)) {
             while let Some(at) = bytes
                 .windows(text.len())
                 .position(|it| it == text.as_bytes())
             {
                 bytes[at] ^= 1;
-                fs::write(self.path(&name), &bytes).unwrap();
+                fs::write(self.path(directory).join(&name), &bytes).unwrap();
             }
         }
+    }
+
+    /// Corrupts every copy of `text` in the database of a host.
+    fn corrupt_text(&self, id: u64, text: &str) {
+        drop(fs::remove_dir_all(self.path(id).join("reserve")));
+        self.flip_in(&id.to_string(), "", text);
+    }
+
+    fn rebuild(&self, id: u64) {
+        drop(self.store(id).open_or_rebuild_host().unwrap());
+    }
+
+    /// The number of different commands of [`Place::with_commands`] in the log of group 7 on a host.
+    fn commands(&self, id: u64) -> usize {
+        let host = self.store(id).open_host_read_only().unwrap();
+        let mut stores = host.open(GroupId::new(7)).unwrap();
+        let entries = stores.read(stores.bounds().range(), usize::MAX).unwrap();
+        let commands = entries.iter().map(|it| it.payload().bytes());
+        BTreeSet::from_iter(commands.filter(|it| it.starts_with(b"<7/"))).len()
+    }
+
+    /// Stopped hosts whose groups 7 and 8 have the commands `<7/1>` to `<8/4>`.
+    async fn with_commands(kind: StoreKind, ids: &[u64]) -> Self {
+        let place = Self::new(kind);
+        let hosts = place.start(ids).await;
+        for group in [7, 8] {
+            create(&hosts[0], group, ids.len() as u64).await;
+            write(&hosts[0], group, "first".into()).await;
+            // They are proposed together, so that they share a frame.
+            let propose = |number| write(&hosts[0], group, format!("<{group}/{number}>"));
+            join_all((1..=4).map(propose)).await;
+            for host in &hosts[1..] {
+                write(host, group, "last".into()).await;
+            }
+        }
+        stop(hosts).await;
+        place
     }
 
     /// The groups that `inspect` calls corrupt.
@@ -228,7 +270,9 @@ async fn a_tool_that_cannot_use_a_host_changes_nothing_and_names_the_alternative
         ("inspect 3", "for each group"),
         ("recover 3 --yes", "for each group"),
         ("recover 1 --yes", "with --group"),
-        ("recover 1 --group 7 --from 2 --yes", "cannot be joined"),
+        ("recover 1 --group 7 --from 3 --yes", "for each group"),
+        ("recover 1 --group 7 --label other --yes", "has the label"),
+        ("recover 1 --group 5 --yes", "no replica of group 5"),
         ("recover 1 --group 7 --new-disks 2 --yes", "add the others"),
         (
             "recover 1 --group 7 --membership new.json --yes",
@@ -237,7 +281,6 @@ async fn a_tool_that_cannot_use_a_host_changes_nothing_and_names_the_alternative
         ("recover 1 --group 7 --yes", "not lost"),
         ("recover 1 --group 9 --yes", "tombstone"),
         ("recover 2 --group 7 --yes", "leave --group out"),
-        ("recover 2 --from 1 --yes", "--from cannot read"),
     ] {
         place.run(command, 1, words);
     }
@@ -353,4 +396,137 @@ async fn two_survivors_recover_one_group_in_a_wal() {
 #[tokio::test]
 async fn two_survivors_recover_one_group_in_redb() {
     two_survivors_recover_one_group(StoreKind::Redb).await;
+}
+
+/// Each host has a different corrupt entry. Those in `rebuilt` have set their stores aside.
+async fn entries_that_are_intact_on_any_host_are_recovered(kind: StoreKind, rebuilt: &[u64]) {
+    let place = Place::with_commands(kind, &[1, 2, 3]).await;
+    for id in 1..=3 {
+        place.corrupt_text(id, &format!("<7/{id}>"));
+    }
+    rebuilt.iter().for_each(|id| place.rebuild(*id));
+    let members = r#"[{"id": 1, "address": "a:1"}, {"id": 2, "address": "b:1"}, {"id": 3, "address": "c:1"}]"#;
+    fs::write(place.path("members.json"), members).unwrap();
+    let recover = "recover 1 --group 7 --from 2 --from 3 --membership members.json";
+    let before = place.files();
+    place.run("recover 1 --group 7 --yes", 1, "is intact in none of these");
+    place.run(recover, 0, "nothing that these directories know of");
+    assert!(place.files() == before);
+    let epoch = &place.json(&format!("{recover} --yes --json"))["epoch"];
+    for id in [2, 3] {
+        place.run(
+            &format!("recover {id} --follow recovery-group-7-{epoch}.json --yes"),
+            0,
+            "done",
+        );
+    }
+    let hosts = place.start(&[1, 2, 3]).await;
+    write(&hosts[2], 7, "after".into()).await;
+    if kind != StoreKind::Rocksdb {
+        write(&hosts[2], 8, "undisturbed".into()).await;
+    }
+    stop(hosts).await;
+    assert_eq!(place.commands(3), 4);
+}
+
+#[tokio::test]
+async fn entries_that_are_intact_in_any_wal_are_recovered() {
+    entries_that_are_intact_on_any_host_are_recovered(StoreKind::Wal, &[1, 2]).await;
+}
+
+#[tokio::test]
+async fn entries_that_are_intact_in_any_redb_are_recovered() {
+    entries_that_are_intact_on_any_host_are_recovered(StoreKind::Redb, &[2]).await;
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+async fn entries_that_are_intact_in_any_rocksdb_are_recovered() {
+    entries_that_are_intact_on_any_host_are_recovered(StoreKind::Rocksdb, &[1, 2]).await;
+}
+
+#[tokio::test]
+async fn a_corrupt_last_entry_is_inspected_where_it_was_set_aside_and_given_up_only_on_request() {
+    for kind in [StoreKind::Wal, StoreKind::Redb] {
+        let place = Place::with_commands(kind, &[1]).await;
+        place.corrupt_text(1, "<7/4>");
+        place.rebuild(1);
+        place.run("inspect 1", 0, "LOST DATA");
+        place.run("inspect 1/damaged-1", 1, "2 (2 with a replica, 1 corrupt)");
+        place.run("inspect 1/damaged-1 --group 7", 1, "no intact copy");
+        // The first release with hosts has set stores aside without this file.
+        fs::remove_file(place.path("1/damaged-1/raft-format-3")).unwrap();
+        place.run("inspect 1/damaged-1", 1, "2 (2 with a replica, 1 corrupt)");
+        place.run("recover 1 --group 7 --yes", 1, "--accept-loss");
+        place.run("recover 1 --group 7 --accept-loss --yes", 0, "done");
+        assert_eq!(place.commands(1), 3, "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn a_lost_label_comes_from_a_different_host_or_from_the_operator() {
+    for flags in ["--from 2", "--label orders"] {
+        let place = Place::with_commands(StoreKind::Wal, &[1, 2]).await;
+        place.corrupt_text(1, "shard\u{a0}7");
+        place.run("recover 1 --group 7 --yes", 1, "--label");
+        place.run(&format!("recover 1 --group 7 {flags} --yes"), 0, "done");
+        let label = flags.strip_prefix("--label ").unwrap_or("shard\u{a0}7");
+        assert_eq!(place.json("inspect 1 --group 7 --json")["label"], label);
+        let hosts = place.start(&[1]).await;
+        write(&hosts[0], 7, "after".into()).await;
+        stop(hosts).await;
+        assert_eq!(place.commands(1), 4);
+    }
+}
+
+#[tokio::test]
+async fn a_replica_without_its_snapshot_is_replaced_by_the_joined_log_in_an_intact_store() {
+    let place = Place::with_commands(StoreKind::Wal, &[1, 2]).await;
+    let mut host = place.store(1).open_host().unwrap();
+    let mut stores = host.open(GroupId::new(7)).unwrap();
+    let range = stores.log.bounds().unwrap().range();
+    let first = stores.log.reader().unwrap().read(range, 1).unwrap();
+    stores.log.purge_prefix(first[0].link()).unwrap();
+    stores.log.sync().unwrap();
+    drop((stores, host));
+    place.run("recover 1 --group 7 --from 2 --yes", 0, "done");
+    assert_eq!(place.commands(1), 4);
+    place.run("inspect 1 --verify", 0, "every checksum matches");
+    place.run("inspect 1/damaged-group-7-1", 0, "of group 7");
+}
+
+#[tokio::test]
+async fn the_only_voter_is_recovered_with_its_snapshots_after_its_watermark_was_lost() {
+    for kind in [StoreKind::Wal, StoreKind::Redb] {
+        let place = Place::with_one_host(kind).await;
+        fs::remove_file(place.path("1/floor")).unwrap();
+        for group in [7, 8] {
+            place.run(
+                &format!("recover 1 --group {group} --yes"),
+                0,
+                "through entry",
+            );
+        }
+        let hosts = place.start(&[1]).await;
+        for group in [7, 8] {
+            write(&hosts[0], group, "after".into()).await;
+        }
+        stop(hosts).await;
+    }
+}
+
+#[tokio::test]
+async fn a_destroyed_group_in_an_earlier_rebuild_is_not_joined_with_its_namesake() {
+    let place = Place::with_commands(StoreKind::Wal, &[1]).await;
+    place.corrupt_text(1, "<8/1>");
+    place.rebuild(1);
+    fs::rename(place.path(1), place.path("earlier")).unwrap();
+    let hosts = place.start(&[1]).await;
+    create(&hosts[0], 7, 1).await;
+    write(&hosts[0], 7, "<7/new>".into()).await;
+    stop(hosts).await;
+    fs::rename(place.path("earlier/damaged-1"), place.path("1/damaged-1")).unwrap();
+    fs::remove_file(place.path("1/floor")).unwrap();
+    place.run("recover 1 --group 7 --yes", 0, "done");
+    assert_eq!(place.commands(1), 1);
 }

@@ -79,6 +79,7 @@ pub(crate) mod link;
 pub(crate) mod log;
 pub(crate) mod lone;
 mod machines;
+pub(crate) mod recovered_record;
 mod shell;
 mod status;
 mod stored;

@@ -10,6 +10,8 @@ use super::chain::{Candidates, Chain, name};
 use super::error::RecoverError;
 use super::remains::{Remains, view};
 use super::scan::place;
+use super::snapshots::Snapshots;
+use super::strays::fill_gaps;
 use super::survey::verify;
 use crate::checkpoint::stub::Stub;
 use crate::entry::Entry;
@@ -19,8 +21,7 @@ use crate::snapshot::SnapshotMeta;
 use crate::store::rng::entropy;
 use crate::store::walk::for_each_entry;
 use crate::store::{
-    MigrationMarker, ReadOnlySnapshots, ReadOnlyStores, SnapshotStore, StableRecord, StoreError,
-    Stores,
+    MigrationMarker, ReadOnlyStores, SnapshotStore, StableRecord, StoreError, Stores,
 };
 
 /// The newest intact snapshot of several directories, and the entries after it that are intact in any of them. The log ends
@@ -32,11 +33,11 @@ pub struct JoinedLog {
     /// The greatest term that was found.
     term: Term,
     /// The snapshot, and its directory.
-    snapshot: Option<(SnapshotMeta, PathBuf)>,
+    snapshot: Option<(SnapshotMeta, Snapshots)>,
     /// Whether the snapshot is a placeholder, so that the node's state machine has the only state.
     is_placeholder: bool,
-    /// The directory of that node's snapshots.
-    own_snapshots: PathBuf,
+    /// That node's snapshots.
+    own_snapshots: Snapshots,
     needs_rebuild: bool,
     chain: Chain,
     missing: Vec<Range<LogIndex>>,
@@ -65,9 +66,13 @@ impl JoinedLog {
         let (Some(owner), Some(first)) = (owner, own.first()) else {
             return Err(RecoverError::NoIdentity);
         };
-        let (own_snapshots, is_corrupt) = (first.snapshots(), first.is_corrupt);
+        let own_snapshots = first.snapshots.clone();
+        let is_corrupt = first.is_corrupt;
         let (directory, own_purged) = (place(&first.directory), first.records.bounds.purged);
-        let owned: Vec<PathBuf> = own.iter().map(Remains::snapshots).collect();
+        let owned: Vec<PathBuf> = own
+            .iter()
+            .map(|it| it.snapshots.directory.clone())
+            .collect();
         let mut all: Vec<Remains> = own.into_iter().chain(others).collect();
         let identity = latest_epoch(owner, &all)?;
         let is_current = |remains: &Remains| {
@@ -86,12 +91,14 @@ impl JoinedLog {
         let base = snapshot.as_ref().map(|(meta, _)| meta.header.last);
         let base = base.unwrap_or(ChainLink::ORIGIN);
         let (mut candidates, mut term) = (Candidates::default(), Term::ZERO);
+        let with_strays: Vec<PathBuf> = all.iter().filter_map(Remains::with_strays).collect();
         for remains in all {
             ends.push(remains.records.bounds.last);
             term = term.max(remains.records.hard_state.unwrap_or_default().term);
             add_entries(&mut candidates, remains)?;
         }
         let mut chain = candidates.chain(directory, base, ends);
+        fill_gaps(&mut chain, &with_strays)?;
         Ok(Self {
             identity,
             term: term.max(chain.bounds.last.id.term),
@@ -136,6 +143,36 @@ impl JoinedLog {
         Ok(view(self.chain.clone(), identity, hard_state, snapshots)?)
     }
 
+    /// Closes the store of the host that gets the log, so that it can be opened for [`JoinedLog::write_to`]. Call
+    /// [`JoinedLog::preview`] and [`JoinedLog::copy_to`] before, because they may read its snapshots. A lone node's store
+    /// is never kept open.
+    pub fn close_own_store(&mut self) {
+        self.own_snapshots = Snapshots::of_files(self.own_snapshots.directory.clone());
+        if let Some((_, from)) = &mut self.snapshot
+            && from.directory == self.own_snapshots.directory
+        {
+            *from = self.own_snapshots.clone();
+        }
+    }
+
+    /// Writes the node's identity, the snapshot and the log to empty stores, durably. That keeps them while a hosted
+    /// replica that [needs a rebuild](Self::needs_rebuild) is erased. Never start a node on the copy: it lacks the vote.
+    ///
+    /// # Errors
+    /// [`RecoverError::NotEmpty`], [`RecoverError::NoBeginning`], [`RecoverError::Store`].
+    pub fn copy_to(&self, stores: &mut Stores) -> Result<(), RecoverError> {
+        self.check_beginning()?;
+        if stores.has_state()? {
+            return Err(RecoverError::NotEmpty(self.identity.node));
+        }
+        self.identity.save(stores.stable.as_mut())?;
+        self.hard_state().save(stores.stable.as_mut())?;
+        if let Some((meta, from)) = &self.snapshot {
+            copy_snapshot(meta, from, stores.snapshots.as_ref())?;
+        }
+        Ok(self.write_entries(stores)?)
+    }
+
     /// Gives the snapshot and the log to the node's stores, durably. Entries there that contradict the log are removed, as
     /// a leader would remove them. The group is recovered by a [`plan`](super::plan) that is made afterwards. After a
     /// crash, join and write again.
@@ -162,7 +199,11 @@ impl JoinedLog {
         if HardState::load(stable)?.is_none_or(|own| own.term < self.term) {
             self.hard_state().save(stable)?;
         }
-        self.copy_snapshot(stores.snapshots.as_ref())?;
+        if let Some((meta, from)) = &self.snapshot
+            && from.directory != self.own_snapshots.directory
+        {
+            copy_snapshot(meta, from, stores.snapshots.as_ref())?;
+        }
         Ok(self.write_entries(stores)?)
     }
 
@@ -176,18 +217,6 @@ impl JoinedLog {
     fn hard_state(&self) -> HardState {
         let (term, vote) = (self.term, None);
         HardState { term, vote }
-    }
-
-    fn copy_snapshot(&self, to: &dyn SnapshotStore) -> Result<(), StoreError> {
-        let foreign = self.snapshot.as_ref();
-        let Some((meta, from)) = foreign.filter(|(_, from)| *from != self.own_snapshots) else {
-            return Ok(());
-        };
-        let snapshots = ReadOnlySnapshots::open(from)?;
-        let (_, mut data) = SnapshotStore::open(&snapshots, meta.id())?;
-        let mut sink = to.create(&meta.header)?;
-        io::copy(&mut data, &mut sink).map_err(StoreError::io(place(from), "copy a snapshot"))?;
-        sink.finish().map(drop)
     }
 
     fn write_entries(&self, stores: &mut Stores) -> Result<(), StoreError> {
@@ -211,6 +240,19 @@ impl JoinedLog {
         }
         log.sync()
     }
+}
+
+fn copy_snapshot(
+    meta: &SnapshotMeta,
+    from: &Snapshots,
+    to: &dyn SnapshotStore,
+) -> Result<(), StoreError> {
+    let snapshots = from.open()?;
+    let (_, mut data) = snapshots.open(meta.id())?;
+    let mut sink = to.create(&meta.header)?;
+    let copied = io::copy(&mut data, &mut sink);
+    copied.map_err(StoreError::io(place(&from.directory), "copy a snapshot"))?;
+    sink.finish().map(drop)
 }
 
 /// The identity of `owner` in the latest epoch of the directories. The first directory is its own.
@@ -251,11 +293,11 @@ fn not_joinable(remains: &Remains, reason: String) -> RecoverError {
 }
 
 /// The snapshots with their directories, the newest first.
-fn list_snapshots(all: &[Remains]) -> Result<Vec<(SnapshotMeta, PathBuf)>, StoreError> {
+fn list_snapshots(all: &[Remains]) -> Result<Vec<(SnapshotMeta, Snapshots)>, StoreError> {
     let mut found = Vec::new();
-    for directory in all.iter().map(Remains::snapshots) {
-        let listed = ReadOnlySnapshots::open(&directory)?.list()?;
-        found.extend(listed.into_iter().map(|meta| (meta, directory.clone())));
+    for Remains { snapshots, .. } in all {
+        let listed = snapshots.open()?.list()?;
+        found.extend(listed.into_iter().map(|meta| (meta, snapshots.clone())));
     }
     found.sort_by_key(|(meta, _)| Reverse(meta.id().index));
     Ok(found)
@@ -263,24 +305,24 @@ fn list_snapshots(all: &[Remains]) -> Result<Vec<(SnapshotMeta, PathBuf)>, Store
 
 /// The first intact snapshot. A stub counts only in the node's `own` directories, because its state is not in it.
 fn first_usable(
-    snapshots: Vec<(SnapshotMeta, PathBuf)>,
+    snapshots: Vec<(SnapshotMeta, Snapshots)>,
     own: &[PathBuf],
-) -> Result<Option<(SnapshotMeta, PathBuf)>, StoreError> {
-    for (meta, directory) in snapshots {
-        let store = ReadOnlySnapshots::open(&directory)?;
-        if !own.contains(&directory) && Stub::of(&store, &meta)?.is_some() {
+) -> Result<Option<(SnapshotMeta, Snapshots)>, StoreError> {
+    for (meta, from) in snapshots {
+        let store = from.open()?;
+        if !own.contains(&from.directory) && Stub::of(store.as_ref(), &meta)?.is_some() {
             continue;
         }
-        match verify(&store, &meta) {
+        match verify(store.as_ref(), &meta) {
             Err(error) if error.is_damage() => {}
-            verified => return verified.map(|()| Some((meta, directory))),
+            verified => return verified.map(|()| Some((meta, from))),
         }
     }
     Ok(None)
 }
 
-fn is_placeholder((meta, directory): &(SnapshotMeta, PathBuf)) -> Result<bool, StoreError> {
-    let stub = Stub::of(&ReadOnlySnapshots::open(directory)?, meta)?;
+fn is_placeholder((meta, from): &(SnapshotMeta, Snapshots)) -> Result<bool, StoreError> {
+    let stub = Stub::of(from.open()?.as_ref(), meta)?;
     Ok(matches!(stub, Some(Stub::Placeholder(_))))
 }
 
@@ -310,7 +352,7 @@ impl fmt::Display for JoinedLog {
                 f,
                 "  snapshot         through entry {}, from {}",
                 meta.id(),
-                place(from)
+                place(&from.directory)
             )?;
         }
         writeln!(f, "  last entry       {}", self.chain.bounds.last)?;
@@ -359,7 +401,7 @@ mod tests {
         let header = header(link(1, 1, 0));
         let store = Arc::new(FileSnapshotStore::open(root.path()).unwrap());
         let stored = NodeSnapshots::new(store, None).store_placeholder(&header, &[], None);
-        let listed = vec![(stored.unwrap(), root.path().to_owned())];
+        let listed = vec![(stored.unwrap(), Snapshots::of_files(root.path().to_owned()))];
         assert!(first_usable(listed.clone(), &[]).unwrap().is_none());
         let own = [root.path().to_owned()];
         assert!(is_placeholder(&first_usable(listed, &own).unwrap().unwrap()).unwrap());

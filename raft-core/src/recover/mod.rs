@@ -23,7 +23,8 @@
 //!
 //! If the logs of a majority are corrupt, each entry may still be intact somewhere. [`Remains`] reads the intact parts of a
 //! directory. [`JoinedLog`] joins those of several directories by their checksum chain, lists what is missing, and writes
-//! the result to one node's stores. That node is then the survivor of step 2.
+//! the result to one node's stores. That node is then the survivor of step 2. For a group of hosts,
+//! [`Remains::read_group`] reads each directory.
 //!
 //! # The fence against the old majority
 //!
@@ -66,7 +67,9 @@ mod joined;
 mod plan;
 mod print;
 mod remains;
-mod scan;
+pub(crate) mod scan;
+mod snapshots;
+mod strays;
 mod survey;
 
 pub use error::RecoverError;

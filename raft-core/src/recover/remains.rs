@@ -2,15 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use super::chain::{Candidates, Chain};
 use super::scan::{Records, list, place};
+use super::snapshots::Snapshots;
+use super::strays::{extend_end, fill_gaps};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
+use crate::id::GroupId;
+use crate::store::salvage::unless_corrupt;
 use crate::store::walk::for_each_entry;
 use crate::store::{
-    DirectoryLock, ReadOnlySnapshots, ReadOnlyStores, StableRecord, StoreError, WatermarkRecord,
+    DirectoryLock, ReadOnlyHostStore, ReadOnlyStores, StableRecord, StoreError, WatermarkRecord,
 };
 
 /// The intact entries and records of a stopped node's directory, or of a store that a rebuild has set aside
@@ -20,8 +23,9 @@ pub struct Remains {
     pub(super) directory: PathBuf,
     pub(super) records: Records,
     pub(super) is_corrupt: bool,
-    /// Whether the store replaces a corrupt one, and has not got its data back yet.
-    is_rebuilding: bool,
+    pub(super) snapshots: Snapshots,
+    /// The incarnations that a rebuild has ended, while the store has not got its data back.
+    lost: Option<FormerIncarnations>,
 }
 
 /// The names of the directories that a rebuild sets aside begin with this.
@@ -48,6 +52,52 @@ impl Remains {
         }
     }
 
+    /// Reads one group in the `directory` of a stopped host, or in a store that the host has set aside. Changes nothing.
+    /// `host` is the store in that directory, and may be corrupt. A group that it lacks counts as lost, and has no data.
+    ///
+    /// The value may keep the store open for reading: see [`JoinedLog::close_own_store`](super::JoinedLog::close_own_store).
+    ///
+    /// # Errors
+    /// [`StoreError::Misuse`] if the group is corrupt in a store that cannot read a part of a group, [`StoreError::Format`],
+    /// [`StoreError::Io`].
+    pub fn read_group(
+        directory: impl Into<PathBuf>,
+        host: &ReadOnlyHostStore,
+        group: GroupId,
+    ) -> Result<Self, StoreError> {
+        let directory = directory.into();
+        let is_listed = host.catalog().contains_key(&group);
+        if is_listed && let Some(stores) = unless_corrupt(host.open(group))? {
+            let snapshots = Snapshots::of_host(directory.clone(), stores.snapshot_store());
+            if let Some(intact) = unless_corrupt(Self::of_stores(&directory, stores))? {
+                return Ok(Self {
+                    snapshots,
+                    ..intact
+                });
+            }
+        }
+        let left = host.salvage(group)?;
+        let former = match is_listed {
+            true => left.record::<FormerIncarnations>()?,
+            false => Some(FormerIncarnations::new(None, None, "the group is missing")),
+        };
+        let owner = former.as_ref().and_then(|former| former.identity);
+        let mut records = Records {
+            bounds: left.bounds,
+            identity: left.record()?.or(owner),
+            hard_state: left.record()?,
+            entries: left.entries,
+        };
+        extend_end(&mut records, &directory)?;
+        Ok(Self {
+            snapshots: Snapshots::of_host(directory.clone(), left.snapshots),
+            directory,
+            records,
+            is_corrupt: is_listed || host.damage().is_some(),
+            lost: former.filter(FormerIncarnations::is_rebuilding),
+        })
+    }
+
     fn of_stores(directory: &Path, mut stores: ReadOnlyStores) -> Result<Self, StoreError> {
         let former = stores.record::<FormerIncarnations>()?;
         let owner = former.as_ref().and_then(|former| former.identity);
@@ -65,7 +115,8 @@ impl Remains {
             directory: directory.to_path_buf(),
             records,
             is_corrupt: false,
-            is_rebuilding: former.is_some_and(|it| it.is_rebuilding()),
+            snapshots: snapshots_in(directory),
+            lost: former.filter(FormerIncarnations::is_rebuilding),
         })
     }
 
@@ -84,10 +135,11 @@ impl Remains {
             records.bounds.last = mark.last;
         }
         Ok(Self {
+            snapshots: snapshots_in(&directory),
             directory,
             records,
             is_corrupt: true,
-            is_rebuilding: false,
+            lost: None,
         })
     }
 
@@ -99,7 +151,31 @@ impl Remains {
 
     /// Whether the store is corrupt, or was rebuilt and has not got its data back yet.
     pub fn has_lost_data(&self) -> bool {
-        self.is_corrupt || self.is_rebuilding
+        self.is_corrupt || self.lost.is_some()
+    }
+
+    /// The replica that has written the data. `None` if no record of it is intact.
+    pub fn identity(&self) -> Option<Identity> {
+        self.records.identity
+    }
+
+    /// Whether `earlier`, which was [set aside](Self::set_aside) here, may have the data that this replica has lost. A host
+    /// also keeps the stores of rebuilds that are long repaired, and those may have a destroyed group with the same id.
+    pub fn replaces(&self, earlier: &Self) -> bool {
+        let (Some(own), Some(found)) = (self.identity(), earlier.identity()) else {
+            return true;
+        };
+        let was_lost = |lost: &FormerIncarnations| {
+            lost.identity
+                .is_none_or(|it| it.incarnation == found.incarnation)
+                || lost.earlier.contains(&found.incarnation)
+        };
+        own.incarnation == found.incarnation || self.lost.as_ref().is_some_and(was_lost)
+    }
+
+    /// The directory, if its files may have further entries of the group.
+    pub(super) fn with_strays(&self) -> Option<PathBuf> {
+        (self.is_corrupt && self.snapshots.is_of_host()).then(|| self.directory.clone())
     }
 
     /// The stores that rebuilds have set aside in this directory. None if the node has all its data again.
@@ -117,7 +193,7 @@ impl Remains {
     /// # Errors
     /// [`StoreError`] if the snapshots cannot be opened.
     pub fn into_stores(self) -> Result<ReadOnlyStores, StoreError> {
-        let snapshots = self.snapshots();
+        let with_strays = self.with_strays();
         let records = self.records;
         let mut candidates = Candidates::default();
         for entry in records.entries {
@@ -125,18 +201,19 @@ impl Remains {
             candidates.add(entry);
         }
         let bounds = records.bounds;
-        let chain = candidates.chain(place(&self.directory), bounds.purged, [bounds.last]);
-        view(chain, records.identity, records.hard_state, &snapshots)
+        let mut chain = candidates.chain(place(&self.directory), bounds.purged, [bounds.last]);
+        fill_gaps(&mut chain, with_strays.as_slice())?;
+        view(chain, records.identity, records.hard_state, &self.snapshots)
     }
+}
 
-    /// The directory of the snapshots. A rebuild moves those that it does not keep right beside the database.
-    pub(super) fn snapshots(&self) -> PathBuf {
-        let usual = self.directory.join("snapshots");
-        match usual.exists() {
-            true => usual,
-            false => self.directory.clone(),
-        }
-    }
+/// The snapshots of a lone node. A rebuild moves those that it does not keep right beside the database.
+fn snapshots_in(directory: &Path) -> Snapshots {
+    let usual = directory.join("snapshots");
+    Snapshots::of_files(match usual.exists() {
+        true => usual,
+        false => directory.to_owned(),
+    })
 }
 
 /// Stores that consist of these parts.
@@ -144,7 +221,7 @@ pub(super) fn view(
     chain: Chain,
     identity: Option<Identity>,
     hard_state: Option<HardState>,
-    snapshots: &Path,
+    snapshots: &Snapshots,
 ) -> Result<ReadOnlyStores, StoreError> {
     let mut records = BTreeMap::new();
     if let Some(identity) = identity {
@@ -153,7 +230,7 @@ pub(super) fn view(
     if let Some(hard_state) = hard_state {
         records.insert(HardState::KEY, hard_state.to_record()?);
     }
-    let snapshots = Arc::new(ReadOnlySnapshots::open(snapshots)?);
+    let snapshots = snapshots.open()?;
     let (bounds, log) = (chain.bounds, Box::new(chain));
     Ok(ReadOnlyStores::new(bounds, log, records, snapshots))
 }

@@ -39,29 +39,12 @@ impl Records {
     /// Scans the database in `directory`, one file at a time.
     pub(super) fn scan(directory: &Path) -> Result<Self, StoreError> {
         let mut found = Self::default();
-        let is_database = |name: &str| name.starts_with(DATABASE_PREFIX) && !name.ends_with(".tmp");
-        for database in list(directory, is_database)? {
-            let files = match database.is_dir() {
-                true => list(&database, |name| !name.starts_with("spare"))?,
-                false => vec![database],
-            };
-            for path in files.iter().filter(|path| path.is_file()) {
-                match File::open(path).and_then(read_around_bad_sectors) {
-                    Err(error) if is_unreadable(&error) => {}
-                    read => found.add(&read.map_err(StoreError::io(place(path), "read"))?),
-                }
-            }
-        }
+        for_each_file(directory, |bytes| found.add(bytes))?;
         Ok(found)
     }
 
-    fn add(&mut self, mut bytes: &[u8]) {
-        while !bytes.is_empty() {
-            // No record begins with more than 27 zeros.
-            let is_blank = bytes.starts_with(&[0; 128]);
-            let length = if is_blank { Some(96) } else { self.take(bytes) };
-            bytes = bytes.get(length.unwrap_or(1)..).unwrap_or_default();
-        }
+    fn add(&mut self, bytes: &[u8]) {
+        search(bytes, |rest| self.take(rest));
     }
 
     /// Takes the record at the beginning of `bytes`, if there is an intact one. Returns the number of bytes to skip.
@@ -91,19 +74,61 @@ impl Records {
     }
 }
 
-/// The entry at the beginning of `bytes`, and the length of its record.
-fn entry_at(bytes: &[u8]) -> Option<(Entry, usize)> {
-    let (header_bytes, length) = match bytes {
-        [1, 0..=3, 0, 0, length @ ..] => (SHORT_HEADER_BYTES, length),
-        [2 | 3, 0..=3, _, _, length @ ..] => (HEADER_BYTES, length),
+/// Passes the content of each file of the database in `directory` to `see`, in the order of their names.
+pub(super) fn for_each_file(
+    directory: &Path,
+    mut see: impl FnMut(&[u8]),
+) -> Result<(), StoreError> {
+    let is_database = |name: &str| name.starts_with(DATABASE_PREFIX) && !name.ends_with(".tmp");
+    for database in list(directory, is_database)? {
+        let files = match database.is_dir() {
+            true => list(&database, |name| !name.starts_with("spare"))?,
+            false => vec![database],
+        };
+        for path in files.iter().filter(|path| path.is_file()) {
+            see(&read_what_is_left(path)?);
+        }
+    }
+    Ok(())
+}
+
+/// Reads a file. Sectors that the disk cannot read become zeros, and a file that it cannot open is empty.
+///
+/// # Errors
+/// [`StoreError::Io`].
+pub fn read_what_is_left(path: &Path) -> Result<Vec<u8>, StoreError> {
+    match File::open(path).and_then(read_around_bad_sectors) {
+        Err(error) if is_unreadable(&error) => Ok(Vec::new()),
+        read => read.map_err(StoreError::io(place(path), "read")),
+    }
+}
+
+/// Calls `take` with the bytes from each position on. It returns the length of the record there, which is skipped.
+pub(super) fn search(mut bytes: &[u8], mut take: impl FnMut(&[u8]) -> Option<usize>) {
+    while !bytes.is_empty() {
+        // No record begins with more than 27 zeros.
+        let is_blank = bytes.starts_with(&[0; 128]);
+        let length = if is_blank { Some(96) } else { take(bytes) };
+        bytes = bytes.get(length.unwrap_or(1)..).unwrap_or_default();
+    }
+}
+
+/// The intact header of an entry at the beginning of `bytes`.
+pub(super) fn header_at(bytes: &[u8]) -> Option<&[u8]> {
+    let header = match bytes {
+        [1, 0..=3, 0, 0, ..] => bytes.get(..SHORT_HEADER_BYTES)?,
+        [2 | 3, 0..=3, ..] => bytes.get(..HEADER_BYTES)?,
         _ => return None,
     };
-    let (checked, check) = bytes.get(..header_bytes)?.split_last_chunk()?;
-    if crc32c::crc32c(checked) != u32::from_le_bytes(*check) {
-        return None;
-    }
-    let length = usize::try_from(u32::from_le_bytes(*length.first_chunk()?)).ok()?;
-    let record = bytes.get(..header_bytes.checked_add(length)?)?;
+    let (checked, check) = header.split_last_chunk()?;
+    (crc32c::crc32c(checked) == u32::from_le_bytes(*check)).then_some(header)
+}
+
+/// The entry at the beginning of `bytes`, and the length of its record.
+pub(super) fn entry_at(bytes: &[u8]) -> Option<(Entry, usize)> {
+    let header = header_at(bytes)?;
+    let length = usize::try_from(u32::from_le_bytes(*header.get(4..)?.first_chunk()?)).ok()?;
+    let record = bytes.get(..header.len().checked_add(length)?)?;
     let entry = Entry::decode(&Bytes::copy_from_slice(record)).ok()?;
     Some((entry, record.len()))
 }

@@ -102,6 +102,11 @@ impl ReadOnlyStores {
         (self.log.as_mut(), self.snapshots.as_ref())
     }
 
+    /// The snapshots, which may keep the store open.
+    pub(crate) fn snapshot_store(&self) -> Arc<dyn SnapshotStore> {
+        Arc::clone(&self.snapshots)
+    }
+
     /// A stable record; `None` if it was never stored.
     ///
     /// # Errors

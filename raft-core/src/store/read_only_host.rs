@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::error::StoreError;
 use super::read_only::ReadOnlyStores;
+use super::salvage::Salvage;
 use crate::id::GroupId;
 
 /// The groups of a stopped [`Host`](crate::host::Host), without a way to change them: for tools that inspect or verify.
@@ -17,8 +18,11 @@ pub struct ReadOnlyHostStore {
     place: String,
     catalog: BTreeMap<GroupId, Bytes>,
     damage: Option<StoreError>,
-    open: Box<dyn Fn(GroupId) -> Result<ReadOnlyStores, StoreError> + Send>,
+    open: ReadGroup<ReadOnlyStores>,
+    salvage: Option<ReadGroup<Salvage>>,
 }
+
+type ReadGroup<T> = Box<dyn Fn(GroupId) -> Result<T, StoreError> + Send>;
 
 impl ReadOnlyHostStore {
     /// For store crates: `place` names the store in errors, and `open` opens a group of the `catalog`.
@@ -32,6 +36,7 @@ impl ReadOnlyHostStore {
             catalog: catalog.into_iter().collect(),
             damage: None,
             open: Box::new(open),
+            salvage: None,
         }
     }
 
@@ -65,6 +70,27 @@ impl ReadOnlyHostStore {
         }
         (self.open)(group)
     }
+
+    /// The readable parts of a group, also of one that the catalog lacks.
+    pub(crate) fn salvage(&self, group: GroupId) -> Result<Salvage, StoreError> {
+        let Some(salvage) = &self.salvage else {
+            let detail = format!(
+                "group {group} is corrupt or missing, and this kind of store cannot read a part of it: use a different \
+                 member's directory"
+            );
+            return Err(StoreError::misuse(&self.place, &detail));
+        };
+        salvage(group)
+    }
+}
+
+/// Gives `host` the function that reads what is left of a corrupt group.
+pub fn with_salvage(
+    mut host: ReadOnlyHostStore,
+    salvage: impl Fn(GroupId) -> Result<Salvage, StoreError> + Send + 'static,
+) -> ReadOnlyHostStore {
+    host.salvage = Some(Box::new(salvage));
+    host
 }
 
 impl fmt::Debug for ReadOnlyHostStore {

@@ -226,13 +226,17 @@ impl<'a> Rebuild<'a> {
     }
 }
 
+/// The names under which rebuilds keep corrupt files.
+pub fn names_for_damaged() -> impl Iterator<Item = String> {
+    (1..=TIMES_MAX).map(|number| format!("damaged-{number}"))
+}
+
 /// The first name `damaged-N` that is free in `directory`.
 ///
 /// # Errors
 /// [`StoreError::KeepsFailing`] if the directory was rebuilt too often, [`StoreError::Io`].
 pub fn name_for_damaged(directory: &Path) -> Result<String, StoreError> {
-    for number in 1..=TIMES_MAX {
-        let name = format!("damaged-{number}");
+    for name in names_for_damaged() {
         if !exists(&directory.join(&name))? {
             return Ok(name);
         }

@@ -24,9 +24,13 @@ pub(super) fn head(first: GroupId, count: usize) -> (String, Vec<u8>) {
     (HEAD.to_owned(), seal_record(HEAD, value))
 }
 
+pub(super) fn name_of(group: GroupId) -> String {
+    format!("{PREFIX}{:020}", group.get())
+}
+
 /// The record of a group.
 pub(super) fn entry(group: GroupId, record: &[u8]) -> (String, Vec<u8>) {
-    let name = format!("{PREFIX}{:020}", group.get());
+    let name = name_of(group);
     let sealed = seal_record(&name, record.to_vec());
     (name, sealed)
 }
@@ -63,12 +67,15 @@ pub(super) fn read(database: &impl KeyedDatabase) -> Result<Listed, StoreError> 
     Ok((first, groups))
 }
 
-/// As [`read`], but leaves out what is corrupt or missing.
-pub(super) fn salvage(records: &Records) -> (Option<GroupId>, Vec<(GroupId, Bytes)>) {
-    let head = records.get(HEAD).and_then(|it| decode_head("", it).ok());
+/// The values of [`head`], if that record is intact.
+pub(super) fn salvage_head(records: &Records) -> Option<(GroupId, u64)> {
+    decode_head("", records.get(HEAD)?).ok()
+}
+
+/// The intact records of groups.
+pub(super) fn salvage_entries(records: &Records) -> impl Iterator<Item = (GroupId, Bytes)> {
     let entries = records.iter().filter(|(name, _)| name.starts_with(PREFIX));
-    let groups = entries.filter_map(|(name, sealed)| decode_entry("", name, sealed).ok());
-    (head.map(|(first, _)| first), groups.collect())
+    entries.filter_map(|(name, sealed)| decode_entry("", name, sealed).ok())
 }
 
 fn decode_head(place: &str, sealed: &[u8]) -> Result<(GroupId, u64), StoreError> {

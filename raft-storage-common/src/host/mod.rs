@@ -16,6 +16,7 @@ mod catalog;
 mod member;
 pub(crate) mod read_only;
 pub(crate) mod rebuild;
+pub(crate) mod salvage;
 mod shared;
 mod snapshots;
 

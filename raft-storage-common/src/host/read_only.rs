@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
+use raft_core::internal::{Salvage, unless_corrupt, with_salvage};
+use raft_core::store::records;
 use raft_core::store::{
     LogReader, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores, StoreError,
 };
@@ -38,15 +40,44 @@ pub fn read_only_host<D: KeyedDatabase>(
         _kept: Box::new(kept),
     });
     let (_, (first, groups)) = catalog::find(&opened.database, root)?;
-    let (place, root) = (opened.database.name().to_owned(), root.to_owned());
-    Ok(ReadOnlyHostStore::new(place, groups, move |group| {
+    let place = opened.database.name().to_owned();
+    let root = root.to_owned();
+    let salvage_group = {
+        let opened = Arc::clone(&opened);
+        let root = root.clone();
+        move |group| salvage(&opened.database, &root, shared::key(first, group))
+    };
+    let store = ReadOnlyHostStore::new(place, groups, move |group| {
         let key = shared::key(first, group);
         let (bounds, stable) = load(&opened.database, key)?;
         opened.database.check_log(key, bounds)?;
         let snapshots = Arc::new(ReadOnlySnapshots::open(snapshots::directory(&root, key))?);
         let log = Box::new(Reader(Arc::clone(&opened), key));
         Ok(ReadOnlyStores::new(bounds, log, by_key(stable), snapshots))
-    }))
+    });
+    Ok(with_salvage(store, salvage_group))
+}
+
+/// Reads what is left of a corrupt group in a database that opens.
+fn salvage(
+    database: &impl KeyedDatabase,
+    root: &Path,
+    key: GroupId,
+) -> Result<Salvage, StoreError> {
+    let snapshots = ReadOnlySnapshots::open(snapshots::directory(root, key))?;
+    let mut left = Salvage::new(Arc::new(snapshots));
+    let stable = database.record(&records::stable_name(key));
+    let stable = stable.and_then(|it| records::decode_stable(database.name(), key, &it));
+    left.records = by_key(unless_corrupt(stable)?.unwrap_or_default());
+    let bounds = database.record(&records::log_name(key));
+    let bounds = bounds.and_then(|it| records::decode_log(database.name(), key, &it));
+    left.bounds = unless_corrupt(bounds)?.unwrap_or_default();
+    let range = left.bounds.range();
+    for index in (range.start.get()..range.end.get()).map(LogIndex::new) {
+        let read = unless_corrupt(database.read_log(key, index..index.next(), 1))?;
+        left.entries.extend(read.unwrap_or_default());
+    }
+    Ok(left)
 }
 
 impl<D: KeyedDatabase> LogReader for Reader<D> {

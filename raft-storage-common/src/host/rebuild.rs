@@ -1,8 +1,8 @@
-//! Replaces the corrupt database of a host by one in which every group records that its incarnation is over.
+//! Replaces the corrupt database of a host by a copy of its intact groups. The others begin a new incarnation.
 //!
 //! | step | what the next opening does after a crash |
 //! |---|---|
-//! | 1. `rebuilding.tmp` gets the new store in `new`, and an empty `old` | finds the corrupt store |
+//! | 1. `rebuilding.tmp` gets the new store in `new`, and the directory `old` | finds the corrupt store |
 //! | 2. it is renamed to `rebuilding` | continues with 3 |
 //! | 3. the corrupt files move into `old`, which then becomes `damaged-N` | moves the others |
 //! | 4. the files in `new` move into their places | moves the others |
@@ -12,46 +12,120 @@ use std::path::Path;
 use std::{fs, io};
 
 use raft_core::id::GroupId;
-use raft_core::internal::{former_incarnations, name_for_damaged};
-use raft_core::store::records::{self, StableRecords};
+use raft_core::internal::{LOST_RECORD, former_incarnations, name_for_damaged, unless_corrupt};
+use raft_core::store::records::StableRecords;
 use raft_core::store::{
     HostStore, StableRecord, StoreError, create_directory, publish, sync_directory,
 };
 
-use super::catalog;
-use super::shared::key;
-use crate::database::Records;
+use super::salvage::{CorruptHost, Intact};
+use super::snapshots;
 use crate::directory::{Format, SNAPSHOTS, exists};
+use crate::engine::by_key;
 
 const REBUILDING: &str = "rebuilding";
+/// The copy of the intact groups is committed in parts of about this size.
+const COMMIT_BYTES: usize = 8 << 20;
 
-/// Does steps 1 and 2 in a locked directory. `salvaged` are the readable records of the corrupt database at `place`, and
-/// `create` opens a new store.
+/// Does steps 1 and 2 in a locked directory. `create` opens a new store.
 pub(crate) fn begin<S: HostStore>(
     directory: &Path,
-    (place, salvaged): (&str, &Records),
+    old: &CorruptHost,
     reason: &str,
     create: impl FnOnce(&Path) -> Result<S, StoreError>,
 ) -> Result<(), StoreError> {
     name_for_damaged(directory)?;
-    let aside = directory.join(REBUILDING).with_extension("tmp");
-    remove(&aside)?;
-    let mut store = create(&aside.join("new"))?;
-    let (first, groups) = catalog::salvage(salvaged);
-    for (group, record) in groups {
-        store.put(group, &record)?;
-        let stable = stable_records(place, salvaged, first.map(|first| key(first, group)));
+    let unfinished = directory.join(REBUILDING).with_extension("tmp");
+    remove(&unfinished)?;
+    let new = unfinished.join("new");
+    if let Err(error) = create(&new).and_then(|store| fill(store, &new, old, reason)) {
+        // The copy may have failed for lack of space.
+        remove(&unfinished)?;
+        return Err(error);
+    }
+    old.loss.prepare_aside(&unfinished.join("old"), reason)?;
+    publish(&unfinished, &directory.join(REBUILDING))
+}
+
+/// Writes all groups to the new `store` in the directory `new`.
+fn fill(
+    mut store: impl HostStore,
+    new: &Path,
+    old: &CorruptHost,
+    reason: &str,
+) -> Result<(), StoreError> {
+    let mut affected = 0;
+    let mut staged_bytes = 0;
+    for (&group, record) in &old.catalog {
+        let record = old.lost_end.rebuilt_record(group, record);
+        store.put(group, record)?;
+        if let Some(intact) = unless_corrupt(old.intact(group))? {
+            copy(&mut store, group, intact, &mut staged_bytes)?;
+            // In a new database each group's key is its id.
+            let to = snapshots::directory(&new.join(SNAPSHOTS), group);
+            link_snapshots(&old.snapshots_of(group), &to)?;
+            continue;
+        }
+        let stable = old.stable(group);
         // An erased group stays empty.
-        if !stable.as_ref().is_ok_and(StableRecords::is_empty) {
+        if record == LOST_RECORD || !stable.as_ref().is_ok_and(StableRecords::is_empty) {
+            let mut former = former_incarnations(stable, reason)?;
+            former.unknown |= !old.is_current(group);
             let mut stores = store.open(group)?;
-            former_incarnations(stable, reason)?.save_with_log(stores.stable.as_mut())?;
+            former.save_with_log(stores.stable.as_mut())?;
             stores.log.stage()?;
+            affected += 1;
         }
     }
     store.commit()?;
-    drop(store);
-    create_directory(&aside.join("old"))?;
-    publish(&aside, &directory.join(REBUILDING))
+    let intact = old.catalog.len() - affected;
+    tracing::warn!(
+        affected,
+        intact,
+        reason,
+        "rebuilding a corrupt store: the affected groups are repaired from their other members"
+    );
+    Ok(())
+}
+
+fn copy(
+    store: &mut impl HostStore,
+    group: GroupId,
+    intact: Intact,
+    staged_bytes: &mut usize,
+) -> Result<(), StoreError> {
+    let mut stores = store.open(group)?;
+    for (key, value) in by_key(intact.stable) {
+        stores.stable.set_with_log(key, &value)?;
+    }
+    stores.log.purge_prefix(intact.bounds.purged)?;
+    for entry in intact.entries {
+        *staged_bytes += entry.record_bytes();
+        stores.log.append(&[entry])?;
+        if *staged_bytes >= COMMIT_BYTES {
+            stores.log.sync()?;
+            *staged_bytes = 0;
+        }
+    }
+    stores.log.stage()
+}
+
+/// Gives the new store the finished snapshots of a group. They never change, so a hard link is as good as a copy.
+fn link_snapshots(from: &Path, to: &Path) -> Result<(), StoreError> {
+    if !exists(from)? {
+        return Ok(());
+    }
+    create_directory(to)?;
+    let failed = || StoreError::io(from.display().to_string(), "copy the snapshots");
+    for item in fs::read_dir(from).map_err(failed())? {
+        let item = item.map_err(failed())?;
+        let target = to.join(item.file_name());
+        let is_finished = target.extension().is_some_and(|it| it == "snap");
+        if is_finished && fs::hard_link(item.path(), &target).is_err() {
+            fs::copy(item.path(), target).map_err(failed())?;
+        }
+    }
+    Ok(())
 }
 
 /// Completes a rebuild in a locked directory, if one is in progress.
@@ -76,18 +150,6 @@ pub(crate) fn finish<F: Format>(directory: &Path) -> Result<(), StoreError> {
     sync_directory(directory)?;
     remove(&rebuilding)?;
     sync_directory(directory)
-}
-
-/// `key` is `None` if the record that tells the keys is lost.
-fn stable_records(
-    place: &str,
-    salvaged: &Records,
-    key: Option<GroupId>,
-) -> Result<StableRecords, StoreError> {
-    let key = records::present(place, catalog::HEAD, key)?;
-    let name = records::stable_name(key);
-    let sealed = records::present(place, &name, salvaged.get(&name))?;
-    records::decode_stable(place, key, sealed)
 }
 
 /// Moves a file or a directory durably, if it exists.

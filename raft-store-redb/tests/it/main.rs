@@ -6,6 +6,7 @@ mod conformance;
 mod damage;
 #[path = "../../../raft-conformance/tests/databases/mod.rs"]
 mod databases;
+mod host_salvage;
 mod refusals;
 #[path = "../../../raft-conformance/tests/it/sampled.rs"]
 mod sampled;

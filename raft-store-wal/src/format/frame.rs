@@ -200,6 +200,14 @@ pub(crate) fn each_record(body: &[u8]) -> impl Iterator<Item = Option<Record<'_>
     })
 }
 
+/// The first record of a frame with this salt at the beginning of `bytes`. No checksum is verified.
+pub(crate) fn unverified_record(bytes: &[u8], salt: u64) -> Option<Record<'_>> {
+    if Fields(bytes.get(SALT_AT..)?).u64()? != salt {
+        return None;
+    }
+    first_record(bytes.get(HEADER_BYTES..)?, 0).map(|(record, _)| record)
+}
+
 /// The record that begins at position `start` of its body, and the bytes after it.
 fn first_record(bytes: &[u8], start: usize) -> Option<(Record<'_>, &[u8])> {
     let (header, rest) = bytes.split_at_checked(RECORD_HEADER_BYTES)?;

@@ -50,6 +50,17 @@ pub(crate) struct Head {
 }
 
 impl Head {
+    /// The header that segment `number` of a host's `store` was written with.
+    pub(crate) fn of_host(store: u64, number: u64) -> Self {
+        Self {
+            store,
+            number,
+            salt: store.wrapping_add(number.wrapping_mul(SALT_STEP)),
+            alignment: BLOCK_BYTES as u64,
+            is_host: true,
+        }
+    }
+
     pub(crate) fn encode(self) -> Vec<u8> {
         let mut bytes = if self.is_host { HOST_MAGIC } else { MAGIC }.to_vec();
         for field in [self.store, self.number, self.salt] {
@@ -101,7 +112,7 @@ impl Head {
         is_later.then(|| version.escape_ascii().to_string())
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let checked = Self::checked(bytes)?;
         let (fields, alignment) = VERSIONS
             .into_iter()
@@ -173,6 +184,23 @@ impl Segment {
         let mut later = found.filter(|(header, _)| header.commit > commit);
         later.next_back().map(|(_, body)| body)
     }
+}
+
+/// The step of splitmix64 reaches every number before it repeats one.
+const SALT_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// A new salt each time, so that frames of one segment do not pass for those of the next one in the same file. The salts
+/// begin with the id of the store.
+pub(crate) fn next_salt(salt: u64) -> u64 {
+    salt.wrapping_add(SALT_STEP)
+}
+
+/// The id of the store whose segment `number` has these bytes, by the salt of the newest commit in them.
+pub(crate) fn store_by_frames(bytes: &[u8], number: u64) -> Option<u64> {
+    let starts = (0..bytes.len()).step_by(BLOCK_BYTES);
+    let headers = starts.filter_map(|at| Header::parse(bytes.get(at.max(HEAD_BYTES)..)?));
+    let newest = headers.max_by_key(|header| header.commit)?;
+    Some(newest.salt.wrapping_sub(number.wrapping_mul(SALT_STEP)))
 }
 
 /// The file of a segment.

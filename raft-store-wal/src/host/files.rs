@@ -145,7 +145,7 @@ impl Files {
     }
 
     /// The verified body of a frame.
-    fn body(&self, place: Place) -> Result<Bytes, StoreError> {
+    pub(super) fn body(&self, place: Place) -> Result<Bytes, StoreError> {
         let path = || {
             segment::path_of(&self.directory, place.segment)
                 .display()

@@ -13,6 +13,7 @@ pub(crate) mod read_only;
 mod rebuild;
 mod replay;
 mod rewrite;
+mod salvage;
 mod snapshot_files;
 mod snapshot_view;
 mod snapshots;

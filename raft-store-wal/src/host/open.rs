@@ -5,7 +5,7 @@ use std::path::Path;
 use raft_core::internal::{WriteSize, lock_host_directory, with_reserve};
 use raft_core::store::{DirectoryLock, StoreError, SyncCounter, Watermark, WatermarkRecord};
 use raft_storage_common::{
-    Format, Paths, exists, is_of_host, mark_as_host, reject_directory_per_group,
+    Format, Loss, Paths, exists, is_of_host, mark_as_host, reject_directory_per_group,
 };
 
 use super::adopt::{adopt, replaced};
@@ -160,27 +160,25 @@ fn verify(paths: &Paths) -> Result<(Replayed, Option<StoreError>), StoreError> {
 
 /// Reads the log, and compares it with the watermark. Returns what was found, and the corruption in it. Changes nothing.
 pub(super) fn read(paths: &Paths) -> Result<(Replayed, Option<StoreError>), StoreError> {
-    let (place, mut found) = (paths.place(), Replayed::default());
-    if paths.main.is_dir() {
-        found = replay(&paths.main)?;
-    }
-    let checked = read_watermark(paths).and_then(|mark| {
-        let commits = found.commits;
-        found.commits = commits.max(mark.commits);
-        let detail = || {
-            format!(
-                "commit {} was made durable, and the log ends with commit {commits}",
-                mark.commits
-            )
-        };
-        match mark.commits > commits {
-            true => Err(StoreError::damaged(&place, "the latest commits", &detail())),
-            false => Ok(()),
+    let place = paths.place();
+    let mut found = match paths.main.is_dir() {
+        true => replay(&paths.main)?,
+        false => Replayed::default(),
+    };
+    match read_watermark(paths) {
+        Ok(mark) if mark.commits > found.commits => {
+            let detail = format!(
+                "commit {} was made durable, and the log ends with commit {}",
+                mark.commits, found.commits
+            );
+            let error = StoreError::damaged(&place, "the latest commits", &detail);
+            found.lose_end(Loss::of_commits(mark.commits - found.commits), error);
+            found.commits = mark.commits;
         }
-    });
-    match checked {
-        Err(error) if error.is_damage() => found.lose_end(error),
-        checked => checked?,
+        Ok(_) => {}
+        // Nothing shows that the end is intact, and nothing that much is lost.
+        Err(error) if error.is_damage() => found.lose_end(Loss::Isolated, error),
+        Err(error) => return Err(error),
     }
     let damage = found.take_damage(&place);
     Ok((found, damage))

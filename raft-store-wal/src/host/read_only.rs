@@ -1,23 +1,25 @@
 //! Opens the directory of a host for reading, and leaves every byte as it is.
 
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogId, LogIndex};
+use raft_core::internal::with_salvage;
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::{
     DirectoryLock, LogReader, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores, SnapshotRead,
     SnapshotSink, SnapshotStore, StoreError,
 };
-use raft_storage_common::{Paths, by_key, exists, share_with_readers};
+use raft_storage_common::{Paths, affected_group, by_key, exists, is_of_host, share_with_readers};
 
 use super::files::Files;
 use super::group::decode_stable;
 use super::open::{newest_head, read};
-use super::rebuild::{is_current, is_intact};
+use super::replay::{Losses, replay};
 use super::rewrite::complete;
+use super::salvage::is_intact;
 use super::snapshot_files::{directory_of, find};
 use super::snapshot_view::SnapshotView;
 use crate::directory::Segments;
@@ -27,7 +29,8 @@ use crate::directory::Segments;
 ///
 /// Verifies the whole log, and shows what a start would find. A corrupt log is not an error here:
 /// [`ReadOnlyHostStore::damage`] reports it, and the groups that [`open_host_or_rebuild`](crate::open_host_or_rebuild) would
-/// keep can be read.
+/// keep can be read. [`Remains::read_group`](raft_core::recover::Remains::read_group) reads what is left of the others.
+/// `directory` may also be a log that a rebuild has set aside (`damaged-1`).
 ///
 /// # Errors
 /// [`StoreError::InUse`] if a host has the directory open, [`StoreError::Misuse`] for the directory of a lone node and after
@@ -44,37 +47,71 @@ pub fn open_host_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyHostSt
                 .to_owned(),
         });
     }
-    let (found, damage) = read(&paths)?;
-    let files = Files::new(&paths.main, found.state);
-    let catalog = files.catalog(find(&directory)?.1);
-    let doubted = damage.is_some().then_some(found.doubted);
-    let log = Arc::new(Log { files, _lock: lock });
-    let open = move |group| {
-        let files = &log.files;
-        if let Some(doubted) = &doubted
-            && !(is_current(files, doubted, group) && is_intact(files, group)?)
-        {
-            let detail = "the corruption in the log may have cost it a vote or an entry";
-            let what = format!("group {group}");
-            return Err(StoreError::damaged(&files.place, what, &detail));
-        }
-        let (bounds, stable) = files.look(group, |it| (it.bounds, Arc::clone(&it.stable)));
-        let records = by_key(decode_stable(&files.place, group, &stable)?);
-        let part = Part {
-            log: Arc::clone(&log),
-            group,
-            large: Arc::new(ReadOnlySnapshots::open(directory_of(&directory, group))?),
-        };
-        let reader = Box::new(part.clone());
-        Ok(ReadOnlyStores::new(bounds, reader, records, Arc::new(part)))
+    let (found, damage) = if is_of_host(&directory)? {
+        read(&paths)?
+    } else {
+        // A log that was set aside without the format file has no watermark either.
+        let mut found = replay(&paths.main)?;
+        let damage = found.take_damage(&paths.place());
+        (found, damage)
     };
-    Ok(ReadOnlyHostStore::new(paths.place(), catalog, open).with_damage(damage))
+    let files = Files::new(&paths.main, found.state);
+    let (_, with_snapshots) = find(&directory)?;
+    let catalog = match damage {
+        Some(_) => Vec::from_iter(found.losses.catalog(&files, with_snapshots)),
+        None => files.catalog(with_snapshots),
+    };
+    let log = Arc::new(Log {
+        directory,
+        files,
+        losses: found.losses,
+        is_corrupt: damage.is_some(),
+        _lock: lock,
+    });
+    let opening = Arc::clone(&log);
+    let store = ReadOnlyHostStore::new(paths.place(), catalog, move |group| opening.open(group));
+    Ok(with_salvage(store.with_damage(damage), move |group| {
+        log.losses
+            .salvage(&log.files, group, Arc::new(log.part(group)?))
+    }))
 }
 
 #[derive(Debug)]
 struct Log {
+    /// The host's directory.
+    directory: PathBuf,
     files: Files,
+    losses: Losses,
+    is_corrupt: bool,
     _lock: DirectoryLock,
+}
+
+impl Log {
+    fn open(self: &Arc<Self>, group: GroupId) -> Result<ReadOnlyStores, StoreError> {
+        let files = &self.files;
+        if self.is_corrupt && !(self.losses.is_current(files, group) && is_intact(files, group)?) {
+            return Err(affected_group(&files.place, group));
+        }
+        let bounds = files.look(group, |it| it.bounds);
+        let stable = files.look(group, |it| decode_stable(&files.place, group, &it.stable))?;
+        let part = self.part(group)?;
+        let reader = Box::new(part.clone());
+        Ok(ReadOnlyStores::new(
+            bounds,
+            reader,
+            by_key(stable),
+            Arc::new(part),
+        ))
+    }
+
+    fn part(self: &Arc<Self>, group: GroupId) -> Result<Part, StoreError> {
+        let large = ReadOnlySnapshots::open(directory_of(&self.directory, group))?;
+        Ok(Part {
+            log: Arc::clone(self),
+            group,
+            large: Arc::new(large),
+        })
+    }
 }
 
 /// The entries and the snapshots of one group.

@@ -6,13 +6,15 @@ use std::mem;
 use std::path::Path;
 
 use bytes::Bytes;
-use raft_core::id::GroupId;
-use raft_core::store::StoreError;
+use raft_core::id::{ChainLink, GroupId};
+use raft_core::internal::{read_what_is_left, unless_corrupt};
+use raft_core::store::{StoreError, records};
+use raft_storage_common::Loss;
 
 use super::frames::CommitStart;
-use super::state::State;
+use super::state::{GroupState, State};
 use crate::format::blocks::BLOCK_BYTES;
-use crate::format::frame::{ALIGNMENT, Header};
+use crate::format::frame::{self, ALIGNMENT, Header, Kind};
 use crate::format::segment::{self, HEAD_BYTES, Head, Segment};
 use crate::state::Place;
 use crate::writer::Tail;
@@ -29,10 +31,22 @@ pub(super) struct Replayed {
     pub(super) first_segment: u64,
     /// The group of each frame of that commit.
     pub(super) previous: Vec<GroupId>,
-    /// The groups that a lost frame may have belonged to, and whether each was restated after it.
-    pub(super) doubted: BTreeMap<GroupId, bool>,
+    pub(super) losses: Losses,
     /// The last corruption, and the newest segment that it may be in.
     damage: Option<(u64, StoreError)>,
+}
+
+/// The effects of corruption.
+#[derive(Debug, Default)]
+pub(super) struct Losses {
+    /// The groups that a lost frame may have belonged to, unless they were restated after it.
+    pub(super) doubted: BTreeMap<GroupId, Loss>,
+    /// The end of a group's log according to a corrupt frame, and that frame's segment and offset.
+    pub(super) ends: BTreeMap<GroupId, (ChainLink, (u64, u64))>,
+    /// The greatest loss in the segments that are needed.
+    pub(super) greatest: Loss,
+    /// The newest segment that may lack consecutive commits.
+    extensive_in: Option<u64>,
 }
 
 struct Replay<'a> {
@@ -65,12 +79,13 @@ pub(super) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
         .iter()
         .rev()
         .filter_map(|it| Head::at(directory, *it).ok().flatten());
-    let store = heads.next().map(|head| head.store);
+    let mut store = heads.next().map(|head| head.store);
     let mut memory = Vec::new();
     for number in &numbers {
-        let read = match Segment::read_for(directory, *number, mem::take(&mut memory), true) {
-            Err(error) if error.is_damage() => None,
-            read => read?,
+        let read = Segment::read_for(directory, *number, mem::take(&mut memory), true);
+        let read = match unless_corrupt(read)?.flatten() {
+            Some(segment) => Some(segment),
+            None => replay.read_corrupt(*number, &mut store)?,
         };
         // The commits of an unreadable segment are missed when the next one is read.
         if let Some(segment) = read.filter(|it| it.head.is_host && Some(it.head.store) == store) {
@@ -86,12 +101,50 @@ pub(super) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
             "the newest segment",
             &"it is missing, or has no intact commit",
         );
-        replay.found.lose_end(error);
+        replay.found.lose_end(Loss::Extensive, error);
     }
     Ok(replay.found)
 }
 
 impl Replay<'_> {
+    /// Reads a segment with a corrupt header or with bad sectors. The header follows from the id of the `store` and the
+    /// segment's number, and each frame confirms it by its salt.
+    fn read_corrupt(
+        &mut self,
+        number: u64,
+        store: &mut Option<u64>,
+    ) -> Result<Option<Segment>, StoreError> {
+        let path = segment::path_of(self.directory, number);
+        if !path.is_file() {
+            return Ok(None);
+        }
+        let bytes = read_what_is_left(&path)?;
+        if Head::decode(&bytes).is_some_and(|head| head.number != number) {
+            return Ok(None); // The file was used again, and a crash has brought back its old name.
+        }
+        let detail = "its header is corrupt, or the disk cannot read a part of it";
+        let error = StoreError::damaged(path.display().to_string(), "the segment", &detail);
+        self.found.note_damage(number, error);
+        *store = store.or_else(|| segment::store_by_frames(&bytes, number));
+        let head = store.map(|store| Head::of_host(store, number));
+        Ok(head.map(|head| Segment { path, head, bytes }))
+    }
+
+    /// Keeps the bounds in a corrupt frame, which have a checksum of their own. They tell a recovery what is missing.
+    fn note_end(&mut self, head: Head, offset: usize, bytes: &[u8]) {
+        if let Some(record) = frame::unverified_record(bytes, head.salt)
+            && record.kind == Kind::Log
+            && let Ok(bounds) = records::decode_log(&self.place, record.group, record.bytes)
+            && head.frame(bytes).is_none()
+        {
+            let position = (head.number, offset as u64);
+            self.found
+                .losses
+                .ends
+                .insert(record.group, (bounds.last, position));
+        }
+    }
+
     /// Returns the memory of the segment, unless an incomplete commit is in it.
     fn segment(&mut self, segment: Segment) -> Result<Vec<u8>, StoreError> {
         let (head, bytes, mut offset) = (segment.head, Bytes::from(segment.bytes), HEAD_BYTES);
@@ -101,6 +154,7 @@ impl Replay<'_> {
                 .frame(rest)
                 .filter(|(it, _)| it.commit > self.found.commits);
             let Some((header, body)) = frame else {
+                self.note_end(head, offset, rest);
                 offset += ALIGNMENT;
                 continue;
             };
@@ -158,17 +212,26 @@ impl Replay<'_> {
 
     /// Applies the frames of the open commit, and returns the group of each.
     fn apply_open(&mut self) -> Result<Vec<GroupId>, StoreError> {
-        let Replayed { state, doubted, .. } = &mut self.found;
+        let Replayed { state, losses, .. } = &mut self.found;
         let mut groups = Vec::with_capacity(self.open.len());
         for (head, place, _, body) in self.open.drain(..) {
             let Some(group) = state.apply(&self.place, head, place, &body)? else {
                 continue;
             };
             groups.push(group);
-            if let Some(is_restated) = doubted.get_mut(&group) {
-                *is_restated |= state
+            if losses.doubted.contains_key(&group)
+                && state
                     .get(group)
-                    .is_some_and(|it| it.restated == Some(place));
+                    .is_some_and(|it| it.restated == Some(place))
+            {
+                losses.doubted.remove(&group);
+            }
+            // An erased group may begin again with a shorter log.
+            if let Some((_, position)) = losses.ends.get(&group)
+                && *position < (place.segment, place.offset)
+                && state.get(group).is_some_and(GroupState::is_empty)
+            {
+                losses.ends.remove(&group);
             }
         }
         Ok(groups)
@@ -188,18 +251,23 @@ impl Replay<'_> {
         if first == 1 && is_first_frame && intact.is_empty() {
             return Ok(()); // The log begins here. The last commit tells whether it may.
         }
+        let loss = Loss::of_commits(commit - first);
         match start.filter(|_| first == commit - 1) {
             Some(start) => {
                 // The intact frames are some of the listed ones, in the same order.
                 intact.reverse();
                 let is_lost = |group: &&GroupId| intact.pop_if(|next| next == *group).is_none();
                 let lost = start.previous.iter().filter(is_lost);
-                self.found.doubted.extend(lost.map(|group| (*group, false)));
+                self.found.losses.doubt(lost.copied(), loss);
                 if !intact.is_empty() {
-                    self.found.doubt_all();
+                    self.found.doubt_all(loss);
                 }
             }
-            None => self.found.doubt_all(),
+            None => {
+                let named = start.iter().flat_map(|start| &start.previous);
+                self.found.losses.doubt(named.copied(), loss);
+                self.found.doubt_all(loss);
+            }
         }
         let path = segment::path_of(self.directory, place.segment);
         let what = format!(
@@ -214,37 +282,59 @@ impl Replay<'_> {
             ),
         };
         let error = StoreError::damaged(path.display().to_string(), what, &detail);
-        self.found.damage = Some((
-            place.segment.saturating_sub(u64::from(is_first_frame)),
-            error,
-        ));
+        let segment = place.segment.saturating_sub(u64::from(is_first_frame));
+        self.found.note_damage(segment, error);
+        if loss == Loss::Extensive {
+            self.found.losses.extensive_in = Some(segment);
+        }
         Ok(())
+    }
+}
+
+impl Losses {
+    fn doubt(&mut self, groups: impl Iterator<Item = GroupId>, loss: Loss) {
+        for group in groups {
+            let known = self.doubted.entry(group).or_default();
+            *known = loss.max(*known);
+        }
     }
 }
 
 impl Replayed {
     /// Notes that commits may be missing at the end of the log.
-    pub(super) fn lose_end(&mut self, error: StoreError) {
-        self.doubt_all();
-        self.damage = Some((u64::MAX, error));
+    pub(super) fn lose_end(&mut self, loss: Loss, error: StoreError) {
+        self.doubt_all(loss);
+        self.losses.greatest = self.losses.greatest.max(loss);
+        self.note_damage(u64::MAX, error);
     }
 
-    fn doubt_all(&mut self) {
-        self.doubted = self
-            .state
-            .groups()
-            .map(|(group, _)| (group, false))
-            .collect();
+    fn doubt_all(&mut self, loss: Loss) {
+        let groups = self.state.groups().map(|(group, _)| group);
+        self.losses.doubt(groups, loss);
+    }
+
+    fn note_damage(&mut self, segment: u64, error: StoreError) {
+        if self
+            .damage
+            .as_ref()
+            .is_none_or(|(known, _)| *known <= segment)
+        {
+            self.damage = Some((segment, error));
+        }
     }
 
     /// The corruption that was found. `place` names the log.
     pub(super) fn take_damage(&mut self, place: &str) -> Option<StoreError> {
         // A crash may bring back the names of released segments, whose files have been used again.
         let first = self.first_segment;
+        let lacks_first = !self.state.segments.contains_key(&first);
+        if lacks_first || self.losses.extensive_in >= Some(first) {
+            self.losses.greatest = Loss::Extensive;
+        }
         if let Some((_, error)) = self.damage.take().filter(|(segment, _)| *segment >= first) {
             return Some(error);
         }
-        if !self.state.segments.contains_key(&first) {
+        if lacks_first {
             let detail = format!("segment {first:016x} is missing, or its header is corrupt");
             return Some(StoreError::damaged(place, "the segments", &detail));
         }

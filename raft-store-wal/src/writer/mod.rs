@@ -16,7 +16,7 @@ use raft_core::store::{StoreError, free_bytes, sync_directory};
 use crate::config::WalConfig;
 use crate::format::blocks::{BLOCK_BYTES, Blocks};
 use crate::format::frame::{self, Mark};
-use crate::format::segment::{self, Head};
+use crate::format::segment::{self, Head, next_salt};
 use crate::state::{Place, State};
 use crate::writer::draft::{Draft, Part};
 use crate::writer::spares::data_directory;
@@ -402,13 +402,6 @@ fn joined(drafts: &mut [Draft]) -> Blocks {
     }
     joined.fill_block();
     joined
-}
-
-/// A new salt each time, so that frames of one segment do not pass for those of the next one in the same
-/// file.
-fn next_salt(salt: u64) -> u64 {
-    // The step of splitmix64 reaches every number before it repeats one.
-    salt.wrapping_add(0x9e37_79b9_7f4a_7c15)
 }
 
 /// Creates a new store with one segment. The directory is complete when this returns.

@@ -4,13 +4,14 @@ use std::path::Path;
 
 use bytes::Bytes;
 use raft_backends::StoreConfig;
-use raft_core::Identity;
 use raft_core::host::{StoredGroup, StoredState};
 use raft_core::id::GroupId;
+use raft_core::internal::LOST_RECORD;
+use raft_core::recover::Remains;
 use raft_core::store::{
-    DirectoryPerGroup, HostStore, ReadOnlyHostStore, ReadOnlyStores, StableRecord as _, StoreError,
-    Stores,
+    DirectoryPerGroup, HostStore, ReadOnlyHostStore, StableRecord as _, StoreError, Stores,
 };
+use raft_core::{FormerIncarnations, Identity};
 
 use crate::cli::failure::{Failure, OrFail};
 
@@ -24,7 +25,8 @@ pub(super) struct Replica {
 
 /// The next step after corruption was found in the directory of a host.
 pub(super) const REPAIR: &str = "keep a copy of the directory. With `self_repair` (`open_host_or_rebuild`), the host gets the \
-                                 affected groups from their other members when it starts";
+                                 affected groups from their other members when it starts. If no member has an intact \
+                                 replica, `recover --group N --from` joins the intact parts of several directories";
 
 /// Fails for a directory that has no store of its own, but one for each group.
 pub(super) fn reject_directory_per_group(directory: &Path) -> Result<(), Failure> {
@@ -38,56 +40,100 @@ pub(super) fn reject_directory_per_group(directory: &Path) -> Result<(), Failure
     )))
 }
 
-/// Opens the store of a host for reading.
+/// Whether this is the store of a host, or one that a host has set aside.
+pub(super) fn is_of_host(store: &StoreConfig) -> bool {
+    // The first release with hosts has set stores aside without their format file. An adopted node's may be beside them.
+    let has_records = |host: ReadOnlyHostStore| host.catalog().values().any(|it| !it.is_empty());
+    store.is_of_host()
+        || (Remains::is_set_aside(&store.directory) && store.salvage_host().is_ok_and(has_records))
+}
+
+/// Opens the store of a host for reading, also if it is corrupt.
 pub(super) fn read(store: &StoreConfig) -> Result<ReadOnlyHostStore, Failure> {
     store
-        .open_host_read_only()
+        .salvage_host()
         .map_err(|error| match error.is_damage() {
             true => Failure::new(format!("{error}; {REPAIR}")),
             false => Failure::of(&error),
         })
 }
 
-/// Opens a replica for reading. Fails if the host has none, or only a tombstone.
-pub(super) fn read_replica(
+/// The failure for an error of a host's store, with the remedy for corruption.
+pub(super) fn failure(error: &StoreError) -> Failure {
+    match error.is_damage() {
+        true => Failure::new(format!("{error}; {REPAIR}")),
+        false => Failure::of(error),
+    }
+}
+
+/// The record of a replica, which tells nothing if it is lost. Fails if the host has no replica, or only a tombstone.
+pub(super) fn find_replica(
     host: &ReadOnlyHostStore,
     group: GroupId,
-) -> Result<(StoredGroup, ReadOnlyStores), Failure> {
-    let failed = |error: StoreError| match error.is_damage() {
-        true => Failure::new(format!("{error}; {REPAIR}")),
-        false => Failure::of(&error),
-    };
+) -> Result<StoredGroup, Failure> {
     let Some(record) = host.catalog().get(&group) else {
-        return Err(Failure::new(format!(
-            "this host has no replica of group {group}: `inspect` without --group lists its groups"
-        )));
+        return Err(no_replica(group));
     };
-    let found = StoredGroup::decode(group, record).map_err(failed)?;
+    let found = StoredGroup::decode(group, record).map_err(|error| failure(&error))?;
     if found.state != StoredState::Replica {
         return Err(Failure::new(format!(
             "this host has only a tombstone of group {group} ({}): use the directory of a member",
             found.state
         )));
     }
-    Ok((found, host.open(group).map_err(failed)?))
+    Ok(found)
+}
+
+pub(super) fn no_replica(group: GroupId) -> Failure {
+    Failure::new(format!(
+        "this host has no replica of group {group}: `inspect` without --group lists its groups"
+    ))
+}
+
+/// Sets the store of a host aside and copies its intact groups, if it is corrupt.
+pub(super) fn rebuild_if_corrupt(store: &StoreConfig) -> Result<(), Failure> {
+    let rebuilt = store.open_or_rebuild_host();
+    rebuilt.map(drop).map_err(|error| Failure::of(&error))
 }
 
 impl Replica {
-    /// Opens a replica that [`read_replica`] has found.
-    pub(super) fn open(store: &StoreConfig, group: GroupId) -> Result<Self, Failure> {
+    /// Opens a replica, and gives it `record` if a rebuild has lost that.
+    pub(super) fn open(
+        store: &StoreConfig,
+        group: GroupId,
+        record: Bytes,
+    ) -> Result<Self, Failure> {
         let cannot = || format!("cannot open group {group}");
         let mut host = store.open_host().map_err(|error| Failure::of(&error))?;
         let mut catalog = host.catalog().or_fail(cannot)?.into_iter();
-        let Some((_, record)) = catalog.find(|(other, _)| *other == group) else {
-            return Err(Failure::new(format!("{}: it is gone", cannot())));
-        };
-        let stores = host.open(group).or_fail(cannot)?;
+        let stored = catalog.find_map(|(other, stored)| (other == group).then_some(stored));
+        if stored.as_ref() != Some(&record) {
+            host.put(group, &record).or_fail(cannot)?;
+        }
+        let mut stores = host.open(group).or_fail(cannot)?;
+        if stored.is_none() {
+            // The same commit has the record, so the replica never passes for a new one.
+            let former = FormerIncarnations::new(None, None, "a rebuild has lost the group");
+            former.save(stores.stable.as_mut()).or_fail(cannot)?;
+        }
         Ok(Self {
             stores,
             host,
             group,
             record,
         })
+    }
+
+    /// Erases the corrupt replica `identity`, and records that its incarnation is over.
+    pub(super) fn erase(host: &mut dyn HostStore, identity: Identity) -> Result<(), StoreError> {
+        // After a crash in between, the empty replica must not pass for a new one.
+        host.put(identity.group, LOST_RECORD)?;
+        host.erase(identity.group)?;
+        let reason = "a recovery has found the replica corrupt";
+        let mut former = FormerIncarnations::new(Some(identity), None, reason);
+        former.unknown = true;
+        former.save(host.open(identity.group)?.stable.as_mut())?;
+        host.commit()
     }
 
     /// Copies the replica's recovery epoch into the host's catalog, which outlasts a repair of the replica.

@@ -3,6 +3,7 @@
 #[cfg(feature = "certs")]
 pub mod certs;
 mod hosted;
+mod hosted_salvage;
 pub mod inspect;
 pub mod migrate;
 pub mod recover;

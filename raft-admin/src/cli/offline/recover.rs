@@ -19,7 +19,8 @@ use raft_core::{FormerIncarnations, Identity};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::hosted::{self, Replica};
+use super::hosted;
+use super::hosted_salvage::Survivor;
 use super::salvage;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::terminal::{program, say_text};
@@ -30,9 +31,13 @@ use crate::printable;
 pub struct RecoverOptions {
     /// The directory of the node or host that survived. It must be stopped.
     directory: PathBuf,
-    /// In the directory of a host: the group to recover. The other groups stay as they are.
+    /// In the directory of a host: the group to recover. The other groups stay as they are, unless the host's store is
+    /// corrupt: that is rebuilt first, as by `self_repair`.
     #[arg(long)]
     group: Option<u64>,
+    /// With --group: the label that the group was created with. Needed only if it is intact in no directory.
+    #[arg(long, requires = "group", conflicts_with_all = ["follow", "resume"])]
+    label: Option<String>,
     /// The new members: [{"id": 1, "address": "host:port", "voter": true}, ...]. Without it, this node
     /// continues alone. Name only nodes that you are going to start.
     #[arg(long)]
@@ -105,23 +110,45 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
     }
     let membership = options.membership.as_deref().map(membership).transpose()?;
     let joined = joined_log(options, &store)?;
-    let mut new_disks: Vec<NodeId> = options.new_disks.iter().copied().map(NodeId::new).collect();
-    new_disks.extend(joined.iter().flat_map(JoinedLog::new_disks));
-    if let Some(joined) = &joined {
-        told(options.json, joined.to_string().trim_end())?;
-    }
-    let mut stores = match &joined {
-        Some(joined) => joined.preview().or_fail(cannot_recover)?,
-        None => store.open_read_only().map_err(|it| Failure::of(&it))?,
-    };
-    let preview = plan_read_only(&mut stores, membership.clone()).or_fail(cannot_recover)?;
-    let preview = preview.with_new_disks(new_disks);
-    drop(stores);
+    let read = || store.open_read_only().map_err(|it| Failure::of(&it));
+    let preview = preview(options, joined.as_ref(), read, membership.clone())?;
     if options.yes {
         return carry_out(options, &store, joined, &preview, membership);
     }
     print(&preview, joined.as_ref(), options.json)?;
     told(options.json, DRY_RUN)
+}
+
+/// Describes the joined log, and plans the recovery on it. Without one, `read` opens the replica's own stores.
+fn preview(
+    options: &RecoverOptions,
+    joined: Option<&JoinedLog>,
+    read: impl FnOnce() -> Result<ReadOnlyStores, Failure>,
+    membership: Option<Membership>,
+) -> Result<RecoveryPlan, Failure> {
+    let mut new_disks: Vec<NodeId> = options.new_disks.iter().copied().map(NodeId::new).collect();
+    let mut stores = match joined {
+        Some(joined) => {
+            told(options.json, joined.to_string().trim_end())?;
+            new_disks.extend(joined.new_disks());
+            joined.preview().or_fail(cannot_recover)?
+        }
+        None => read()?,
+    };
+    let plan = plan_read_only(&mut stores, membership).or_fail(cannot_recover)?;
+    Ok(plan.with_new_disks(new_disks))
+}
+
+/// Fails if entries are missing, unless the operator accepts that.
+fn check_complete(options: &RecoverOptions, joined: &JoinedLog) -> Result<(), Failure> {
+    match joined.missing().first() {
+        Some(gap) if !options.accept_loss => Err(Failure::new(format!(
+            "the group is not recovered: entry {} is intact in none of these directories. Add those of the other \
+             members with --from, or give up the log from there on with --accept-loss",
+            gap.start
+        ))),
+        Some(_) | None => Ok(()),
+    }
 }
 
 const DRY_RUN: &str = "nothing was changed: repeat with --yes to do it. That chooses a new epoch";
@@ -130,33 +157,31 @@ const DRY_RUN: &str = "nothing was changed: repeat with --yes to do it. That cho
 fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure> {
     let followed: Option<RecoveryPlan> = options.follow.as_deref().map(read).transpose()?;
     let group = hosted_group(options, followed.as_ref())?;
-    let (node, mut stores) = intact_replica(store, group)?;
+    let mut survivor = Survivor::find(store, group)?;
     if options.resume {
-        drop(stores);
-        return resume(options, || Ok(Replica::open(store, group)?.stores));
+        return resume(options, || Ok(survivor.open()?.stores));
     }
     if let Some(plan) = &followed {
-        drop(stores);
+        survivor.record()?;
         if !options.yes {
             return would_follow(plan);
         }
-        let mut replica = Replica::open(store, group)?;
-        let words = follow_or_join(&mut replica.stores, plan, node)?;
+        hosted::rebuild_if_corrupt(store)?;
+        let mut replica = survivor.open()?;
+        let words = follow_or_join(&mut replica.stores, plan, survivor.node())?;
         replica.record_epoch().or_fail(not_recovered)?;
         return told(false, &words);
     }
-    let former = stores
-        .record::<FormerIncarnations>()
-        .or_fail(cannot_recover)?;
-    if former.is_some_and(|former| former.is_rebuilding()) {
-        return Err(Failure::new(format!(
-            "this replica of group {group} has lost its data, and was not repaired; nothing was changed. Recover a \
-             different member, or restore a backup into a new group"
-        )));
-    }
     let membership = options.membership.as_deref().map(membership).transpose()?;
-    let preview = plan_read_only(&mut stores, membership.clone()).or_fail(cannot_recover)?;
-    drop(stores);
+    let joins = survivor.has_lost_data || !options.from.is_empty();
+    let mut joined = joins.then(|| survivor.join(&options.from)).transpose()?;
+    survivor.settle_label(&options.from, options.label.as_deref())?;
+    let preview = preview(
+        options,
+        joined.as_ref(),
+        || survivor.read(),
+        membership.clone(),
+    )?;
     // Only a leader creates replicas, and the first leader needs every voter.
     let mut voters = preview.membership.voters().iter();
     if let Some(new) = voters.find(|it| !preview.found.membership.contains(**it)) {
@@ -165,19 +190,33 @@ fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure>
         )));
     }
     if !options.yes {
-        print(&preview, None, options.json)?;
+        print(&preview, joined.as_ref(), options.json)?;
         return told(options.json, DRY_RUN);
     }
     preview
         .check_lost()
         .or_fail(|| "nothing was changed".into())?;
-    let mut replica = Replica::open(store, group)?;
+    if let Some(corrupt) = joined.take_if(|it| it.needs_rebuild()) {
+        check_complete(options, &corrupt)?;
+        joined = Some(survivor.rebuild(corrupt, &options.from)?);
+    }
+    if let Some(joined) = &mut joined {
+        check_complete(options, joined)?;
+        joined.close_own_store();
+    }
+    let mut replica = survivor.open()?;
+    if let Some(joined) = &joined {
+        joined
+            .write_to(&mut replica.stores)
+            .or_fail(not_recovered)?;
+    }
     let plan = plan(&replica.stores, membership).or_fail(cannot_recover)?;
+    let plan = plan.with_new_disks(preview.new_disks);
     let name = format!("recovery-group-{group}-{}.json", plan.epoch);
     let file = force(options, &mut replica.stores, &plan, &name)?;
     let recorded = replica.record_epoch();
     recorded.or_fail(|| "the group is recovered, but the host's store has failed since".into())?;
-    print(&plan, None, options.json)?;
+    print(&plan, joined.as_ref(), options.json)?;
     told(options.json, &next_steps_on_hosts(&plan, &file))
 }
 
@@ -188,9 +227,6 @@ const ADD_LATER: &str =
 fn hosted_group(options: &RecoverOptions, plan: Option<&RecoveryPlan>) -> Result<GroupId, Failure> {
     let planned = plan.map(|plan| plan.found.identity.group);
     let problem = match (options.group.map(GroupId::new), planned) {
-        _ if !options.from.is_empty() || options.accept_loss => {
-            "Its logs cannot be joined (--from, --accept-loss): recover a member whose replica is intact".to_owned()
-        }
         _ if !options.new_disks.is_empty() || options.node.is_some() || options.store.is_some() => {
             format!("It takes no --new-disks, --node or --store. {ADD_LATER}")
         }
@@ -204,22 +240,6 @@ fn hosted_group(options: &RecoverOptions, plan: Option<&RecoveryPlan>) -> Result
         "{} is the directory of a host; nothing was changed. {problem}",
         options.directory.display()
     )))
-}
-
-/// The host's id and its replica, in a store that it can open.
-fn intact_replica(
-    store: &StoreConfig,
-    group: GroupId,
-) -> Result<(Option<NodeId>, ReadOnlyStores), Failure> {
-    let host = hosted::read(store)?;
-    if let Some(damage) = host.damage() {
-        return Err(Failure::new(format!(
-            "{damage}; nothing was changed. Recover a different member, or first repair this host: {}",
-            hosted::REPAIR
-        )));
-    }
-    let (found, stores) = hosted::read_replica(&host, group)?;
-    Ok((found.node, stores))
 }
 
 fn membership(file: &Path) -> Result<Membership, Failure> {
@@ -246,21 +266,13 @@ fn open_joined(
     store: &StoreConfig,
     joined: &mut JoinedLog,
 ) -> Result<Stores, Failure> {
-    let check = |joined: &JoinedLog| match joined.missing().first() {
-        Some(gap) if !options.accept_loss => Err(Failure::new(format!(
-            "the group is not recovered: entry {} is intact in none of these directories. Add those of the other \
-             members with --from, or give up the log from there on with --accept-loss",
-            gap.start
-        ))),
-        Some(_) | None => Ok(()),
-    };
-    check(joined)?;
+    check_complete(options, joined)?;
     if joined.needs_rebuild() {
         let rebuilt = store.rebuild("a recovery has found the store corrupt");
         drop(rebuilt.map_err(|error| Failure::of(&error))?);
         let own = salvage::read_with_set_aside(&store.directory)?;
         *joined = salvage::join(own, &options.from)?;
-        check(joined)?;
+        check_complete(options, joined)?;
     }
     let mut stores = open(store)?;
     joined.write_to(&mut stores).or_fail(not_recovered)?;
@@ -352,7 +364,11 @@ fn next_steps_on_hosts(plan: &RecoveryPlan, file: &Path) -> String {
     let mut steps = vec![format!(
         "done: group {group} begins recovery epoch {epoch} on host {own}. Next:"
     )];
-    for (lost, address) in &plan.lost {
+    let left_out = plan
+        .lost
+        .iter()
+        .filter(|(node, _)| !plan.membership.contains(**node));
+    for (lost, address) in left_out {
         steps.push(format!(
             "keep host {lost} ({address}) off, or move its directory aside: it may not run with its old data"
         ));

@@ -2,27 +2,37 @@
 
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use raft_backends::StoreConfig;
 use raft_core::FormerIncarnations;
+use raft_core::id::GroupId;
+use raft_core::internal::LOST_RECORD;
 use raft_core::recover::{JoinedLog, RecoverError, Remains, plan_read_only};
+use raft_core::store::ReadOnlyStores;
 
+use super::hosted;
 use crate::cli::failure::{Failure, OrFail};
 
 /// Whether the store is corrupt, or was rebuilt and has not got its data back. Holds no log in memory.
 pub(crate) fn has_lost_data(store: &StoreConfig) -> Result<bool, Failure> {
-    let mut stores = match store.open_read_only() {
-        Err(error) if error.is_damage() => return Ok(true),
-        opened => opened.map_err(|error| Failure::of(&error))?,
-    };
+    match store.open_read_only() {
+        Ok(stores) => Ok(lacks_data(stores)),
+        Err(error) if error.is_damage() => Ok(true),
+        Err(error) => Err(Failure::of(&error)),
+    }
+}
+
+/// As [`has_lost_data`], for a replica whose stores open.
+pub(super) fn lacks_data(mut stores: ReadOnlyStores) -> bool {
     let has_lost_data = match stores.record::<FormerIncarnations>() {
         Ok(former) => former.is_some_and(|former| former.is_rebuilding()),
         Err(error) => error.is_damage(),
     };
-    Ok(has_lost_data
+    has_lost_data
         || match plan_read_only(&mut stores, None) {
             Err(RecoverError::Store(error)) => error.is_damage(),
             planned => matches!(planned, Err(RecoverError::Damaged(_))),
-        })
+        }
 }
 
 /// The remains of `directory`, and then those of the stores that were set aside in it.
@@ -33,26 +43,71 @@ pub(crate) fn read_with_set_aside(directory: &Path) -> Result<Vec<Remains>, Fail
     std::iter::once(Ok(own)).chain(set_aside).collect()
 }
 
-/// Joins the remains of a node with those of the directories `others`.
+/// Joins the remains of a node with those of the directories `others`, which may be those of hosts.
 pub(crate) fn join(own: Vec<Remains>, others: &[PathBuf]) -> Result<JoinedLog, Failure> {
+    let cannot = || "cannot join the logs".to_owned();
+    let owner = own.iter().find_map(Remains::identity);
+    let owner = owner.ok_or(RecoverError::NoIdentity).or_fail(cannot)?;
     let mut remains = Vec::new();
     for directory in others {
-        if StoreConfig::detect(directory).is_some_and(|it| it.is_of_host()) {
-            return Err(Failure::new(format!(
-                "{} is the directory of a host, which --from cannot read; nothing was changed. If its replica is \
-                 intact, recover that one with --group",
-                directory.display()
-            )));
+        hosted::reject_directory_per_group(directory)?;
+        match StoreConfig::detect(directory) {
+            Some(store) if hosted::is_of_host(&store) => {
+                remains.extend(read_hosted(&store, owner.group)?.remains);
+            }
+            None if !directory.join("snapshots").exists() => {
+                return Err(Failure::new(format!(
+                    "{} holds no store: give --from a copy of a member's whole directory",
+                    directory.display()
+                )));
+            }
+            Some(_) | None => remains.extend(read_with_set_aside(directory)?),
         }
-        if StoreConfig::detect(directory).is_none() && !directory.join("snapshots").exists() {
-            return Err(Failure::new(format!(
-                "{} holds no store: give --from a copy of a member's whole directory",
-                directory.display()
-            )));
-        }
-        remains.extend(read_with_set_aside(directory)?);
     }
-    JoinedLog::new(own, remains).or_fail(|| "cannot join the logs".into())
+    JoinedLog::new(own, remains).or_fail(cannot)
+}
+
+/// One group in the directory of a host.
+pub(super) struct Hosted {
+    /// As [`read_with_set_aside`].
+    pub(super) remains: Vec<Remains>,
+    /// The replica's newest intact record in the catalogs of those stores.
+    pub(super) record: Option<Bytes>,
+}
+
+/// As [`read_with_set_aside`], for one group of a host.
+pub(super) fn read_hosted(store: &StoreConfig, group: GroupId) -> Result<Hosted, Failure> {
+    let (own, mut record) = read_group(store, group)?;
+    let set_aside = own.set_aside().or_fail(|| cannot_read(&store.directory))?;
+    let mut remains = Vec::new();
+    for store in set_aside.iter().rev().filter_map(StoreConfig::detect) {
+        let is_of_host = hosted::is_of_host(&store);
+        let (earlier, its_record) = match is_of_host {
+            true => read_group(&store, group)?,
+            false => (read(&store.directory)?, None),
+        };
+        let is_of_group = earlier
+            .identity()
+            .map_or(is_of_host, |it| it.group == group);
+        if is_of_group && own.replaces(&earlier) {
+            record = record.or(its_record);
+            remains.push(earlier);
+        }
+    }
+    remains.insert(0, own);
+    Ok(Hosted { remains, record })
+}
+
+fn read_group(store: &StoreConfig, group: GroupId) -> Result<(Remains, Option<Bytes>), Failure> {
+    let host = hosted::read(store)?;
+    let remains = Remains::read_group(&store.directory, &host, group);
+    let remains = remains.or_fail(|| cannot_read(&store.directory))?;
+    let is_replica = hosted::find_replica(&host, group).is_ok();
+    let record = host
+        .catalog()
+        .get(&group)
+        .filter(|it| is_replica && *it != LOST_RECORD);
+    Ok((remains, record.cloned()))
 }
 
 fn read(directory: &Path) -> Result<Remains, Failure> {

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use raft_conformance::files::{read_files, write_files};
 use raft_core::FormerIncarnations;
 use raft_core::id::GroupId;
+use raft_core::internal::{LOST_RECORD, unnamed_loss};
+use raft_core::recover::Remains;
 use raft_core::store::{HostStore, StableRecord, StoreError};
 use raft_store_wal::{open_host, open_host_or_rebuild, open_host_read_only};
 
@@ -47,8 +49,7 @@ fn flip(model: &Model, text: &[u8]) {
     change(&path, |bytes| bytes[at] ^= 1);
 }
 
-/// Checks the error, rebuilds the log, and returns the groups that have a new incarnation or are gone. All others must be
-/// whole.
+/// Checks the error, rebuilds the log, and returns the groups that have a new incarnation. All others must be whole.
 #[track_caller]
 fn affected(model: &mut Model) -> Vec<u64> {
     model.close();
@@ -75,11 +76,11 @@ fn affected(model: &mut Model) -> Vec<u64> {
                 assert!(
                     found.vote.is_none()
                         && found.entries.is_empty()
-                        && found.record == expected.record
+                        && (found.record == expected.record || found.record == LOST_RECORD)
                 );
                 affected.push(group);
             }
-            (None, _) => affected.push(group),
+            (None, _) => unreachable!("group {group} is not in the catalog"),
         }
     }
     assert_eq!(unreadable, affected, "a reader foretells the rebuild");
@@ -99,6 +100,8 @@ fn a_corrupt_frame_costs_its_own_group_even_in_a_shared_commit() {
     model.churn(1);
     flip(&model, b"second vote of 2");
     assert_eq!(affected(&mut model), [2]);
+    assert_eq!(model.groups[&2].record, b"group 2");
+    assert_eq!(unnamed_loss(model.path()), None);
     let stores = model.store().open(GroupId::new(2)).expect("open");
     let former = FormerIncarnations::load(stores.stable.as_ref()).expect("load");
     assert_eq!(former.and_then(|it| it.identity), Some(identity(2)));
@@ -134,14 +137,9 @@ fn several_lost_commits_spare_the_groups_that_were_restated_and_have_their_entri
 
 #[test]
 fn a_lost_end_or_watermark_costs_all_groups() {
-    let corruptions: [fn(&Model); 4] = [
+    let corruptions: [fn(&Model); 3] = [
         |model| flip(model, b"last vote"),
         |model| fs::remove_file(segments(model.path()).pop().expect("a segment")).expect("remove"),
-        |model| {
-            change(&segments(model.path()).pop().expect("a segment"), |bytes| {
-                bytes[9] ^= 1;
-            });
-        },
         |model| fs::remove_file(model.path().join("floor")).expect("remove"),
     ];
     for corrupt in corruptions {
@@ -281,4 +279,79 @@ fn an_erasure_that_fails_is_never_reported_as_done() {
     // An error of `open` stops only the replica, and the host commits afterwards.
     assert!(model.store().open(GroupId::new(1)).is_err());
     assert!(model.store().commit().is_err());
+}
+
+#[test]
+fn a_corrupt_header_of_any_segment_costs_no_group() {
+    let corruptions: [fn(&mut Vec<u8>); 3] = [
+        |bytes| bytes[9] ^= 1,
+        |bytes| bytes[7] ^= 1,
+        |bytes| bytes[..40].fill(0),
+    ];
+    for (commits, segment) in [(0, 0), (10, 0), (10, 1)] {
+        for corrupt in corruptions {
+            let mut model = filled();
+            model.churn(commits);
+            model.close();
+            change(&segments(model.path())[segment], corrupt);
+            assert!(affected(&mut model).is_empty());
+            assert_eq!(unnamed_loss(model.path()), None);
+        }
+    }
+}
+
+#[test]
+fn a_group_whose_record_is_lost_stays_in_the_catalog_and_is_no_lone_node() {
+    let mut model = filled();
+    model.churn(1);
+    model.vote(5, "its only commit");
+    model.commit();
+    model.churn(1);
+    flip(&model, b"group 2");
+    let (path, at) = find(&model, b"its only commit");
+    change(&path, |bytes| bytes[at / 4096 * 4096..][..4096].fill(0));
+    assert_eq!(affected(&mut model), [2, 5]);
+    for group in [2, 5] {
+        assert_eq!(model.groups[&group].record, LOST_RECORD);
+    }
+}
+
+#[test]
+fn a_loss_that_may_hide_groups_is_noted_until_the_note_is_deleted() {
+    let mut model = filled();
+    model.vote(1, "second vote");
+    model.commit();
+    model.churn(2);
+    let (path, at) = find(&model, b"second vote");
+    change(&path, |bytes| bytes[at / 4096 * 4096..][..8192].fill(0));
+    assert_eq!(affected(&mut model), [1, 2, 3, 4, BUSY]);
+    assert_eq!(model.groups[&1].record, LOST_RECORD);
+    let note = model.path().join("damaged-1/lost-groups");
+    assert_eq!(unnamed_loss(model.path()), Some(note.clone()));
+    fs::remove_file(note).expect("remove");
+    assert_eq!(unnamed_loss(model.path()), None);
+}
+
+#[test]
+fn the_intact_entries_and_the_bounds_in_a_corrupt_frame_are_read() {
+    let mut model = filled();
+    model.append(2, 7, 3, 100);
+    model.commit();
+    model.churn(1);
+    model.close();
+    let entries = &model.groups[&2].entries;
+    let mut record = Vec::new();
+    entries[3].encode_into(&mut record);
+    flip(&model, &record);
+    let host = open_host_read_only(model.path()).expect("open");
+    let remains = Remains::read_group(model.path(), &host, GroupId::new(2)).expect("read");
+    let mut stores = remains.into_stores().expect("read");
+    let end = stores.bounds().range().end;
+    assert!(
+        stores
+            .read(entries[3].index()..end, 1)
+            .is_err_and(|it| it.is_damage())
+    );
+    let after = stores.read(entries[4].index()..end, usize::MAX);
+    assert_eq!(after.expect("read"), entries[4..]);
 }

@@ -1,14 +1,16 @@
 //! The groups in the directory of a host, as a table for people and as JSON for programs.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use indicatif::ProgressBar;
 use raft_backends::StoreConfig;
 use raft_core::host::{StoredGroup, StoredState};
 use raft_core::id::{GroupId, NodeId};
+use raft_core::internal::unnamed_loss;
+use raft_core::recover::Remains;
 use raft_core::store::{ReadOnlyHostStore, ReadOnlyStores, StoreError};
-use raft_core::{HardState, Identity};
+use raft_core::{FormerIncarnations, HardState, Identity};
 use serde::Serialize;
 
 use super::report::{Damage, Link, Report};
@@ -24,6 +26,8 @@ pub(super) struct HostReport {
     groups: Vec<Line>,
     /// Whether all entries and snapshots were read completely.
     verified: bool,
+    /// The note of a rebuild that may have lost groups without a trace.
+    unnamed_loss: Option<PathBuf>,
     pub(super) damage: Vec<Damage>,
 }
 
@@ -32,6 +36,7 @@ pub(super) struct HostReport {
 pub(super) struct WithGroups {
     #[serde(flatten)]
     first: Report,
+    unnamed_loss: Option<PathBuf>,
     host: Option<u64>,
     groups: Vec<Line>,
 }
@@ -49,6 +54,8 @@ struct Line {
 
 #[derive(Debug, Serialize)]
 struct Replica {
+    /// Whether a rebuild has emptied the replica, and its repair is not complete.
+    lost_data: bool,
     recovery_epoch: Option<u64>,
     term: Option<u64>,
     last: Link,
@@ -69,6 +76,7 @@ impl HostReport {
             host: None,
             groups: Vec::with_capacity(host.catalog().len()),
             verified: verify,
+            unnamed_loss: unnamed_loss(&store.directory),
             damage: host.damage().map(Damage::of).into_iter().collect(),
         };
         let bar = progress("reading groups", host.catalog().len() as u64);
@@ -97,7 +105,8 @@ impl HostReport {
             }
             opened => kept(opened.transpose(), &mut damage)?,
         };
-        let replica = stores.map(|stores| Replica::of(stores, self.verified, &mut damage));
+        let replica =
+            stores.map(|stores| Replica::of(&self.directory, stores, self.verified, &mut damage));
         self.groups.push(Line {
             group: group.get(),
             label: found.map(|it| it.label).unwrap_or_default(),
@@ -124,6 +133,7 @@ impl WithGroups {
         first.damage = all.damage;
         Self {
             first,
+            unnamed_loss: all.unnamed_loss,
             host: all.host,
             groups: all.groups,
         }
@@ -132,6 +142,7 @@ impl WithGroups {
 
 impl Replica {
     fn of(
+        directory: &Path,
         mut stores: ReadOnlyStores,
         verify: bool,
         damage: &mut Vec<Damage>,
@@ -139,6 +150,7 @@ impl Replica {
         let hidden: Bars = |_, _| ProgressBar::hidden();
         let identity = kept(stores.record::<Identity>(), damage)?;
         let vote = kept(stores.record::<HardState>(), damage)?;
+        let former = kept(stores.record::<FormerIncarnations>(), damage)?;
         let snapshots = look_at_snapshots(&stores, verify, hidden, damage)?;
         if verify {
             scan(&mut stores, hidden, damage)?;
@@ -146,8 +158,9 @@ impl Replica {
         let bounds = stores.bounds();
         let (purged, snapshot) = (bounds.purged.id.index, snapshots.into_iter().next());
         let snapshot = snapshot.map(|it| it.last);
-        check_snapshot_reaches(&bounds.purged.into(), snapshot.as_ref(), damage);
+        check_snapshot_reaches(directory, &bounds.purged.into(), snapshot.as_ref(), damage);
         Ok(Self {
+            lost_data: former.is_some_and(|it| it.is_rebuilding()),
             recovery_epoch: identity.map(|it| it.epoch.get()),
             term: vote.map(|it| it.term.get()),
             last: bounds.last.into(),
@@ -159,10 +172,14 @@ impl Replica {
 
 /// Records damage if a replica lacks the snapshot that its log needs. A file that is gone leaves no other trace.
 pub(super) fn check_snapshot_reaches(
+    directory: &Path,
     purged: &Link,
     newest: Option<&Link>,
     damage: &mut Vec<Damage>,
 ) {
+    if Remains::is_set_aside(directory) {
+        return; // The rebuilt store has kept the intact snapshots.
+    }
     if newest.map_or(0, Link::index) < purged.index() && damage.is_empty() {
         let detail = format!(
             "none reaches entry {}, after which the log begins",
@@ -203,7 +220,11 @@ impl fmt::Display for HostReport {
             "label",
         ]);
         for line in &self.groups {
-            let state = if line.corrupt { "CORRUPT" } else { line.state };
+            let state = match &line.replica {
+                _ if line.corrupt => "CORRUPT",
+                Some(replica) if replica.lost_data => "LOST DATA",
+                Some(_) | None => line.state,
+            };
             let stored = line.replica.as_ref().map(|it| {
                 [
                     or_none(it.recovery_epoch),
@@ -219,6 +240,13 @@ impl fmt::Display for HostReport {
         }
         if !self.groups.is_empty() {
             writeln!(f, "\n{table}")?;
+        }
+        if let Some(note) = &self.unnamed_loss {
+            writeln!(
+                f,
+                "\na rebuild may have lost whole groups: read {}",
+                note.display()
+            )?;
         }
         for damage in &self.damage {
             writeln!(f, "\n{damage}")?;

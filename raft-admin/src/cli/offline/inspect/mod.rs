@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use clap::Args;
 use raft_core::id::{GroupId, NodeId};
 use raft_core::recover::Remains;
-use raft_core::store::{MigrationMarker, ReadOnlyStores, WatermarkRecord};
+use raft_core::store::{MigrationMarker, ReadOnlyHostStore, ReadOnlyStores, WatermarkRecord};
 use raft_core::{HardState, Identity};
 
 use self::entries::{DescribeCommand, Range, say_entries};
@@ -71,7 +71,7 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
             directory.display()
         )));
     };
-    if store.is_of_host() {
+    if hosted::is_of_host(&store) {
         return inspect_host(options, &store, describe);
     }
     let mut damage = Vec::new();
@@ -107,16 +107,18 @@ fn inspect_host(
 ) -> Result<(), Failure> {
     let (host, group) = (hosted::read(store)?, GroupId::new(options.group));
     if let Some(range) = &options.entries {
-        let (_, mut stores) = hosted::read_replica(&host, group)?;
+        hosted::find_replica(&host, group)?;
+        let mut stores = what_is_left(store, &host, group, &mut Vec::new())?;
         return say_entries(&mut stores, range, describe, options.json);
     }
     let one = || {
-        let (found, mut stores) = hosted::read_replica(&host, group)?;
-        let damage = host.damage().map(Damage::of).into_iter().collect();
+        let found = hosted::find_replica(&host, group)?;
+        let mut damage = host.damage().map(Damage::of).into_iter().collect();
+        let mut stores = what_is_left(store, &host, group, &mut damage)?;
         let mut report = look(options, store, &mut stores, damage)?;
         report.label = Some(found.label);
         let newest = report.snapshots.first().map(|it| &it.last);
-        check_snapshot_reaches(&report.purged, newest, &mut report.damage);
+        check_snapshot_reaches(&store.directory, &report.purged, newest, &mut report.damage);
         Ok::<_, Failure>(report)
     };
     let count = if options.group != 0 {
@@ -147,6 +149,23 @@ fn inspect_host(
             hosted::REPAIR
         ))),
     }
+}
+
+/// The stores of a hosted replica, or their intact parts.
+fn what_is_left(
+    store: &StoreConfig,
+    host: &ReadOnlyHostStore,
+    group: GroupId,
+    damage: &mut Vec<Damage>,
+) -> Result<ReadOnlyStores, Failure> {
+    let stores = match host.open(group) {
+        Err(error) if error.is_damage() => {
+            damage.push(Damage::of(&error));
+            Remains::read_group(&store.directory, host, group).and_then(Remains::into_stores)
+        }
+        opened => opened,
+    };
+    stores.map_err(|error| hosted::failure(&error))
 }
 
 fn look(

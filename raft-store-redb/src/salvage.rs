@@ -1,0 +1,65 @@
+//! Reads the records and the entries in the corrupt database of a host.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use raft_core::id::{GroupId, LogIndex};
+use raft_core::store::{StoreError, stored_entry};
+use raft_storage_common::{FoundEntry, Records, SalvagedDatabase};
+use redb::TableHandle;
+
+use crate::pages::{Pages, Pair, Pointer};
+use crate::tables::{ENTRIES, RECORDS};
+
+const ENTRY_KEY_BYTES: usize = 16;
+
+/// Reads the whole file once, and keeps the places of each key's entries.
+pub(crate) fn salvage(path: &Path) -> Result<SalvagedDatabase, StoreError> {
+    let pages = Pages::open(path)?;
+    let mut found = SalvagedDatabase::new(Records::new());
+    pages.walk(pages.table(RECORDS.name(), None)?, |pair| {
+        let name = String::from_utf8_lossy(pair.key).into_owned();
+        // A corrupt name may have become that of a different record.
+        if pair.is_verified || !found.records.contains_key(&name) {
+            found.records.insert(name.clone(), pair.value.to_vec());
+        }
+        if pair.is_verified {
+            found.current.insert(name);
+        }
+    })?;
+    let mut leaves: BTreeMap<GroupId, Vec<Pointer>> = BTreeMap::new();
+    pages.walk(
+        pages.table(ENTRIES.name(), Some(ENTRY_KEY_BYTES))?,
+        |pair| {
+            if let Some((key, _)) = entry_key(&pair) {
+                let known = leaves.entry(key).or_default();
+                if known.last() != Some(&pair.leaf) {
+                    known.push(pair.leaf);
+                }
+            }
+        },
+    )?;
+    found.entries = Box::new(move |key| {
+        let mut entries = Vec::new();
+        for leaf in leaves.get(&key).into_iter().flatten() {
+            pages.walk(Some(*leaf), |pair| entries.extend(entry_of(key, &pair)))?;
+        }
+        Ok(entries)
+    });
+    Ok(found)
+}
+
+fn entry_key(pair: &Pair<'_>) -> Option<(GroupId, LogIndex)> {
+    let key = u64::from_le_bytes(*pair.key.first_chunk()?);
+    let index = u64::from_le_bytes(*pair.key.last_chunk()?);
+    Some((GroupId::new(key), LogIndex::new(index)))
+}
+
+fn entry_of(key: GroupId, pair: &Pair<'_>) -> Option<FoundEntry> {
+    let (_, index) = entry_key(pair).filter(|(found, _)| *found == key)?;
+    let entry = stored_entry("", index, Some(pair.value)).ok()?;
+    Some(match pair.is_verified {
+        true => FoundEntry::Certain(entry),
+        false => FoundEntry::Doubtful(entry),
+    })
+}

@@ -1,0 +1,105 @@
+//! Finds the intact groups in the corrupt log of a host, and what is left of the others. A rebuild and the offline tools
+//! both read it from here, so the tools foretell the rebuild.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_core::id::{GroupId, LogId};
+use raft_core::internal::{Salvage, unless_corrupt};
+use raft_core::store::{SnapshotStore, StoreError, stored_entry};
+use raft_storage_common::{Loss, by_key};
+
+use super::extents::Extent;
+use super::files::Files;
+use super::group::decode_stable;
+use super::replay::Losses;
+use crate::reader::entries_in;
+
+const READ_BYTES: usize = 1 << 20;
+
+impl Losses {
+    /// Whether no lost frame may have changed the state of a group.
+    pub(super) fn is_current(&self, files: &Files, group: GroupId) -> bool {
+        self.of(files, group) == Loss::Nothing
+    }
+
+    /// The writes that a group may have lost since it was last restated.
+    pub(super) fn of(&self, files: &Files, group: GroupId) -> Loss {
+        let loss = self.doubted.get(&group).copied().unwrap_or_default();
+        match files.look(group, |it| it.restated) {
+            Some(_) => loss,
+            None => loss.max(Loss::Isolated),
+        }
+    }
+
+    /// Every group that has left a trace in the log or is in `groups`, with its newest intact record.
+    pub(super) fn catalog(
+        &self,
+        files: &Files,
+        mut groups: BTreeSet<GroupId>,
+    ) -> BTreeMap<GroupId, Bytes> {
+        groups.extend(self.doubted.keys());
+        let mut catalog = BTreeMap::new();
+        for (group, record) in files.catalog(groups) {
+            let loss = self.of(files, group);
+            // Only if nothing is lost does the lack of a record mean that a lone node has written the group.
+            let found = Some(record.as_ref()).filter(|it| !it.is_empty() || loss == Loss::Nothing);
+            let has_data = files.look(group, |it| !it.is_empty());
+            catalog.insert(group, loss.last_record(group, found, has_data));
+        }
+        catalog
+    }
+
+    /// Reads what the intact frames have of a group.
+    pub(super) fn salvage(
+        &self,
+        files: &Files,
+        group: GroupId,
+        snapshots: Arc<dyn SnapshotStore>,
+    ) -> Result<Salvage, StoreError> {
+        let mut left = Salvage::new(snapshots);
+        let stable = files.look(group, |it| decode_stable(&files.place, group, &it.stable));
+        left.records = by_key(unless_corrupt(stable)?.unwrap_or_default());
+        left.bounds = files.look(group, |it| it.bounds);
+        if let Some((last, _)) = self.ends.get(&group)
+            && last.id > left.bounds.last.id
+        {
+            left.bounds.last = *last;
+        }
+        let extents: Vec<Extent> = files.look(group, |it| it.extents.iter().copied().collect());
+        for extent in extents {
+            let body = unless_corrupt(files.body(extent.place))?.unwrap_or_default();
+            for (index, record) in entries_in(&body, group) {
+                if (extent.first..extent.end).contains(&index) {
+                    let entry = stored_entry(&files.place, index, body.get(record));
+                    left.entries.extend(unless_corrupt(entry)?);
+                }
+            }
+        }
+        Ok(left)
+    }
+}
+
+/// Whether the entries of a group are the chain that its bounds name, and it has the snapshots that it needs.
+pub(super) fn is_intact(files: &Files, group: GroupId) -> Result<bool, StoreError> {
+    let (bounds, snapshots) = files.look(group, |it| (it.bounds, it.snapshots.clone()));
+    let is_needed = |id: LogId| id.index >= bounds.purged.id.index;
+    if snapshots
+        .iter()
+        .any(|(id, place)| place.is_none() && is_needed(*id))
+    {
+        return Ok(false);
+    }
+    // A lost frame may have replaced entries that are still there.
+    let (mut last, end) = (bounds.purged, bounds.range().end);
+    while last.id.index.next() < end {
+        let read = unless_corrupt(files.entries(group, last.id.index.next()..end, READ_BYTES))?;
+        let entries = read.unwrap_or_default();
+        match (entries.first(), entries.last()) {
+            (Some(first), Some(next)) if first.follows(last) => last = next.link(),
+            _ => return Ok(false),
+        }
+    }
+    Ok(last == bounds.last)
+}
