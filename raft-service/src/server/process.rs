@@ -81,9 +81,9 @@ fn for_clients(files: usize) -> usize {
     (files - KEPT_BACK.min(files / 2)).max(1)
 }
 
-/// Returns the limit that holds afterwards, or `None` if there is no limit.
+/// Raises the limit of open files. Returns the limit that holds afterwards, or `None` if there is no limit.
 #[cfg(unix)]
-fn raise_limit() -> Option<u64> {
+pub(super) fn raise_limit() -> Option<u64> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
@@ -99,7 +99,7 @@ fn raise_limit() -> Option<u64> {
 
 /// Windows does not limit the open files of a process.
 #[cfg(not(unix))]
-fn raise_limit() -> Option<u64> {
+pub(super) fn raise_limit() -> Option<u64> {
     None
 }
 

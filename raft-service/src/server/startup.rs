@@ -9,13 +9,16 @@ use raft_backends::StoreConfig;
 use raft_core::id::ClusterId;
 use tokio::net::TcpListener;
 
+use super::process::raise_limit;
 use crate::config::ServiceConfig;
 use crate::service::Parts;
 
-/// Loads the certificate, and opens the port for clients.
+/// Raises the limit of open files, loads the certificate, and opens the port for clients.
 pub(super) async fn bind(
     config: &ServiceConfig,
 ) -> Result<(Option<Arc<Credentials>>, TcpListener), Failure> {
+    // The state machines of a host open their files long before the first client connects.
+    raise_limit();
     // A first start records the cluster and the ID permanently. Later, the stores report a wrong one more exactly.
     let is_first = StoreConfig::detect(&config.raft.directory).is_none();
     let credentials = credentials(config, is_first)?;
@@ -87,5 +90,43 @@ pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
              the network can read and forge its messages",
             config.raft.transport
         );
+    }
+}
+
+#[cfg(test)]
+#[cfg(all(target_os = "linux", feature = "wal", feature = "tcp"))]
+mod tests {
+    use std::future::pending;
+
+    use rustix::process::{Resource, getrlimit, setrlimit};
+    use tokio::net::TcpSocket;
+
+    use crate::{Failure, Service};
+
+    #[tokio::test]
+    async fn the_limit_of_open_files_is_raised_before_any_state_machine_opens() {
+        let mut limit = getrlimit(Resource::Nofile);
+        limit.current = limit.maximum.map(|files| files - 1);
+        setrlimit(Resource::Nofile, limit).unwrap();
+        let reserved = [(); 2].map(|()| {
+            let socket = TcpSocket::new_v4().unwrap();
+            socket.set_reuseaddr(true).unwrap();
+            socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+            socket
+        });
+        let [http, raft] = reserved.each_ref().map(|it| it.local_addr().unwrap());
+        let text = format!(
+            "cluster = 'orders'\nid = 1\nhttp = '{http}'\n\
+             raft = {{ listen = '{raft}', transport = 'tcp', directory = 'data' }}"
+        );
+        let place = tempfile::tempdir().unwrap();
+        let file = place.path().join("1.toml");
+        std::fs::write(&file, text).unwrap();
+        let service: Service = Service::open_host("orders", move |_, _| {
+            assert_eq!(getrlimit(Resource::Nofile).current, limit.maximum);
+            Err(Failure::new("the limit is checked"))
+        });
+        let failure = service.serve(&file, pending()).await.unwrap_err();
+        assert!(failure.to_string().contains("is checked"), "{failure}");
     }
 }
