@@ -3,6 +3,9 @@
 //! Most tasks take microseconds, so one thread does them faster than several could be woken. Further threads are for tasks that
 //! block. While tasks wait, one thread stands by. If a task has waited for [`DELAY`], that thread takes it, the running ones no
 //! longer count, and the next thread stands by. So a task that hangs delays the others once.
+//!
+//! More than the [usual](PoolSize::usual) number of threads would only compete for the disk. So beyond it, a thread is added only
+//! when no task has begun for [`STUCK`], and it ends when it is idle.
 
 use std::collections::VecDeque;
 use std::io;
@@ -24,9 +27,18 @@ pub(super) struct Pool {
     collected: Vec<Arc<dyn Task>>,
 }
 
+/// The number of tasks that run at once.
+#[derive(Clone, Copy)]
+pub(super) struct PoolSize {
+    /// While the queue moves.
+    usual: usize,
+    /// If tasks are slow or hang.
+    max: usize,
+}
+
 struct Shared {
     name: &'static str,
-    threads_max: usize,
+    size: PoolSize,
     threads: Threads,
     state: Mutex<State>,
     changed: Condvar,
@@ -38,28 +50,44 @@ struct State {
     /// The number of tasks that were taken from the queue.
     taken: u64,
     threads: usize,
-    /// The threads that wait without a timeout, or have not begun yet.
+    /// The threads that wait for a task, or have not begun yet.
     idle: usize,
     has_standby: bool,
     /// Rises when the running threads no longer count.
     epoch: u64,
     /// The threads that run a task which they took in this epoch.
     active: usize,
+    /// The threads that run any task.
+    running: usize,
     is_closed: bool,
 }
 
 const DELAY: Duration = Duration::from_millis(2);
+const STUCK: Duration = Duration::from_millis(10);
+/// A thread beyond the usual number ends after this time without a task.
+const IDLE_MAX: Duration = Duration::from_secs(1);
+const THREADS_MAX: usize = 512;
+
+impl PoolSize {
+    pub(super) const fn fixed(max: usize) -> Self {
+        Self { usual: max, max }
+    }
+
+    /// For tasks that call state machines, so that slow ones do not hold up other groups.
+    pub(super) const fn elastic(usual: usize) -> Self {
+        Self {
+            usual,
+            max: THREADS_MAX,
+        }
+    }
+}
 
 impl Pool {
     /// Starts the first thread.
-    pub(super) fn start(
-        name: &'static str,
-        threads_max: usize,
-        threads: &Threads,
-    ) -> io::Result<Self> {
+    pub(super) fn start(name: &'static str, size: PoolSize, threads: &Threads) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             name,
-            threads_max,
+            size,
             threads: threads.clone(),
             state: Mutex::default(),
             changed: Condvar::new(),
@@ -113,7 +141,7 @@ impl Shared {
         if state.idle > 0 || state.has_standby {
             drop(state);
             self.changed.notify_one();
-        } else if state.threads < self.threads_max
+        } else if state.threads < self.size.max
             && let Err(error) = self.start_thread(&mut state)
         {
             tracing::debug!(%error, pool = self.name, "failed to start a further thread");
@@ -136,14 +164,35 @@ impl Shared {
                 return;
             } else {
                 is_working = false;
-                state.idle += 1;
-                state = self
-                    .changed
-                    .wait(state)
-                    .unwrap_or_else(PoisonError::into_inner);
-                state.idle -= 1;
+                let Some(woken) = self.await_task(state) else {
+                    return;
+                };
+                state = woken;
             }
         }
+    }
+
+    /// `None` if this thread is no longer needed.
+    fn await_task<'a>(&self, mut state: MutexGuard<'a, State>) -> Option<MutexGuard<'a, State>> {
+        let mut has_timed_out = false;
+        state.idle += 1;
+        if state.threads > self.size.usual {
+            let woken = self.changed.wait_timeout(state, IDLE_MAX);
+            let (woken, waited) = woken.unwrap_or_else(PoisonError::into_inner);
+            has_timed_out = waited.timed_out();
+            state = woken;
+        } else {
+            state = self
+                .changed
+                .wait(state)
+                .unwrap_or_else(PoisonError::into_inner);
+        }
+        state.idle -= 1;
+        if has_timed_out && state.queue.is_empty() && state.threads > self.size.usual {
+            state.threads -= 1;
+            return None;
+        }
+        Some(state)
     }
 
     fn run<'a>(
@@ -153,19 +202,24 @@ impl Shared {
     ) -> MutexGuard<'a, State> {
         state.taken += 1;
         state.active += 1;
+        state.running += 1;
         let epoch = state.epoch;
         self.summon(state);
         let again = task.run().then_some(task);
         let mut state = self.state();
         state.active -= usize::from(state.epoch == epoch);
+        state.running -= 1;
         state.queue.extend(again);
         state
     }
 
     fn stand_by<'a>(&self, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
-        let due = state.taken + state.queue.len() as u64;
+        let is_busy = state.running >= self.size.usual;
+        let expected = if is_busy { 1 } else { state.queue.len() as u64 };
+        let due = state.taken + expected;
+        let delay = if is_busy { STUCK } else { DELAY };
         state.has_standby = true;
-        let woken = self.changed.wait_timeout(state, DELAY);
+        let woken = self.changed.wait_timeout(state, delay);
         let (mut state, waited) = woken.unwrap_or_else(PoisonError::into_inner);
         state.has_standby = false;
         if waited.timed_out() && state.taken < due {
@@ -178,6 +232,7 @@ impl Shared {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::OnceCell;
     use std::sync::{Barrier, mpsc};
 
     use super::*;
@@ -199,7 +254,7 @@ mod tests {
     #[test]
     fn tasks_that_block_each_get_a_thread_up_to_the_limit() {
         let (threads, (done, ended)) = (threads(), mpsc::channel());
-        let mut pool = Pool::start("test", 8, &threads).unwrap();
+        let mut pool = Pool::start("test", PoolSize::fixed(8), &threads).unwrap();
         let together = Arc::new(Barrier::new(8));
         for _ in 0..16 {
             let (together, done) = (Arc::clone(&together), done.clone());
@@ -217,7 +272,7 @@ mod tests {
     #[test]
     fn a_task_that_hangs_does_not_keep_later_ones_waiting() {
         let (threads, (done, ended)) = (threads(), mpsc::channel());
-        let mut pool = Pool::start("test", 2, &threads).unwrap();
+        let mut pool = Pool::start("test", PoolSize::fixed(2), &threads).unwrap();
         let hangs = Arc::new(Barrier::new(2));
         let hung = Arc::clone(&hangs);
         pool.push(Arc::new(move || _ = hung.wait()));
@@ -233,9 +288,40 @@ mod tests {
     }
 
     #[test]
+    fn threads_beyond_the_usual_number_end_when_they_are_idle() {
+        thread_local! {
+            static ALIVE: OnceCell<Alive> = const { OnceCell::new() };
+        }
+        struct Alive(mpsc::Sender<()>);
+        impl Drop for Alive {
+            fn drop(&mut self) {
+                let _ = self.0.send(());
+            }
+        }
+        let threads = threads();
+        let (ends, ended) = mpsc::channel();
+        let mut pool = Pool::start("test", PoolSize { usual: 2, max: 8 }, &threads).unwrap();
+        let together = Barrier::new(8);
+        let task = Arc::new(move || {
+            ALIVE.with(|alive| _ = alive.get_or_init(|| Alive(ends.clone())));
+            together.wait();
+        });
+        for _ in 0..8 {
+            pool.push(task.clone());
+        }
+        pool.hand_off();
+        for _ in 0..6 {
+            ended.recv_timeout(PATIENCE).unwrap();
+        }
+        assert_eq!(pool.shared.state().threads, 2);
+        drop(pool);
+        threads.join();
+    }
+
+    #[test]
     fn the_tasks_of_a_dropped_pool_are_still_done() {
         let (threads, (done, ended)) = (threads(), mpsc::channel());
-        let mut pool = Pool::start("test", 4, &threads).unwrap();
+        let mut pool = Pool::start("test", PoolSize::fixed(4), &threads).unwrap();
         for _ in 0..1_000 {
             let done = done.clone();
             pool.push(Arc::new(move || done.send(()).unwrap()));

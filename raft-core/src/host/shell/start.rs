@@ -20,7 +20,7 @@ use super::common::Common;
 use super::disk_space::DiskSpace;
 use super::event_loop::{Calls, EventLoop};
 use super::log_thread::Log;
-use super::pool::Pool;
+use super::pool::{Pool, PoolSize};
 use super::sources::Sources;
 use super::spin::Spin;
 use super::threads::Threads;
@@ -85,10 +85,10 @@ type Caller = oneshot::Sender<Result<Started, StartError>>;
 
 /// The time that the host's own runtime waits for remaining tasks of the transport after everything has stopped.
 const RUNTIME_END_MAX: Duration = Duration::from_secs(5);
-const READERS_MAX: usize = 4;
-const APPLIERS_MAX: usize = 64;
-const SNAPSHOT_THREADS_MAX: usize = 2;
-const CHORE_THREADS_MAX: usize = 4;
+const READERS: PoolSize = PoolSize::fixed(4);
+const APPLIERS: PoolSize = PoolSize::elastic(64);
+const SNAPSHOT_THREADS: PoolSize = PoolSize::elastic(2);
+const CHORE_THREADS: PoolSize = PoolSize::elastic(4);
 
 /// Starts a host on `runtime`, or on a thread of its own. `load` reads its stores, and may block. Returns the first handles
 /// as soon as the event loop is about to run.
@@ -347,18 +347,18 @@ fn start_threads(
         }
     };
     let is_lone = matches!(contents, Contents::Lone { .. });
-    let pool =
-        |name, threads_max| Pool::start(name, if is_lone { 1 } else { threads_max }, threads);
+    let pool = |name, size| {
+        let size = if is_lone { PoolSize::fixed(1) } else { size };
+        Pool::start(name, size, threads)
+    };
     let pools = Pools {
-        snapshots: pool("snapshots", SNAPSHOT_THREADS_MAX)?,
-        readers: store_blocks
-            .then(|| pool("reader", READERS_MAX))
-            .transpose()?,
+        snapshots: pool("snapshots", SNAPSHOT_THREADS)?,
+        readers: store_blocks.then(|| pool("reader", READERS)).transpose()?,
         appliers: machine_blocks
-            .then(|| pool("apply", APPLIERS_MAX))
+            .then(|| pool("apply", APPLIERS))
             .transpose()?,
         chores: chores_block
-            .then(|| pool("open", CHORE_THREADS_MAX))
+            .then(|| pool("open", CHORE_THREADS))
             .transpose()?,
     };
     Ok((pools, disk))

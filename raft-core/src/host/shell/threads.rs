@@ -56,6 +56,8 @@ impl Threads {
         };
         let thread = Builder::new().name(format!("raft-{}-{place}", self.node));
         let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        // A pool ends the threads that it no longer needs, and a handle would keep their stacks.
+        threads.retain(|thread| !thread.is_finished());
         threads.push(thread.spawn(run)?);
         Ok(())
     }
