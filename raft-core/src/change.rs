@@ -89,6 +89,16 @@ pub enum ChangeError {
         /// The goal of that change.
         goal: Goal,
     },
+    /// The group of a [host](crate::host::Host) would have too many members, or the change has more than four steps for each
+    /// member that it may have.
+    #[error(
+        "the change is too large, because a group on a host has at most {members_max} members: name fewer"
+    )]
+    #[non_exhaustive]
+    TooManyMembers {
+        /// The limit, which includes the members that the change removes.
+        members_max: usize,
+    },
     /// There is no change to abort.
     #[error("no membership change is in progress, so there is nothing to abort")]
     NothingToAbort,
@@ -212,6 +222,23 @@ impl MembershipChange {
     pub(crate) fn only_removes(&self, is_meant: impl Fn(NodeId) -> bool) -> bool {
         let removes = |step: &Step| matches!(step, Step::Remove(node) if is_meant(*node));
         !self.steps.is_empty() && self.steps.iter().all(removes)
+    }
+
+    /// Checks that the change does not make `current` grow beyond `members_max`. The time does not depend on the excess.
+    pub(crate) fn check_size(
+        &self,
+        current: &Membership,
+        members_max: usize,
+    ) -> Result<(), ChangeError> {
+        const STEPS_PER_MEMBER_MAX: usize = 4;
+        let adds = |step: &&Step| matches!(step, Step::AddVoter(node, _) | Step::AddLearner(node, _) if !current.contains(*node));
+        let room = members_max.saturating_sub(current.members().len());
+        let fits = self.steps.len() <= STEPS_PER_MEMBER_MAX * members_max
+            && self.steps.iter().filter(adds).count() <= room;
+        match fits {
+            true => Ok(()),
+            false => Err(ChangeError::TooManyMembers { members_max }),
+        }
     }
 
     /// The first membership to append, if `current`, of the entry `at`, is in force.

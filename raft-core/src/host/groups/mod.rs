@@ -57,4 +57,5 @@ mod turn;
 mod verdicts;
 
 pub use driver::{Driver, Parts};
+pub(super) use state::MEMBERS_MAX;
 pub use state::{Groups, Settings};

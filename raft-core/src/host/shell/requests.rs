@@ -5,13 +5,15 @@ use std::sync::{Arc, PoisonError};
 use super::snapshots::SnapshotJob;
 use super::spin::Spin;
 use super::workers::{Shell, Workers};
+use crate::change::MembershipChange;
 use crate::config::{Config, ConfigError, SettingChange};
-use crate::consensus::Event;
-use crate::host::groups::Groups;
+use crate::consensus::{ChangeRefusal, Event};
+use crate::host::groups::{Groups, MEMBERS_MAX};
+use crate::membership::Membership;
 use crate::node::check_config::{check_change, inbox_bytes_max};
 use crate::node::replica::Replica;
 use crate::node::requests::request::{ReplicaKey, Request};
-use crate::node::{NodeEvent, SetConfigError};
+use crate::node::{ChangeMembershipError, FoundError, NodeEvent, SetConfigError};
 
 /// The settings that are the same for all groups of a host.
 const OF_THE_HOST: [&str; 5] = [
@@ -67,9 +69,16 @@ impl Shell {
             Request::Hold(hold) => replica.hold(hold),
             Request::ReadLog(read) => replica.read_log(read),
             Request::StartReplay(start) => self.post(workers, SnapshotJob::StartReplay(start)),
-            Request::Bootstrap(membership, reply) => replica.bootstrap(*membership, reply),
+            Request::Bootstrap(membership, reply) => match self.check_initial_size(&membership) {
+                Ok(()) => replica.bootstrap(*membership, reply),
+                // Fails if the caller has gone, as below.
+                Err(error) => drop(reply.send(Err(error))),
+            },
             Request::Snapshot(reply) => replica.snapshot(reply),
-            Request::Change(change, reply) => replica.change_membership(change, reply),
+            Request::Change(change, reply) => match self.check_change_size(replica, &change) {
+                Ok(()) => replica.change_membership(change, reply),
+                Err(error) => drop(reply.send(Err(error))),
+            },
             Request::Transfer(to, reply) => replica.transfer_leadership(to, reply),
             Request::SetConfig(config, reply) => {
                 // Fails if the caller has gone.
@@ -81,6 +90,28 @@ impl Shell {
             Request::Campaign | Request::Found => replica.push_event(Event::CampaignRequested),
             Request::Shutdown => replica.shut_down(),
         }
+    }
+
+    /// A host has a link with each member, so a huge membership would delay all its groups.
+    fn check_change_size(
+        &self,
+        replica: &Replica,
+        change: &MembershipChange,
+    ) -> Result<(), ChangeMembershipError> {
+        if self.machines.is_none() {
+            return Ok(());
+        }
+        let checked = change.check_size(replica.raft().membership_in_force().1, MEMBERS_MAX);
+        checked.map_err(|error| ChangeMembershipError::Refused(ChangeRefusal::Invalid(error)))
+    }
+
+    fn check_initial_size(&self, membership: &Membership) -> Result<(), FoundError> {
+        let members = membership.members().len();
+        if self.machines.is_some() && members > MEMBERS_MAX {
+            let text = format!("it has {members} members: name at most {MEMBERS_MAX}");
+            return Err(FoundError::InvalidMembership(text));
+        }
+        Ok(())
     }
 
     /// Changes the settings of every part of the node that keeps some of them. If one is refused, none changes.
