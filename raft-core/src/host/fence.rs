@@ -1,12 +1,13 @@
 //! Cuts a stopped replica off from its snapshot store.
 //!
-//! Handles of the replica, and snapshots that are still arriving, may outlast it. They must neither keep the store open nor
-//! write to it, because the group may be started again, or be deleted and created again.
+//! Snapshots that are still arriving may outlast the replica. They must neither keep its store and its state directory open nor
+//! write to them, because the group may be started again, or be deleted and created again.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::{fmt, io};
 
 use crate::id::{LogId, LogIndex};
+use crate::node::workers::loan::stopped;
 use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 
@@ -55,24 +56,20 @@ impl FencedSink {
     fn with<T>(&self, call: impl FnOnce(&mut dyn SnapshotSink) -> io::Result<T>) -> io::Result<T> {
         let called = pass(&self.gate, |_| match lock(&self.sink).as_mut() {
             Some(sink) => call(sink.as_mut()),
-            None => Err(io::Error::other(closed())),
+            None => Err(io::Error::other(stopped())),
         });
         called.map_err(io::Error::other)?
     }
 
     fn end<T>(&self, call: impl FnOnce(Box<dyn SnapshotSink>) -> T) -> Result<T, StoreError> {
-        pass(&self.gate, |_| lock(&self.sink).take().map(call))?.ok_or_else(closed)
+        pass(&self.gate, |_| lock(&self.sink).take().map(call))?.ok_or_else(stopped)
     }
 }
 
 /// Makes a call, unless the fence is closed. The fence stays open meanwhile.
 fn pass<T>(gate: &Gate, call: impl FnOnce(&dyn SnapshotStore) -> T) -> Result<T, StoreError> {
     let store = gate.store.read().unwrap_or_else(PoisonError::into_inner);
-    Ok(call(store.as_deref().ok_or_else(closed)?))
-}
-
-fn closed() -> StoreError {
-    StoreError::misuse("the snapshot store", "its replica has stopped")
+    Ok(call(store.as_deref().ok_or_else(stopped)?))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

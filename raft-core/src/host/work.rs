@@ -113,10 +113,8 @@ impl Chore {
             ChoreKind::Recover(parts) => {
                 let (who, stores, machine) = *parts;
                 let recovered = guarded(move || {
-                    let mut stores = stores?;
-                    let fence = Fence::around(stores.snapshots);
-                    stores.snapshots = Arc::clone(&fence) as _;
-                    let recovered = recover(&who, config, stores, machine, None, true)?;
+                    let recovered = recover(&who, config, stores?, machine, None, true)?;
+                    let fence = Fence::around(Arc::clone(&recovered.snapshots) as _);
                     Ok(Box::new((recovered, fence)))
                 });
                 Report::Recovered(self.key, recovered.unwrap_or(Err(StartError::Panicked)))

@@ -22,14 +22,14 @@ use super::requests::request::{ProposalLimit, ReplicaKey, Request, Requests};
 use super::results::{ReadMode, ReadPoint};
 use super::status::{SessionMeter, Status};
 use super::watched::Watched;
+use super::workers::loan::Loan;
 use crate::change::MembershipChange;
-use crate::checkpoint::store::NodeSnapshots;
 use crate::config::{Config, SettingChange};
 use crate::consensus::{Leadership, TransferTarget};
 use crate::hard_state::Identity;
 use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::snapshot::SnapshotMeta;
-use crate::state_machine::{CommandVersions, RestoreCheck};
+use crate::state_machine::CommandVersions;
 use crate::store::{SnapshotRead, SnapshotStore, StoreError};
 use crate::time::Timestamp;
 use crate::transport::Transport;
@@ -70,8 +70,6 @@ pub(crate) struct Shared {
     pub(crate) is_closed: AtomicBool,
     pub(crate) clock: Clock,
     pub(crate) published: Arc<Published>,
-    /// The state machine's check of a backup.
-    pub(crate) restore_check: Option<RestoreCheck>,
     /// The commands that the state machine knows.
     pub(crate) command_versions: CommandVersions,
     /// Reads the size of the state machine's session tables.
@@ -80,7 +78,7 @@ pub(crate) struct Shared {
     pub(crate) restores: AtomicBool,
     /// Whether a backup of a checkpoint leaves the log while it is restored.
     pub(crate) spools_backups: bool,
-    pub(crate) snapshots: Arc<NodeSnapshots>,
+    pub(crate) loan: Loan,
     /// The number of proposals whose callers were told that the outcome is unknown.
     pub(crate) proposals_failed: AtomicU64,
     /// Limits the proposals that wait for the event loop.
@@ -220,12 +218,12 @@ impl Node {
     }
 
     /// The size of the files in which the node keeps its data, in bytes. `None` if they are not on a disk. Blocks
-    /// while it looks at them.
+    /// while it looks at them. A lone node that has stopped returns the size at its stop.
     ///
     /// # Errors
-    /// [`StoreError::Io`].
+    /// [`StoreError::Io`], and [`StoreError::Misuse`] if the replica of a host has stopped.
     pub fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {
-        self.shared.snapshots.stored_bytes()
+        self.shared.loan.stored_bytes()
     }
 
     /// Role, term and known leader, as a value that changes. Reading it is cheap, and does not involve the
@@ -271,19 +269,14 @@ impl Node {
         &self,
     ) -> Result<(BackupDescription, Box<dyn SnapshotRead>), SnapshotError> {
         let taken = self.snapshot().await?;
-        let failed = |error: StoreError| SnapshotError::Failed(error.to_string());
-        let snapshots = &self.shared.snapshots;
-        let opened = match snapshots.open(taken.id()) {
-            Ok(opened) => opened,
+        let opened = self.shared.loan.with_snapshots(|snapshots| {
             // A newer snapshot may have replaced it meanwhile, and contains as much.
-            Err(_) => {
-                let newer = snapshots.newest_whole(taken.id().index).map_err(failed)?;
-                snapshots
-                    .open(newer.unwrap_or(taken.id()))
-                    .map_err(failed)?
-            }
-        };
-        let (snapshot, data) = opened;
+            snapshots.open(taken.id()).or_else(|_| {
+                let newer = snapshots.newest_whole(taken.id().index)?;
+                snapshots.open(newer.unwrap_or(taken.id()))
+            })
+        });
+        let (snapshot, data) = opened.map_err(|error| SnapshotError::Failed(error.to_string()))?;
         let description = BackupDescription {
             cluster: Some(self.identity().cluster),
             snapshot,
@@ -382,8 +375,8 @@ impl Node {
         self.send(Request::Campaign);
     }
 
-    /// Stops the node, and returns when its threads have ended and its log is closed. The snapshots stay in use
-    /// until every handle is dropped, so drop all handles before you open the stores again.
+    /// Stops the node, and returns when its threads have ended and its stores are closed. They can be opened
+    /// again then, even while handles of this node exist.
     ///
     /// A leader transfers its leadership first, so that the others need no election; this takes at most one
     /// election timeout. Other handles get [`StopReason::Shutdown`]. It is safe to call this twice.

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use raft_core::Identity;
 use raft_core::config::Config;
@@ -108,7 +108,8 @@ impl Driver for Io {
     type Workers = Worker;
 
     fn attach(&mut self, key: ReplicaKey, _: &Replica, parts: Parts) -> Worker {
-        let (identity, snapshots) = (parts.identity, Arc::clone(&parts.snapshots));
+        let identity = parts.identity;
+        let snapshots = parts.fence.clone().expect("the replica of a host has one");
         (self.books.borrow_mut().machines).insert((self.id, identity.group));
         let opened = self.machines.opened.get_mut();
         let opened = opened.unwrap_or_else(PoisonError::into_inner);

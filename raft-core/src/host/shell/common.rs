@@ -51,7 +51,7 @@ impl Common {
     }
 }
 
-/// Only the handles keep the snapshots of a replica by then, so a caller that drops them can open the stores again.
+/// The workers of the replica have ended by then, so a caller can open its stores again.
 pub(super) fn announce_end(shared: Arc<Shared>, reason: StopReason) {
     shared.is_closed.store(true, Ordering::Relaxed);
     let signals = Arc::clone(&shared.signals);

@@ -1,6 +1,7 @@
 //! The jobs of one replica for one kind of worker. A pool does them in order, and on one thread at a time.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::pool::{Pool, Task};
@@ -105,11 +106,12 @@ impl<W: Worker> Task for Mailbox<W> {
                 context.complete(Completion::Failed(reason));
                 has_failed = true;
             }
+        } else {
+            drop_guarded(|| drop(jobs));
         }
         let ended = place.take_if(|_| has_failed || is_closed);
         drop(place);
-        // A state machine that panics while it is dropped has stopped already.
-        let _ = catch_unwind(AssertUnwindSafe(|| drop(ended)));
+        drop_guarded(|| drop(ended));
         let mut queue = lock(&self.queue);
         queue.is_scheduled = !queue.jobs.is_empty() || queue.is_closed != is_closed;
         queue.is_scheduled
@@ -127,11 +129,13 @@ impl Context {
 
 impl Drop for Context {
     fn drop(&mut self) {
-        if let Some((_, fence)) = &self.hosted {
-            fence.close();
-            // Fails if the event loop has ended.
-            let _ = self.reports.send(Report::Released(self.shared.key));
-        }
+        let Some((_, fence)) = &self.hosted else {
+            return self.shared.loan.measure_and_end();
+        };
+        fence.close();
+        drop_guarded(|| self.shared.loan.end());
+        // Fails if the event loop has ended.
+        let _ = self.reports.send(Report::Released(self.shared.key));
     }
 }
 
@@ -140,7 +144,11 @@ impl Worker for Applier {
     const PLACE: &'static str = "apply";
 
     fn perform(&mut self, jobs: Vec<Job>, context: &Context) -> Result<(), StopReason> {
-        context.complete(Completion::Applied(Self::perform(self, jobs)?));
+        let progress = Self::perform(self, jobs)?;
+        // After a stop the event loop would only drop it, and the drop of a frozen view may block.
+        if !context.shared.is_closed.load(Ordering::Relaxed) {
+            context.complete(Completion::Applied(progress));
+        }
         Ok(())
     }
 }
@@ -160,6 +168,11 @@ impl Worker for Box<dyn LogReader> {
         }
         Ok(())
     }
+}
+
+/// Drops parts of a state machine. A panic changes nothing, because its replica has stopped already.
+fn drop_guarded(drop_parts: impl FnOnce()) {
+    let _ = catch_unwind(AssertUnwindSafe(drop_parts));
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -10,6 +10,7 @@ mod disk_space;
 pub(super) mod event_loop;
 mod log_thread;
 mod mailbox;
+mod open_files;
 mod pool;
 mod requests;
 mod snapshots;

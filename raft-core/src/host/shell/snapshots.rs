@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::mailbox::{Context, Worker};
+use crate::checkpoint::store::NodeSnapshots;
 use crate::host::work::Report;
 use crate::id::LogIndex;
 use crate::node::workers::completion::Completion;
@@ -28,6 +29,7 @@ pub(super) enum SnapshotJob {
 
 pub(super) struct SnapshotWorker {
     pub(super) transport: Arc<dyn Transport>,
+    pub(super) snapshots: Arc<NodeSnapshots>,
 }
 
 impl Worker for SnapshotWorker {
@@ -35,11 +37,12 @@ impl Worker for SnapshotWorker {
     const PLACE: &'static str = "snapshots";
 
     fn perform(&mut self, jobs: Vec<SnapshotJob>, context: &Context) -> Result<(), StopReason> {
-        let (shared, snapshots) = (&context.shared, &context.shared.snapshots);
+        let shared = &context.shared;
+        let snapshots = &self.snapshots;
         for job in jobs {
             match job {
                 SnapshotJob::Write(frozen) => {
-                    context.complete(Completion::SnapshotWritten(take(*frozen, context)));
+                    context.complete(Completion::SnapshotWritten(self.take(*frozen, context)));
                 }
                 SnapshotJob::Send(delivery) => self.send(delivery, context),
                 SnapshotJob::Retain { count, through } => {
@@ -55,13 +58,14 @@ impl Worker for SnapshotWorker {
     }
 }
 
-/// A long write is given up when the replica stops, because no caller waits for it then.
-fn keeper(context: &Context) -> SnapshotKeeper<'_> {
-    SnapshotKeeper::new(&context.shared.snapshots, &context.shared.is_closed)
-}
+impl SnapshotWorker {
+    /// A long write is given up when the replica stops, because no caller waits for it then.
+    fn keeper<'a>(&'a self, context: &'a Context) -> SnapshotKeeper<'a> {
+        SnapshotKeeper::new(&self.snapshots, &context.shared.is_closed)
+    }
 
-fn take(frozen: Frozen, context: &Context) -> Result<SnapshotMeta, String> {
-    keeper(context).take(frozen, |detail| {
+    fn take(&self, frozen: Frozen, context: &Context) -> Result<SnapshotMeta, String> {
+        self.keeper(context).take(frozen, |detail| {
         let (group, to) = (context.shared.identity.group, context.shared.identity.node);
         tracing::error!(
             %group,
@@ -70,9 +74,8 @@ fn take(frozen: Frozen, context: &Context) -> Result<SnapshotMeta, String> {
         );
         (context.shared.signals).publish(NodeEvent::SnapshotUnreadable { to, detail });
     })
-}
+    }
 
-impl SnapshotWorker {
     fn send(&self, delivery: Delivery, context: &Context) {
         let (to, term, key) = (delivery.to.id, delivery.term, context.shared.key);
         let reports = context.reports.clone();
@@ -81,7 +84,7 @@ impl SnapshotWorker {
             // Fails if the event loop has ended.
             let _ = reports.send(Report::Completed(key, completion));
         };
-        let (meta, data) = match keeper(context).newest(delivery.reaches) {
+        let (meta, data) = match self.keeper(context).newest(delivery.reaches) {
             Ok(Some(opened)) => opened,
             Ok(None) => return context.complete(Completion::StateWanted(delivery)),
             Err(detail) => return unreadable(detail),

@@ -10,6 +10,7 @@ use super::common::{Common, announce_end};
 use super::disk_space::DiskSpace;
 use super::log_thread::Log;
 use super::mailbox::{Context, Mailbox};
+use super::open_files;
 use super::pool::{Pool, Task};
 use super::snapshots::{SnapshotJob, SnapshotWorker};
 use super::spin::Spin;
@@ -18,7 +19,7 @@ use crate::config::Config;
 use crate::host::groups::{Driver, Groups, Parts};
 use crate::host::machines::StateMachines;
 use crate::host::status::{HostEvent, HostStatus};
-use crate::host::work::{Chore, LogJob, Report};
+use crate::host::work::{Chore, ChoreKind, LogJob, Report};
 use crate::id::{GroupId, NodeId};
 use crate::membership::Peer;
 use crate::node::clock::Clock;
@@ -30,8 +31,9 @@ use crate::node::requests::request::{ProposalLimit, ReplicaKey};
 use crate::node::workers::applier::Applier;
 use crate::node::workers::completion::Completion;
 use crate::node::workers::jobs::Job;
+use crate::node::workers::loan::Loan;
 use crate::node::workers::log_reader::{self, ReadJob};
-use crate::node::{SessionMeter, Status};
+use crate::node::{SessionMeter, StartError, Status};
 use crate::store::LogReader;
 use crate::time::Timestamp;
 use crate::transport::{Envelope, Inbox, Transport};
@@ -106,7 +108,7 @@ impl Driver for Shell {
     fn attach(&mut self, key: ReplicaKey, replica: &Replica, parts: Parts) -> Workers {
         let (identity, config) = (parts.identity, &self.common.settings.config);
         let hosted = parts.fence.map(|fence| {
-            let snapshots = Arc::clone(&parts.snapshots) as _;
+            let snapshots = Arc::clone(&fence) as _;
             (
                 self.inbox.add_group(identity, key.serial(), snapshots),
                 fence,
@@ -125,12 +127,11 @@ impl Driver for Shell {
             is_closed: AtomicBool::new(false),
             clock: self.clock.clone(),
             published: Arc::clone(&replica.published),
-            restore_check: parts.restore_check,
             command_versions: parts.command_versions,
             session_meter: self.session_meter.clone(),
             restores: AtomicBool::new(false),
             spools_backups: parts.applier.spools(),
-            snapshots: parts.snapshots,
+            loan: Loan::new(Arc::clone(&parts.snapshots), parts.restore_check),
             proposals_failed: AtomicU64::new(0),
             gate: ProposalLimit::new(config),
             signals: Signals::new(),
@@ -143,7 +144,10 @@ impl Driver for Shell {
             reports: self.reports.clone(),
             hosted,
         });
-        let transport = Arc::clone(&self.transport);
+        let snapshots = SnapshotWorker {
+            transport: Arc::clone(&self.transport),
+            snapshots: parts.snapshots,
+        };
         Workers {
             shared,
             inbox,
@@ -155,7 +159,7 @@ impl Driver for Shell {
             },
             applier: Mailbox::new(parts.applier, &context),
             jobs: Vec::new(),
-            snapshots: Mailbox::new(SnapshotWorker { transport }, &context),
+            snapshots: Mailbox::new(snapshots, &context),
             claimed_bytes: 0,
         }
     }
@@ -394,6 +398,17 @@ impl Shell {
     }
 }
 
+impl ChoreTask {
+    fn perform(&self, chore: Chore) -> Report {
+        if matches!(chore.kind, ChoreKind::OpenMachine(_))
+            && let Err(error) = open_files::check_room()
+        {
+            return Report::MachineOpened(chore.key, Err(StartError::MachineNotOpened(error)));
+        }
+        chore.perform(self.machines.as_ref(), &self.config)
+    }
+}
+
 impl Task for ChoreTask {
     fn run(&self) -> bool {
         let chore = self
@@ -403,9 +418,7 @@ impl Task for ChoreTask {
             .take();
         // After the end of the event loop nobody needs the result, and a start would delay the shutdown.
         if let Some(chore) = chore.filter(|_| !self.reports.is_closed()) {
-            let _ = self
-                .reports
-                .send(chore.perform(self.machines.as_ref(), &self.config));
+            let _ = self.reports.send(self.perform(chore));
         }
         false
     }

@@ -94,14 +94,14 @@ impl Restorer {
             let node = &self.node;
             node.check_restore_space(&self.backup, node.id(), free, reserve)?;
         }
-        let check = self.node.shared.restore_check.clone();
+        let check = self.node.shared.loan.restore_check();
         if let Some(check) = check.as_ref().filter(|_| !self.is_of_this_log(status)) {
             let rewritten = without_sessions(check, &mut self.backup.snapshot, &mut self.data);
             rewritten.map_err(|error| RestoreError::Unreadable(error.to_string()))?;
         }
         self.pad_log(status)?;
         // No whole snapshot ends within a restore, and a placeholder cannot be sent.
-        if self.node.shared.snapshots.uses_placeholders()
+        if self.uses_placeholders()
             && let Voters::Behind(member) = self.await_voters()
         {
             return Err(BackupRejection::VoterBehind { member }.into());
@@ -180,7 +180,16 @@ impl Restorer {
 
     /// The free space on this node's disk, if it is known.
     fn free_bytes(&self) -> Option<u64> {
-        self.node.shared.snapshots.free_bytes().ok().flatten()
+        let loan = &self.node.shared.loan;
+        loan.with_snapshots(SnapshotStore::free_bytes)
+            .ok()
+            .flatten()
+    }
+
+    fn uses_placeholders(&self) -> bool {
+        let loan = &self.node.shared.loan;
+        loan.with_snapshots(|it| Ok(it.uses_placeholders()))
+            .unwrap_or(false)
     }
 
     /// The group's time. Unlike this thread's clock, it is that of the heartbeats also if a test has paused the runtime.

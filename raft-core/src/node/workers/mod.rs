@@ -4,6 +4,7 @@
 pub(crate) mod applier;
 pub(crate) mod completion;
 pub(crate) mod jobs;
+pub(crate) mod loan;
 pub(crate) mod log_reader;
 pub(crate) mod log_writer;
 mod replacing;

@@ -1,11 +1,12 @@
 //! Tests of whole hosts, with stores in memory and a network within the process. Time passes only when all tasks and threads
-//! wait, except in `threads`.
+//! wait, except in `isolation` and `threads`.
 
 mod addresses;
 mod creation;
 mod failures;
 mod handover;
 mod idle;
+mod isolation;
 mod limits;
 mod pacing;
 mod queries;

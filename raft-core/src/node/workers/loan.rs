@@ -1,0 +1,87 @@
+//! The parts of a replica that its handles use, and lose when it stops.
+//!
+//! These parts may lock the data directory, or that of the state machine. A handle that kept them would prevent the next start.
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use crate::checkpoint::store::NodeSnapshots;
+use crate::state_machine::RestoreCheck;
+use crate::store::{SnapshotStore as _, StoreError};
+
+pub(crate) struct Loan(RwLock<State>);
+
+enum State {
+    Running {
+        snapshots: Arc<NodeSnapshots>,
+        /// It may contain anything of the state machine.
+        restore_check: Option<RestoreCheck>,
+    },
+    Measured {
+        stored_bytes: Option<u64>,
+    },
+    Ended,
+}
+
+impl Loan {
+    pub(crate) fn new(snapshots: Arc<NodeSnapshots>, restore_check: Option<RestoreCheck>) -> Self {
+        Self(RwLock::new(State::Running {
+            snapshots,
+            restore_check,
+        }))
+    }
+
+    /// Uses the snapshots, unless the replica has stopped.
+    pub(crate) fn with_snapshots<T>(
+        &self,
+        call: impl FnOnce(&NodeSnapshots) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        match &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
+            State::Running { snapshots, .. } => call(snapshots),
+            State::Measured { .. } | State::Ended => Err(stopped()),
+        }
+    }
+
+    /// The state machine's check of a backup. `None` also if the replica has stopped.
+    pub(crate) fn restore_check(&self) -> Option<RestoreCheck> {
+        match &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
+            State::Running { restore_check, .. } => restore_check.clone(),
+            State::Measured { .. } | State::Ended => None,
+        }
+    }
+
+    pub(crate) fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {
+        match &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
+            State::Running { snapshots, .. } => snapshots.stored_bytes(),
+            State::Measured { stored_bytes } => Ok(*stored_bytes),
+            State::Ended => Err(stopped()),
+        }
+    }
+
+    /// Waits for the calls in progress, and drops the parts.
+    pub(crate) fn end(&self) {
+        self.replace(State::Ended);
+    }
+
+    /// As [`Loan::end`], for a lone node, which still tells the size of its files when it has stopped.
+    pub(crate) fn measure_and_end(&self) {
+        let measured = self.stored_bytes();
+        self.replace(
+            measured.map_or(State::Ended, |stored_bytes| State::Measured {
+                stored_bytes,
+            }),
+        );
+    }
+
+    fn replace(&self, new: State) {
+        let mut state = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let former = std::mem::replace(&mut *state, new);
+        // Dropping the parts may take long, and no handle has to wait for that.
+        drop(state);
+        drop(former);
+    }
+}
+
+/// The error of a call that comes after the replica has stopped.
+pub(crate) fn stopped() -> StoreError {
+    StoreError::misuse("the snapshot store", "its replica has stopped")
+}
