@@ -111,6 +111,10 @@ pub trait KeyedDatabase: fmt::Debug + Send + Sync + 'static {
         Ok(LogOutline::default())
     }
 
+    /// Gives the space of removed entries back to a full disk, which has `free_bytes` left. The logs have about `entry_bytes`.
+    /// Returns false if the disk has no room for that work.
+    fn shrink(&self, entry_bytes: u64, free_bytes: u64) -> Result<bool, StoreError>;
+
     /// Makes one transaction durable, and raises the watermark. After an error, every later one fails.
     fn write(&self, operation: &'static str, commit: &Commit<'_>) -> Result<(), StoreError>;
 }

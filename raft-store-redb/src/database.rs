@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
 use raft_core::entry::{Entry, LogOutline};
 use raft_core::id::{GroupId, LogIndex};
@@ -23,7 +23,8 @@ use crate::verified::Verified;
 pub(crate) struct Database {
     place: String,
     layout: Layout,
-    redb: redb::Database,
+    /// A compaction excludes all transactions.
+    redb: RwLock<redb::Database>,
     /// Used only by the thread that commits. `None` if the database is open for reading only.
     commits: Option<Mutex<SyncCounter>>,
     _lock: DirectoryLock,
@@ -75,7 +76,7 @@ impl Database {
         Ok(Self {
             place,
             layout,
-            redb,
+            redb: RwLock::new(redb),
             commits: Some(Mutex::new(commits)),
             _lock: lock,
         })
@@ -95,7 +96,7 @@ impl Database {
         Ok(Self {
             place,
             layout,
-            redb,
+            redb: RwLock::new(redb),
             commits: None,
             _lock: lock,
         })
@@ -122,13 +123,23 @@ impl Database {
         read: impl FnOnce(&ReadTransaction, &str) -> Result<T, Failure>,
     ) -> Result<T, StoreError> {
         guarded(&self.place, operation, || {
-            read(&self.redb.begin_read()?, &self.place)
+            let redb = self.redb();
+            let transaction = redb.begin_read()?;
+            read(&transaction, &self.place)
         })
     }
 
+    /// A panic inside a compaction leaves the counter marked as failed.
+    fn redb(&self) -> RwLockReadGuard<'_, redb::Database> {
+        self.redb.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Gives free space back to the file system.
-    pub(crate) fn compact(&mut self) -> Result<bool, StoreError> {
-        guarded(&self.place, "compact", || Ok(self.redb.compact()?))
+    pub(crate) fn compact(&self) -> Result<bool, StoreError> {
+        self.commits()?.tidy("compact", || {
+            let mut redb = self.redb.write().unwrap_or_else(PoisonError::into_inner);
+            guarded(&self.place, "compact", || Ok(redb.compact()?))
+        })
     }
 }
 
@@ -197,11 +208,22 @@ impl KeyedDatabase for Database {
         })
     }
 
+    fn shrink(&self, _entry_bytes: u64, free_bytes: u64) -> Result<bool, StoreError> {
+        // Pages move to free places within the file, so only the commits of the compaction need room.
+        const NEEDED_BYTES: u64 = 2 << 20;
+        if free_bytes < NEEDED_BYTES {
+            return Ok(false);
+        }
+        self.compact()?;
+        Ok(true)
+    }
+
     fn write(&self, operation: &'static str, commit: &Commit<'_>) -> Result<(), StoreError> {
         let mut commits = self.commits()?;
         commits.commit(operation, commit.mark(), |number| {
             guarded(&self.place, operation, || {
-                let mut transaction = self.redb.begin_write()?;
+                let redb = self.redb();
+                let mut transaction = redb.begin_write()?;
                 transaction.set_durability(Durability::Immediate)?;
                 let store = records::encode_store(self.layout.version(), number);
                 tables::write(&transaction, commit, &store)?;

@@ -100,7 +100,8 @@
 //!
 //! Purged entries leave free pages, which later commits use again; the file does not shrink by itself. Its
 //! size is that of the largest log so far, plus the pages that a commit in progress needs. A test appends
-//! and purges 4 MiB at a time, and the file stays below 12 MiB indefinitely. [`compact`] gives free space back.
+//! and purges 4 MiB at a time, and the file stays below 12 MiB indefinitely. [`compact`] gives free space back,
+//! and so does a host while its disk is full.
 //! The store takes memory for the cache, and 8 bytes for each page of the file.
 //!
 //! For 100 bytes of entries, 180 bytes are written, if the entries have 1 KiB and each commit has 64 of

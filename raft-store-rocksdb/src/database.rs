@@ -173,7 +173,7 @@ impl Database {
     }
 
     /// Merges all table files and leaves out removed entries.
-    pub(crate) fn compact(self) -> Result<(), StoreError> {
+    pub(crate) fn compact(&self) -> Result<(), StoreError> {
         guarded(&self.place, "compact", || {
             let families = [ENTRIES, RECORDS].map(|name| family(&self.rocks, &self.place, name));
             let [entries, records] = families;
@@ -230,6 +230,17 @@ impl KeyedDatabase for Database {
         self.view("read entries", |transaction, place| {
             read_range(transaction, place, key, range, bytes_max)
         })
+    }
+
+    fn shrink(&self, entry_bytes: u64, free_bytes: u64) -> Result<bool, StoreError> {
+        // The entries that stay are written once more before their old files go.
+        const MARGIN_BYTES: u64 = 2 << 20;
+        if free_bytes < entry_bytes.saturating_add(entry_bytes / 4 + MARGIN_BYTES) {
+            return Ok(false);
+        }
+        let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+        commits.tidy("compact", || self.compact())?;
+        Ok(true)
     }
 
     fn write(&self, operation: &'static str, commit: &Commit<'_>) -> Result<(), StoreError> {

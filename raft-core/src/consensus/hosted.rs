@@ -225,6 +225,11 @@ impl Raft {
         self.state.log.evict_through(LogIndex::new(u64::MAX));
     }
 
+    /// The size of all entries in the log, in bytes.
+    pub(crate) fn log_bytes(&self) -> u64 {
+        self.state.log.bytes()
+    }
+
     /// Takes a snapshot with the next timeout, and purges all entries that no running follower lacks.
     pub(crate) fn compact(&mut self) {
         self.hosting().purge_wanted = self.state.apply.applied;

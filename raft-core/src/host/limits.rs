@@ -37,7 +37,8 @@ pub struct HostLimits {
     /// declined a replica, and the transfers of a [rebalance](super::Host::rebalance). Default 1,000.
     pub retries_per_second: u32,
     /// When the logs of all groups take more than this, the groups with the oldest entries take a snapshot and purge their
-    /// log. Needs a store that [names them](crate::store::HostStore::oldest_groups). Default 4 GiB.
+    /// log. If the store does not [name them](crate::store::HostStore::oldest_groups), only the size of the entries
+    /// counts, and every group with more than half of an equal share does so. Default 4 GiB.
     #[serde(with = "size")]
     pub log_bytes_max: u64,
 }

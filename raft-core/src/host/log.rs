@@ -12,7 +12,7 @@ use crate::node::startup::stores::stage_if_empty;
 use crate::node::workers::completion::Completion;
 use crate::node::workers::log_writer::{LogWriter, Persisted};
 use crate::node::{StartError, StopReason};
-use crate::store::{HostStore, StoreError, Stores};
+use crate::store::{HostStore, SpaceUse, StoreError, Stores};
 use crate::time::Timestamp;
 
 /// Owns the store of a host, and the log store and the stable store of each running replica.
@@ -27,6 +27,10 @@ pub struct HostLog {
     log_bytes_max: u64,
     /// The bytes that were written since the store was asked for its oldest groups.
     unchecked_bytes: u64,
+    /// Whether a [`LogJob::CheckSpace`] waits for its report.
+    owes_check: bool,
+    /// Set while the store may have space to give back.
+    reclaiming: Option<SpaceUse>,
     has_failed: bool,
 }
 
@@ -64,6 +68,8 @@ impl HostLog {
             catalog_jobs: VecDeque::new(),
             log_bytes_max: u64::MAX,
             unchecked_bytes: 0,
+            owes_check: false,
+            reclaiming: None,
             has_failed: false,
         }
     }
@@ -85,6 +91,10 @@ impl HostLog {
                 }
             }
             LogJob::Write(key, write) => self.give(key, |replica| replica.writes.push(*write)),
+            LogJob::CheckSpace(space) => {
+                self.owes_check = true;
+                self.reclaiming = Some(space);
+            }
             LogJob::Detach(key) => self.give(key, |replica| replica.detaches = true),
             LogJob::Open(..) | LogJob::Update(..) | LogJob::Record { .. } => {
                 self.catalog_jobs.push_back(job);
@@ -94,13 +104,23 @@ impl HostLog {
 
     /// Whether jobs wait for a commit.
     pub fn has_work(&self) -> bool {
-        !self.has_failed && (!self.waiting.is_empty() || !self.catalog_jobs.is_empty())
+        !self.has_failed && (self.has_writes() || self.reclaiming.is_some())
+    }
+
+    fn has_writes(&self) -> bool {
+        !self.waiting.is_empty() || !self.catalog_jobs.is_empty()
+    }
+
+    /// Leaves the rest of that work to the next start, so that it does not delay a shutdown.
+    pub(super) fn stop_reclaiming(&mut self) {
+        self.reclaiming = None;
     }
 
     /// Does a fair share of the waiting jobs, makes them durable, and adds their reports. Returns the size of the entries
     /// that were written. Blocks.
     pub fn commit(&mut self, now: impl Fn() -> Timestamp, reports: &mut Vec<Report>) -> usize {
         let (began, first) = (now(), reports.len());
+        let is_counted = self.store.is_some() && self.has_writes();
         let bytes = self.stage_writes(reports);
         if let Err(error) = self.commit_store(bytes, reports) {
             self.has_failed = true;
@@ -114,7 +134,7 @@ impl HostLog {
                 *took = elapsed;
             }
         }
-        if self.store.is_some() {
+        if is_counted {
             reports.push(Report::Committed(elapsed));
         }
         bytes
@@ -190,15 +210,23 @@ impl HostLog {
                     }
                     reports.push(Report::Recorded(key));
                 }
-                LogJob::Attach(..) | LogJob::Write(..) | LogJob::Detach(_) => {} // Not queued here.
+                LogJob::Attach(..)
+                | LogJob::Write(..)
+                | LogJob::Detach(_)
+                | LogJob::CheckSpace(_) => {} // Not queued here.
             }
         }
         store.commit()?;
         self.unchecked_bytes += bytes as u64;
-        if self.unchecked_bytes >= CHECK_BYTES.min(self.log_bytes_max / 16) {
+        let has_grown = self.unchecked_bytes > CHECK_BYTES.min(self.log_bytes_max / 16);
+        if std::mem::take(&mut self.owes_check) || has_grown {
             self.unchecked_bytes = 0;
-            let oldest = store.oldest_groups(self.log_bytes_max);
-            reports.extend((!oldest.is_empty()).then_some(Report::Crowded(oldest)));
+            reports.push(Report::Crowded(store.oldest_groups(self.log_bytes_max)));
+        }
+        if let Some(space) = self.reclaiming
+            && !store.reclaim(space)?
+        {
+            self.reclaiming = None;
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ use crate::node::workers::completion::Completion;
 use crate::node::workers::log_writer::LogWriter;
 use crate::node::{StartError, StopReason};
 use crate::state_machine::{StateMachine, StateMachineError};
-use crate::store::Stores;
+use crate::store::{SpaceUse, Stores};
 
 /// A job for the [`HostLog`](super::log::HostLog).
 #[derive(Debug)]
@@ -31,6 +31,8 @@ pub enum LogJob {
     Write(ReplicaKey, Box<Write>),
     /// Close the replica's stores after its last write, and report [`Report::Released`].
     Detach(ReplicaKey),
+    /// Report [`Report::Crowded`], and let the store reclaim space.
+    CheckSpace(SpaceUse),
     /// Open the stores of a replica, and report [`Report::StoresOpened`].
     Open(ReplicaKey, Box<Opening>),
     /// Replace the record of a group. Nothing is reported: the record is durable before any later `Open` or `Record`.
@@ -77,7 +79,7 @@ pub enum Report {
     Completed(ReplicaKey, Completion),
     /// The store has committed, after this time of work.
     Committed(Duration),
-    /// The logs of these groups should be purged.
+    /// The size of the store was checked, and the logs of these groups should be purged. There may be none.
     Crowded(Vec<GroupId>),
     /// The disk is nearly full, or has room again.
     DiskSpaceChanged {

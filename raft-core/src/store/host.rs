@@ -66,10 +66,25 @@ pub trait HostStore: Send + 'static {
 
     /// The groups whose entries keep the store from shrinking, if the logs of all groups take more than `log_bytes_max`
     /// bytes. The host takes snapshots of them, and purges their logs. Called after a commit, once for every few MiB that
-    /// were written. By default there are none, and each group's own settings bound its log.
+    /// were written, and before [`HostStore::reclaim`]. By default there are none: the host then counts the size of the
+    /// entries, and chooses the groups with the longest logs.
     fn oldest_groups(&mut self, log_bytes_max: u64) -> Vec<GroupId> {
         let _ = log_bytes_max;
         Vec::new()
+    }
+
+    /// Gives the space of purged entries back to the disk, if that takes work which no commit does. Returns whether more
+    /// such work is left; the host then calls it again after its next commit, and does not wait for writes. The writes of
+    /// all groups wait for each call. It changes no group's data, also if a crash interrupts it.
+    ///
+    /// The host begins these calls a second after its start and after heavy writes, and every few seconds while the disk
+    /// is full or the logs exceed their limit. So a call with nothing to gain should be cheap. By default it does nothing.
+    ///
+    /// # Errors
+    /// [`StoreError`] of the medium, which stops the host. If there is no room for the work, return `Ok(false)`.
+    fn reclaim(&mut self, space: SpaceUse) -> Result<bool, StoreError> {
+        let _ = space;
+        Ok(false)
     }
 
     /// Whether the host may delete a replica whose data is corrupt, such as its only snapshot, so that the group's leader
@@ -89,5 +104,28 @@ pub trait HostStore: Send + 'static {
     /// them on its event loop.
     fn may_block(&self) -> bool {
         true
+    }
+}
+
+/// The host's view of its disk, for [`HostStore::reclaim`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SpaceUse {
+    /// Whether the disk has less than [`disk_reserve`](crate::config::Config::disk_reserve) free.
+    pub is_disk_full: bool,
+    /// The size of the entries in the logs of all running replicas, in bytes.
+    pub entry_bytes: u64,
+    /// The host's [`log_bytes_max`](crate::host::HostLimits::log_bytes_max).
+    pub log_bytes_max: u64,
+}
+
+impl Default for SpaceUse {
+    /// A disk with room, no entries, and no limit.
+    fn default() -> Self {
+        Self {
+            is_disk_full: false,
+            entry_bytes: 0,
+            log_bytes_max: u64::MAX,
+        }
     }
 }

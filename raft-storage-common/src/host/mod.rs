@@ -26,13 +26,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::id::GroupId;
-use raft_core::store::{HostStore, StoreError, Stores};
+use raft_core::internal::is_reserve_in_use;
+use raft_core::store::{HostStore, SpaceUse, StoreError, Stores, free_bytes};
 
 use self::member::Member;
 use self::shared::Shared;
 use self::snapshots::GroupSnapshots;
 use crate::database::{KeyedDatabase, Layout};
 use crate::engine::stores;
+
+/// Under a quota that does not show in the free space, only the released part of the reserve is free.
+const RELEASED_BYTES: u64 = 16 << 20;
 
 /// A [`HostStore`] on a [`KeyedDatabase`].
 #[derive(Debug)]
@@ -116,6 +120,25 @@ impl<D: KeyedDatabase> HostStore for HostDatabase<D> {
         self.shared.flush(&mut pending, "commit", None)?;
         self.adopts = false;
         Ok(())
+    }
+
+    /// A database uses its free space again, so only a full disk needs it back.
+    fn reclaim(&mut self, space: SpaceUse) -> Result<bool, StoreError> {
+        let shared = &self.shared;
+        let mut pending = shared.pending();
+        if !space.is_disk_full || pending.is_shrunk {
+            return Ok(false);
+        }
+        // The free space is only advice, so a failure to measure it does not stop the host.
+        let mut free = free_bytes(&shared.directory)
+            .ok()
+            .flatten()
+            .unwrap_or(u64::MAX);
+        if is_reserve_in_use(&shared.directory) {
+            free = free.min(RELEASED_BYTES);
+        }
+        pending.is_shrunk = shared.database.shrink(space.entry_bytes, free)?;
+        Ok(false)
     }
 
     fn may_repair(&self) -> bool {

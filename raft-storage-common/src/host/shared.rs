@@ -35,6 +35,8 @@ pub(super) struct Pending {
     changed: BTreeSet<GroupId>,
     /// Whether a commit of this opening has given the directory the format of a host.
     is_marked: bool,
+    /// Whether the database was shrunk, and no entry was purged or erased since.
+    pub(super) is_shrunk: bool,
     /// A group's own commit may fail on a different thread, and lose the changes of all groups.
     has_failed: bool,
 }
@@ -86,7 +88,9 @@ impl<D: KeyedDatabase> Shared<D> {
         self.database.write(operation, &commit)?;
         // Only now are the records durable that tell the next start to repeat an erasure.
         snapshots::remove(&self.snapshots, &pending.cleared)?;
+        let removes = !commit.cleared.is_empty() || commit.logs.iter().any(|(_, log)| log.purges());
         *pending = Pending {
+            is_shrunk: pending.is_shrunk && !removes,
             is_marked: true,
             ..Pending::default()
         };

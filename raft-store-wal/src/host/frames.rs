@@ -6,7 +6,7 @@ use raft_core::id::{GroupId, LogId, LogIndex, Term};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{LogBounds, StoreError};
 
-use crate::format::blocks::Blocks;
+use crate::format::blocks::{BLOCK_BYTES, Blocks};
 use crate::format::frame::{self, Fields, Kind};
 use crate::state::FIRST_GROUP;
 use crate::writer::draft::{count_that_fits, put_entries, put_log};
@@ -165,6 +165,12 @@ impl CommitStart {
             first_segment,
             previous,
         })
+    }
+
+    /// The size of a commit of this frame and `frames`.
+    pub(super) fn commit_bytes(&self, frames: &Frames) -> u64 {
+        let bytes = frame::HEADER_BYTES + self.encode().len() + frames.len();
+        bytes.next_multiple_of(BLOCK_BYTES) as u64
     }
 
     /// A commit of this frame and `others` in whole blocks, and the size of each frame. Afterwards `self` describes that

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use raft_core::id::GroupId;
 use raft_core::internal::is_reserve_in_use;
-use raft_core::store::{DirectoryLock, LogBounds, StoreError, SyncCounter, SyncMark};
+use raft_core::store::{DirectoryLock, LogBounds, SpaceUse, StoreError, SyncCounter, SyncMark};
 
 use super::files::{Files, lock};
 use super::frames::{CommitStart, Frames, Restatement};
@@ -174,9 +174,37 @@ impl Log {
             .upkeep
             .oldest_groups(&self.files, log_bytes_max)
     }
+
+    /// As [`raft_core::store::HostStore::reclaim`].
+    pub(super) fn reclaim(&self, space: SpaceUse) -> Result<bool, StoreError> {
+        lock(&self.committer).reclaim(&self.files, space)
+    }
 }
 
 impl Committer {
+    fn reclaim(&mut self, files: &Files, space: SpaceUse) -> Result<bool, StoreError> {
+        const OPERATION: &str = "reclaim space";
+        // A crash may have come between a purge and the release of its segments.
+        self.release(files)?;
+        if space.is_disk_full {
+            self.commits
+                .tidy(OPERATION, || self.writer.remove_spares())?;
+        }
+        let Some(frames) = self.upkeep.reclaiming_frames(files, space) else {
+            return Ok(false);
+        };
+        let bytes = self.start.commit_bytes(&frames);
+        if !self
+            .commits
+            .tidy(OPERATION, || self.writer.secure_room(bytes))?
+        {
+            return Ok(false);
+        }
+        self.write(files, &[&frames])?;
+        self.release(files)?;
+        Ok(true)
+    }
+
     fn write_and_tidy(&mut self, files: &Files, staged: &Frames) -> Result<(), StoreError> {
         let is_full =
             || !staged.has_data && files.directory.parent().is_some_and(is_reserve_in_use);
@@ -185,6 +213,11 @@ impl Committer {
             false => Frames::default(),
         };
         self.write(files, &[&repeated, staged])?;
+        self.release(files)
+    }
+
+    /// Gives back the segments that no group needs.
+    fn release(&mut self, files: &Files) -> Result<(), StoreError> {
         let first = files
             .state()
             .first_needed()

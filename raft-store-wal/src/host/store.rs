@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::id::GroupId;
-use raft_core::store::{HostStore, StoreError, Stores};
+use raft_core::store::{HostStore, SpaceUse, StoreError, Stores};
 
 use super::group::stores;
 use super::log::{Log, View};
@@ -81,6 +81,10 @@ impl HostStore for WalHostStore {
 
     fn oldest_groups(&mut self, log_bytes_max: u64) -> Vec<GroupId> {
         self.log.oldest_groups(log_bytes_max)
+    }
+
+    fn reclaim(&mut self, space: SpaceUse) -> Result<bool, StoreError> {
+        self.log.reclaim(space)
     }
 
     fn may_repair(&self) -> bool {

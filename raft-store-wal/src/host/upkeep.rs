@@ -1,17 +1,17 @@
 //! Writes old state and old data again, so that their segments can be released. That work is part of ordinary commits,
-//! and in proportion to them.
+//! and in proportion to them. If space is short, it also gets commits of its own.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
-use raft_core::store::StoreError;
+use raft_core::store::{SpaceUse, StoreError};
 
 use super::extents::Extent;
 use super::files::Files;
 use super::frames::{Frames, Restatement};
-use super::state::GroupState;
+use super::state::{GroupState, State};
 use crate::format::blocks::BLOCK_BYTES;
 use crate::format::frame::Kind;
 
@@ -30,6 +30,8 @@ pub(super) struct Upkeep {
     due_before: u64,
     /// The value of `due_before` once the host has had time for its snapshots.
     named_before: u64,
+    /// While space is reclaimed: the segment that was the newest at the beginning. The work ends there at the latest.
+    reclaims_before: Option<u64>,
     /// The groups whose frames could not be read. They are tried again in the next segment.
     unreadable: BTreeSet<GroupId>,
 }
@@ -133,6 +135,50 @@ impl Upkeep {
             self.credit = self.credit.saturating_sub(cost);
             self.note(files, group, copied.map(drop));
         }
+    }
+
+    /// The frames of a commit that only empties the oldest segment, or a part of it. `None` if there is too little to gain.
+    pub(super) fn reclaiming_frames(&mut self, files: &Files, space: SpaceUse) -> Option<Frames> {
+        let before = self.reclaims_before.take().unwrap_or(self.newest);
+        let oldest = files.state().first_needed().filter(|it| *it < before)?;
+        // A group that cannot be copied keeps its segment and all later ones.
+        if !self.unreadable.is_empty() || !self.is_worth_reclaiming(&files.state(), space) {
+            return None;
+        }
+        let room = usize::try_from(self.segment_bytes / 2).unwrap_or(usize::MAX);
+        let room = room.clamp(SMALL_BYTES, COMMIT_BYTES_MAX);
+        let in_oldest = |list: &BTreeSet<(u64, GroupId)>| -> Vec<GroupId> {
+            let there = list.iter().take_while(|(segment, _)| *segment == oldest);
+            there.map(|(_, group)| *group).collect()
+        };
+        let with_state = in_oldest(&files.state().by_state);
+        let with_data = in_oldest(&files.state().by_data);
+        let mut frames = Frames::default();
+        for group in with_state {
+            if frames.len() < room {
+                self.note(files, group, restate(files, group, &mut frames));
+            }
+        }
+        for group in with_data {
+            if frames.len() < room {
+                let copied = copy(files, (oldest, group), room, usize::MAX, &mut frames);
+                self.note(files, group, copied.map(drop));
+            }
+        }
+        if frames.is_empty() {
+            return None;
+        }
+        self.reclaims_before = Some(before);
+        Some(frames)
+    }
+
+    /// The work may copy all needed frames, so it must free a quarter of their size, and half a segment.
+    fn is_worth_reclaiming(&self, state: &State, space: SpaceUse) -> bool {
+        let older = state.segments.range(..self.newest);
+        let older_bytes: u64 = older.map(|(_, (_, bytes))| bytes).sum();
+        let waste = older_bytes.saturating_sub(state.needed_bytes);
+        let is_short = space.is_disk_full || state.log_bytes() > space.log_bytes_max;
+        is_short && waste >= (self.segment_bytes / 2).max(state.needed_bytes / 4)
     }
 
     /// The next readable group in a list by segments.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use raft_core::id::GroupId;
 use raft_core::internal::{WriteSize, with_reserve};
 use raft_core::store::records::StableRecords;
-use raft_core::store::{StoreError, free_bytes, sync_directory};
+use raft_core::store::{StoreError, file_bytes, free_bytes, sync_directory};
 
 use crate::config::WalConfig;
 use crate::format::blocks::{BLOCK_BYTES, Blocks};
@@ -259,6 +259,36 @@ impl Writer {
         if end > self.limit && !(may_outgrow && self.can_spare(bytes)) {
             return Ok(false);
         }
+        self.grow_to(end)
+    }
+
+    /// Takes the space for a commit of this size, in the spare file or else in the newest segment. Returns false if the disk
+    /// lacks it. So work that frees a full disk never makes a commit fail.
+    pub(crate) fn secure_room(&mut self, bytes: u64) -> Result<bool, StoreError> {
+        let needed = bytes + self.reserve();
+        let begins_segment = self.end + bytes > self.limit;
+        // The header of a segment may push the commit into a further block.
+        let in_spare = needed + BLOCK_BYTES as u64;
+        let is_allocated = |spare: fs::Metadata| {
+            spare.len() >= in_spare || file_bytes(&spare) >= in_spare.max(self.full_bytes())
+        };
+        if begins_segment && fs::metadata(spares::next(&self.directory)?).is_ok_and(is_allocated) {
+            return Ok(true);
+        }
+        let limit = self.limit.max(self.end + bytes);
+        let has_room = self.grow_to(self.end + needed)?;
+        // Otherwise the limit would run ahead of small commits, and the segment would never end.
+        self.limit = self.limit.min(limit);
+        Ok(has_room)
+    }
+
+    /// Removes all spare files but one, because the disk is full.
+    pub(crate) fn remove_spares(&self) -> Result<(), StoreError> {
+        spares::keep_first(&self.directory, 1)
+    }
+
+    /// Enlarges the newest segment. Returns false if the disk is full.
+    fn grow_to(&mut self, end: u64) -> Result<bool, StoreError> {
         let has_to_grow = end > self.room;
         while end > self.room {
             let mut zeros = Blocks::default();

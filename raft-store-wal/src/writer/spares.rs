@@ -67,7 +67,12 @@ pub(crate) fn trim(directory: &Path, config: &WalConfig) -> Result<(), StoreErro
         true => Some(0),
         false => free_bytes(directory).ok().flatten(),
     };
-    for path in list(directory)?.iter().skip(limit(config, free)) {
+    keep_first(directory, limit(config, free))
+}
+
+/// Removes the spare files after the first `count`.
+pub(crate) fn keep_first(directory: &Path, count: usize) -> Result<(), StoreError> {
+    for path in list(directory)?.iter().skip(count) {
         fs::remove_file(path).map_err(StoreError::io(path.display().to_string(), "remove"))?;
     }
     Ok(())

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use bytes::Bytes;
 use raft_core::id::GroupId;
 use raft_core::memory::MemoryHostStores;
-use raft_core::store::{HostStore, SnapshotStore, StoreError, Stores};
+use raft_core::store::{HostStore, SnapshotStore, SpaceUse, StoreError, Stores};
 use raft_core::units::ByteSize;
 use raft_store_redb::RedbConfig;
 use raft_store_wal::WalConfig;
@@ -205,6 +205,10 @@ impl HostStore for Opened {
         let mut oldest = self.store().oldest_groups(log_bytes_max);
         oldest.append(&mut self.disk.state().oldest);
         oldest
+    }
+
+    fn reclaim(&mut self, space: SpaceUse) -> Result<bool, StoreError> {
+        self.store().reclaim(space)
     }
 
     fn may_repair(&self) -> bool {

@@ -20,6 +20,8 @@ use crate::time::Timestamp;
 
 /// On a full disk a snapshot is taken when it frees more of the log than this, and more than it needs itself.
 const WORTH_PURGING_BYTES: u64 = 1 << 20;
+/// The same on a host, whose disk many short logs can fill.
+const WORTH_PURGING_HOSTED_BYTES: u64 = 16 << 10;
 
 impl Compaction {
     /// The state of a node that starts with this snapshot.
@@ -38,14 +40,25 @@ impl NodeState {
         let last = self.snapshot_end().max(self.compaction.failed_at);
         let entries = self.apply.applied.distance_from(last);
         let bytes = self.apply.bytes_since_snapshot;
-        let makes_room =
-            self.disk_is_full && bytes > self.compaction.snapshot_bytes.max(WORTH_PURGING_BYTES);
+        let makes_room = self.disk_is_full
+            && bytes
+                > self
+                    .compaction
+                    .snapshot_bytes
+                    .max(self.worth_purging_bytes());
         let is_due = entries >= self.config.snapshot_entries
             || (entries > 0 && (bytes >= self.config.snapshot_bytes || makes_room));
         if is_due {
             self.ask_for_snapshot(out);
         }
         self.await_snapshot();
+    }
+
+    fn worth_purging_bytes(&self) -> u64 {
+        match self.hosting {
+            Some(_) => WORTH_PURGING_HOSTED_BYTES,
+            None => WORTH_PURGING_BYTES,
+        }
     }
 
     /// The time for a snapshot has come: an entry that no snapshot contains was applied long enough ago, or the host

@@ -28,6 +28,8 @@ pub(crate) struct LogView {
     checksums: VecDeque<u32>,
     /// The size of each entry after `base`, in bytes.
     sizes: VecDeque<u32>,
+    /// The sum of `sizes`.
+    bytes: u64,
     newest: Batches,
     /// The limit for the size of `newest`, in bytes. Entries that are not durable may exceed it.
     newest_bytes_max: usize,
@@ -47,6 +49,7 @@ impl LogView {
             terms: VecDeque::new(),
             checksums: VecDeque::new(),
             sizes: VecDeque::new(),
+            bytes: 0,
             newest: Batches::default(),
             newest_bytes_max,
             durable: base.id.index,
@@ -170,6 +173,7 @@ impl LogView {
         let checksums = entries.iter().map(|entry| entry.checksum);
         self.checksums.extend(checksums);
         let sizes = entries.iter().map(|entry| entry.record_bytes);
+        self.bytes += sizes.clone().map(u64::from).sum::<u64>();
         self.sizes.extend(sizes);
         self.last.id.index = self.last.id.index.plus(entries.len() as u64);
         self.last.checksum = last.checksum;
@@ -195,8 +199,9 @@ impl LogView {
             self.versions.push_back(raised);
         }
         self.checksums.push_back(entry.link().checksum);
-        let bytes = u32::try_from(entry.record_bytes());
-        self.sizes.push_back(bytes.unwrap_or(u32::MAX));
+        let bytes = u32::try_from(entry.record_bytes()).unwrap_or(u32::MAX);
+        self.sizes.push_back(bytes);
+        self.bytes += u64::from(bytes);
     }
 
     /// Removes the entry at `from` and all later ones.
@@ -212,7 +217,7 @@ impl LogView {
         self.newest.split_off(from);
         let kept = self.offset(keep);
         self.checksums.truncate(kept);
-        self.sizes.truncate(kept);
+        self.bytes -= self.sizes.drain(kept..).map(u64::from).sum::<u64>();
         while pop_back_if(&mut self.terms, |(first, _)| *first >= from).is_some() {}
         while pop_back_if(&mut self.versions, |(first, _)| *first >= from).is_some() {}
         self.last = last;
@@ -228,7 +233,7 @@ impl LogView {
         );
         let count = self.offset(through.id.index);
         self.checksums.drain(..count);
-        self.sizes.drain(..count);
+        self.bytes -= self.sizes.drain(..count).map(u64::from).sum::<u64>();
         self.newest.remove_through(through.id.index);
         let first = through.id.index.next();
         while self.terms.get(1).is_some_and(|(next, _)| *next <= first) {
@@ -290,6 +295,11 @@ impl LogView {
             bytes <= bytes_max
         });
         end.minus(entries_max.min(fits.count() as u64))
+    }
+
+    /// The size of all entries, in bytes.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// The size of the entries in memory, in bytes.

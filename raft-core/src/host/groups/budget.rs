@@ -43,6 +43,7 @@ impl<D: Driver> Groups<D> {
             leader: leadership.leader,
             unapplied_bytes: raft.unapplied_bytes(),
             cached_bytes: raft.cached_bytes(),
+            log_bytes: raft.log_bytes(),
             is_writing: raft.is_writing(),
             hands_over: raft.hands_over(),
             is_behind: raft.members_behind().next().is_some(),
@@ -86,6 +87,7 @@ impl<D: Driver> Groups<D> {
         self.sums
             .cached
             .change(former.cached_bytes, now.cached_bytes);
+        self.sums.log_bytes = self.sums.log_bytes - former.log_bytes + now.log_bytes;
         change(&mut self.sums.writing, former.is_writing, now.is_writing);
         change(
             &mut self.sums.handing_over,

@@ -2,7 +2,7 @@
 
 use super::driver::Driver;
 use super::slots::{Hosted, Stage};
-use super::state::{Groups, Queue};
+use super::state::Groups;
 use crate::consensus::Reader;
 use crate::host::work::Report;
 use crate::id::{GroupId, RecoveryEpoch};
@@ -116,10 +116,7 @@ impl<D: Driver> Groups<D> {
                 self.visit(key, |groups, hosted| groups.complete(hosted, completion));
             }
             Report::Committed(took) => self.on_committed(took),
-            Report::Crowded(oldest) => {
-                let keys = oldest.iter().filter_map(|group| self.slots.key_of(*group));
-                *self.pacing.queue(Queue::Compactions) = keys.collect();
-            }
+            Report::Crowded(oldest) => self.on_space_checked(&oldest),
             Report::DiskSpaceChanged { is_full, free } => self.on_disk_space(is_full, free),
             Report::MachineOpened(key, opened) => self.on_machine_opened(key, opened),
             Report::StoresOpened(key, opened) => self.on_stores_opened(key, opened),

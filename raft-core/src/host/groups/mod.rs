@@ -28,6 +28,7 @@
 //! | `handover` | which host should lead a group |
 //! | `health` | the health verdict of each replica |
 //! | `budget` | each group's share of memory and bandwidth |
+//! | `space` | when logs are purged and disk space is reclaimed |
 
 mod agenda;
 mod budget;
@@ -51,6 +52,7 @@ mod queries;
 mod removal;
 mod repair;
 mod slots;
+mod space;
 mod state;
 mod ties;
 mod turn;

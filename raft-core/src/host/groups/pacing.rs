@@ -230,7 +230,9 @@ impl<D: Driver> Groups<D> {
         let has_worked = match queue {
             Queue::Retries => return self.invite_again(hosted) | self.time_out(hosted),
             Queue::Compactions => {
-                hosted.replica.raft_mut().compact();
+                if hosted.counted.log_bytes > self.space.share_bytes {
+                    hosted.replica.raft_mut().compact();
+                }
                 return true;
             }
             Queue::Handovers => self.hand_over(hosted),

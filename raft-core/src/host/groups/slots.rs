@@ -193,6 +193,7 @@ pub(super) struct Counted {
     pub(super) leader: Option<NodeId>,
     pub(super) unapplied_bytes: usize,
     pub(super) cached_bytes: usize,
+    pub(super) log_bytes: u64,
     pub(super) is_writing: bool,
     pub(super) hands_over: bool,
     pub(super) is_behind: bool,

@@ -70,6 +70,7 @@ pub struct Groups<D: Driver> {
     pub(super) sweep: Sweep,
     pub(super) pacing: Pacing,
     pub(super) disk: Disk,
+    pub(super) space: Space,
     pub(super) sums: Sums,
     pub(super) verdicts: Verdicts,
     /// The number of groups that each node leads, as far as the replicas know.
@@ -155,11 +156,26 @@ pub(super) struct Disk {
     pub(super) progressed: Timestamp,
 }
 
+/// The checks of the space that the logs take.
+#[derive(Debug, Default)]
+pub(super) struct Space {
+    pub(super) checked_at: Timestamp,
+    /// The number of times that the pause after a check has doubled.
+    pub(super) doublings: u32,
+    /// Whether the log thread was asked for a check, and has not reported yet.
+    pub(super) is_checking: bool,
+    /// Whether the store was within its limit after the last heavy writes.
+    pub(super) is_settled: bool,
+    /// A replica in [`Queue::Compactions`] keeps a log of up to this size.
+    pub(super) share_bytes: u64,
+}
+
 /// Sums over the running replicas.
 #[derive(Debug, Default)]
 pub(super) struct Sums {
     pub(super) unapplied: Shared,
     pub(super) cached: Shared,
+    pub(super) log_bytes: u64,
     pub(super) writing: usize,
     pub(super) handing_over: usize,
     /// The transfers that were begun for the last drain or rebalance.
@@ -226,6 +242,10 @@ impl<D: Driver> Groups<D> {
                 next_slow: now,
             },
             disk: Disk::default(),
+            space: Space {
+                checked_at: now,
+                ..Space::default()
+            },
             sums: Sums::default(),
             verdicts: Verdicts::default(),
             leaders: BTreeMap::new(),

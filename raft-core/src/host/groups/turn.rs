@@ -27,6 +27,7 @@ impl<D: Driver> Groups<D> {
             self.wake_agenda();
             self.wake_links();
             self.watch_disk();
+            self.watch_space();
         }
         self.continue_sweep();
         for _ in 0..self.settings.slice {
@@ -106,6 +107,7 @@ impl<D: Driver> Groups<D> {
             self.queues_deadline(),
             self.next_catch_up().map(|_| Timestamp::ZERO),
             self.stall_deadline(),
+            self.space_deadline(),
             self.summary_deadline(),
             self.leaves_at,
         ];

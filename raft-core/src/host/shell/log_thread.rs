@@ -84,6 +84,9 @@ fn run(
         }
         next = match loan {
             _ if log.has_work() => {
+                if queue.is_closed() {
+                    log.stop_reclaiming();
+                }
                 report(&mut done);
                 Some(Vec::new())
             }

@@ -1,7 +1,7 @@
 //! Old segments are released, whatever the groups in them do.
 
 use raft_core::id::GroupId;
-use raft_core::store::HostStore;
+use raft_core::store::{HostStore, SpaceUse};
 
 use super::model::{BUSY, Model};
 use crate::sampled::sampled;
@@ -192,7 +192,10 @@ fn random_calls_of_many_groups_agree_with_a_model() {
                 }
                 25 => model.erase(group),
                 26 => model.put(group, &format!("record {step}")),
-                27 => drop(model.store().oldest_groups(SMALL)),
+                27 => {
+                    model.store().oldest_groups(SMALL);
+                    model.store().reclaim(full_disk()).expect("reclaim");
+                }
                 28 if below(4) == 0 => model.verify(),
                 _ => model.commit(),
             }
@@ -220,4 +223,45 @@ fn a_reader_is_not_disturbed_while_its_entries_are_copied() {
             std::thread::yield_now();
         }
     });
+}
+
+fn full_disk() -> SpaceUse {
+    let mut space = SpaceUse::default();
+    space.is_disk_full = true;
+    space
+}
+
+/// Returns the number of steps.
+fn reclaim(model: &mut Model, space: SpaceUse) -> usize {
+    let mut steps = 0;
+    while model.store().reclaim(space).expect("reclaim") {
+        steps += 1;
+        assert!(steps < 100);
+    }
+    steps
+}
+
+#[test]
+fn idle_groups_are_copied_without_a_write_only_if_space_is_short_and_can_be_gained() {
+    let mut limited = SpaceUse::default();
+    limited.log_bytes_max = 2 * SMALL;
+    for space in [full_disk(), limited] {
+        let mut model = Model::new(SMALL);
+        for group in 1..=12 {
+            model.append(group, 1, 3, 100);
+            model.snapshot(group, 10);
+            model.append(BUSY, 1, 1, 100 << 10);
+            model.commit();
+        }
+        assert_eq!(reclaim(&mut model, space), 0);
+        model.purge(BUSY, 0);
+        model.verify();
+        assert_eq!(reclaim(&mut model, SpaceUse::default()), 0);
+        assert!(model.segments().len() >= 12);
+        reclaim(&mut model, space);
+        reclaim(&mut model, space);
+        assert!(model.segments().len() <= 3, "{:?}", model.segments());
+        model.verify();
+        assert_eq!(reclaim(&mut model, space), 0);
+    }
 }
