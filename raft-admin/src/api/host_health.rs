@@ -26,6 +26,8 @@ pub struct HostVerdict {
     pub missing: usize,
     /// The number of running replicas whose group a recovery has continued without them.
     pub given_up: usize,
+    /// The file of [`Host::unnamed_loss`](raft_core::host::Host::unnamed_loss), while it exists.
+    pub unnamed_loss: Option<String>,
     /// The time for which the disk has completed no write although one waits, in milliseconds.
     pub disk_waits: u64,
     /// The number of groups that the host leads and whose scheduled backup has failed or is overdue, at least. `None` if the

@@ -127,6 +127,12 @@ fn of_machine(host: &HostReport, verdict: &HostVerdict) -> Vec<String> {
     let id = host.id;
     let waits = verdict.disk_waits;
     let mut troubles = Vec::new();
+    if let Some(file) = &verdict.unnamed_loss {
+        troubles.push(format!(
+            "host {id} may have lost whole groups to corruption: check that none is missing, restore missing ones from \
+             backups, and then delete {file}"
+        ));
+    }
     if host.disk_is_full {
         troubles.push(format!("the disk of host {id} is full: free some space"));
     }

@@ -33,6 +33,7 @@ impl HostAdmin {
         let api = HostShared::new(host, &options);
         tokio::spawn(announce::run_on_host(Arc::downgrade(&api)));
         tokio::spawn(tasks::host::enter_service(Arc::downgrade(&api)));
+        tokio::spawn(tasks::host::watch_loss(Arc::downgrade(&api)));
         let pilot = options.autopilot.clone();
         tokio::spawn(tasks::host::autopilot(Arc::downgrade(&api), pilot));
         if let Some(every) = options.rebalance_every {

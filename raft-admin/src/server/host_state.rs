@@ -1,6 +1,7 @@
 //! The state that the handlers and tasks of a host's admin API share. It keeps nothing for an ordinary group.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ pub(crate) struct HostShared {
     pub(super) recoveries: Arc<Recoveries>,
     pub(super) last_backups: watch::Sender<BackupRound>,
     pub(super) expectations: watch::Sender<Expectations>,
+    pub(super) unnamed_loss: watch::Sender<Option<PathBuf>>,
     readiness: Mutex<HostReadiness>,
 }
 
@@ -78,6 +80,8 @@ impl HostShared {
                 failed: 0,
             }),
             expectations: watch::Sender::new(Expectations { answers, groups }),
+            // Only the start waits for the disk here, so that the first report has it.
+            unnamed_loss: watch::Sender::new(host.unnamed_loss()),
             readiness: Mutex::new(HostReadiness::new(now)),
             host,
         })
@@ -121,6 +125,11 @@ impl HostShared {
     pub(super) fn verdict(&self, status: &HostStatus) -> HostVerdict {
         let mut verdict = HostVerdict::of(status);
         verdict.without_backup = self.without_backup(status.groups.leader);
+        verdict.unnamed_loss = self
+            .unnamed_loss
+            .borrow()
+            .as_ref()
+            .map(|file| file.display().to_string());
         verdict.tls_rejection = self.tls_rejection().map(|event| event.text);
         let groups = status.groups;
         let running = groups.leader + groups.follower + groups.leaderless;

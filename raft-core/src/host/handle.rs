@@ -1,6 +1,7 @@
 //! The handle by which a program uses a running host.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
@@ -19,6 +20,7 @@ use crate::id::{GroupId, NodeId};
 use crate::node::requests::request::Requests;
 use crate::node::{EventStream, Node, StopReason};
 use crate::store::StoreError;
+use crate::store::salvage::unnamed_loss;
 use crate::store::support::directory::stored_bytes;
 use crate::transport::HostIdentity;
 
@@ -222,6 +224,13 @@ impl Host {
             .as_deref()
             .map(stored_bytes)
             .transpose()
+    }
+
+    /// The file which records that the store was rebuilt after corruption, and cannot tell which groups it has lost. Leaders
+    /// recreate the replicas of groups with other members. Restore the rest from backups, and then delete the file. `None` if
+    /// there is no such file. Blocks while it looks.
+    pub fn unnamed_loss(&self) -> Option<PathBuf> {
+        unnamed_loss(self.common.directory.as_deref()?)
     }
 
     /// As [`Node::set_snapshot_rate`], for all groups together.

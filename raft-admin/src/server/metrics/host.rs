@@ -54,6 +54,11 @@ fn replicas(status: &HostStatus) -> Metric {
 fn of_verdict(verdict: &HostVerdict) -> Vec<Metric> {
     vec![
         gauge(
+            "raft_host_has_unnamed_loss",
+            "Whether the store was rebuilt, and cannot tell which groups it has lost.",
+            flag(verdict.unnamed_loss.is_some()),
+        ),
+        gauge(
             "raft_host_is_ready",
             "Whether the readiness probe of this host succeeds.",
             flag(verdict.unready.is_none()),

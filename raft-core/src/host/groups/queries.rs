@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::driver::Driver;
-use super::slots::{Slot, Stage};
+use super::slots::{Hosted, Match, Slot, Stage};
 use super::state::{Groups, Queue};
 use super::verdicts::Verdicts;
 use crate::consensus::Raft;
@@ -162,7 +162,7 @@ fn summary<W>(slot: &Slot<W>, verdicts: &Verdicts) -> GroupSummary {
         problem: match &slot.stage {
             Stage::Closing(reason, _) => Some(reason.to_string()),
             Stage::Stopped(stopped) => Some(stopped.0.clone()),
-            _ => None,
+            _ => slot.hosted().and_then(conflict),
         },
         leadership: raft.map(Raft::leadership),
         membership: raft.map(Raft::membership),
@@ -171,4 +171,16 @@ fn summary<W>(slot: &Slot<W>, verdicts: &Verdicts) -> GroupSummary {
         health: verdicts.of_group(slot.info.id, judged.unwrap_or_default()),
         behind: raft.iter().flat_map(|raft| raft.members_behind()).collect(),
     }
+}
+
+/// The reason why a running replica has no leader, if that is a member's replica of a different group with the same id.
+fn conflict<W>(hosted: &Hosted<W>) -> Option<String> {
+    let mut meetings = hosted.meetings.iter();
+    let peer = meetings.find(|it| it.outcome == Match::Different)?.peer;
+    hosted.counted.leader.is_none().then(|| {
+        format!(
+            "the replica on host {peer} was created with a different label or bootstrap id, so the two ignore each other: \
+             discard the wrong one"
+        )
+    })
 }

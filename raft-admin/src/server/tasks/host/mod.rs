@@ -13,6 +13,7 @@ use axum::http::Method;
 use futures_util::future::join_all;
 use raft_core::host::LinkState;
 use raft_core::node::StopReason;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::enter_service::enter_service;
@@ -91,6 +92,23 @@ pub(crate) async fn rebalance(api: Weak<HostShared>, every: Duration) {
             }
             Err(_) => return,
         }
+    }
+}
+
+/// Runs until an operator has deleted the record of a loss, the API is dropped or the host has stopped.
+pub(crate) async fn watch_loss(api: Weak<HostShared>) {
+    while let Some(api) = api
+        .upgrade()
+        .filter(|it| it.unnamed_loss.borrow().is_some())
+    {
+        let host = api.host.clone();
+        let look = spawn_blocking(move || host.unnamed_loss());
+        let Some(Ok(file)) = api.while_running(look).await else {
+            return;
+        };
+        api.unnamed_loss.send_replace(file);
+        drop(api);
+        sleep(LOOK_EVERY).await;
     }
 }
 
