@@ -39,7 +39,7 @@ fi
 cargo fetch --quiet --locked --manifest-path fuzz/Cargo.toml ||
   fail "fuzz/Cargo.lock is out of date: run 'cargo fetch --manifest-path fuzz/Cargo.toml' and commit it"
 
-# Two targets create and sync files for every input.
+# Some targets create and sync files for every input.
 memory=/dev/shm
 [ -w "$memory" ] || memory="${TMPDIR:-/tmp}"
 scratch="$(mktemp -d "$memory/raft-fuzz.XXXXXX")"
@@ -68,7 +68,7 @@ for target in "$@"; do
   failed+=("$target")
   grep -av -e "^#" -e NEW_FUNC "$log" | tail -n 20 | cut -c 1-1000
   input="$(sed -n 's/.*Test unit written to //p' "$log")"
-  case "$target" in wal) crate=raft-store-wal ;; backup) crate=raft-admin ;; *) crate=raft-core ;; esac
+  case "$target" in wal | host_wal) crate=raft-store-wal ;; backup) crate=raft-admin ;; *) crate=raft-core ;; esac
   echo "replay the input alone:  RUST_BACKTRACE=1 $program -timeout=30 $input"
   echo "or with the others:      cargo test -p $crate fuzzing"
   echo "Fix the fault, name the input for what it shows, and commit both."

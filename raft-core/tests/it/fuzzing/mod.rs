@@ -1,7 +1,10 @@
 //! The bodies of the fuzz targets in `fuzz/`, their seeds, and the replay of their inputs.
 
+mod catalog;
 mod entry;
 mod harness;
+mod heartbeat;
+mod host;
 mod inputs;
 mod sessions;
 mod snapshot;
@@ -14,14 +17,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::checkpoint::StateDirectory;
+use raft_core::codec;
 use raft_core::entry::{Entry, Payload, Proposal};
+use raft_core::host::GroupInfo;
 use raft_core::id::{ChainLink, ClusterId, LogId, LogIndex, Term};
 use raft_core::internal::{Call, Once, Request, Sequence, encode_mark};
 use raft_core::membership::Membership;
+use raft_core::memory::MemoryHostStores;
 use raft_core::node::BackupMeta;
 use raft_core::sessions::{SessionId, SessionLimits, Sessions};
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine};
-use raft_core::store::{FileSnapshotStore, SnapshotStore};
+use raft_core::store::{FileSnapshotStore, HostStore, SnapshotStore};
 use raft_core::time::ClusterTime;
 
 use inputs::{Seeds, replay};
@@ -109,6 +115,74 @@ fn the_inputs_of_sessions_find_no_fault() {
     }
     let seeds = vec![("table-and-requests".to_owned(), seed)];
     replay("sessions", sessions::run, &seeds);
+}
+
+#[test]
+fn the_inputs_of_catalog_records_find_no_fault() {
+    let record = |is_destroyed: bool| {
+        let stores = MemoryHostStores::new();
+        let mut host = host::start(stores.open()).unwrap();
+        let members = Membership::of_voters([(1, "a"), (2, "b")]).unwrap();
+        host.create(GroupInfo::new(catalog::GROUP, "orders"), members)
+            .unwrap();
+        host::pass(&mut host, Duration::ZERO);
+        if is_destroyed {
+            host.destroy(catalog::GROUP).unwrap();
+            host::pass(&mut host, Duration::from_secs(60));
+        }
+        drop(host);
+        let (_, record) = stores.open().catalog().unwrap().remove(0);
+        record[..record.len() - 4].to_vec()
+    };
+    let seeds = vec![
+        ("replica".to_owned(), record(false)),
+        ("tombstone".to_owned(), record(true)),
+    ];
+    replay("catalog", catalog::run, &seeds);
+}
+
+#[test]
+fn the_inputs_of_heartbeats_find_no_fault() {
+    let members = Membership::of_voters([(1, "a"), (2, "b")]).unwrap();
+    let since = LogId::new(Term::new(1), LogIndex::FIRST);
+    let origin = codec::encode("origin", &("orders", 0_u64, since, Some(members))).unwrap();
+    // Each notice is its group, the number of its kind, and its fields.
+    let notices = [
+        (
+            "follows",
+            codec::encode("notice", &(1_u64, 0_u32, Term::new(2))),
+        ),
+        ("unknown", codec::encode("notice", &(1_u64, 2_u32))),
+        ("create", codec::encode("notice", &(3_u64, 3_u32, origin))),
+        (
+            "removed",
+            codec::encode("notice", &(2_u64, 6_u32, None::<u64>, 0_u64, since)),
+        ),
+    ];
+    let seeds = notices.map(|(name, notice)| {
+        let notice = notice.unwrap();
+        (
+            name.to_owned(),
+            [heartbeat(1, &notice), heartbeat(2, &notice)].concat(),
+        )
+    });
+    replay("heartbeat", heartbeat::run, &seeds.into());
+}
+
+/// The input for a heartbeat with one notice, after one in each earlier round.
+fn heartbeat(round: u64, notice: &[u8]) -> Vec<u8> {
+    let boot_generation_round = [5, 0, round];
+    let acknowledged_first_count = [0, round - 1, 1];
+    let head = (boot_generation_round, Some(0_u64), acknowledged_first_count);
+    let flags_and_revision = [1, 1, 0, 1];
+    let bytes = [
+        &codec::encode("heartbeat", &head).unwrap(),
+        notice,
+        &flags_and_revision,
+    ]
+    .concat();
+    let length = u16::try_from(bytes.len()).unwrap().to_le_bytes();
+    [&[1][..], &length, &bytes].concat()
 }
 
 /// One request of each kind.

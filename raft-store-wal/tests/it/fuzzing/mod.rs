@@ -1,20 +1,24 @@
-//! The body of the fuzz target `wal` in `fuzz/`, its seeds, and the replay of its inputs.
+//! The bodies of the fuzz targets `wal` and `host_wal` in `fuzz/`, their seeds, and the replay of their inputs.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 #[path = "../../../../raft-core/tests/it/fuzzing/harness.rs"]
 mod harness;
+mod host_segments;
 #[path = "../../../../raft-core/tests/it/fuzzing/inputs.rs"]
 mod inputs;
 mod segments;
 
 use std::fs;
+use std::path::Path;
 
+use raft_conformance::store_snapshot;
+use raft_core::HardState;
 use raft_core::entry::{Entry, Proposal};
 use raft_core::id::{ChainLink, GroupId, Term};
-use raft_core::store::{StableKey, Stores};
+use raft_core::store::{HostStore, StableKey, StableRecord, Stores};
 use raft_core::time::ClusterTime;
-use raft_store_wal::{WalGroups, open_groups};
+use raft_store_wal::{WalGroups, open_groups, open_host};
 
 #[test]
 fn the_inputs_of_segments_find_no_fault() {
@@ -46,6 +50,27 @@ fn the_inputs_of_segments_find_no_fault() {
     inputs::replay("wal", segments::run, &seeds);
 }
 
+#[test]
+fn the_inputs_of_the_segments_of_a_host_find_no_fault() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut host = open_host(directory.path(), &segments::config()).unwrap();
+    let [first, second] = [1, 2].map(GroupId::new);
+    host.put(first, b"record").unwrap();
+    let mut stores = host.open(first).unwrap();
+    HardState::default()
+        .save_with_log(stores.stable.as_mut())
+        .unwrap();
+    let last = append(&mut stores, 1);
+    let mut seeds = vec![("entries".to_owned(), input_of(directory.path()))];
+    host.put(second, b"record").unwrap();
+    append(&mut host.open(second).unwrap(), 1);
+    store_snapshot(&stores, last);
+    host.erase(second).unwrap();
+    append(&mut stores, 2);
+    seeds.push(("snapshot-and-erasure".to_owned(), input_of(directory.path())));
+    inputs::replay("host_wal", host_segments::run, &seeds);
+}
+
 /// Commits two entries, and returns the link of the last one.
 fn append(stores: &mut Stores, term: u64) -> ChainLink {
     let mut last = stores.log.bounds().unwrap().last;
@@ -63,7 +88,11 @@ fn append(stores: &mut Stores, term: u64) -> ChainLink {
 fn seed(fill: impl FnOnce(&WalGroups)) -> Vec<u8> {
     let directory = tempfile::tempdir().unwrap();
     fill(&open_groups(directory.path(), &segments::config()).unwrap());
-    let log = directory.path().join("raft.wal");
+    input_of(directory.path())
+}
+
+fn input_of(directory: &Path) -> Vec<u8> {
+    let log = directory.join("raft.wal");
     let paths = fs::read_dir(&log).unwrap().map(|file| file.unwrap().path());
     let mut paths: Vec<_> = paths.filter(|path| path.extension().is_some()).collect();
     paths.sort();

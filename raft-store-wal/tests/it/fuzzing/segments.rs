@@ -18,6 +18,7 @@ use raft_core::store::{
 use raft_core::time::ClusterTime;
 use raft_core::units::ByteSize;
 use raft_store_wal::{WalConfig, open_group_read_only, open_groups};
+use tempfile::TempDir;
 
 use super::harness::{fit_length, number, put_checksum, repair_entries};
 
@@ -27,7 +28,7 @@ const MAGIC: &[u8] = b"raftwal";
 
 /// The contents of one group. `entries` is `None` if reading them has found damage.
 #[derive(Debug, PartialEq)]
-struct Contents {
+pub(crate) struct Contents {
     bounds: LogBounds,
     entries: Option<Vec<Entry>>,
     stable: Vec<Option<Vec<u8>>>,
@@ -43,8 +44,13 @@ struct Chains {
 
 /// Returns whether the log could be opened, read and continued.
 pub(crate) fn run(input: &[u8]) -> bool {
-    let directory = tempfile::tempdir().unwrap();
-    let directory = directory.path();
+    check(directory_of(input).path())
+}
+
+/// A directory with the log that `input` stands for.
+pub(crate) fn directory_of(input: &[u8]) -> TempDir {
+    let place = TempDir::new().unwrap();
+    let directory = place.path();
     let log = directory.join("raft.wal");
     fs::create_dir(&log).unwrap();
     for (name, bytes) in files(input) {
@@ -53,7 +59,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
     let lock = DirectoryLock::acquire(directory).unwrap();
     Watermark::create(&directory.join("floor"), &lock).unwrap();
     drop(lock);
-    check(directory)
+    place
 }
 
 pub(crate) fn config() -> WalConfig {
@@ -95,7 +101,7 @@ fn check(directory: &Path) -> bool {
     is_whole
 }
 
-fn contents(stores: &Stores) -> Contents {
+pub(crate) fn contents(stores: &Stores) -> Contents {
     let bounds = stores.log.bounds().unwrap();
     let read = stores
         .log
@@ -121,7 +127,7 @@ fn contents(stores: &Stores) -> Contents {
 }
 
 /// Commits an entry and a stable record, and adds them to `contents`.
-fn write_more(stores: &mut Stores, contents: &mut Contents) -> Result<(), StoreError> {
+pub(crate) fn write_more(stores: &mut Stores, contents: &mut Contents) -> Result<(), StoreError> {
     let (last, time) = (contents.bounds.last, ClusterTime::from_micros(0));
     // The greatest index is no valid end of a log.
     if last.id.index.get() < u64::MAX - 1 {
