@@ -19,96 +19,89 @@ use raft_admin::server::{
 };
 use raft_core::id::ClusterId;
 use raft_core::memory::Network;
-use raft_core::node::{Node, ReadMode};
+use raft_core::node::ReadMode;
 use raft_core::units::HumanDuration;
+use raft_test_support::{cluster_test, is_hosted};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::time::timeout;
 use tower_service::Service as _;
 
 use crate::common::{
-    Last, get_request, in_memory, leader_of, listen, output_of, post_json, raftctl, says, serve,
-    text_of, tokens, until,
+    Last, get_request, listen, output_of, post_json, says, serve, text_of, tokens, until,
 };
-
-/// Nodes with certificates. Each knows only the URL of the node before it.
-struct Group {
-    certificates: TempDir,
-    network: Network,
-    nodes: Vec<Node>,
-    urls: Vec<String>,
-}
+use crate::group::{Group, raftctl_at, route};
 
 /// Less than the pause between two rounds of a node that knows all others.
 const SOON: Duration = Duration::from_secs(20);
 const CLUSTER: ClusterId = ClusterId::from_name("orders");
 
-impl Group {
-    async fn of_three() -> Self {
-        Self::of_three_with(|options| options).await
-    }
+/// Three voters with certificates. Each knows only the URL of the node before it.
+async fn three() -> Group {
+    three_with(|options| options).await
+}
 
-    async fn of_three_with(more: impl Fn(AdminOptions) -> AdminOptions) -> Self {
-        let certificates = tempfile::tempdir().unwrap();
-        make("orders", &[1, 2, 3, 4], certificates.path(), 30).unwrap();
-        let mut group = Self {
-            certificates,
-            network: Network::new(),
-            nodes: Vec::new(),
-            urls: Vec::new(),
-        };
-        for id in 1..=3 {
-            group.start(id, &more).await;
-        }
-        leader_of(&group.nodes).await;
-        group
+async fn three_with(more: impl Fn(AdminOptions) -> AdminOptions) -> Group {
+    let mut group = Group::without_apis(3).await;
+    make("orders", &[1, 2, 3, 4], group.place.path(), 30).unwrap();
+    for id in 1..=3 {
+        serve_with_tls(&mut group, id, &more).await;
     }
+    group
+}
 
-    /// Starts one of the three voters, or a node that waits to be added.
-    async fn start(&mut self, id: u64, more: impl FnOnce(AdminOptions) -> AdminOptions) {
-        let builder = in_memory(&self.network, id, 3, Last::default());
-        let node = builder.cluster(CLUSTER).start().await.unwrap();
-        let (listener, url) = listen("https", "/raft").await;
-        let credentials = self.credentials(id);
-        let access = Access::Certificates(Certificates {
-            writers: Vec::new(),
-            cluster: CLUSTER,
-            operators: vec!["alice".into()],
-        });
-        let options = AdminOptions::new(access)
-            .url(&url)
-            .others(self.urls.last())
-            .credentials(Arc::clone(&credentials));
-        let api = Router::new().nest("/raft", router(node.clone(), more(options)));
-        let server = HttpServer::new(listener).tls(credentials);
-        tokio::spawn(server.serve(api, std::future::pending()));
-        self.urls.push(url);
-        self.nodes.push(node);
-    }
+/// Starts node 4, which waits to be added.
+async fn start_spare(group: &mut Group, more: impl FnOnce(AdminOptions) -> AdminOptions) {
+    group.start_replica(4, Last::default()).await;
+    serve_with_tls(group, 4, more).await;
+}
 
-    fn credentials(&self, id: u64) -> Arc<Credentials> {
-        Credentials::load(section(self.certificates.path(), id)).unwrap()
-    }
+async fn serve_with_tls(
+    group: &mut Group,
+    id: u64,
+    more: impl FnOnce(AdminOptions) -> AdminOptions,
+) {
+    let (listener, url) = listen("https", "/raft").await;
+    let credentials = credentials(group, id);
+    let access = Access::Certificates(Certificates {
+        writers: Vec::new(),
+        cluster: CLUSTER,
+        operators: vec!["alice".into()],
+    });
+    let options = AdminOptions::new(access)
+        .url(&url)
+        .others(group.urls.last())
+        .credentials(Arc::clone(&credentials));
+    group.serve(
+        id,
+        HttpServer::new(listener).tls(credentials),
+        more(options),
+    );
+    group.urls.push(url);
+}
 
-    async fn ask<T: DeserializeOwned>(&self, at: usize, request: Request) -> (StatusCode, T) {
-        let client = HttpClient::of_node(self.credentials(4), CLUSTER);
-        let (mut parts, body) = request.into_parts();
-        parts.uri = format!("{}{}", self.urls[at], parts.uri).parse().unwrap();
-        let answer = client.send(Request::from_parts(parts, body)).await.unwrap();
-        let (status, text) = (answer.status(), text_of(answer).await);
-        (status, serde_json::from_str(&text).expect(&text))
-    }
+fn credentials(group: &Group, id: u64) -> Arc<Credentials> {
+    Credentials::load(section(group.place.path(), id)).unwrap()
+}
 
-    /// The answer of `at` as soon as it knows enough.
-    async fn cluster(
-        &self,
-        at: usize,
-        is_complete: impl Fn(&ClusterReport) -> bool,
-    ) -> ClusterReport {
-        let look = async || self.ask(at, get_request("/cluster")).await.1;
-        until(look, is_complete).await
-    }
+async fn ask<T: DeserializeOwned>(group: &Group, at: usize, request: Request) -> (StatusCode, T) {
+    let client = HttpClient::of_node(credentials(group, 4), CLUSTER);
+    let (mut parts, body) = request.into_parts();
+    parts.uri = route(&group.urls[at], parts.uri.path()).parse().unwrap();
+    let answer = client.send(Request::from_parts(parts, body)).await.unwrap();
+    let status = answer.status();
+    let text = text_of(answer).await;
+    (status, serde_json::from_str(&text).expect(&text))
+}
+
+/// The answer of `at` as soon as it knows enough.
+async fn survey(
+    group: &Group,
+    at: usize,
+    is_complete: impl Fn(&ClusterReport) -> bool,
+) -> ClusterReport {
+    let look = async || ask(group, at, get_request("/cluster")).await.1;
+    until(look, is_complete).await
 }
 
 fn three_are_healthy(report: &ClusterReport) -> bool {
@@ -123,47 +116,53 @@ fn reports(report: &ClusterReport) -> usize {
         .count()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn every_node_answers_for_all() {
-    let mut group = Group::of_three().await;
+    let mut group = three().await;
     for at in 0..3 {
-        let report = group.cluster(at, three_are_healthy).await;
+        let report = survey(&group, at, three_are_healthy).await;
         assert_eq!(report.nodes[1].address, "b:1");
         let events = report.nodes.iter().flat_map(|node| &node.events);
         let mut kinds = events.map(|event| event.kind.as_str());
-        assert!(kinds.any(|kind| kind == "leadership_changed"));
+        // A host keeps no past events of a group.
+        assert_eq!(kinds.any(|kind| kind == "leadership_changed"), !is_hosted());
     }
 
     // Any node finds the leader, and hands over even if it has to leave itself.
     for leader in [2, 3, 1] {
         let request = post_json("/transfer", &format!("{{\"to\": {leader}}}"));
-        let (status, done) = group.ask::<Transferred>(0, request).await;
+        let (status, done) = ask::<Transferred>(&group, 0, request).await;
         assert_eq!((status, done.leader), (StatusCode::OK, leader));
     }
-    group.start(4, |options| options).await;
+    start_spare(&mut group, |options| options).await;
     let joins = r#"{"add": [{"id": 4, "address": "d:1"}], "remove": [1]}"#;
-    let (status, _) = group.ask::<Value>(2, post_json("/members", joins)).await;
+    let (status, _) = ask::<Value>(&group, 2, post_json("/members", joins)).await;
     assert_eq!(status, StatusCode::OK);
     // The others may have committed the change without node 2.
-    group.nodes[1]
+    group
+        .node(2)
         .read_barrier(ReadMode::Linearizable)
         .await
         .unwrap();
-    let report = group.cluster(1, |report| reports(report) == 4).await;
-    assert_eq!(report.nodes[3].address, "d:1");
-    let members = report.nodes[1].report.as_ref().unwrap().members.iter();
+    // A lone node goes on after its removal, and a host deletes its replica.
+    let running = if is_hosted() { 3 } else { 4 };
+    let has_all =
+        |it: &ClusterReport| reports(it) == running && it.nodes.last().unwrap().report.is_some();
+    let report = survey(&group, 1, has_all).await;
+    assert_eq!(report.nodes.last().unwrap().address, "d:1");
+    let own = report.nodes.iter().find(|node| node.id == 2).unwrap();
+    let members = own.report.as_ref().unwrap().members.iter();
     assert_eq!(Vec::from_iter(members.map(|it| it.id)), [2, 3, 4]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn the_command_line_proves_its_rights_by_a_certificate() {
-    let group = Group::of_three().await;
-    group.cluster(1, three_are_healthy).await;
-    let files = group.certificates.path();
+    let group = three().await;
+    survey(&group, 1, three_are_healthy).await;
+    let files = group.place.path();
     let run = async |words: &str| {
-        let mut command = raftctl(words);
         // One node is enough.
-        command.env("RAFT_NODES", &group.urls[1]);
+        let mut command = raftctl_at(&group.urls[1], words);
         command.env("RAFT_CA", "authority.pem").current_dir(files);
         output_of(command).await
     };
@@ -175,37 +174,41 @@ async fn the_command_line_proves_its_rights_by_a_certificate() {
     says(&drained, 0, "node 1 leads only if");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn a_node_that_does_not_answer_has_a_reason() {
-    let group = Group::of_three().await;
-    group.cluster(0, |report| reports(report) == 3).await;
-    group.nodes[2].shutdown().await.unwrap();
-    let report = group.cluster(0, |report| reports(report) == 2).await;
+    let group = three().await;
+    survey(&group, 0, |report| reports(report) == 3).await;
+    group.node(3).shutdown().await.unwrap();
+    let report = survey(&group, 0, |report| reports(report) == 2).await;
     let reason = report.nodes[2].error.as_ref().unwrap();
     assert!(reason.contains("has stopped"), "{reason}");
     // A request that no node carries out ends with an answer, however the nodes see the leader.
-    group.nodes[1].shutdown().await.unwrap();
-    let mut leadership = group.nodes[0].watch();
+    group.node(2).shutdown().await.unwrap();
+    let mut leadership = group.node(1).watch();
     let is_alone = leadership.wait_for(|now| now.leader.is_none());
     is_alone.await.unwrap();
     let mut once = post_json("/transfer", "{}");
     once.headers_mut()
         .insert("prefer", "wait=0".parse().unwrap());
-    let (status, problem) = group.ask::<Problem>(0, once).await;
+    let (status, problem) = ask::<Problem>(&group, 0, once).await;
     assert_eq!(status, StatusCode::CONFLICT);
     assert_eq!(problem.code, "not_leader");
 }
 
 /// The group has no leader until it is bootstrapped. The clock of this runtime stands still until then, so no request
 /// times out.
-#[tokio::test(start_paused = true)]
+#[cluster_test(
+    start_paused = true,
+    lone = "a host bootstraps a group when it creates it"
+)]
 async fn every_request_that_needs_a_leader_waits_for_one() {
     let (release, released) = std::sync::mpsc::channel::<()>();
     // A paused clock does not advance by itself while a blocking task runs.
     tokio::task::spawn_blocking(move || released.recv());
-    let node = in_memory(&Network::new(), 1, 1, Last::default()).start();
-    let node = node.await.unwrap();
-    let api = router(node.clone(), tokens("", "secret"));
+    let mut group = Group::unstarted(1);
+    group.start_replica(1, Last::default()).await;
+    let node = group.node(1);
+    let api = group.router(1, tokens("", "secret"));
     let send = async |mut request: Request| {
         let token = "Bearer secret".parse().unwrap();
         request.headers_mut().insert("authorization", token);
@@ -233,34 +236,34 @@ async fn every_request_that_needs_a_leader_waits_for_one() {
     drop(release);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2, lone = "a host does not join a group by itself")]
 async fn a_new_node_joins_by_itself() {
-    let mut group = Group::of_three().await;
-    group.start(4, |options| options.join("d:1")).await;
+    let mut group = three().await;
+    start_spare(&mut group, |options| options.join("d:1")).await;
     let votes = |report: &ClusterReport| {
         let reports = report.nodes.iter().filter_map(|node| node.report.as_ref());
         let mut members = reports.flat_map(|report| &report.members);
         members.any(|member| member.id == 4 && member.voter)
     };
-    group.cluster(0, votes).await;
+    survey(&group, 0, votes).await;
     // The others soon know its URL.
-    let known = group.cluster(0, |report| reports(report) == 4);
+    let known = survey(&group, 0, |report| reports(report) == 4);
     let report = timeout(SOON, known).await.unwrap();
     assert_eq!(report.nodes[3].address, "d:1");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2, lone = "a host does not join a group by itself")]
 async fn a_joiner_that_cannot_be_reached_blocks_no_other_change() {
-    let mut group = Group::of_three().await;
-    group.cluster(0, three_are_healthy).await;
+    let mut group = three().await;
+    survey(&group, 0, three_are_healthy).await;
     let _network = std::mem::replace(&mut group.network, Network::new());
-    group.start(4, |options| options.join("d:1")).await;
+    start_spare(&mut group, |options| options.join("d:1")).await;
     let is_added = |report: &ClusterReport| {
         report
             .leader()
             .is_some_and(|leader| leader.members.len() == 4)
     };
-    let report = group.cluster(0, is_added).await;
+    let report = survey(&group, 0, is_added).await;
     let leader = report.leader().unwrap();
     assert_eq!(
         (leader.members[3].voter, &leader.changing_to),
@@ -268,10 +271,13 @@ async fn a_joiner_that_cannot_be_reached_blocks_no_other_change() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(
+    worker_threads = 2,
+    lone = "the test plays a lone node outside the group"
+)]
 async fn a_clock_that_differs_is_reported_with_its_node() {
-    let group = Group::of_three().await;
-    let (_, mut view) = group.ask::<Value>(0, get_request("/node")).await;
+    let group = three().await;
+    let (_, mut view) = ask::<Value>(&group, 0, get_request("/node")).await;
     let hour = 3_600_000;
     (view["id"], view["report"]["id"]) = (9.into(), 9.into());
     view["now"] = (view["now"].as_u64().unwrap() + hour).into();
@@ -279,19 +285,17 @@ async fn a_clock_that_differs_is_reported_with_its_node() {
     let url = serve(ahead).await;
     let known = json!({"9": {"url": url, "since": 1}});
     let news = json!({"from": 9, "cluster": CLUSTER.to_string(), "group": 0, "known": known});
-    group
-        .ask::<Value>(0, post_json("/nodes", &news.to_string()))
-        .await;
-    let look = async || group.ask::<Value>(0, get_request("/cluster")).await.1;
+    ask::<Value>(&group, 0, post_json("/nodes", &news.to_string())).await;
+    let look = async || ask::<Value>(&group, 0, get_request("/cluster")).await.1;
     let nodes = &until(look, |cluster| cluster["nodes"][3]["id"] == 9).await["nodes"];
     assert!(nodes[3]["clock_ahead"].as_u64().unwrap().abs_diff(hour) < hour / 2);
     assert_eq!(nodes[0]["clock_ahead"], Value::Null);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2, lone = "a host does not join a group by itself")]
 async fn a_joiner_that_stops_gives_up_its_request() {
-    let group = Group::of_three().await;
-    let report = axum::Json(group.cluster(0, three_are_healthy).await);
+    let group = three().await;
+    let report = axum::Json(survey(&group, 0, three_are_healthy).await);
     // A leader that never completes the change. It holds a sender until its client disconnects.
     let (asked, mut requests) = tokio::sync::mpsc::unbounded_channel();
     let members = async move |_: String| {
@@ -309,8 +313,9 @@ async fn a_joiner_that_stops_gives_up_its_request() {
         .route("/members", post(members));
     let url = serve(leader).await;
 
-    let node = in_memory(&Network::new(), 4, 3, Last::default()).start();
-    let node = node.await.unwrap();
+    let mut apart = Group::unstarted(3);
+    apart.start_replica(4, Last::default()).await;
+    let node = apart.node(4);
     let options = AdminOptions::new(Access::Loopback).others([url]);
     let _api = router(node.clone(), options.join("d:1"));
     let request = requests.recv().await.unwrap();
@@ -318,28 +323,31 @@ async fn a_joiner_that_stops_gives_up_its_request() {
     assert!(timeout(SOON, request).await.is_ok(), "it still waits");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn the_autopilot_puts_a_spare_in_the_place_of_a_dead_voter() {
     let acts_soon = Autopilot {
         mode: Mode::On,
         dead_after: HumanDuration(Duration::from_secs(4)),
         ..Autopilot::default()
     };
-    let mut group = Group::of_three_with(|options| options.autopilot(acts_soon.clone())).await;
-    group.start(4, |options| options).await;
-    // From then on every node can pass requests on.
-    group.cluster(0, |report| reports(report) == 4).await;
+    let mut group = three_with(|options| options.autopilot(acts_soon.clone())).await;
+    start_spare(&mut group, |options| options).await;
+    // From then on every node can pass requests on. A host without a replica does not report.
+    let running = if is_hosted() { 3 } else { 4 };
+    survey(&group, 0, |report| reports(report) == running).await;
     let spare = r#"{"add_learners": [{"id": 4, "address": "d:1"}]}"#;
-    let added = group.ask::<Value>(0, post_json("/members", spare));
+    let added = ask::<Value>(&group, 0, post_json("/members", spare));
     assert_eq!(added.await.0, StatusCode::OK);
-    group.nodes[2].shutdown().await.unwrap();
+    group.stop_node(3).await;
     let voters = |report: &ClusterReport| {
         let leader = report.leader();
         leader.map_or_else(Vec::new, |leader| leader.voter_sets.concat())
     };
-    let report = group.cluster(0, |report| voters(report) == [1, 2, 4]);
+    let report = survey(&group, 0, |report| voters(report) == [1, 2, 4]);
     let report = report.await;
     let mut events = report.nodes.iter().flat_map(|node| &node.events);
     let reason = "node 4, which has caught up, replaces it";
-    assert!(events.any(|event| event.kind == "autopilot" && event.text.contains(reason)));
+    let is_told = events.any(|event| event.kind == "autopilot" && event.text.contains(reason));
+    // A host keeps no past events of a group.
+    assert_eq!(is_told, !is_hosted());
 }

@@ -1,10 +1,6 @@
 //! Helpers for several test files.
 
-use std::fmt::Debug;
-use std::io::Read;
-use std::net::SocketAddr;
 use std::process::{Command, Output};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
@@ -12,65 +8,14 @@ use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
-use bytes::Bytes;
 use raft_admin::http::{HttpClient, HttpServer};
-use raft_admin::server::{Access, AdminOptions, Tokens, router};
+use raft_admin::server::{Access, Tokens};
 use raft_core::config::Config;
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, NodeBuilder};
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+pub(crate) use raft_test_support::{Last, PATIENCE, until};
 use tokio::net::TcpListener;
-use tokio::time::{Instant, interval};
-
-/// Much longer than anything takes, even on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-
-/// A machine whose state is its last command. A clone shares the state.
-#[derive(Clone, Default)]
-pub(crate) struct Last {
-    kind: &'static str,
-    state: Arc<Mutex<Vec<u8>>>,
-}
-
-impl Last {
-    /// A machine of this kind, with a state of this size.
-    pub(crate) fn of(kind: &'static str, bytes: usize) -> Self {
-        let mut state = Vec::from_iter(0..251).repeat(bytes.div_ceil(251));
-        state.truncate(bytes);
-        let state = Arc::new(Mutex::new(state));
-        Self { kind, state }
-    }
-
-    pub(crate) fn state(&self) -> Bytes {
-        self.state.lock().unwrap().clone().into()
-    }
-}
-
-impl StateMachine for Last {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        if let Some(last) = batch.last() {
-            *self.state.lock().unwrap() = last.command.to_vec();
-        }
-        Ok(vec![Bytes::new(); batch.len()])
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        Ok(SnapshotView::of_bytes(self.state()))
-    }
-
-    fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        let mut state = Vec::new();
-        from.read_to_end(&mut state)?;
-        *self.state.lock().unwrap() = state;
-        Ok(())
-    }
-
-    fn backup_kind(&self) -> String {
-        self.kind.into()
-    }
-}
 
 /// Settings with which a stall of the test machine changes no leader.
 pub(crate) fn unhurried() -> Config {
@@ -82,8 +27,13 @@ pub(crate) fn unhurried() -> Config {
 
 /// The voters from 1 on, at `a:1`, `b:1` and so on.
 pub(crate) fn voters(count: u64) -> Membership {
-    let addresses = ('a'..).map(|host| format!("{host}:1"));
-    Membership::of_voters((1..=count).zip(addresses)).unwrap()
+    Membership::of_voters((1..=count).map(|id| (id, address(id)))).unwrap()
+}
+
+/// `a:1` for node 1, `b:1` for node 2, and so on.
+pub(crate) fn address(id: u64) -> String {
+    let (_, host) = (1..=id).zip('a'..).last().unwrap();
+    format!("{host}:1")
 }
 
 /// An unhurried node with stores in memory. It waits to be added unless it is among the `founders` first nodes.
@@ -109,34 +59,11 @@ pub(crate) async fn leader_of(nodes: &[Node]) -> &Node {
     nodes.iter().find(|node| node.id() == leader).unwrap()
 }
 
-/// Looks again and again until it sees what is `wanted`, and returns that.
-pub(crate) async fn until<T: Debug>(
-    mut look: impl AsyncFnMut() -> T,
-    wanted: impl Fn(&T) -> bool,
-) -> T {
-    let (began, mut ticks) = (Instant::now(), interval(Duration::from_millis(20)));
-    loop {
-        ticks.tick().await;
-        let seen = look().await;
-        if wanted(&seen) {
-            return seen;
-        }
-        assert!(began.elapsed() < 2 * PATIENCE, "{seen:?}");
-    }
-}
-
 /// A listener on a free port, and the URL of this path there.
 pub(crate) async fn listen(scheme: &str, path: &str) -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("{scheme}://{}{path}", listener.local_addr().unwrap());
     (listener, url)
-}
-
-/// Serves the admin API at `/raft` with axum's own server.
-pub(crate) fn serve_by_axum(listener: TcpListener, node: &Node, options: AdminOptions) {
-    let api = Router::new().nest("/raft", router(node.clone(), options));
-    let api = api.into_make_service_with_connect_info::<SocketAddr>();
-    tokio::spawn(async move { axum::serve(listener, api).await });
 }
 
 pub(crate) fn tokens(read: &str, operate: &str) -> Access {

@@ -7,14 +7,15 @@ use raft_admin::http::{HttpClient, HttpServer};
 use raft_admin::server::{Access, AdminOptions};
 use raft_core::config::Config;
 use raft_core::host::{GroupInfo, Host};
-use raft_core::id::{ClusterId, GroupId};
+use raft_core::id::GroupId;
 use raft_core::membership::Membership;
-use raft_core::memory::{MemoryHostStores, Network};
+use raft_core::memory::Network;
 use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::common::{Last, PATIENCE, fetch, listen, post_json, text_of, unhurried, until, voters};
+use crate::group::orders;
 
 /// Hosts of the cluster `orders`, with ids from 1. Host 2 has the address `b:1`.
 pub(crate) struct Hosts {
@@ -56,20 +57,20 @@ impl Hosts {
     async fn launch(count: usize, access: &Access, config: Config) -> Self {
         let listening = (0..count).map(|_| listen("http", "/raft"));
         let (listeners, urls): (Vec<_>, Vec<_>) = join_all(listening).await.into_iter().unzip();
-        let (network, mut hosts, mut servers) = (Network::new(), Vec::new(), Vec::new());
+        let mut cluster = orders(count as u64);
+        cluster.config = config;
+        let mut hosts = Vec::new();
+        let mut servers = Vec::new();
         for ((id, listener), url) in (1..).zip(listeners).zip(&urls) {
             let machines = |_: &GroupInfo| Ok(Last::default());
-            let store = MemoryHostStores::new().open();
-            let builder = Host::builder(id, store, network.transport(id), machines);
-            let builder = builder.cluster(ClusterId::from_name("orders"));
-            let host = builder.config(config.clone()).start().await.unwrap();
+            let host = cluster.host_builder(id, machines).start().await.unwrap();
             let options = AdminOptions::new(access.clone()).cluster_name("orders");
             let api = host_router(host.clone(), options.url(url).others(&urls));
             servers.push(serve(listener, api));
             hosts.push(host);
         }
         Self {
-            network,
+            network: cluster.network,
             hosts,
             urls,
             servers,

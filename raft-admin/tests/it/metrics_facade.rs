@@ -13,9 +13,10 @@ use metrics::{
 use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions, router};
 use raft_core::consensus::TransferTarget;
-use raft_core::memory::Network;
+use raft_test_support::cluster_test;
 
-use crate::common::{Last, fetch, in_memory, leader_of, serve, until};
+use crate::common::{fetch, serve, until};
+use crate::group::Group;
 
 /// The values by name and labels.
 type Values = BTreeMap<String, f64>;
@@ -93,17 +94,15 @@ async fn names_on_page(client: &HttpClient, url: &str) -> BTreeSet<String> {
     names.collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(
+    worker_threads = 2,
+    lone = "a host publishes sums, under different names"
+)]
 async fn a_recorder_gets_the_metrics_of_the_page() {
     let memory = Memory::default();
     metrics::set_global_recorder(memory.clone()).unwrap();
-    let network = Network::new();
-    let mut nodes = Vec::new();
-    for id in 1..=3 {
-        let node = in_memory(&network, id, 3, Last::default()).start();
-        nodes.push(node.await.unwrap());
-    }
-    let node = leader_of(&nodes).await;
+    let group = Group::without_apis(3).await;
+    let node = group.node(group.leader().await);
     for _ in 0..3 {
         node.propose("a command").await.unwrap();
     }
@@ -138,4 +137,17 @@ async fn a_recorder_gets_the_metrics_of_the_page() {
             && value(values, "raft_is_leader") == Some(0.0)
     };
     until(async || memory.values(), is_unknown).await;
+}
+
+#[cluster_test(worker_threads = 2, host = "a lone node has no sums")]
+async fn a_recorder_gets_the_metrics_of_a_host() {
+    let memory = Memory::default();
+    metrics::set_global_recorder(memory.clone()).unwrap();
+    let group = Group::without_apis(3).await;
+    let options = AdminOptions::new(Access::Loopback).publish_metrics(Duration::from_millis(10));
+    let url = serve(group.router(1, options)).await + "/metrics";
+    let names = names_on_page(&HttpClient::new(), &url).await;
+    assert!(names.len() > 10, "{names:?}");
+    let described = async || memory.described.lock().unwrap().clone();
+    until(described, |described| described.is_superset(&names)).await;
 }

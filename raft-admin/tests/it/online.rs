@@ -2,131 +2,69 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::{Command, Output, Stdio};
+use std::process::Stdio;
 
 use bytes::Bytes;
 use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions};
-use raft_core::membership::Membership;
-use raft_core::memory::{MemoryStores, Network};
-use raft_core::node::{Node, ReadMode};
+use raft_core::memory::Network;
+use raft_core::node::ReadMode;
 use raft_core::recover::{force_membership, plan};
-use raft_core::store::Stores;
-use tempfile::TempDir;
+use raft_test_support::{Disk, cluster_test, is_hosted, succeeds};
 use tokio::task::spawn_blocking;
 
-use crate::common::{
-    Last, fetch, leader_of, listen, output_of, raftctl, said, says, serve_by_axum, tokens,
-    unhurried, until, voters,
-};
+use crate::common::{Last, fetch, listen, said, says, tokens, until};
+use crate::group::{Group, route};
 
-/// Nodes of one process, each with its admin API on axum's own server. They do not know each other's URLs.
-struct Group {
-    network: Network,
-    nodes: Vec<(Node, Last)>,
-    addresses: Vec<String>,
-    /// The working directory of `raftctl`.
-    place: TempDir,
+/// Three voters, each with its admin API on axum's own server. They do not know each other's URLs.
+async fn three(access: &Access) -> Group {
+    let mut group = Group::without_apis(3).await;
+    for id in 1..=3 {
+        group.serve_by_axum(id, |_| access.clone().into()).await;
+    }
+    let status = async || group.raftctl("status --token look").await;
+    until(status, |status| status.stdout.starts_with(b"healthy")).await;
+    group
 }
 
-impl Group {
-    fn empty() -> Self {
-        Self {
-            network: Network::new(),
-            nodes: Vec::new(),
-            addresses: Vec::new(),
-            place: tempfile::tempdir().unwrap(),
-        }
-    }
-
-    async fn of_three(access: &Access) -> Self {
-        let mut group = Self::empty();
-        for id in 1..=3 {
-            group.start(id, Some(voters(3)), access).await;
-        }
-        let status = async || group.raftctl("status --token look").await;
-        until(status, |status| status.stdout.starts_with(b"healthy")).await;
-        group
-    }
-
-    async fn start(&mut self, id: u64, founders: Option<Membership>, access: &Access) {
-        let (stores, options) = (MemoryStores::new().open(), access.clone().into());
-        self.start_on(id, stores, founders, options).await;
-    }
-
-    async fn start_on(
-        &mut self,
-        id: u64,
-        stores: Stores,
-        founders: Option<Membership>,
-        options: AdminOptions,
-    ) {
-        let (state, transport) = (Last::default(), self.network.transport(id));
-        let mut builder = Node::builder(id, stores, transport, state.clone()).config(unhurried());
-        if let Some(founders) = founders {
-            builder = builder.initial_membership(founders);
-        }
-        let node = builder.start().await.unwrap();
-        let (listener, url) = listen("http", "/raft").await;
-        serve_by_axum(listener, &node, options);
-        self.addresses.push(url);
-        self.nodes.push((node, state));
-    }
-
-    fn command(&self, words: &str) -> Command {
-        let mut command = raftctl(words);
-        command
-            .env("RAFT_NODES", self.addresses.join(","))
-            .current_dir(&self.place);
-        command
-    }
-
-    async fn raftctl(&self, words: &str) -> Output {
-        output_of(self.command(words)).await
-    }
-
-    /// Runs `raftctl`, which must succeed and say this.
-    async fn done(&self, command: &str, words: &str) -> String {
-        says(&self.raftctl(command).await, 0, words)
-    }
-
-    /// Runs `raftctl`, which must fail and say this.
-    async fn fails(&self, command: &str, words: &str) -> String {
-        says(&self.raftctl(command).await, 1, words)
-    }
-
-    /// Runs `raftctl status` until it says this.
-    async fn status_says(&self, words: &str) {
-        let status = async || said(&self.raftctl("status").await);
-        until(status, |said| said.contains(words)).await;
-    }
-
-    /// Asks a node for a path of its API until the body has these words. Returns the status.
-    async fn serves(&self, at: usize, path: &str, words: &str) -> u16 {
-        let (client, url) = (HttpClient::new(), format!("{}{path}", self.addresses[at]));
-        let look = async || fetch(&client, &url).await;
-        until(look, |(_, body)| body.contains(words)).await.0
-    }
-
-    async fn propose(&self, command: &'static str) {
-        let nodes: Vec<Node> = self.nodes.iter().map(|(node, _)| node.clone()).collect();
-        leader_of(&nodes).await.propose(command).await.unwrap();
-    }
-
-    async fn state(&self, at: usize) -> Bytes {
-        let (node, machine) = &self.nodes[at];
-        node.read_barrier(ReadMode::Linearizable).await.unwrap();
-        machine.state()
-    }
+/// Starts a node on an empty disk.
+async fn start(group: &mut Group, id: u64) {
+    group.disks.insert(id, Disk::default());
+    group.start_replica(id, Last::default()).await;
+    group.serve_by_axum(id, |_| Access::Loopback.into()).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// Runs `raftctl status` until it says this.
+async fn status_says(group: &Group, words: &str) {
+    let status = async || said(&group.raftctl("status").await);
+    until(status, |said| said.contains(words)).await;
+}
+
+/// Asks an API for a route of the group until the body has these words. Returns the status.
+async fn serves(group: &Group, at: usize, path: &str, words: &str) -> u16 {
+    let client = HttpClient::new();
+    let url = route(&group.urls[at], path);
+    let look = async || fetch(&client, &url).await;
+    until(look, |(_, body)| body.contains(words)).await.0
+}
+
+async fn propose(group: &Group, command: &'static str) {
+    succeeds(group.node(group.leader().await).propose(command)).await;
+    group.become_idle().await;
+}
+
+async fn state(group: &Group, id: u64) -> Bytes {
+    succeeds(group.node(id).read_barrier(ReadMode::Linearizable)).await;
+    group.machines[&id].state()
+}
+
+#[cluster_test(worker_threads = 2)]
 async fn a_group_is_looked_after() {
-    let mut group = Group::of_three(&Access::Loopback).await;
+    let mut group = three(&Access::Loopback).await;
     group.done("status", "healthy, can lose 1 more node").await;
-    group.propose("before").await;
+    propose(&group, "before").await;
 
-    group.start(4, None, &Access::Loopback).await;
+    start(&mut group, 4).await;
     group.done("add 4 d:1", "node 4 is a member").await;
     group.done("transfer 4", "node 4 leads").await;
     group.done("demote 1", "node 1 is a learner").await;
@@ -135,9 +73,9 @@ async fn a_group_is_looked_after() {
     group.fails("remove 3", "node 3 is not a member").await;
     let late = "remove 4 --unchanged-since 1.1";
     group.fails(late, "read it again and retry").await;
-    let leader = group.nodes[3].0.watch().borrow().leader;
+    let leader = group.node(4).watch().borrow().leader;
     assert_eq!(leader, Some(4.into()), "a refused change moves no leader");
-    group.start(5, None, &Access::Loopback).await;
+    start(&mut group, 5).await;
     group.done("replace 2 5 e:1", "has replaced node 2").await;
 
     group.done("set-address 5 e:2", "node 5 is at e:2").await;
@@ -154,20 +92,20 @@ async fn a_group_is_looked_after() {
         .permissions()
         .mode();
     assert_eq!(mode & 0o077, 0, "only the owner reads a backup");
-    group.propose("after").await;
+    propose(&group, "after").await;
     group.done("restore file", "nothing was changed").await;
-    assert_eq!(group.state(3).await, "after");
+    assert_eq!(state(&group, 4).await, "after");
     group
         .done("restore file --yes", "is the state of the group")
         .await;
-    for at in [0, 3, 4] {
-        assert_eq!(group.state(at).await, "before");
+    for id in [1, 4, 5] {
+        assert_eq!(state(&group, id).await, "before");
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn settings_of_running_nodes_are_shown_and_changed() {
-    let group = Group::of_three(&Access::Loopback).await;
+    let group = three(&Access::Loopback).await;
     let shown = group.done("settings", "node 1").await;
     let shown = Vec::from_iter(shown.split(' ').filter(|word| !word.is_empty())).join(" ");
     for line in [
@@ -180,16 +118,25 @@ async fn settings_of_running_nodes_are_shown_and_changed() {
     let one = "settings snapshot_interval=5m reads_max=7";
     let expected = "node 1: reads_max 65536 -> 7, snapshot_interval off -> 5m";
     group.done(one, expected).await;
-    let slower = "settings --all election_timeout=3s reads_max=7";
-    let done = group.done(slower, "this lasts until a node restarts").await;
+    let all = "settings --all snapshot_entries=9 reads_max=7";
+    let done = group.done(all, "this lasts until a node restarts").await;
     assert!(
-        done.contains("node 1: election_timeout 2s -> 3s\n"),
+        done.contains("node 1: snapshot_entries 100000 -> 9\n"),
         "{done}"
     );
-    for (node, _) in &group.nodes {
-        assert_eq!(node.config().reads_max, 7);
-        assert_eq!(node.config().election_timeout.as_secs(), 3);
+    for id in 1..=3 {
+        assert_eq!(group.node(id).config().reads_max, 7);
+        assert_eq!(group.node(id).config().snapshot_entries, 9);
     }
+    let slower = "settings --all election_timeout=3s";
+    match is_hosted() {
+        true => group.fails(slower, "the same for all groups").await,
+        false => {
+            group
+                .done(slower, "node 3: election_timeout 2s -> 3s")
+                .await
+        }
+    };
 
     for (change, words) in [
         ("lease_reads=true", "needs a restart"),
@@ -201,9 +148,9 @@ async fn settings_of_running_nodes_are_shown_and_changed() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2, lone = "a host keeps no past events of a group")]
 async fn events_are_printed_as_they_happen() {
-    let group = Group::of_three(&Access::Loopback).await;
+    let group = three(&Access::Loopback).await;
     let mut command = group.command("events --follow");
     let mut events = command.stdout(Stdio::piped()).spawn().unwrap();
     let lines = BufReader::new(events.stdout.take().unwrap()).lines();
@@ -212,7 +159,7 @@ async fn events_are_printed_as_they_happen() {
     let first = spawn_blocking(move || (lines.next(), lines));
     let (first, mut lines) = first.await.unwrap();
     assert!(first.is_some());
-    let leader = group.nodes[0].0.watch().borrow().leader.unwrap().get();
+    let leader = group.node(1).watch().borrow().leader.unwrap().get();
     let next = if leader == 3 { 2 } else { 3 };
     group.done(&format!("transfer {next}"), "leads").await;
     let news = format!("leadership_changed: node {next} leads in term");
@@ -225,24 +172,26 @@ async fn events_are_printed_as_they_happen() {
     events.wait().unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(
+    worker_threads = 2,
+    lone = "a host bootstraps a group when it creates it"
+)]
 async fn a_single_node_is_founded_by_command() {
-    let mut group = Group::empty();
-    let alone = voters(1);
-    group.start(1, Some(alone), &Access::Loopback).await;
+    let mut group = Group::unstarted(1);
+    start(&mut group, 1).await;
     group.fails("status", "UNAVAILABLE").await;
     group.done("found", "the group is bootstrapped").await;
     let can_lose_none = "healthy, cannot lose another node";
     group.done("status", can_lose_none).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn a_group_without_a_majority_is_called_unavailable() {
-    let group = Group::of_three(&Access::Loopback).await;
-    for (node, _) in &group.nodes[1..] {
-        node.shutdown().await.unwrap();
+    let group = three(&Access::Loopback).await;
+    for id in [2, 3] {
+        group.node(id).shutdown().await.unwrap();
     }
-    let mut leadership = group.nodes[0].0.watch();
+    let mut leadership = group.node(1).watch();
     let is_alone = leadership.wait_for(|now| now.leader.is_none());
     is_alone.await.unwrap();
     group.fails("status", "UNAVAILABLE").await;
@@ -251,9 +200,9 @@ async fn a_group_without_a_majority_is_called_unavailable() {
         .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn a_token_for_looking_changes_nothing() {
-    let group = Group::of_three(&tokens("look", "change")).await;
+    let group = three(&tokens("look", "change")).await;
 
     group.done("backup file --token change", "wrote").await;
     for command in ["status", "drain 1", "restore file --yes"] {
@@ -268,24 +217,22 @@ async fn a_token_for_looking_changes_nothing() {
     group.done("remove 3 --token change", "is removed").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn a_change_that_takes_too_long_is_not_said_to_be_undone() {
-    let group = Group::of_three(&Access::Loopback).await;
+    let group = three(&Access::Loopback).await;
     // Nobody runs node 9, so it never catches up.
     let late = "add 9 i:1 --within 5s";
     group.fails(late, "may still be carried out").await;
-    group
-        .status_says("a membership change is in progress")
-        .await;
+    status_says(&group, "a membership change is in progress").await;
     group.done("abort", "the change is aborted").await;
 }
 
 /// The system accepts the connections of a frozen process, and nothing answers them.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn no_command_waits_for_a_frozen_node_for_ever() {
-    let mut group = Group::of_three(&Access::Loopback).await;
+    let mut group = three(&Access::Loopback).await;
     let (_frozen, url) = listen("http", "/raft").await;
-    group.addresses.insert(0, url);
+    group.urls.insert(0, url);
     let backup = "backup file";
     let (backup, change) = tokio::join!(group.raftctl(backup), group.raftctl("remove 3"));
     says(&backup, 0, "wrote");
@@ -293,87 +240,80 @@ async fn no_command_waits_for_a_frozen_node_for_ever() {
     says(&change, 1, "may still be carried out");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn a_node_that_the_quorum_needs_is_not_safe_to_stop_or_to_remove() {
-    let group = Group::of_three(&Access::Loopback).await;
+    let group = three(&Access::Loopback).await;
     group.done("transfer 1", "node 1 leads").await;
     group
         .done("can-stop 2 --within 60s", "node 2 can be stopped")
         .await;
-    group.serves(0, "/can-stop?node=2", "\"safe\":true").await;
+    serves(&group, 0, "/can-stop?node=2", "\"safe\":true").await;
 
-    group.nodes[2].0.shutdown().await.unwrap();
-    group.status_says("node 3 (c:1) was not heard").await;
+    group.node(3).shutdown().await.unwrap();
+    status_says(&group, "node 3 (c:1) was not heard").await;
     let needed = "do not stop node 2: the group would lose its quorum (node 3 was not heard";
     group.fails("can-stop 2", needed).await;
-    group
-        .serves(0, "/can-stop", "\"node\":1,\"safe\":false")
-        .await;
+    serves(&group, 0, "/can-stop", "\"node\":1,\"safe\":false").await;
     group.done("can-stop 3", "can be stopped").await;
     group.done("drain 2", &format!("warning: {needed}")).await;
     let no_quorum = "without node 1, the remaining voters do not form a quorum";
     group.fails("remove 1", no_quorum).await;
     group.fails("demote 1", no_quorum).await;
-    assert_eq!(group.nodes[0].0.watch().borrow().leader, Some(1.into()));
+    assert_eq!(group.node(1).watch().borrow().leader, Some(1.into()));
     group
         .done("remove 3", "warning: without node 3, the group cannot lose")
         .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn disks_can_be_replaced_in_turn_as_soon_as_each_node_is_ready() {
-    let mut group = Group::of_three(&Access::Loopback).await;
-    group.propose("kept").await;
+    let mut group = three(&Access::Loopback).await;
+    propose(&group, "kept").await;
     for at in 0..3 {
-        assert_eq!(group.serves(at, "/readyz", "ready").await, 200);
+        assert_eq!(serves(&group, at, "/readyz", "ready").await, 200);
     }
     for (at, id) in (1..=3).enumerate() {
-        group.nodes[at].0.shutdown().await.unwrap();
-        group.start(id, None, &Access::Loopback).await;
-        assert_eq!(group.serves(at + 3, "/readyz", "ready").await, 200);
-        let (node, state) = &group.nodes[at + 3];
-        assert_eq!(state.state(), "kept");
+        group.stop_node(id).await;
+        start(&mut group, id).await;
+        assert_eq!(serves(&group, at + 3, "/readyz", "ready").await, 200);
+        let node = group.node(id);
+        assert_eq!(group.machines[&id].state(), "kept");
         let raft = node.status().await.unwrap().raft;
         assert_eq!(raft.membership.incarnation(raft.id), Some(raft.incarnation));
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn a_leader_that_has_just_lost_its_followers_is_not_ready() {
-    let group = Group::of_three(&Access::Loopback).await;
+    let group = three(&Access::Loopback).await;
     group.done("transfer 1", "node 1 leads").await;
-    group.serves(0, "/readyz", "ready").await;
-    for (node, _) in &group.nodes[1..] {
-        node.shutdown().await.unwrap();
+    serves(&group, 0, "/readyz", "ready").await;
+    for id in [2, 3] {
+        group.node(id).shutdown().await.unwrap();
     }
-    assert_eq!(group.serves(0, "/readyz", "").await, 503);
+    assert_eq!(serves(&group, 0, "/readyz", "").await, 503);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn nodes_that_a_recovery_has_given_up_are_not_ready_and_give_no_backup() {
-    let (mut group, disk) = (Group::empty(), MemoryStores::new());
-    for id in 1..=2 {
-        group.start(id, Some(voters(3)), &Access::Loopback).await;
-    }
-    group
-        .start_on(3, disk.open(), Some(voters(3)), Access::Loopback.into())
-        .await;
-    group.status_says("healthy").await;
-    group.serves(2, "/readyz", "ready").await;
+    let mut group = three(&Access::Loopback).await;
+    serves(&group, 2, "/readyz", "ready").await;
     group.done("transfer 1", "node 1 leads").await;
-    group.nodes.remove(2).0.shutdown().await.unwrap();
-    group.addresses.remove(2);
-    group.propose("given up").await;
+    group.stop_node(3).await;
+    group.urls.remove(2);
+    propose(&group, "given up").await;
 
-    let mut stores = disk.open();
+    let mut stores = group.disks[&3].open_replica();
     let plan = plan(&stores, None).unwrap();
     force_membership(&mut stores, &plan).unwrap();
     group.network = Network::new();
-    let options = AdminOptions::new(Access::Loopback).others(group.addresses.clone());
-    group.start_on(3, stores, None, options).await;
-    assert_eq!(group.serves(2, "/readyz", "ready").await, 200);
-    group.nodes[2].0.propose("recovered").await.unwrap();
-    assert_eq!(group.serves(0, "/readyz", "given up").await, 503);
+    let options = AdminOptions::new(Access::Loopback).others(group.urls.clone());
+    drop(stores);
+    group.start_replica(3, Last::default()).await;
+    group.serve_by_axum(3, |_| options).await;
+    assert_eq!(serves(&group, 2, "/readyz", "ready").await, 200);
+    group.node(3).propose("recovered").await.unwrap();
+    assert_eq!(serves(&group, 0, "/readyz", "given up").await, 503);
 
     group.done("backup file", "wrote").await;
     let backup = std::fs::read(group.place.path().join("file"));
@@ -381,10 +321,10 @@ async fn nodes_that_a_recovery_has_given_up_are_not_ready_and_give_no_backup() {
     group.done("settings", "node 3").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn a_wrong_url_is_not_blamed_on_the_group() {
-    let group = Group::of_three(&Access::Loopback).await;
-    let url = &group.addresses[0];
+    let group = three(&Access::Loopback).await;
+    let url = &group.urls[0];
     for (wrong, words) in [
         (url.replace("/raft", ""), "404"),
         (format!("{url}/page"), "404"),

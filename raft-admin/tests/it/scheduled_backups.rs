@@ -4,39 +4,36 @@ use std::path::Path;
 
 use raft_admin::backup::BackupConfig;
 use raft_admin::http::HttpClient;
-use raft_admin::server::{Access, AdminOptions, router};
+use raft_admin::server::{Access, AdminOptions};
 use raft_core::change::MembershipChange;
-use raft_core::memory::Network;
 use raft_core::node::ChangeMembershipError::Refused;
-use raft_core::node::Node;
+use raft_test_support::{cluster_test, found_if_new, is_hosted};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::common::{
-    Last, PATIENCE, fetch, in_memory, post_json, raftctl, serve, unhurried, until,
-};
+use crate::common::{Last, PATIENCE, fetch, post_json, raftctl, serve, until};
+use crate::group::Group;
 
 const NEWEST: &str = "raft_backup_last_success_timestamp_seconds{";
 /// No test sees the end of this interval.
 const ONCE: &str = "1000years";
 
-/// Node 1 is a group of one, and any other node waits to be added.
-async fn start(network: &Network, id: u64, state_bytes: usize) -> Node {
-    let mut config = unhurried();
-    config.disk_reserve = 1;
-    let builder = in_memory(network, id, 1, Last::of("orders", state_bytes));
-    let node = builder.config(config).start().await.unwrap();
-    if id == 1 {
-        node.found().await.unwrap();
-    }
-    node
+/// A group of one.
+async fn start(state_bytes: usize) -> Group {
+    let mut group = Group::unstarted(1);
+    group.config.disk_reserve = 1;
+    group
+        .start_replica(1, Last::of("orders", state_bytes))
+        .await;
+    found_if_new(group.node(1)).await;
+    group
 }
 
 /// Starts an admin API with this `[backup]` section, as a start of the process does. Returns its URL.
-async fn serve_admin(node: &Node, section: Value) -> String {
+async fn serve_admin(group: &Group, id: u64, section: Value) -> String {
     let backups: BackupConfig = serde_json::from_value(section).unwrap();
     let options = AdminOptions::new(Access::Loopback).cluster_name("orders");
-    serve(router(node.clone(), options.backups(backups))).await
+    serve(group.router(id, options.backups(backups))).await
 }
 
 /// Waits until the page at `url` satisfies `is_done`, and returns it.
@@ -54,7 +51,8 @@ async fn newest(api: &str) -> u64 {
 
 /// Waits until the node has reported this many events of a kind, and returns all its events.
 async fn events(api: &str, kind: &str, count: usize) -> String {
-    let url = format!("{api}/node");
+    let report = if is_hosted() { "host" } else { "node" };
+    let url = format!("{api}/{report}");
     page(&url, |text| text.matches(kind).count() >= count).await
 }
 
@@ -64,18 +62,23 @@ fn inspect(file: &Path) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn the_leader_takes_one_backup_that_a_restart_finds_and_a_successor_continues() {
-    let (place, network) = (tempfile::tempdir().unwrap(), Network::new());
+    let place = tempfile::tempdir().unwrap();
     let section = |name| json!({ "directory": place.path().join(name), "every": ONCE });
-    let (first, second) = (start(&network, 1, 9).await, start(&network, 2, 9).await);
+    let mut group = start(9).await;
+    group.start_replica(2, Last::of("orders", 9)).await;
+    let first = group.node(1);
     let add = MembershipChange::new().add_learner(2, "b:1");
     first.change_membership(add).await.unwrap();
-    let successor = serve_admin(&second, section("2")).await;
+    let successor = serve_admin(&group, 2, section("2")).await;
     let written = first.propose("a command").await.unwrap().id.index.get();
 
-    let time = newest(&serve_admin(&first, section("1")).await).await;
-    assert_eq!(newest(&serve_admin(&first, section("1")).await).await, time);
+    let time = newest(&serve_admin(&group, 1, section("1")).await).await;
+    assert_eq!(
+        newest(&serve_admin(&group, 1, section("1")).await).await,
+        time
+    );
     let files: Vec<_> = place.path().join("1").read_dir().unwrap().collect();
     let [Ok(file)] = files.as_slice() else {
         unreachable!("{files:?}");
@@ -95,13 +98,13 @@ async fn the_leader_takes_one_backup_that_a_restart_finds_and_a_successor_contin
     events(&successor, "backup_written", 1).await;
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn a_failure_is_reported_and_counted_and_the_backup_is_retried() {
-    let (place, network) = (tempfile::tempdir().unwrap(), Network::new());
+    let place = tempfile::tempdir().unwrap();
     let directory = place.path().join("backups");
     std::fs::write(&directory, "a file is in the way").unwrap();
-    let node = start(&network, 1, 9).await;
-    let api = serve_admin(&node, json!({ "directory": directory, "every": "1s" })).await;
+    let group = start(9).await;
+    let api = serve_admin(&group, 1, json!({ "directory": directory, "every": "1s" })).await;
     assert!(events(&api, "backup_failed", 1).await.contains("cannot "));
     let url = format!("{api}/metrics");
     let metrics = page(&url, |text| {
@@ -113,12 +116,17 @@ async fn a_failure_is_reported_and_counted_and_the_backup_is_retried() {
     events(&api, "backup_written", 1).await;
 }
 
-#[tokio::test]
+#[cluster_test(lone = "hosts announce differently: see `host_services`")]
 async fn a_node_that_a_recovery_has_given_up_stops_its_backups() {
-    let (place, network) = (tempfile::tempdir().unwrap(), Network::new());
-    let node = start(&network, 1, 9).await;
-    let api = serve_admin(&node, json!({ "directory": place.path(), "every": "1s" })).await;
-    let cluster = node.identity().cluster.to_string();
+    let place = tempfile::tempdir().unwrap();
+    let group = start(9).await;
+    let api = serve_admin(
+        &group,
+        1,
+        json!({ "directory": place.path(), "every": "1s" }),
+    )
+    .await;
+    let cluster = group.cluster_id.to_string();
     let news =
         json!({ "from": 2, "cluster": cluster, "group": 0, "known": {}, "recovery_epoch": 7 });
     let request = post_json(&format!("{api}/nodes"), &news.to_string());
@@ -165,13 +173,13 @@ mod s3_server {
         keys.collect()
     }
 
-    #[tokio::test]
+    #[cluster_test]
     #[ignore = "needs an S3 server: scripts/long.sh s3"]
     async fn a_backup_of_several_parts_arrives_intact_and_a_restart_finds_it() {
-        let (place, network) = (tempfile::tempdir().unwrap(), Network::new());
-        let node = start(&network, 1, 20 << 20).await;
-        let time = newest(&serve_admin(&node, section("large/a", ONCE)).await).await;
-        let restarted = serve_admin(&node, section("large/a", ONCE)).await;
+        let place = tempfile::tempdir().unwrap();
+        let group = start(20 << 20).await;
+        let time = newest(&serve_admin(&group, 1, section("large/a", ONCE)).await).await;
+        let restarted = serve_admin(&group, 1, section("large/a", ONCE)).await;
         assert_eq!(newest(&restarted).await, time);
         let keys = keys("large");
         let [key] = keys.as_slice() else {
@@ -182,7 +190,7 @@ mod s3_server {
         assert_eq!(inspect(&file)["snapshot"]["size"], 20 << 20);
     }
 
-    #[tokio::test]
+    #[cluster_test]
     #[ignore = "needs an S3 server: scripts/long.sh s3"]
     async fn retention_deletes_old_backups_and_no_other_object() {
         let foreign = "small/orders_g0_2020-01-01T00-00-00Z_n1_e0_i1.backup";
@@ -190,27 +198,27 @@ mod s3_server {
             &format!("/{foreign}"),
             &["-X", "PUT", "-H", "content-type: text/plain", "-d", "notes"],
         );
-        let network = Network::new();
-        let node = start(&network, 1, 9).await;
-        let api = serve_admin(&node, section("small", "1s")).await;
+
+        let group = start(9).await;
+        let api = serve_admin(&group, 1, section("small", "1s")).await;
         let events = events(&api, "backup_written", 6).await;
         assert!(!events.contains("backup_failed"), "{events}");
-        node.shutdown().await.unwrap();
+        group.node(1).shutdown().await.unwrap();
         let keys = keys("small");
         assert_eq!(keys.first().unwrap(), foreign);
         // The node may have stopped between a backup and the deletion.
         assert!(matches!(keys.len() - 1, 2 | 3), "{keys:?}");
     }
 
-    #[tokio::test]
+    #[cluster_test]
     #[ignore = "needs an S3 server: scripts/long.sh s3"]
     async fn a_wrong_secret_is_reported_without_being_shown() {
         let mut section = section("denied", ONCE);
         section["s3"]["access_key_id"] = variable("AWS_ACCESS_KEY_ID").into();
         section["s3"]["secret_access_key"] = "hunter2".into();
-        let network = Network::new();
-        let node = start(&network, 1, 9).await;
-        let events = events(&serve_admin(&node, section).await, "backup_failed", 1).await;
+
+        let group = start(9).await;
+        let events = events(&serve_admin(&group, 1, section).await, "backup_failed", 1).await;
         assert!(events.contains("s3://backups/denied"), "{events}");
         assert!(
             events.contains("403") && !events.contains("hunter2"),

@@ -2,13 +2,15 @@
 
 #![cfg(all(feature = "redb", feature = "wal", feature = "certs"))]
 
+use raft_test_support::cluster_test;
+
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Output, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::common::{output_of, raftctl, said, says, tokens, until};
-use crate::group::Group;
+use crate::common::{output_of, said, says, tokens, until};
+use crate::group::{Group, raftctl_at};
 
 const TOKEN: &str = "s3cr3t";
 
@@ -18,8 +20,8 @@ async fn group(voters: u64, spares: u64) -> Group {
 }
 
 fn command(url: &str, words: &str) -> Command {
-    let mut command = raftctl(words);
-    command.env("RAFT_NODES", url).env("RAFT_TOKEN", TOKEN);
+    let mut command = raftctl_at(url, words);
+    command.env("RAFT_TOKEN", TOKEN);
     command
 }
 
@@ -29,7 +31,7 @@ async fn prints(url: &str, arguments: &str, words: &str) -> Output {
     until(run, |output| said(output).contains(words)).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[cluster_test(worker_threads = 1)]
 async fn status_names_the_cluster_and_the_version_of_each_node() {
     let group = group(2, 0).await;
     let url = &group.urls[0];
@@ -45,7 +47,10 @@ async fn status_names_the_cluster_and_the_version_of_each_node() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[cluster_test(
+    worker_threads = 1,
+    lone = "a host bootstraps a group when it creates it"
+)]
 async fn a_watch_follows_the_group_until_its_output_is_closed() {
     let group = group(1, 0).await;
     let mut watch = command(&group.urls[0], "status --watch --json");
@@ -62,7 +67,7 @@ async fn a_watch_follows_the_group_until_its_output_is_closed() {
     assert!(watch.wait().unwrap().success());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[cluster_test(worker_threads = 1)]
 async fn a_bundle_has_every_node_and_no_secret_and_needs_no_leader() {
     let group = group(1, 1).await;
     let url = &group.urls[0];
@@ -91,7 +96,7 @@ async fn a_bundle_has_every_node_and_no_secret_and_needs_no_leader() {
     says(&prints(url, &debug, "cannot write").await, 1, "bundle.json");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[cluster_test(worker_threads = 1)]
 async fn a_url_of_no_member_says_nothing_about_the_group() {
     let group = group(0, 1).await;
     // A socket that is bound and does not listen keeps its port, and refuses connections.
@@ -108,7 +113,7 @@ async fn a_url_of_no_member_says_nothing_about_the_group() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[cluster_test(worker_threads = 1)]
 async fn a_change_that_waits_says_so() {
     let group = group(2, 0).await;
     // Nobody runs node 9, so it never catches up.

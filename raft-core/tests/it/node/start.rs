@@ -12,6 +12,7 @@ use raft_test_support::{
     AlteredTransport, BOOKS, Book, Cluster, Disk, Ledger, assert_matches, assert_says,
     cluster_test, members, soon, succeeds,
 };
+use tokio::time::Instant;
 
 use crate::fixtures::commands;
 
@@ -121,7 +122,9 @@ async fn a_machine_that_keeps_its_state_goes_on_where_it_was_or_is_refused() {
     }
     let node = start(applied.id).await.unwrap();
     // The only voter leads at once, and applies its first entry.
-    let status = node.status().await.unwrap();
+    let began = Instant::now();
+    let status = succeeds(node.wait_for(|it| it.raft.applied > applied.id.index)).await;
+    assert!(began.elapsed() < cluster.config.election_timeout);
     assert_eq!(status.raft.applied, applied.id.index.next());
 }
 

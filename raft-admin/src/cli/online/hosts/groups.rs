@@ -97,12 +97,14 @@ impl ListGroups {
             ));
         }
         let groups = fleet.list(&session, &self.query()).await?;
-        let rows = groups.into_values().filter_map(|Listed { report, hosts, .. }| {
-            let more = Origin {
-                host: *hosts.first()?,
-            };
-            Some(Extended { base: report, more })
-        });
+        let rows = groups
+            .into_values()
+            .filter_map(|Listed { report, hosts, .. }| {
+                let more = Origin {
+                    host: *hosts.first()?,
+                };
+                Some(Extended { base: report, more })
+            });
         let rows: Vec<_> = rows.collect();
         session.tell(&rows, &table(&rows))
     }
