@@ -50,7 +50,7 @@ impl Host {
                 .driver
                 .await_change(info.id, Awaited::Led(within), reply),
             // Fails if the caller has gone.
-            confirmed => drop(reply.send(confirmed.map(drop))),
+            confirmed => drop(reply.send(confirmed.map(|_| None))),
         });
         led.await??;
         // The replica that has the leader may be that of a different creation.

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::error::GroupError;
 use super::groups::Groups;
 use super::limits::HostLimits;
-use super::shell::callers::Awaited;
+use super::shell::callers::{Answer, Awaited};
 use super::shell::common::Common;
 use super::shell::event_loop::Calls;
 use super::shell::start::Started;
@@ -131,8 +131,10 @@ impl Host {
     /// # Errors
     /// [`GroupError`]. A replica that does not start stays stopped.
     pub async fn restart(&self, group: GroupId) -> Result<Node, GroupError> {
-        (self.change(group, Awaited::Started, move |groups| groups.restart(group))).await?;
-        self.node(group).ok_or(GroupError::Unknown(group))
+        let started = self.answer_to(group, Awaited::Started, move |groups| groups.restart(group));
+        let shared = started.await?.ok_or(GroupError::Unknown(group))?;
+        let requests = self.requests.clone();
+        Ok(Node { shared, requests })
     }
 
     /// **Deletes a group with all its data, on every member, permanently.** Returns when this host's replica is deleted. The
@@ -247,6 +249,15 @@ impl Host {
         awaited: Awaited,
         begin: impl FnOnce(&mut Groups<Shell>) -> Result<(), GroupError> + Send + 'static,
     ) -> Result<(), GroupError> {
+        self.answer_to(group, awaited, begin).await.map(drop)
+    }
+
+    async fn answer_to(
+        &self,
+        group: GroupId,
+        awaited: Awaited,
+        begin: impl FnOnce(&mut Groups<Shell>) -> Result<(), GroupError> + Send + 'static,
+    ) -> Answer {
         self.call(move |groups, reply| match begin(groups) {
             Ok(()) => groups.driver.await_change(group, awaited, reply),
             // Fails if the caller has gone.

@@ -1,13 +1,16 @@
 //! The callers of a host that wait for a replica to be created, started or deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::common::Common;
 use crate::host::error::GroupError;
 use crate::host::status::HostEvent;
 use crate::id::GroupId;
+use crate::node::handle::Shared;
 use crate::time::Timestamp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +23,9 @@ pub(in crate::host) enum Awaited {
     Deleted,
 }
 
-pub(super) type Reply = oneshot::Sender<Result<(), GroupError>>;
+/// The answer to [`Awaited::Started`] has the replica, because that may have stopped again when the caller runs.
+pub(in crate::host) type Answer = Result<Option<Arc<Shared>>, GroupError>;
+pub(super) type Reply = oneshot::Sender<Answer>;
 
 #[derive(Default)]
 pub(super) struct Callers {
@@ -52,20 +57,21 @@ impl Callers {
     }
 
     /// Answers the callers that an event concerns.
-    pub(super) fn hear(&mut self, event: &HostEvent) {
+    pub(super) fn hear(&mut self, event: &HostEvent, common: &Common) {
         match *event {
             HostEvent::Created(group) => {
                 self.answer(group, |it| {
-                    matches!(it.awaited, Awaited::Created(_)).then_some(Ok(()))
+                    matches!(it.awaited, Awaited::Created(_)).then_some(Ok(None))
                 });
             }
             HostEvent::Started(group) => {
                 self.answer(group, |it| {
-                    (it.awaited == Awaited::Started).then_some(Ok(()))
+                    (it.awaited == Awaited::Started)
+                        .then(|| Ok(common.replicas().get(&group).cloned()))
                 });
             }
             HostEvent::Deleted(group) => self.answer(group, |it| match it.awaited {
-                Awaited::Deleted => Some(Ok(())),
+                Awaited::Deleted => Some(Ok(None)),
                 // The replica may have given way to that of a different creation.
                 Awaited::Led(_) => None,
                 Awaited::Created(_) | Awaited::Started => Some(Err(GroupError::Deleted(group))),
@@ -81,7 +87,7 @@ impl Callers {
             }),
             HostEvent::LeadershipChanged { group, leadership } if leadership.leader.is_some() => {
                 self.answer(group, |it| {
-                    matches!(it.awaited, Awaited::Led(_)).then_some(Ok(()))
+                    matches!(it.awaited, Awaited::Led(_)).then_some(Ok(None))
                 });
             }
             HostEvent::LeadershipChanged { .. }
@@ -103,11 +109,7 @@ impl Callers {
         }
     }
 
-    fn answer(
-        &mut self,
-        group: GroupId,
-        outcome: impl Fn(&Caller) -> Option<Result<(), GroupError>>,
-    ) {
+    fn answer(&mut self, group: GroupId, outcome: impl Fn(&Caller) -> Option<Answer>) {
         for caller in self.waiting.remove(&group).into_iter().flatten() {
             let Some(outcome) = outcome(&caller) else {
                 self.waiting.entry(group).or_default().push(caller);

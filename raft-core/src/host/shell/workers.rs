@@ -292,7 +292,7 @@ impl Driver for Shell {
                 .into_iter()
                 .for_each(|it| announce_end(it, reason.clone()));
         }
-        self.callers.hear(&event);
+        self.callers.hear(&event, &self.common);
         self.common.signals.publish(event);
     }
 }
