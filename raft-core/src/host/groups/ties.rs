@@ -179,6 +179,9 @@ impl<D: Driver> Groups<D> {
             tie.bond = Bond::None;
         }
         self.introduce(hosted, peer);
+        if let Some(heard) = self.neighbor(peer).last_contact {
+            hosted.replica.publish_end_of_link(peer, heard);
+        }
         hosted
             .replica
             .set_contact(peer, self.neighbor(peer).contact());

@@ -79,7 +79,17 @@ impl Replica {
         }
     }
 
-    /// The leader counts as heard until the end of a delegation.
+    /// A link ends a while after `peer` was last `heard`. If that is the leader, this time does not count as contact.
+    pub(crate) fn publish_end_of_link(&self, peer: NodeId, heard: Timestamp) {
+        let published = &self.published.leader_heard;
+        if self.raft.leadership().leader == Some(peer)
+            && published.load(Ordering::Relaxed) == DELEGATED
+        {
+            published.store(heard.as_nanos().saturating_add(1), Ordering::Relaxed);
+        }
+    }
+
+    /// While the link works, the leader counts as heard until the end of a delegation.
     pub(super) fn publish_end_of_delegation(&self) {
         let (heard, leader) = (&self.published.leader_heard, self.raft.leadership().leader);
         if heard.load(Ordering::Relaxed) == DELEGATED
