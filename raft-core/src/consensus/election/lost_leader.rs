@@ -4,7 +4,7 @@ use crate::consensus::Raft;
 use crate::consensus::effect::{Effect, Effects};
 use crate::consensus::reasons::LeadershipReason;
 use crate::consensus::state::role::Role;
-use crate::consensus::state::{LostLeader, NodeState};
+use crate::consensus::state::{LostLeader, NodeState, TransferStage};
 use crate::message::{Body, Message};
 use crate::time::Timestamp;
 
@@ -54,8 +54,13 @@ impl Raft {
         if message.term <= self.state.term() {
             return;
         }
+        // The successor's reply to a heartbeat can overtake its vote request, which waits for its disk.
+        let transfer = self.state.transfer.as_ref();
+        let is_successor =
+            transfer.is_some_and(|it| it.to == message.from && it.stage == TransferStage::Ordered);
         self.note_leader_lost(match message.body {
             Body::Vote { transfer: true, .. } => LeadershipReason::HandedOver(message.from),
+            _ if is_successor => LeadershipReason::HandedOver(message.from),
             _ => LeadershipReason::HigherTerm(message.from),
         });
     }
