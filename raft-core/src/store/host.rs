@@ -100,6 +100,13 @@ pub trait HostStore: Send + 'static {
         None
     }
 
+    /// Measures the free space of a store whose limit is not that of its [directory](HostStore::directory)'s disk, as
+    /// [`SnapshotStore::free_bytes`](super::SnapshotStore::free_bytes) does for a lone node. Called once, at the start. By
+    /// default there is no meter, and the host measures that disk.
+    fn space_meter(&self) -> Option<SpaceMeter> {
+        None
+    }
+
     /// Whether any call may block on a device, including those on a group's log and stable store. If not, the host makes
     /// them on its event loop.
     fn may_block(&self) -> bool {
@@ -129,3 +136,8 @@ impl Default for SpaceUse {
         }
     }
 }
+
+/// Returns the number of bytes that a [`HostStore`] can still take. The host calls it at least once a second while it has a
+/// [reserve](crate::config::Config::disk_reserve), on a thread that may block. After an error it keeps the last result. If the
+/// first call fails, it does not watch the space.
+pub type SpaceMeter = Box<dyn Fn() -> Result<u64, StoreError> + Send>;

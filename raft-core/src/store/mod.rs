@@ -28,7 +28,7 @@ pub use directory_per_group::DirectoryPerGroup;
 pub use error::StoreError;
 pub(crate) use file_snapshot::marks;
 pub use file_snapshot::{FileSnapshotStore, ReadOnlySnapshots};
-pub use host::{HostStore, SpaceUse};
+pub use host::{HostStore, SpaceMeter, SpaceUse};
 pub use log::{LogBounds, LogReader, LogStore};
 pub use migration_marker::MigrationMarker;
 pub use new_incarnation::begin_new_incarnation;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use bytes::Bytes;
 use raft_core::id::GroupId;
 use raft_core::memory::MemoryHostStores;
-use raft_core::store::{HostStore, SnapshotStore, SpaceUse, StoreError, Stores};
+use raft_core::store::{HostStore, SnapshotStore, SpaceMeter, SpaceUse, StoreError, Stores};
 use raft_core::units::ByteSize;
 use raft_store_redb::RedbConfig;
 use raft_store_wal::WalConfig;
@@ -217,6 +217,11 @@ impl HostStore for Opened {
 
     fn directory(&self) -> Option<PathBuf> {
         self.store().directory()
+    }
+
+    fn space_meter(&self) -> Option<SpaceMeter> {
+        let free = self.disk.state().free_bytes.clone()?;
+        Some(Box::new(move || Ok(free.load(Ordering::SeqCst))))
     }
 
     fn may_block(&self) -> bool {

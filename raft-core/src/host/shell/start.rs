@@ -334,7 +334,11 @@ fn start_threads(
             store, machines, ..
         } => {
             let directory = store.directory();
-            let measure = move || directory.as_deref().map_or(Ok(None), refill_and_measure);
+            let meter = store.space_meter();
+            let measure = move || match &meter {
+                Some(meter) => meter().map(Some),
+                None => directory.as_deref().map_or(Ok(None), refill_and_measure),
+            };
             let disk = DiskSpace::watch(measure, reserve, threads)?;
             (
                 disk,

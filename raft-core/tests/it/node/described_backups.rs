@@ -20,22 +20,21 @@ fn diary(book: Book, version: u16) -> Altered {
 }
 
 /// A group of one that has applied `line`.
-async fn alone_on(disk: &Disk, machine: impl StateMachine, line: &'static str) -> Node {
-    let builder = Cluster::unstarted(1).builder(1, machine);
-    let node = succeeds(builder.disk(disk).start()).await;
+async fn alone_with(machine: impl StateMachine, line: &'static str) -> Node {
+    let node = Cluster::unstarted(1).start_machine(1, machine).await;
     found_if_new(&node).await;
     succeeds(node.propose(line)).await;
     node
 }
 
 async fn alone(machine: impl StateMachine) -> Node {
-    alone_on(&Disk::default(), machine, "current").await
+    alone_with(machine, "current").await
 }
 
 const SAVED: &str = "saved";
 
 async fn backup_of(machine: impl StateMachine) -> (BackupDescription, Cursor<Vec<u8>>) {
-    let node = alone_on(&Disk::default(), machine, SAVED).await;
+    let node = alone_with(machine, SAVED).await;
     let (description, bytes) = in_memory(succeeds(node.create_backup()).await);
     (description, Cursor::new(bytes))
 }
@@ -169,21 +168,24 @@ impl Read for Filling {
     }
 }
 
-#[cluster_test(lone = "the test cannot set the free space of a host")]
+#[cluster_test]
 async fn free_space_is_checked_before_the_first_and_the_last_entry() {
     let (backup, data) = backup_of(Book::new()).await;
     let book = Book::new();
     let disk = Disk::default();
     disk.set_free_bytes(u64::MAX / 2);
-    let node = alone_on(&disk, book.clone(), "current").await;
+    let mut cluster = Cluster::unstarted(1);
+    cluster.disks.insert(1, disk.clone());
+    let node = cluster.start_machine(1, book.clone()).await;
+    found_if_new(&node).await;
+    succeeds(node.propose("current")).await;
     let no_space = |free, needed| BackupRejection::NoSpace {
         member: id(1),
         free,
         needed,
     };
-    let mut config = node.config();
-    let (size, reserve) = (backup.snapshot.size, config.disk_reserve);
-    let needed = 2 * size + reserve;
+    let size = backup.snapshot.size;
+    let needed = 2 * size + cluster.config.disk_reserve;
     disk.set_free_bytes(needed - 1);
     assert_eq!(
         rejection(&node, &backup).await,
@@ -191,8 +193,11 @@ async fn free_space_is_checked_before_the_first_and_the_last_entry() {
     );
 
     // Without a reserve the log accepts every entry, so only the check before the last one can reject.
-    config.disk_reserve = 0;
-    succeeds(node.set_config(config)).await;
+    cluster.config.disk_reserve = 0;
+    succeeds(node.shutdown()).await;
+    let book = Book::new();
+    let node = cluster.start_machine(1, book.clone()).await;
+    book.has(1).await;
     let filling = data.clone().chain(Filling(disk.clone()));
     let error = soon(node.restore_backup(backup.clone(), filling)).await;
     let Err(RestoreError::Rejected(late)) = error else {

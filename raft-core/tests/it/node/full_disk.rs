@@ -17,7 +17,7 @@ async fn start(size: u64) -> Cluster {
     cluster
 }
 
-#[cluster_test(lone = "the test cannot set the free space of a host")]
+#[cluster_test]
 async fn a_leader_without_room_hands_over_and_comes_back() {
     let cluster = start(3).await;
     let leader = cluster.leader().await;
@@ -46,7 +46,7 @@ async fn a_leader_without_room_hands_over_and_comes_back() {
     book.reaches(&["before".into(), "meanwhile".into()]).await;
 }
 
-#[cluster_test(lone = "the test cannot set the free space of a host")]
+#[cluster_test]
 async fn a_leader_that_no_other_can_replace_refuses_commands_and_says_why() {
     let cluster = start(1).await;
     let node = cluster.node(1);

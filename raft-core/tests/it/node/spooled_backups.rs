@@ -330,19 +330,19 @@ async fn a_survivor_within_a_restore_is_recovered_alone() {
     assert_eq!(group.checkpoints(0), 0);
 }
 
-#[cluster_test(
-    start_paused = true,
-    lone = "the test cannot set the free space of a host"
-)]
+#[cluster_test(start_paused = true)]
 async fn a_member_without_room_for_the_rest_of_the_backup_ends_the_restore() {
-    let group = Group::start().await;
-    let (small, leader, config) = (group.node(1), group.node(0), &group.cluster.config);
+    let mut group = Group::start().await;
+    // A disk that had really been full would not count as usable with this little.
+    group.cluster.config.disk_reserve = 8 * CHUNK_BYTES;
+    group.cluster.stop_node(group.ids[1]).await;
+    group.start_node(1).await;
+    let small = group.node(1);
+    let leader = group.node(0);
+    let config = &group.cluster.config;
     let disk = group.disk(1);
     let mut events = small.events();
-    // A disk that had really been full would not count as usable with this little.
-    let mut with_reserve = config.clone();
-    with_reserve.disk_reserve = 8 * CHUNK_BYTES;
-    succeeds(small.set_config(with_reserve)).await;
+    known_leader(small).await;
     disk.set_free_bytes(9 * CHUNK_BYTES);
     let restore = group.begin_restore().await;
     happens(&mut events, |it| matches!(it, NodeEvent::DiskFull { .. })).await;
