@@ -9,6 +9,7 @@ use super::catalog::Catalog;
 use super::handle::Host;
 use super::limits::HostLimits;
 use super::machines::StateMachines;
+use super::set_aside::listing::StoredCopies;
 use super::shell::start::{Contents, Launch, start};
 use crate::config::Config;
 use crate::id::{ClusterId, NodeId};
@@ -132,8 +133,10 @@ impl<H> HostBuilder<H> {
             ..
         } = self;
         let load = move || {
+            let catalog = Catalog::load(store.as_mut(), identity)?;
             let contents = Contents::Host {
-                catalog: Catalog::load(store.as_mut(), identity)?,
+                copies: Box::new(StoredCopies::load(store.directory(), &catalog)?),
+                catalog,
                 store,
                 machines,
                 limits,

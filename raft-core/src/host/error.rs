@@ -67,6 +67,38 @@ pub enum GroupError {
         /// The error of [`StateMachines::delete`](super::StateMachines::delete).
         source: Arc<StateMachineError>,
     },
+    /// The replica could not be [copied](super::Host::copies), so nothing of it was erased. It stays stopped. A discard is
+    /// cancelled, and the host repeats any other deletion.
+    #[error(
+        "the replica of group {group} was not deleted, because it could not be set aside: {reason}. Fix that, or give its \
+         data up with Host::erase or `raftctl discard-group --erase`"
+    )]
+    NotSetAside {
+        /// The group.
+        group: GroupId,
+        /// The reason, for people.
+        reason: String,
+    },
+    /// The host has no such [copy](super::Host::copies).
+    #[error(
+        "this host has no copy {number} of group {group}, which may have expired: list the copies"
+    )]
+    UnknownCopy {
+        /// The group.
+        group: GroupId,
+        /// The number of the copy.
+        number: u64,
+    },
+    /// A [copy](super::Host::copies) could not be brought back or dropped.
+    #[error("copy {number} of group {group} stays set aside: {reason}")]
+    CopyUnchanged {
+        /// The group.
+        group: GroupId,
+        /// The number of the copy.
+        number: u64,
+        /// The reason, for people.
+        reason: String,
+    },
     /// The host has stopped.
     #[error(transparent)]
     Stopped(#[from] StopReason),

@@ -1,13 +1,16 @@
 //! The limits of a whole host.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::config::ConfigError;
-use crate::units::size;
+use crate::units::{duration, size};
 
 /// Bounds the sums over all groups of a host. The limits in each group's [`Config`](crate::config::Config) apply too.
 ///
-/// In a configuration file every field is a key of its name, and may be omitted. Sizes are written as `"16MiB"`.
+/// In a configuration file every field is a key of its name, and may be omitted. Sizes are written as `"16MiB"`, and durations
+/// as `"7d"`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -41,6 +44,15 @@ pub struct HostLimits {
     /// counts, and every group with more than half of an equal share does so. Default 4 GiB.
     #[serde(with = "size")]
     pub log_bytes_max: u64,
+    /// The time for which the [copy](super::Host::copies) of a deleted replica is kept. The time during which the host is stopped
+    /// counts too, by the system's clock. Default 7 days.
+    #[serde(with = "duration")]
+    pub set_aside_age_max: Duration,
+    /// The size of all those copies, in bytes; each counts 16 KiB more than its data. No copy is erased to make room: a replica
+    /// that does not fit [is not deleted](super::GroupError::NotSetAside). A start with a lower limit erases the oldest copies.
+    /// Default 16 GiB.
+    #[serde(with = "size")]
+    pub set_aside_bytes_max: u64,
 }
 
 impl Default for HostLimits {
@@ -55,6 +67,8 @@ impl Default for HostLimits {
             campaigns_max: 1_024,
             retries_per_second: 1_000,
             log_bytes_max: 4 << 30,
+            set_aside_age_max: Duration::from_secs(7 * 24 * 3_600),
+            set_aside_bytes_max: 16 << 30,
         }
     }
 }
@@ -74,6 +88,8 @@ impl HostLimits {
             ("campaigns_max", self.campaigns_max == 0),
             ("retries_per_second", self.retries_per_second == 0),
             ("log_bytes_max", self.log_bytes_max == 0),
+            ("set_aside_age_max", self.set_aside_age_max.is_zero()),
+            ("set_aside_bytes_max", self.set_aside_bytes_max == 0),
         ];
         match zeros.iter().find(|(_, is_zero)| *is_zero) {
             Some((name, _)) => Err(ConfigError(format!("the host's {name} must be at least 1"))),

@@ -96,7 +96,7 @@ impl HostLog {
                 self.reclaiming = Some(space);
             }
             LogJob::Detach(key) => self.give(key, |replica| replica.detaches = true),
-            LogJob::Open(..) | LogJob::Update(..) | LogJob::Record { .. } => {
+            LogJob::Open(..) | LogJob::Lend(..) | LogJob::Update(..) | LogJob::Record { .. } => {
                 self.catalog_jobs.push_back(job);
             }
         }
@@ -196,6 +196,9 @@ impl HostLog {
                         store.put(opening.who.group, record)?;
                     }
                     reports.push(Report::StoresOpened(key, open(store, &opening)));
+                }
+                LogJob::Lend(key, group) => {
+                    reports.push(Report::StoresLent(key, store.open(group)));
                 }
                 LogJob::Update(group, record) => store.put(group, &record)?,
                 LogJob::Record {

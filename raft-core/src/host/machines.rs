@@ -1,8 +1,10 @@
 //! The contract by which a host gets a state machine for each group.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use crate::id::GroupId;
+use crate::node::error::panic_message;
 use crate::state_machine::{StateMachine, StateMachineError};
 
 /// Opens and deletes the state machines of a host's groups.
@@ -13,7 +15,8 @@ use crate::state_machine::{StateMachine, StateMachineError};
 /// [`StateMachines::may_block`] says otherwise.
 pub trait StateMachines: Send + Sync + 'static {
     /// The machine of a group: a new one, or the one that it has stored. Called whenever a replica starts, after the group's
-    /// earlier machine was dropped.
+    /// earlier machine was dropped. Also called before a replica is [set aside](super::Host::copies), if the stores may lack a
+    /// part of its state.
     ///
     /// # Errors
     /// Any error. A new replica is declined, and its leader asks again later. A stored replica is
@@ -73,4 +76,12 @@ where
     fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
         Ok(Box::new(self(group)?))
     }
+}
+
+/// Turns a panic of the user's code into an error.
+pub(super) fn guarded<T>(call: impl FnOnce() -> T) -> Result<T, StateMachineError> {
+    // The values of the call are dropped with it, and never used again.
+    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
+        StateMachineError::new(format!("it panicked: {}", panic_message(panic.as_ref())))
+    })
 }

@@ -68,6 +68,7 @@
 
 mod builder;
 pub(crate) mod catalog;
+mod copies;
 mod create;
 mod error;
 pub(crate) mod fence;
@@ -80,6 +81,7 @@ pub(crate) mod log;
 pub(crate) mod lone;
 mod machines;
 pub(crate) mod recovered_record;
+mod set_aside;
 mod shell;
 mod status;
 mod stored;
@@ -92,6 +94,7 @@ pub use handle::Host;
 pub use health::{Finding, GroupHealth, HealthSums};
 pub use limits::HostLimits;
 pub use machines::{GroupInfo, LABEL_BYTES_MAX, StateMachines};
+pub use set_aside::listing::ReplicaCopy;
 pub use status::{
     GroupCounts, GroupPage, GroupQuery, GroupState, GroupSummary, HostCounters, HostEvent,
     HostStatus, LinkState, PeerHost,

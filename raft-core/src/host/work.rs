@@ -1,25 +1,24 @@
 //! The work that may block and that concerns the host itself, and the reports of all work.
 
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::fence::Fence;
-use super::machines::{GroupInfo, StateMachines};
+use super::machines::{GroupInfo, StateMachines, guarded};
+use super::set_aside::job::{CopyDone, CopyJob};
 use crate::config::Config;
 use crate::consensus::Write;
 use crate::id::{GroupId, Incarnation};
-use crate::node::error::panic_message;
 use crate::node::requests::request::ReplicaKey;
 use crate::node::startup::stores::{Recovered, Who, recover};
 use crate::node::workers::completion::Completion;
 use crate::node::workers::log_writer::LogWriter;
 use crate::node::{StartError, StopReason};
 use crate::state_machine::{StateMachine, StateMachineError};
-use crate::store::{SpaceUse, Stores};
+use crate::store::{SpaceUse, StoreError, Stores};
 
 /// A job for the [`HostLog`](super::log::HostLog).
 #[derive(Debug)]
@@ -35,6 +34,8 @@ pub enum LogJob {
     CheckSpace(SpaceUse),
     /// Open the stores of a replica, and report [`Report::StoresOpened`].
     Open(ReplicaKey, Box<Opening>),
+    /// Open the stores of a replica that does not run, as they are, and report [`Report::StoresLent`].
+    Lend(ReplicaKey, GroupId),
     /// Replace the record of a group. Nothing is reported: the record is durable before any later `Open` or `Record`.
     Update(GroupId, Bytes),
     /// Store the record of a group, and report [`Report::Recorded`].
@@ -70,6 +71,7 @@ pub(super) enum ChoreKind {
     OpenMachine(GroupInfo),
     Recover(Box<(Who, Result<Stores, StartError>, Box<dyn StateMachine>)>),
     DeleteMachine(GroupInfo),
+    Copy(Box<CopyJob>),
 }
 
 /// Work is done.
@@ -100,6 +102,10 @@ pub enum Report {
     Recorded(ReplicaKey),
     /// The state machine of a replica is deleted.
     MachineDeleted(ReplicaKey, Result<(), StateMachineError>),
+    /// The stores of a replica are open, to be copied or filled.
+    StoresLent(ReplicaKey, Result<Stores, StoreError>),
+    /// A step in the work on the copy of a replica is done.
+    Copied(ReplicaKey, Box<CopyDone>),
     /// The host cannot continue.
     Failed(StopReason),
 }
@@ -121,18 +127,14 @@ impl Chore {
                 });
                 Report::Recovered(self.key, recovered.unwrap_or(Err(StartError::Panicked)))
             }
+            ChoreKind::Copy(job) => {
+                Report::Copied(self.key, Box::new(job.perform(machines, config)))
+            }
             ChoreKind::DeleteMachine(info) => {
                 Report::MachineDeleted(self.key, guarded(|| machines.delete(&info)).flatten())
             }
         }
     }
-}
-
-fn guarded<T>(call: impl FnOnce() -> T) -> Result<T, StateMachineError> {
-    // The values of the call are dropped with it, and never used again.
-    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
-        StateMachineError::new(format!("it panicked: {}", panic_message(panic.as_ref())))
-    })
 }
 
 impl fmt::Debug for Chore {

@@ -86,6 +86,11 @@ impl DirectoryPerGroup {
             .all(|it| directory.join(it).is_dir())
     }
 
+    /// The directory of a group's stores, if `root` has the layout of this store.
+    pub(crate) fn directory_of(root: &Path, group: GroupId) -> Option<PathBuf> {
+        Self::is_in(root).then(|| root.join(GROUPS).join(group.get().to_string()))
+    }
+
     fn path(&self, folder: &str, group: GroupId) -> PathBuf {
         self.root.join(folder).join(group.get().to_string())
     }

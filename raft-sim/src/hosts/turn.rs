@@ -236,7 +236,7 @@ impl World {
             {
                 return Ok(());
             }
-            GroupError::NotDeleted { .. } => {}
+            GroupError::NotDeleted { .. } | GroupError::NotSetAside { .. } => {}
             GroupError::NotStarted { source, .. }
                 if matches!(**source, StartError::MachineNotOpened(_)) =>
             {

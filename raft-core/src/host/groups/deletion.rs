@@ -9,7 +9,7 @@
 //! | The voters of the replica's latest membership have committed the destruction. | erased |
 //! | One member of that membership has destroyed the group, or reports that later voters have. | set aside |
 //! | The replica is corrupt, and the leader has just heard a quorum without it. | set aside if possible |
-//! | An operator discards the replica. | set aside |
+//! | An operator discards the replica. | set aside, unless the operator gives it up |
 
 use std::sync::Arc;
 
@@ -68,6 +68,8 @@ pub(super) enum Evidence {
     /// A caller destroys the group, and its log cannot be used.
     DestroyRequest,
     DiscardRequest,
+    /// A caller gives the data of this replica up.
+    EraseRequest,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -120,6 +122,7 @@ pub(super) fn decide(replica: &ReplicaFacts, evidence: &Evidence) -> Option<Dele
         }
         Evidence::RivalCreation => return None,
         Evidence::DestroyRequest => replica.deletion(own_word(replica)?, Disposal::SetAside),
+        Evidence::EraseRequest => replica.deletion(Cause::Discarded, Disposal::Erase),
         Evidence::DiscardRequest => replica.deletion(Cause::Discarded, Disposal::SetAside),
     };
     if replica.is_empty() {

@@ -1,28 +1,45 @@
 //! Carries out the deletion of a replica.
 //!
 //! ```text
-//! stopped -> store the tombstone, erase the stores -> delete the machine -> mark the tombstone complete
+//! stopped -> make a copy -> store the tombstone, erase the stores -> keep the copy
+//!         -> delete the machine -> mark the tombstone complete
 //! ```
 //!
-//! A crash during a deletion repeats it, and the group is not created again in between (rule 199).
+//! A crash before the tombstone leaves the replica as it was. A later one repeats the deletion, and the group is not
+//! created again in between (rule 199).
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::deletion::Disposal;
+use super::deletion::{Disposal, Evidence};
 use super::driver::Driver;
 use super::slots::{Hosted, Stage};
 use super::state::Groups;
-use crate::host::catalog::{Entry, Tombstone};
+use crate::host::catalog::{Cause, Entry, Tombstone};
 use crate::host::error::GroupError;
+use crate::host::set_aside::job::{Save, Step};
+use crate::host::set_aside::listing::ReplicaCopy;
+use crate::host::set_aside::storage::Name;
 use crate::host::status::HostEvent;
 use crate::host::work::{Chore, ChoreKind, LogJob};
+use crate::id::GroupId;
 use crate::node::StopReason;
 use crate::node::requests::request::ReplicaKey;
 use crate::state_machine::StateMachineError;
+use crate::store::{StoreError, Stores};
+
+/// The pause after a failed copy doubles between these bounds.
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 impl<D: Driver> Groups<D> {
     /// Deletes a replica as soon as its stage allows it.
     pub(super) fn delete(&mut self, key: ReplicaKey, tombstone: Tombstone, disposal: Disposal) {
+        let group = self.slots.get(key).map(|slot| slot.info.id);
+        if let Some(returning) = group.and_then(|it| self.copies.returns.get_mut(&it)) {
+            returning.deletion = Some(tombstone);
+            return;
+        }
         self.condemn(key, tombstone, disposal);
         match self.slots.get(key).map(|slot| &slot.stage) {
             Some(Stage::Queued | Stage::Stopped(_)) => self.begin_erasure(key),
@@ -59,13 +76,118 @@ impl<D: Driver> Groups<D> {
         }
     }
 
+    /// Begins to delete a replica without a copy.
+    ///
+    /// # Errors
+    /// If the host has no replica of the group.
+    pub fn erase(&mut self, group: GroupId) -> Result<(), GroupError> {
+        let key = self.slots.key_of(group).ok_or(GroupError::Unknown(group))?;
+        if let Some(slot) = self.slots.get_mut(key) {
+            // A replica that is condemned already keeps only its tombstone.
+            slot.disposal = Disposal::Erase;
+        }
+        self.delete_on(key, &Evidence::EraseRequest);
+        Ok(())
+    }
+
     /// Begins to remove the data of a condemned replica that has no open parts.
     pub(super) fn begin_erasure(&mut self, key: ReplicaKey) {
-        let Some(slot) = self.slots.get(key).filter(|_| self.stop.is_none()) else {
+        let slot = self.slots.get(key).filter(|it| it.tombstone.is_some());
+        let Some(slot) = slot.filter(|_| self.stop.is_none()) else {
             return;
         };
-        if let Some(tombstone) = slot.tombstone.as_deref().copied() {
-            tracing::debug!(group = %slot.info.id, disposal = ?slot.disposal, "deleting a replica");
+        let group = slot.info.id;
+        tracing::debug!(%group, disposal = ?slot.disposal, "deleting a replica");
+        let has_started = self.stop_reason_of(key).is_some();
+        self.copies.set_retry(group, None);
+        let erasure = self.copies.erasure(group);
+        erasure.has_started |= has_started;
+        if slot.disposal == Disposal::Erase || !slot.is_stored || erasure.is_irreversible {
+            self.erase_stores(key);
+        } else {
+            self.borrow_stores(key, group);
+        }
+    }
+
+    fn borrow_stores(&mut self, key: ReplicaKey, group: GroupId) {
+        self.slots.set_stage(key, Stage::Copying);
+        self.driver.log(LogJob::Lend(key, group));
+    }
+
+    pub(super) fn save(&mut self, key: ReplicaKey, stores: Result<Stores, StoreError>) {
+        let Some(slot) = self.slots.get(key) else {
+            return;
+        };
+        let group = slot.info.id;
+        let save = Save {
+            stores,
+            info: (!slot.origin.is_empty()).then(|| slot.info.clone()),
+            record: Entry::Replica(slot.origin.clone()).encode(group, self.settings.identity),
+            cause: match slot.tombstone.as_ref().map(|it| it.cause) {
+                Some(Cause::Discarded) | None => "discarded",
+                Some(Cause::Removed(_)) => "removed",
+                Some(
+                    Cause::Destroyed | Cause::DestroyedInLog { .. } | Cause::DestroyedBy { .. },
+                ) => "destroyed",
+            },
+            has_started: self.copies.erasure(group).has_started,
+            bytes_max: self.settings.limits.set_aside_bytes_max,
+        };
+        let number = self.copies.last_number.saturating_add(1);
+        self.copies.last_number = number;
+        self.work_on_copy(key, Name { number, group }, Step::Save(save));
+    }
+
+    pub(super) fn on_saved(&mut self, key: ReplicaKey, saved: Result<Option<ReplicaCopy>, String>) {
+        let Some(slot) = self.slots.get(key) else {
+            return;
+        };
+        let group = slot.info.id;
+        match saved {
+            Ok(Some(copy)) => {
+                tracing::info!(%group, copy = copy.number, cause = copy.cause, bytes = copy.bytes, "set a replica aside");
+                self.copies.erasure(group).pending = Some(copy.name());
+                self.copies
+                    .insert(copy, self.now + self.settings.limits.set_aside_age_max);
+            }
+            Ok(None) => {}
+            Err(reason) if slot.disposal == Disposal::SetAside => return self.spare(key, reason),
+            Err(error) => {
+                tracing::warn!(%group, error, "deleting a replica without a copy: its group does not need the data");
+            }
+        }
+        self.erase_stores(key);
+    }
+
+    /// Leaves a replica as it is, because its copy has failed.
+    fn spare(&mut self, key: ReplicaKey, reason: String) {
+        let Some(slot) = self.slots.get_mut(key) else {
+            return;
+        };
+        let group = slot.info.id;
+        // A discard that has failed must not take effect later, when the group may need the replica.
+        if slot
+            .tombstone
+            .take_if(|it| it.cause == Cause::Discarded)
+            .is_some()
+        {
+            slot.restarts = false;
+            self.copies.erasures.remove(&group);
+        } else {
+            let erasure = self.copies.erasure(group);
+            let pause = RETRY_PAUSE_MIN.saturating_mul(2_u32.saturating_pow(erasure.failures));
+            erasure.failures = erasure.failures.saturating_add(1);
+            self.copies
+                .set_retry(group, Some(self.now + pause.min(RETRY_PAUSE_MAX)));
+        }
+        self.fail_deletion(key, group, GroupError::NotSetAside { group, reason });
+    }
+
+    fn erase_stores(&mut self, key: ReplicaKey) {
+        if let Some(slot) = self.slots.get(key)
+            && let Some(tombstone) = slot.tombstone.as_deref().copied()
+        {
+            self.copies.erasure(slot.info.id).is_irreversible = true;
             let label = slot.info.label.to_string();
             self.record(key, &Entry::Deleting { label, tombstone }, Stage::Erasing);
         }
@@ -88,23 +210,46 @@ impl<D: Driver> Groups<D> {
         let Some(slot) = self.slots.get_mut(key) else {
             return;
         };
-        let (group, tombstone) = (slot.info.id, slot.tombstone.as_deref().copied());
+        let group = slot.info.id;
+        let tombstone = slot.tombstone.as_deref().copied();
         match (&slot.stage, tombstone) {
-            (Stage::Erasing, _) => {
-                slot.stage = Stage::DeletingMachine;
-                let kind = ChoreKind::DeleteMachine(slot.info.clone());
-                self.driver.run(Chore { key, kind });
-            }
+            (Stage::Copying, _) => self.on_returned(key, group),
+            (Stage::Erasing, _) => match self.copies.erasure(group).pending {
+                Some(name) => self.work_on_copy(key, name, Step::Keep),
+                None => self.delete_machine(key),
+            },
             (Stage::Completing(stored), Some(tombstone)) if **stored == tombstone => {
                 tracing::debug!(%group, "deleted a replica");
                 self.slots.remove(key);
                 self.tombstones.insert(group, tombstone);
                 self.counters.groups_deleted += 1;
+                let erasure = self.copies.erasures.remove(&group);
+                if let Some(error) = erasure.and_then(|it| it.failed_return) {
+                    tracing::error!(%error, "failed to bring back a replica");
+                    self.driver.publish(HostEvent::Failed { group, error });
+                }
                 self.driver.publish(HostEvent::Deleted(group));
             }
             // The group was destroyed meanwhile.
             (Stage::Completing(_), _) => self.on_machine_deleted(key, Ok(())),
             _ => {}
+        }
+    }
+
+    pub(super) fn on_kept(&mut self, key: ReplicaKey, name: Name, kept: Result<(), String>) {
+        if let Err(reason) = kept {
+            return self.on_machine_deleted(key, Err(StateMachineError::new(reason)));
+        }
+        self.copies.erasure(name.group).pending = None;
+        self.copies.end_use(name);
+        self.delete_machine(key);
+    }
+
+    fn delete_machine(&mut self, key: ReplicaKey) {
+        if let Some(slot) = self.slots.get_mut(key) {
+            slot.stage = Stage::DeletingMachine;
+            let kind = ChoreKind::DeleteMachine(slot.info.clone());
+            self.driver.run(Chore { key, kind });
         }
     }
 
@@ -120,6 +265,7 @@ impl<D: Driver> Groups<D> {
             return;
         };
         match done {
+            Ok(()) if self.copies.returns.contains_key(&group) => self.borrow_stores(key, group),
             Ok(()) => self.record(
                 key,
                 &Entry::Deleted(*tombstone),
@@ -127,12 +273,18 @@ impl<D: Driver> Groups<D> {
             ),
             Err(source) => {
                 let source = Arc::new(source);
-                let error = GroupError::NotDeleted { group, source };
-                tracing::error!(%error, "failed to delete a replica");
-                self.slots
-                    .set_stage(key, Stage::Stopped(Box::new((error.to_string(), None))));
-                self.driver.publish(HostEvent::Failed { group, error });
+                self.fail_deletion(key, group, GroupError::NotDeleted { group, source });
             }
         }
+    }
+
+    fn fail_deletion(&mut self, key: ReplicaKey, group: GroupId, error: GroupError) {
+        tracing::error!(%error, "failed to delete a replica");
+        if let Some(returning) = self.copies.returns.remove(&group) {
+            self.copies.end_use(returning.name);
+        }
+        self.slots
+            .set_stage(key, Stage::Stopped(Box::new((error.to_string(), None))));
+        self.driver.publish(HostEvent::Failed { group, error });
     }
 }

@@ -124,6 +124,8 @@ impl<D: Driver> Groups<D> {
             Report::Released(key) => self.on_released(key),
             Report::Recorded(key) => self.on_recorded(key),
             Report::MachineDeleted(key, deleted) => self.on_machine_deleted(key, deleted),
+            Report::StoresLent(key, stores) => self.on_stores_lent(key, stores),
+            Report::Copied(key, done) => self.on_copy_done(key, *done),
             Report::Failed(reason) => self.stop_all(&reason),
         }
     }

@@ -96,7 +96,7 @@ impl<D: Driver> Groups<D> {
             .is_some_and(|it| it.replica.raft().leadership().leader.is_some()))
     }
 
-    fn check_room(&mut self) -> Result<(), GroupError> {
+    pub(super) fn check_room(&mut self) -> Result<(), GroupError> {
         let groups_max = self.settings.limits.groups_max;
         if self.slots.len() < groups_max {
             return Ok(());
@@ -113,9 +113,11 @@ impl<D: Driver> Groups<D> {
         let is_changing = slot.is_some_and(|it| match it.stage {
             Stage::Queued | Stage::Starting(_) => true,
             Stage::Running(_) | Stage::Stopped(_) => false,
-            Stage::Closing(..) | Stage::Erasing | Stage::DeletingMachine | Stage::Completing(_) => {
-                it.tombstone.is_some() && destruction.is_none()
-            }
+            Stage::Closing(..)
+            | Stage::Copying
+            | Stage::Erasing
+            | Stage::DeletingMachine
+            | Stage::Completing(_) => it.tombstone.is_some() && destruction.is_none(),
         });
         if is_changing || !self.has_room_for_notices(peer) {
             return;

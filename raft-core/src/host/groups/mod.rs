@@ -24,6 +24,7 @@
 //! | `identity` | whether two replicas belong to the same group |
 //! | `deletion` | whether a replica is deleted, by its `facts` and the evidence from `removal`, `destruction` and `repair` |
 //! | `erasure` | how a replica is deleted |
+//! | `copies` | when a replica that was set aside comes back, or expires |
 //! | `pacing` | when an election, a creation or a retry has its turn |
 //! | `handover` | which host should lead a group |
 //! | `health` | the health verdict of each replica |
@@ -32,6 +33,8 @@
 
 mod agenda;
 mod budget;
+mod copies;
+mod copy_index;
 mod deletion;
 mod destruction;
 mod driver;

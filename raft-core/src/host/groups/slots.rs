@@ -73,6 +73,8 @@ pub(super) enum Stage<W> {
     Closing(Box<StopReason>, u8),
     /// With the reason, and whether it has run.
     Stopped(Box<(String, Option<StopReason>)>),
+    /// The replica is being set aside, or brought back.
+    Copying,
     /// The tombstone is being stored, and the stores erased.
     Erasing,
     DeletingMachine,
@@ -338,7 +340,9 @@ impl<W> Slots<W> {
             Stage::Queued | Stage::Starting(_) => GroupState::Starting,
             Stage::Running(_) => GroupState::Leaderless,
             Stage::Closing(..) | Stage::Stopped(_) => GroupState::Stopped,
-            Stage::Erasing | Stage::DeletingMachine | Stage::Completing(_) => GroupState::Deleting,
+            Stage::Copying | Stage::Erasing | Stage::DeletingMachine | Stage::Completing(_) => {
+                GroupState::Deleting
+            }
         };
         self.set_state(key, state);
         if let Some(slot) = self.get_mut(key) {

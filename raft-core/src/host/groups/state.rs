@@ -8,6 +8,7 @@ use rand_core::SeedableRng;
 use rand_pcg::Pcg64Mcg;
 
 use super::agenda::Agenda;
+use super::copy_index::CopyIndex;
 use super::driver::Driver;
 use super::neighbor::Neighbor;
 use super::permits::Permits;
@@ -41,6 +42,7 @@ pub struct Groups<D: Driver> {
     pub(super) rng: Pcg64Mcg,
     pub(super) slots: Slots<D::Workers>,
     pub(super) tombstones: BTreeMap<GroupId, Tombstone>,
+    pub(super) copies: CopyIndex,
     pub(super) agenda: Agenda,
     /// The number of stored replicas that the start still waits for. Until it is zero the host has no links.
     pub(super) opening: usize,
@@ -220,6 +222,7 @@ impl<D: Driver> Groups<D> {
             rng: Pcg64Mcg::seed_from_u64(seed),
             slots: Slots::new(),
             tombstones: BTreeMap::new(),
+            copies: CopyIndex::default(),
             agenda: Agenda::default(),
             opening: 0,
             unsettled: VecDeque::new(),

@@ -28,6 +28,7 @@ impl<D: Driver> Groups<D> {
             self.wake_links();
             self.watch_disk();
             self.watch_space();
+            self.wake_copies();
         }
         self.continue_sweep();
         for _ in 0..self.settings.slice {
@@ -109,6 +110,7 @@ impl<D: Driver> Groups<D> {
             self.stall_deadline(),
             self.space_deadline(),
             self.summary_deadline(),
+            self.copies.deadline(),
             self.leaves_at,
         ];
         deadlines.into_iter().flatten().min()

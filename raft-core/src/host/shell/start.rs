@@ -32,6 +32,7 @@ use crate::host::groups::{Groups, Settings};
 use crate::host::limits::HostLimits;
 use crate::host::log::HostLog;
 use crate::host::machines::StateMachines;
+use crate::host::set_aside::listing::StoredCopies;
 use crate::host::work::Report;
 use crate::id::NodeId;
 use crate::membership::Peer;
@@ -66,6 +67,7 @@ pub(in crate::host) enum Contents {
     },
     Host {
         catalog: Catalog,
+        copies: Box<StoredCopies>,
         store: Box<dyn HostStore>,
         machines: Arc<dyn StateMachines>,
         limits: HostLimits,
@@ -204,6 +206,7 @@ fn assemble(
         ),
         Contents::Host {
             catalog,
+            copies,
             store,
             machines,
             limits,
@@ -211,7 +214,7 @@ fn assemble(
             HostLog::new(store, limits.log_bytes_max),
             Some(machines),
             None,
-            Ok(catalog),
+            Ok((catalog, copies)),
         ),
     };
     let written = disk.as_ref().map(DiskSpace::written_bytes);
@@ -242,7 +245,8 @@ fn assemble(
     let ((requests, requested), (calls, called)) =
         (mpsc::unbounded_channel(), mpsc::unbounded_channel());
     let lone = match stored {
-        Ok(catalog) => {
+        Ok((catalog, copies)) => {
+            groups.open_copies(*copies);
             groups.open(catalog);
             None
         }

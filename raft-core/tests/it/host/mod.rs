@@ -11,6 +11,7 @@ mod limits;
 mod pacing;
 mod queries;
 mod removal;
+mod set_aside;
 mod start;
 mod threads;
 

@@ -1,0 +1,138 @@
+//! The copies that a host has set aside, and the work on them that is under way. This file decides nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use crate::host::catalog::Tombstone;
+use crate::host::error::GroupError;
+use crate::host::set_aside::listing::ReplicaCopy;
+use crate::host::set_aside::storage::{Name, Storage};
+use crate::id::GroupId;
+use crate::time::Timestamp;
+
+#[derive(Default)]
+pub(super) struct CopyIndex {
+    pub(super) storage: Arc<Storage>,
+    /// By their numbers.
+    pub(super) held: BTreeMap<u64, Held>,
+    pub(super) last_number: u64,
+    /// The copies that no work uses, by the time of their expiry.
+    pub(super) expiries: BTreeSet<(Timestamp, u64)>,
+    /// The deletions that have begun.
+    pub(super) erasures: BTreeMap<GroupId, Erasure>,
+    /// The deletions whose copy has failed, by the time of the next attempt.
+    pub(super) retries: BTreeSet<(Timestamp, GroupId)>,
+    /// The copies that are being brought back.
+    pub(super) returns: BTreeMap<GroupId, Return>,
+}
+
+pub(super) struct Held {
+    pub(super) copy: ReplicaCopy,
+    pub(super) expires_at: Timestamp,
+    /// The caller that waits until the copy is dropped.
+    pub(super) caller: Option<DropReply>,
+}
+
+pub(super) type DropReply = oneshot::Sender<Result<(), GroupError>>;
+
+#[derive(Default)]
+pub(super) struct Erasure {
+    /// Whether the replica's last start succeeded.
+    pub(super) has_started: bool,
+    /// The number of copies that have failed, and the time of the next attempt.
+    pub(super) failures: u32,
+    pub(super) retries_at: Option<Timestamp>,
+    /// Whether the stores may be erased already, so that it is too late for a copy.
+    pub(super) is_irreversible: bool,
+    /// The copy to keep when the tombstone is durable.
+    pub(super) pending: Option<Name>,
+    /// The error of the return whose remains are being erased.
+    pub(super) failed_return: Option<GroupError>,
+}
+
+pub(super) struct Return {
+    pub(super) name: Name,
+    /// The replica's encoded origin, when its stores are filled.
+    pub(super) origin: Bytes,
+    /// A deletion that was decided meanwhile.
+    pub(super) deletion: Option<Tombstone>,
+}
+
+impl CopyIndex {
+    /// Adds a copy that is in use.
+    pub(super) fn insert(&mut self, copy: ReplicaCopy, expires_at: Timestamp) {
+        self.last_number = self.last_number.max(copy.number);
+        self.held.insert(
+            copy.number,
+            Held {
+                copy,
+                expires_at,
+                caller: None,
+            },
+        );
+    }
+
+    /// Keeps other work, and the expiry, away from a copy until [`CopyIndex::end_use`].
+    pub(super) fn begin_use(&mut self, name: Name) -> Result<&mut Held, GroupError> {
+        let Name { group, number } = name;
+        let held = self
+            .held
+            .get_mut(&number)
+            .filter(|it| it.copy.group == group);
+        let held = held.ok_or(GroupError::UnknownCopy { group, number })?;
+        if !self.expiries.remove(&(held.expires_at, number)) {
+            return Err(copy_failed(
+                name,
+                "it is being made, brought back or dropped: try again",
+            ));
+        }
+        Ok(held)
+    }
+
+    pub(super) fn end_use(&mut self, name: Name) {
+        if let Some(held) = self.held.get(&name.number) {
+            self.expiries.insert((held.expires_at, name.number));
+        }
+    }
+
+    /// Forgets a copy that is in use.
+    pub(super) fn remove(&mut self, name: Name) {
+        if let Some(held) = self.held.remove(&name.number) {
+            self.storage.release(held.copy.bytes);
+        }
+    }
+
+    pub(super) fn erasure(&mut self, group: GroupId) -> &mut Erasure {
+        self.erasures.entry(group).or_default()
+    }
+
+    pub(super) fn set_retry(&mut self, group: GroupId, at: Option<Timestamp>) {
+        if let Some(former) = std::mem::replace(&mut self.erasure(group).retries_at, at) {
+            self.retries.remove(&(former, group));
+        }
+        self.retries.extend(at.map(|at| (at, group)));
+    }
+
+    pub(super) fn deadline(&self) -> Option<Timestamp> {
+        let expiry = self.expiries.first().map(|(at, _)| *at);
+        let retry = self.retries.first().map(|(at, _)| *at);
+        expiry.into_iter().chain(retry).min()
+    }
+}
+
+impl Drop for CopyIndex {
+    fn drop(&mut self) {
+        self.storage.close();
+    }
+}
+
+pub(super) fn copy_failed(name: Name, reason: impl Into<String>) -> GroupError {
+    GroupError::CopyUnchanged {
+        group: name.group,
+        number: name.number,
+        reason: reason.into(),
+    }
+}
