@@ -1,6 +1,7 @@
 //! The requests and responses of the admin API. The server and the command line share them.
 
 mod about;
+mod copies;
 mod host;
 mod host_health;
 mod members;
@@ -11,6 +12,7 @@ pub(crate) mod samples;
 mod settings;
 
 pub(crate) use about::{About, Clock, Extended};
+pub(crate) use copies::{CopyList, CopyReport};
 pub(crate) use host::{Drained, Rebalanced, link_name, state_name};
 pub use host::{GroupList, GroupReport, HostReport, HostView, NewGroup, PeerReport};
 pub use host_health::{FaultCount, GroupVerdict, HostVerdict};

@@ -174,6 +174,7 @@ impl From<GroupError> for Problem {
         match error {
             GroupError::Stopped(reason) => reason.into(),
             GroupError::Unknown(_) => Self::new(StatusCode::NOT_FOUND, "no_replica", &error),
+            GroupError::UnknownCopy { .. } => Self::new(StatusCode::NOT_FOUND, "refused", &error),
             GroupError::InvalidLabel | GroupError::InvalidMembership(_) => {
                 Self::new(StatusCode::BAD_REQUEST, "refused", &error)
             }

@@ -126,7 +126,9 @@ pub fn router(node: Node, options: impl Into<AdminOptions>) -> Router {
 /// | `GET /readyz` | 200 unless the host has stopped, its disk is stalled, or none of its running replicas knows a leader | none |
 /// | `POST /drain`, `/resume`, `/rebalance` | calls that method of [`Host`] | operate |
 /// | `POST /groups` | creates a [`NewGroup`] | operate |
-/// | `POST /groups/7/restart`, `/destroy`, `/discard` | calls that method of [`Host`] | operate |
+/// | `POST /groups/7/restart`, `/destroy`, `/bring-back?copy=1` | calls that method of [`Host`] | operate |
+/// | `POST /groups/7/discard`, `/drop-copy?copy=1` | the same, if the group has a quorum without that data, or with `accept_loss=true` | operate |
+/// | `GET /copies` | a page of the [replicas that were set aside](Host::copies). Parameter: `after` | read |
 /// | `/groups/7/...` | every [route of a node](self), for group 7 | as there |
 ///
 /// A group has no task or memory in the API, so it has no history and no past events. [`AdminOptions::join`] and

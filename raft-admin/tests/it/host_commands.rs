@@ -9,19 +9,19 @@ use crate::common::{output_of, raftctl, said, says, until};
 use crate::hosts::Hosts;
 
 /// Runs a command that knows only the URL of one host.
-async fn run(hosts: &Hosts, id: usize, words: &str) -> Output {
+pub(crate) async fn run(hosts: &Hosts, id: usize, words: &str) -> Output {
     let mut command = raftctl(words);
     command.env("RAFT_NODES", &hosts.urls[id - 1]);
     output_of(command).await
 }
 
 /// Repeats a command until it has this exit code and prints these words.
-async fn comes_to(hosts: &Hosts, id: usize, command: &str, code: i32, words: &str) {
+pub(crate) async fn comes_to(hosts: &Hosts, id: usize, command: &str, code: i32, words: &str) {
     let has_come = |it: &Output| it.status.code() == Some(code) && said(it).contains(words);
     until(async || run(hosts, id, command).await, has_come).await;
 }
 
-fn json_of(output: &Output) -> Value {
+pub(crate) fn json_of(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|_| unreachable!("{output:?}"))
 }
 
@@ -35,6 +35,21 @@ async fn an_operator_creates_a_group_changes_it_through_any_host_and_destroys_it
         "group 7 is created",
     );
     says(&run("create-group 7 3=c:1").await, 1, "exists on host 1");
+    says(
+        &run("create-group 7 3=c:1 --if-absent").await,
+        1,
+        "with the label",
+    );
+    says(
+        &run("create-group 7 3=c:1 --if-absent --label a&b\u{202e}").await,
+        0,
+        "group 7 exists",
+    );
+    says(
+        &run("create-group 7 2=b:1 --if-absent --label a&b\u{202e}").await,
+        0,
+        "group 7 exists",
+    );
     says(&run("create-group 8 9=i:1").await, 1, "host 9 is not known");
     says(&run("groups --label a&b").await, 0, r"a&b\u{202e}");
     assert_eq!(json_of(&run("groups --label a&c --json").await), json!([]));

@@ -144,7 +144,13 @@ async fn the_document_has_every_field_of_a_hosts_responses() {
         ("POST", "/rebalance", ""),
         ("POST", "/groups/{group}/restart", "8"),
         ("POST", "/groups/{group}/destroy", "8"),
-        ("POST", "/groups/{group}/discard", "7"),
+        ("POST", "/groups/{group}/discard?accept_loss=true", "7"),
+        ("GET", "/copies", ""),
+        (
+            "POST",
+            "/groups/{group}/drop-copy?copy=1&accept_loss=true",
+            "7",
+        ),
     ] {
         let body = if (method, path) == ("POST", "/groups") {
             new
@@ -152,6 +158,7 @@ async fn the_document_has_every_field_of_a_hosts_responses() {
             ""
         };
         let response = ask(&url, (method, &path.replace("{group}", group)), body).await;
+        let path = path.split('?').next().unwrap();
         let content =
             &document["paths"][path][method.to_lowercase()]["responses"]["200"]["content"];
         let schema = &content["application/json"]["schema"];

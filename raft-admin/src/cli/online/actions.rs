@@ -25,8 +25,9 @@ pub(super) async fn change(
     ) {
         check_removal(session, *id).await?;
     }
+    let path = format!("/members{}", session.overrides().query());
     let changed = tokio::select! {
-        changed = session.command("/members", change) => changed,
+        changed = session.command(&path, change) => changed,
         () = show_progress(session, change) => return Ok(()), // It has no end.
     };
     let changed = changed?;
@@ -48,7 +49,8 @@ async fn check_removal(session: &Session<'_>, id: u64) -> Result<(), Failure> {
         return Ok(());
     }
     let effect = Effect::of_removal(&verdict, id);
-    if !effect.allowed {
+    // The leader checks this too, unless it is of an earlier release.
+    if !effect.allowed && !session.overrides().accepts_loss {
         return Err(Failure::new(format!(
             "nothing was done: {}. Fix or remove those first",
             effect.text

@@ -51,7 +51,7 @@ pub enum OnlineCommand {
         client: ChangeClient,
     },
     /// Remove a member. Fails if the remaining voters would not form a quorum.
-    #[command(arg = ExtraFlags::of_group())]
+    #[command(arg = ExtraFlags::of_removal(), arg = ExtraFlags::of_group())]
     Remove {
         /// The member to remove.
         id: u64,
@@ -84,7 +84,7 @@ pub enum OnlineCommand {
         client: ChangeClient,
     },
     /// Demote a voter to a learner.
-    #[command(arg = ExtraFlags::of_group())]
+    #[command(arg = ExtraFlags::of_removal(), arg = ExtraFlags::of_group())]
     Demote {
         /// The voter.
         id: u64,

@@ -9,6 +9,8 @@ use raft_core::node::BackupDescription;
 pub(super) struct ExtraFlags {
     any_cluster: bool,
     any_kind: bool,
+    pub(super) accepts_loss: bool,
+    erases: bool,
     /// The index above which a raw snapshot continues. `None` for a backup.
     pub(super) raw_above: Option<u64>,
     pub(super) watch: bool,
@@ -19,6 +21,8 @@ pub(super) struct ExtraFlags {
 
 const ANY_CLUSTER: &str = "any-cluster";
 const ANY_KIND: &str = "any-kind";
+const ACCEPT_LOSS: &str = "raft-accept-loss";
+const ERASE: &str = "raft-erase";
 const RAW: &str = "raw";
 const ABOVE: &str = "above";
 const CONCURRENCY: &str = "concurrency";
@@ -47,6 +51,33 @@ impl ExtraFlags {
                 .requires(RAW)
                 .help("The last log index of the raw snapshot. The group's log continues above it"),
         ]
+    }
+
+    pub(super) fn of_discard() -> [Arg; 2] {
+        [
+            flag(ACCEPT_LOSS)
+                .long("accept-loss")
+                .help("Go on although the group may lose its quorum, or its last replica"),
+            flag(ERASE)
+                .long("erase")
+                .help("Keep no copy of the replica. Its data is lost permanently"),
+        ]
+    }
+
+    pub(super) fn of_removal() -> Arg {
+        flag(ACCEPT_LOSS).long("accept-loss").help(
+            "Go on although the group would stop committing, for instance because of a full disk. A quorum of the remaining voters must still run",
+        )
+    }
+
+    /// The overrides as the query of a request, with its `?`. Empty if none is set.
+    pub(super) fn query(self) -> &'static str {
+        match (self.accepts_loss, self.erases) {
+            (false, false) => "",
+            (true, false) => "?accept_loss=true",
+            (false, true) => "?erase=true",
+            (true, true) => "?accept_loss=true&erase=true",
+        }
     }
 
     pub(super) fn of_status() -> Arg {
@@ -98,6 +129,8 @@ impl FromArgMatches for ExtraFlags {
         Ok(Self {
             any_cluster: is_set(ANY_CLUSTER),
             any_kind: is_set(ANY_KIND),
+            accepts_loss: is_set(ACCEPT_LOSS),
+            erases: is_set(ERASE),
             raw_above: matches.try_get_one(ABOVE).ok().flatten().copied(),
             watch: is_set(WATCH),
             concurrency: matches.try_get_one(CONCURRENCY).ok().flatten().copied(),

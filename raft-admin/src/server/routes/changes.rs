@@ -1,13 +1,15 @@
 //! Changes the membership, the leader and the settings.
 
 use axum::Json;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use raft_core::consensus::{TransferError, TransferTarget};
 use raft_core::id::NodeId;
 use raft_core::node::TransferLeadershipError;
 
-use super::forward::Hops;
+use super::forward::{Hops, route_of};
+use super::loss::check_removal;
+use super::parameters::{ACCEPT_LOSS, invalid, is_set};
 use crate::api::{
     ChangeRequest, Changed, NodeReport, Problem, SettingValues, SettingsChanged, TransferRequest,
     Transferred, with_values,
@@ -18,8 +20,11 @@ use crate::server::state::Api;
 pub(super) async fn members(
     api: Api,
     hops: Hops,
+    uri: Uri,
     Json(mut request): Json<ChangeRequest>,
 ) -> Result<Response, Problem> {
+    let accepts_loss = is_set(&uri, ACCEPT_LOSS)?;
+    check_abort(&request)?;
     let node = &api.node;
     let own = node.id();
     let leaves = [&request.remove, &request.demote].map(|nodes| nodes.contains(&own.get()));
@@ -30,6 +35,9 @@ pub(super) async fn members(
     let is_current = request
         .unchanged_since
         .is_none_or(|entry| entry == raft.membership_at);
+    if leads && is_current && !accepts_loss {
+        check_removal(&api, &request).await?;
+    }
     // The next leader can tell the caller how the change has ended. This node could not.
     if leads
         && is_current
@@ -38,7 +46,7 @@ pub(super) async fn members(
     {
         let problem = Problem::not_leader(Some(next), &"this node has transferred the leadership");
         return hops
-            .pass_on_json(&api, next, "members", &request)
+            .pass_on_json(&api, next, &route_of(&uri), &request)
             .await
             .unwrap_or(Err(problem));
     }
@@ -46,6 +54,21 @@ pub(super) async fn members(
     let at = node.change_membership(request.change()).await?;
     let (index, term) = (at.index.get(), at.term.get());
     Ok(Json(Changed { index, term }).into_response())
+}
+
+/// An abort would ignore every other part of the change.
+fn check_abort(request: &ChangeRequest) -> Result<(), Problem> {
+    let alone = ChangeRequest {
+        abort: true,
+        unchanged_since: request.unchanged_since,
+        ..ChangeRequest::default()
+    };
+    match request.abort && *request != alone {
+        true => Err(invalid(
+            "nothing was done: abort cannot be combined with a change. Send one after the other",
+        )),
+        false => Ok(()),
+    }
 }
 
 pub(super) async fn transfer(

@@ -15,6 +15,7 @@ use raft_core::id::NodeId;
 use raft_core::node::{ReadError, ReadMode};
 use serde::Serialize;
 
+use super::parameters::value;
 use crate::api::Problem;
 use crate::http::Retry;
 use crate::server::endpoint::Endpoint;
@@ -81,7 +82,7 @@ fn may_succeed_later(api: &Api, problem: &Problem) -> bool {
 pub(super) async fn to_leader(api: Api, request: Request, next: Next) -> Response {
     let leader = api.node.watch().borrow().leader;
     let hops = Hops::of(request.headers());
-    match leader.and_then(|leader| hops.url(&api, leader, request.uri().path())) {
+    match leader.and_then(|leader| hops.url(&api, leader, &route_of(request.uri()))) {
         Some(url) => pass_on(&api, request, leader, &url).await,
         // This node leads, or its answer says what it knows about the leader.
         None => next.run(request).await,
@@ -90,7 +91,7 @@ pub(super) async fn to_leader(api: Api, request: Request, next: Next) -> Respons
 
 /// Passes the request on if its query names another node: `?node=3`.
 pub(super) async fn to_named(api: Api, request: Request, next: Next) -> Response {
-    let path = request.uri().path().to_owned();
+    let path = route_of(request.uri());
     to_node(&api, |node| url_at(&api, node, &path), request, next).await
 }
 
@@ -127,22 +128,23 @@ async fn to_node(
 
 /// The URL of the group's route `path` at `node`, if it is known.
 fn url_at(api: &Api, node: NodeId, path: &str) -> Option<String> {
-    let (url, path) = (api.url(node.get())?, path.rsplit('/').next()?);
+    let url = api.url(node.get())?;
     Some(format!("{url}/{path}"))
 }
 
 /// The node that the query names. `None` if it names none.
 pub(super) fn named_node(uri: &Uri) -> Result<Option<NodeId>, Problem> {
-    let mut pairs = uri.query().unwrap_or_default().split('&');
-    let named = pairs.find_map(|pair| pair.strip_prefix("node="));
-    let named = named.map(|node| node.parse().map(NodeId::new)).transpose();
-    named.map_err(|_| {
-        Problem::new(
-            StatusCode::BAD_REQUEST,
-            "refused",
-            &"write the id of a node: ?node=3",
-        )
-    })
+    let named = value(uri, "node", "the id of a node: ?node=3")?;
+    Ok(named.map(NodeId::new))
+}
+
+/// The last segment of the path, with the query.
+pub(super) fn route_of(uri: &Uri) -> String {
+    let route = uri.path().rsplit('/').next().unwrap_or_default();
+    match uri.query() {
+        Some(query) => format!("{route}?{query}"),
+        None => route.to_owned(),
+    }
 }
 
 async fn pass_on(

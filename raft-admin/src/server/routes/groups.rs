@@ -1,25 +1,24 @@
 //! Lists, creates, restarts and deletes the replicas of a host, and finds the one that a request is for.
 
-use std::str::FromStr;
-
 use axum::Json;
 use axum::extract::{FromRequestParts, RawPathParams, Request, State};
+use axum::http::Uri;
 use axum::http::request::Parts;
-use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
-use percent_encoding::percent_decode_str;
 use raft_core::host::{GroupError, GroupQuery};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Membership;
 use serde_json::{Value, json};
 
+use super::loss::check_discard;
+use super::parameters::{ACCEPT_LOSS, ERASE, IF_ABSENT, invalid, is_set, pairs, parse};
 use crate::api::{GroupList, GroupReport, NewGroup, NewMember, Problem};
 use crate::server::host_state::{HostApi, HostShared};
 use crate::server::state::Addressed;
 
 /// The group that the path names.
-pub(super) struct Named(GroupId);
+pub(super) struct Named(pub(super) GroupId);
 
 /// Tells the routes of a group which replica the request is for.
 pub(super) async fn find_replica(
@@ -37,19 +36,24 @@ pub(super) async fn find_replica(
 }
 
 pub(super) async fn list(State(api): State<HostApi>, uri: Uri) -> Result<Json<GroupList>, Problem> {
-    let query = query(uri.query().unwrap_or_default())?;
+    let query = query(&uri)?;
     Ok(Json(GroupList::of(&api.host.groups(query).await?)))
 }
 
 pub(super) async fn create(
     State(api): State<HostApi>,
+    uri: Uri,
     Json(new): Json<NewGroup>,
 ) -> Result<Json<GroupReport>, Problem> {
     let pairs = |members: Vec<NewMember>| members.into_iter().map(|it| (it.id, it.address));
     let membership = Membership::new(pairs(new.voters), pairs(new.learners));
     let membership = membership.map_err(|it| GroupError::InvalidMembership(it.to_string()))?;
     let group = GroupId::new(new.id);
-    api.host.create(group, membership).label(new.label).await?;
+    let mut create = api.host.create(group, membership).label(new.label);
+    if is_set(&uri, IF_ABSENT)? {
+        create = create.if_absent();
+    }
+    create.await?;
     report(&api, group).await
 }
 
@@ -66,46 +70,55 @@ pub(super) async fn destroy(
     Named(group): Named,
 ) -> Result<Json<Value>, Problem> {
     api.host.destroy(group).await?;
-    Ok(Json(json!({ "node": api.id.get(), "group": group.get() })))
+    Ok(deleted(&api, group))
 }
 
 pub(super) async fn discard(
     State(api): State<HostApi>,
     Named(group): Named,
+    uri: Uri,
 ) -> Result<Json<Value>, Problem> {
-    let membership = api.host.group(group).await?.and_then(|it| it.membership);
-    if membership.is_some_and(|it| it.voters().iter().eq([&api.id])) {
-        let text = format!(
-            "nothing was done: this host is the only voter of group {group}, so no leader could repair the replica. To \
-             delete the group with its data, destroy it"
-        );
-        return Err(Problem::new(StatusCode::CONFLICT, "refused", &text));
+    let erases = is_set(&uri, ERASE)?;
+    if !is_set(&uri, ACCEPT_LOSS)? {
+        check_discard(&api, group).await?;
     }
-    api.host.discard(group).await?;
-    Ok(Json(json!({ "node": api.id.get(), "group": group.get() })))
+    let done = match erases {
+        true => api.host.erase(group).await,
+        false => api.host.discard(group).await,
+    };
+    match done {
+        // A copy must not hold up the repair of a group that has its data elsewhere. The replica has stopped by now, so no
+        // check on a different host counts on it.
+        Err(GroupError::NotSetAside { .. }) if check_discard(&api, group).await.is_ok() => {
+            api.host.erase(group).await?;
+        }
+        done => done?,
+    }
+    Ok(deleted(&api, group))
 }
 
-async fn report(api: &HostShared, group: GroupId) -> Result<Json<GroupReport>, Problem> {
+pub(super) fn deleted(api: &HostShared, group: GroupId) -> Json<Value> {
+    Json(json!({ "node": api.id.get(), "group": group.get() }))
+}
+
+pub(super) async fn report(api: &HostShared, group: GroupId) -> Result<Json<GroupReport>, Problem> {
     let summary = api.host.group(group).await?;
     let summary = summary.ok_or(GroupError::Unknown(group))?;
     Ok(Json(GroupReport::of(&summary)))
 }
 
 /// Rejects an unknown parameter, because a mistyped filter would select every group.
-fn query(text: &str) -> Result<GroupQuery, Problem> {
+fn query(uri: &Uri) -> Result<GroupQuery, Problem> {
     const ID: &str = "an id";
     let mut query = GroupQuery::default();
-    for pair in text.split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, "true"));
-        let value = value.replace('+', " ");
-        let value = percent_decode_str(&value).decode_utf8_lossy();
+    for (name, value) in pairs(uri) {
         match name {
             "after" => query.after = Some(GroupId::new(parse(name, &value, ID)?)),
             "limit" => query.limit = parse(name, &value, "a number from 1 to 10000")?,
             "behind" => query.is_behind = parse(name, &value, "true or false")?,
             "member" => query.member = Some(NodeId::new(parse(name, &value, ID)?)),
             "leader" => query.leader = Some(NodeId::new(parse(name, &value, ID)?)),
-            "label" => query.label = Some(value.into_owned()),
+            "label" => query.label = Some(value),
             "finding" => {
                 let finding = serde_json::from_value(value.into());
                 query.finding =
@@ -124,15 +137,6 @@ fn query(text: &str) -> Result<GroupQuery, Problem> {
         }
     }
     Ok(query)
-}
-
-fn parse<T: FromStr>(name: &str, value: &str, expected: &str) -> Result<T, Problem> {
-    let parsed = value.parse();
-    parsed.map_err(|_| invalid(&format!("{name} is {value:?}, and must be {expected}")))
-}
-
-fn invalid(text: &str) -> Problem {
-    Problem::new(StatusCode::BAD_REQUEST, "refused", &text)
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for Named {

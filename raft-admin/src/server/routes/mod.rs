@@ -2,11 +2,14 @@
 
 mod backup;
 mod changes;
+mod copies;
 mod forward;
 mod groups;
 mod host;
+mod loss;
 mod openapi;
 mod page;
+mod parameters;
 mod probes;
 mod reports;
 mod to_replica;
@@ -43,6 +46,7 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
     let read = Router::new()
         .route("/host", get(host::status))
         .route("/groups", get(groups::list))
+        .route("/copies", get(copies::list))
         .route_layer(to_named())
         .route("/hosts", get(host::all))
         .route("/metrics", get(prometheus::metrics_of_host));
@@ -54,6 +58,8 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .route("/groups/{group}/restart", post(groups::restart))
         .route("/groups/{group}/destroy", post(groups::destroy))
         .route("/groups/{group}/discard", post(groups::discard))
+        .route("/groups/{group}/bring-back", post(copies::bring_back))
+        .route("/groups/{group}/drop-copy", post(copies::drop_copy))
         .route_layer(to_named())
         .route("/nodes", post(announce::answer_as_host));
     let open = Router::new()
@@ -120,6 +126,7 @@ where
     S: Clone + Send + Sync + 'static,
 {
     let guard = |routes, right| access.guard(without_entity_tags(routes), right);
+    let operate = operate.route_layer(from_fn(parameters::reject_unused));
     let both = guard(read, Right::Read).merge(guard(operate, Right::Operate));
     both.layer(map_response(Problem::complete))
 }

@@ -9,9 +9,12 @@ mod scan;
 use std::path::PathBuf;
 
 use clap::Args;
+use raft_core::host::ReplicaCopy;
 use raft_core::id::{GroupId, NodeId};
 use raft_core::recover::Remains;
-use raft_core::store::{MigrationMarker, ReadOnlyHostStore, ReadOnlyStores, WatermarkRecord};
+use raft_core::store::{
+    MigrationMarker, ReadOnlyHostStore, ReadOnlyStores, StoreError, WatermarkRecord,
+};
 use raft_core::{HardState, Identity};
 
 use self::entries::{DescribeCommand, Range, say_entries};
@@ -28,7 +31,8 @@ use raft_backends::{OpenError, StoreConfig, StoreKind};
 #[derive(Clone, Debug, Args)]
 pub struct InspectOptions {
     /// The directory of a node or a host, or a store that was set aside in it (damaged-1). The node must be stopped; it cannot start
-    /// while this runs. Or a backup file, which is verified; - reads one from standard input.
+    /// while this runs. Or a backup file, which is verified; - reads one from standard input. Or the copy of a
+    /// deleted replica (set-aside/7-1), also while its host runs.
     pub directory: PathBuf,
     /// The store backend. Default: detected from the directory's files.
     #[arg(long)]
@@ -63,6 +67,9 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
             false => backup::inspect(directory, options.json),
         };
     }
+    if ReplicaCopy::is_in(directory) {
+        return inspect_copy(options, describe);
+    }
     hosted::reject_directory_per_group(directory)?;
     let named = options.store.map(|kind| StoreConfig::new(kind, directory));
     let Some(store) = named.or_else(|| StoreConfig::detect(directory)) else {
@@ -86,7 +93,7 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
     if let Some(range) = &options.entries {
         return say_entries(&mut stores, range, describe, options.json);
     }
-    let report = look(options, &store, &mut stores, damage)?;
+    let report = look(options, Some(&store), &mut stores, damage)?;
     match options.json {
         true => say_json(&report)?,
         false => say_text(&report),
@@ -96,6 +103,41 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
         count => Err(Failure::new(format!(
             "corrupt places: {count}; keep the directory, and do not start the node on it. If no member has an \
              intact log, `recover --from` joins the intact parts of several directories"
+        ))),
+    }
+}
+
+fn inspect_copy(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Failure> {
+    let place = options.directory.display().to_string();
+    let (copy, mut stores) =
+        ReplicaCopy::open(&options.directory).or_fail(|| format!("cannot inspect {place}"))?;
+    if options.store.is_some() || ![0, copy.group.get()].contains(&options.group) {
+        return Err(Failure::new(format!(
+            "{place} is a copy of group {}: leave out --store and --group",
+            copy.group
+        )));
+    }
+    if let Some(range) = &options.entries {
+        return say_entries(&mut stores, range, describe, options.json);
+    }
+    let loss = copy
+        .problem
+        .map(|it| StoreError::damaged(place, "the replica that was copied", &it));
+    let mut report = look(
+        options,
+        None,
+        &mut stores,
+        loss.iter().map(Damage::of).collect(),
+    )?;
+    report.label = Some(copy.label);
+    match options.json {
+        true => say_json(&report)?,
+        false => say_text(&report),
+    }
+    match report.damage.len() {
+        0 => Ok(()),
+        count => Err(Failure::new(format!(
+            "corrupt places: {count}; prefer the replica or the copy of a different host"
         ))),
     }
 }
@@ -115,7 +157,7 @@ fn inspect_host(
         let found = hosted::find_replica(&host, group)?;
         let mut damage = host.damage().map(Damage::of).into_iter().collect();
         let mut stores = what_is_left(store, &host, group, &mut damage)?;
-        let mut report = look(options, store, &mut stores, damage)?;
+        let mut report = look(options, Some(store), &mut stores, damage)?;
         report.label = Some(found.label);
         let newest = report.snapshots.first().map(|it| &it.last);
         check_snapshot_reaches(&store.directory, &report.purged, newest, &mut report.damage);
@@ -168,9 +210,10 @@ fn what_is_left(
     stores.map_err(|error| hosted::failure(&error))
 }
 
+/// `store` is `None` for the copy of a deleted replica.
 fn look(
     options: &InspectOptions,
-    store: &StoreConfig,
+    store: Option<&StoreConfig>,
     stores: &mut ReadOnlyStores,
     mut damage: Vec<Damage>,
 ) -> Result<Report, Failure> {
@@ -183,7 +226,7 @@ fn look(
         look_at_snapshots(stores, options.verify, progress, &mut damage).or_fail(cannot)?;
     let floor = options.directory.join("floor");
     // The watermark of a host says nothing about one group.
-    let floor = match floor.exists() && !store.is_of_host() {
+    let floor = match floor.exists() && store.is_some_and(|it| !it.is_of_host()) {
         true => kept(WatermarkRecord::read(&floor).map(Some), &mut damage).or_fail(cannot)?,
         false => None,
     };
@@ -192,7 +235,7 @@ fn look(
     let newest = snapshots.first().map(|snapshot| snapshot.members.clone());
     Ok(Report {
         directory: options.directory.clone(),
-        store: store.kind.as_str(),
+        store: store.map_or("copy", |it| it.kind.as_str()),
         label: None,
         whose: identity.map(Whose::of),
         term: vote.map(|vote| vote.term.get()),

@@ -2,10 +2,12 @@
 
 use clap::Subcommand;
 
+use super::copies::{DropCopy, ListCopies, NamedCopy};
 use super::groups::{CreateGroup, DeleteGroup, ListGroups, RestartGroup};
 use super::{leaders, status};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, block_on};
+use crate::cli::online::flags::ExtraFlags;
 
 /// Commands for hosts with many groups. `status`, `drain` and `replace` of
 /// [`OnlineCommand`](crate::online::OnlineCommand) apply to whole hosts too, unless `--group` selects one group.
@@ -43,12 +45,19 @@ pub enum HostCommand {
     CreateGroup(CreateGroup),
     /// Restart one replica of a group, for instance after its state machine has failed.
     RestartGroup(RestartGroup),
-    /// Delete one replica without telling its group, so that the leader creates and repairs it. Without --yes, only
-    /// describe it.
+    /// Delete one replica without telling its group, so that the leader creates and repairs it. Fails if the group needs its
+    /// data or its vote. The host keeps a copy for a while. Without --yes, only describe it.
+    #[command(args = ExtraFlags::of_discard())]
     #[command(mut_arg("host", |host| host.required(true)))]
     DiscardGroup(DeleteGroup),
     /// Delete a group with all its data on every host, permanently. Without --yes, only describe it.
     DestroyGroup(DeleteGroup),
+    /// List the copies of deleted replicas that the hosts have set aside.
+    Copies(ListCopies),
+    /// Make a copy that was set aside the host's replica again. The host must have no replica of the group with data.
+    BringBack(NamedCopy),
+    /// Erase a copy that was set aside, before it expires. Without --yes, only describe it.
+    DropCopy(DropCopy),
 }
 
 impl HostCommand {
@@ -70,6 +79,9 @@ impl HostCommand {
             Self::RestartGroup(command) => command.run().await,
             Self::DiscardGroup(command) => command.discard().await,
             Self::DestroyGroup(command) => command.destroy().await,
+            Self::Copies(command) => command.run().await,
+            Self::BringBack(command) => command.bring_back().await,
+            Self::DropCopy(command) => command.run().await,
         }
     }
 }

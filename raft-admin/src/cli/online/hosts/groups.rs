@@ -49,6 +49,9 @@ pub struct CreateGroup {
     /// A text for lists, by which a service may also choose the state machine.
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
+    /// Succeed if the group exists with this label, whatever members it has by now.
+    #[arg(long)]
+    if_absent: bool,
     #[command(flatten)]
     client: AdminClient,
 }
@@ -73,7 +76,7 @@ pub struct DeleteGroup {
     /// The host of the replica.
     #[arg(long, value_name = "ID")]
     host: Option<u64>,
-    /// Confirm the command. The data is lost.
+    /// Confirm the command.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -169,22 +172,52 @@ impl CreateGroup {
         let session = self.client.open_hosts()?;
         let (fleet, id) = (Fleet::survey(&session).await?, self.id);
         // The host that creates it sees only its own replicas.
-        if let Some((host, _)) = replicas(&session, &fleet, id).await?.first() {
-            let text =
-                format!("nothing was done: group {id} exists on host {host}. Choose a new id");
-            return Err(Failure::new(text));
-        }
-        let hosts = self.voters.iter().map(|voter| fleet.host(voter.id));
-        let hosts: Vec<_> = hosts.collect::<Result<_, _>>()?;
-        let (_, url) = hosts.first().ok_or_else(|| Failure::new("name a voter"))?;
+        let mut found = replicas(&session, &fleet, id).await?;
+        let is_named = |host: u64| self.voters.iter().any(|voter| voter.id == host);
+        found.sort_by_key(|(host, replica)| (!is_named(*host), replica.leader.is_none()));
+        let (_, url) = match found.first() {
+            Some((host, _)) if self.if_absent && is_named(*host) => fleet.host(*host)?,
+            Some((_, replica)) if self.if_absent => return self.accept_moved(&session, replica),
+            Some((host, _)) => {
+                let text = format!(
+                    "nothing was done: group {id} exists on host {host}. Choose a new id, or add --if-absent"
+                );
+                return Err(Failure::new(text));
+            }
+            None => {
+                let hosts = self.voters.iter().map(|voter| fleet.host(voter.id));
+                let hosts: Vec<_> = hosts.collect::<Result<_, _>>()?;
+                *hosts.first().ok_or_else(|| Failure::new("name a voter"))?
+            }
+        };
         let new = NewGroup {
             id,
             label: self.label.clone().unwrap_or_default(),
             voters: self.voters.clone(),
             learners: Vec::new(),
         };
-        let created: GroupReport = session.post(url, "/groups", &new).await?;
-        session.tell(&created, &format_args!("group {id} is created"))
+        let path = match self.if_absent {
+            true => "/groups?if_absent=true",
+            false => "/groups",
+        };
+        let created: GroupReport = session.post(url, path, &new).await?;
+        let outcome = if found.is_empty() {
+            "is created"
+        } else {
+            "exists"
+        };
+        session.tell(&created, &format_args!("group {id} {outcome}"))
+    }
+
+    /// The group has left all the named voters, and a host that is not one of them would reject the request.
+    fn accept_moved(&self, session: &Session<'_>, replica: &GroupReport) -> Result<(), Failure> {
+        let GroupReport { id, label, .. } = replica;
+        if label != self.label.as_deref().unwrap_or_default() {
+            return Err(Failure::new(format!(
+                "group {id} exists with the label {label:?}: use that label, or choose a new id"
+            )));
+        }
+        session.tell(replica, &format_args!("group {id} exists"))
     }
 }
 
@@ -226,18 +259,17 @@ impl DeleteGroup {
         };
         let lost = format!("{} of group {id} (label {label:?})", lost(*host));
         if !self.yes {
-            let text =
-                format!("nothing was done: this deletes {lost} permanently. To confirm, add --yes");
+            let text = format!("nothing was done: this deletes {lost}. To confirm, add --yes");
             return Err(Failure::new(text));
         }
-        let path = format!("/groups/{id}/{route}");
+        let path = format!("/groups/{id}/{route}{}", session.overrides().query());
         let done: Value = session.post(fleet.host(*host)?.1, &path, &()).await?;
         session.tell(&done, &format_args!("deleted {lost}"))
     }
 }
 
 /// All hosts, or only one, which must answer.
-async fn survey_of(session: &Session<'_>, only: Option<u64>) -> Result<Fleet, Failure> {
+pub(super) async fn survey_of(session: &Session<'_>, only: Option<u64>) -> Result<Fleet, Failure> {
     let mut fleet = Fleet::survey(session).await?;
     if let Some(id) = only {
         fleet.host(id)?;

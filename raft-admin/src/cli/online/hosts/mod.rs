@@ -2,6 +2,7 @@
 
 mod can_stop;
 mod commands;
+mod copies;
 mod fleet;
 mod groups;
 mod leaders;

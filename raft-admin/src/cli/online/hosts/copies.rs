@@ -1,0 +1,187 @@
+//! Lists, brings back and drops the replicas that hosts have set aside.
+
+use std::time::Duration;
+
+use clap::Args;
+use raft_core::units::HumanDuration;
+use serde_json::Value;
+
+use super::fleet::{Fleet, some_of};
+use super::groups::survey_of;
+use crate::api::{CopyList, CopyReport, GroupReport};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{AdminClient, Session};
+use crate::cli::terminal::{Table, complain};
+
+/// The options of `copies`.
+#[derive(Clone, Debug, Args)]
+pub struct ListCopies {
+    /// Only the copies of this group.
+    id: Option<u64>,
+    /// Only the copies on this host.
+    #[arg(long, value_name = "ID")]
+    host: Option<u64>,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// The options that name one copy.
+#[derive(Clone, Debug, Args)]
+pub struct NamedCopy {
+    /// The group.
+    id: u64,
+    /// The host of the copy.
+    #[arg(long, value_name = "ID")]
+    host: u64,
+    /// The number that `copies` shows. Needed if the host has several copies of the group.
+    #[arg(long, value_name = "NUMBER")]
+    copy: Option<u64>,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// The options of `drop-copy`.
+#[derive(Clone, Debug, Args)]
+pub struct DropCopy {
+    /// Confirm the command. The copy is lost.
+    #[arg(long)]
+    yes: bool,
+    /// Go on although no quorum of the group is known to have the data.
+    #[arg(long)]
+    accept_loss: bool,
+    #[command(flatten)]
+    named: NamedCopy,
+}
+
+impl ListCopies {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let session = self.client.open_hosts()?;
+        let fleet = survey_of(&session, self.host).await?;
+        let warn = |host: u64, error: &str| {
+            complain(format_args!(
+                "warning: the copies of host {host} are not listed: {error}"
+            ));
+        };
+        for host in fleet.silent() {
+            warn(host.id, host.error.as_deref().unwrap_or_default());
+        }
+        let mut copies = Vec::new();
+        for (host, listed) in fleet.each(async |url| copies_at(&session, url).await).await {
+            match listed {
+                Ok(listed) => copies.extend(listed),
+                Err(failure) if self.host.is_some() => return Err(failure),
+                // The host may be of a release without copies.
+                Err(failure) => warn(host, &failure.to_string()),
+            }
+        }
+        copies.retain(|it| self.id.is_none_or(|id| id == it.group));
+        copies.sort_by_key(|it| (it.group, it.host, it.copy));
+        session.tell(&copies, &table(&copies))
+    }
+}
+
+fn table(copies: &[CopyReport]) -> Table {
+    let mut table = Table::new([
+        "group",
+        "host",
+        "copy",
+        "cause",
+        "last entry",
+        "bytes",
+        "expires in",
+        "label",
+        "",
+    ]);
+    for copy in copies {
+        table.row([
+            copy.group.to_string(),
+            copy.host.to_string(),
+            copy.copy.to_string(),
+            copy.cause.clone(),
+            format!("{}.{}", copy.last, copy.term),
+            copy.bytes.to_string(),
+            HumanDuration(Duration::from_secs(copy.expires_in)).to_string(),
+            copy.label.clone(),
+            copy.problem.clone().unwrap_or_default(),
+        ]);
+    }
+    table
+}
+
+impl NamedCopy {
+    pub(super) async fn bring_back(&self) -> Result<(), Failure> {
+        let session = self.client.open_hosts()?;
+        let (url, copy) = self.find(&session).await?;
+        let path = format!("/groups/{}/bring-back?copy={}", copy.group, copy.copy);
+        let replica: GroupReport = session.post(&url, &path, &()).await?;
+        if let Some(problem) = &copy.problem {
+            complain(format_args!(
+                "warning: the copy is incomplete, so the replica has no vote until a leader has repaired it: {problem}"
+            ));
+        }
+        session.tell(&replica, &format_args!("brought back {}", described(&copy)))
+    }
+
+    /// The URL of the host, and the copy.
+    async fn find(&self, session: &Session<'_>) -> Result<(String, CopyReport), Failure> {
+        let Self { id, host, .. } = *self;
+        let fleet = Fleet::survey(session).await?;
+        let (_, url) = fleet.host(host)?;
+        let mut copies = copies_at(session, url).await?;
+        copies.retain(|it| it.group == id && self.copy.is_none_or(|number| number == it.copy));
+        match copies.as_slice() {
+            [copy] => Ok((url.to_owned(), copy.clone())),
+            [] => Err(Failure::new(format!(
+                "nothing was done: host {host} has no such copy of group {id}. See `copies`"
+            ))),
+            several => Err(Failure::new(format!(
+                "nothing was done: host {host} has the copies {} of group {id}. Choose one with --copy",
+                some_of(&Vec::from_iter(several.iter().map(|it| it.copy)))
+            ))),
+        }
+    }
+}
+
+impl DropCopy {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let session = self.named.client.open_hosts()?;
+        let (url, copy) = self.named.find(&session).await?;
+        let lost = described(&copy);
+        if !self.yes {
+            let text =
+                format!("nothing was done: this erases {lost} permanently. To confirm, add --yes");
+            return Err(Failure::new(text));
+        }
+        let path = format!(
+            "/groups/{}/drop-copy?copy={}&accept_loss={}",
+            copy.group, copy.copy, self.accept_loss
+        );
+        let done: Value = session.post(&url, &path, &()).await?;
+        session.tell(&done, &format_args!("erased {lost}"))
+    }
+}
+
+fn described(copy: &CopyReport) -> String {
+    let CopyReport {
+        copy,
+        group,
+        label,
+        host,
+        ..
+    } = copy;
+    format!("copy {copy} of group {group} (label {label:?}) on host {host}")
+}
+
+/// Reads all pages of one host.
+async fn copies_at(session: &Session<'_>, url: &str) -> Result<Vec<CopyReport>, Failure> {
+    let mut copies = Vec::new();
+    let mut after = 0;
+    loop {
+        let page: CopyList = session.look(url, &format!("/copies?after={after}")).await?;
+        copies.extend(page.copies);
+        match page.next {
+            Some(next) if next > after => after = next,
+            Some(_) | None => return Ok(copies),
+        }
+    }
+}

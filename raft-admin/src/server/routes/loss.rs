@@ -1,0 +1,176 @@
+//! Checks whether a request would cost a group its quorum, or the last copy of its data. The parameter `accept_loss` skips
+//! each check.
+
+use std::time::Duration;
+
+use axum::http::{Method, StatusCode};
+use futures_util::future::join_all;
+use raft_core::host::{GroupError, ReplicaCopy};
+use raft_core::id::{GroupId, LogIndex};
+
+use crate::api::{ChangeRequest, NodeReport, NodeView, Problem};
+use crate::health::{ClusterReport, Verdict};
+use crate::http::Retry;
+use crate::server::directory::Location;
+use crate::server::host_state::HostShared;
+use crate::server::state::Api;
+use crate::server::survey::{ANSWER_WITHIN, own_view, survey};
+
+/// A replica that has just stopped may have led. Its successor must be elected, and hear its followers.
+const SETTLES_WITHIN: Duration = Duration::from_secs(3);
+
+/// Fails unless the group could lose this host, whether or not its replica runs.
+pub(super) async fn check_discard(api: &HostShared, group: GroupId) -> Result<(), Problem> {
+    let summary = api
+        .host
+        .group(group)
+        .await?
+        .ok_or(GroupError::Unknown(group))?;
+    if summary
+        .membership
+        .is_some_and(|it| it.voters().iter().eq([&api.id]))
+    {
+        return Err(rejected(&format!(
+            "this host is the only voter of group {group}, so no leader could repair the replica. To delete the group with its \
+             data, destroy it"
+        )));
+    }
+    let own = api.id.get();
+    let retry = Retry::within(SETTLES_WITHIN);
+    loop {
+        let cluster = survey_of_group(api, group).await;
+        let verdict = cluster.can_stop(own);
+        if verdict.safe || is_failed_creation(&cluster, own) {
+            return Ok(());
+        }
+        if !retry.pause().await {
+            return Err(rejected(&format!(
+                "group {group} may need the data or the vote of its replica on host {own}: {}. Repair the other members first",
+                verdict.reason
+            )));
+        }
+    }
+}
+
+/// Whether this replica runs, and neither it nor any other one has more than the initial membership.
+fn is_failed_creation(cluster: &ClusterReport, own: u64) -> bool {
+    let reports = || cluster.nodes.iter().filter_map(|it| it.report.as_ref());
+    let is_empty = |it: &NodeReport| it.last <= LogIndex::FIRST.get() && it.rebuilding.is_none();
+    reports().any(|it| it.id == own) && reports().all(is_empty)
+}
+
+/// Fails unless a quorum of the group runs, and has come as far as the copy.
+pub(super) async fn check_drop(api: &HostShared, copy: &ReplicaCopy) -> Result<(), Problem> {
+    let cluster = survey_of_group(api, copy.group).await;
+    let reason = match Verdict::of(&cluster.nodes) {
+        None => "no leader of the group answers",
+        Some(verdict) if verdict.tolerance(&[]).is_none() => {
+            "its reliable voters do not form a quorum"
+        }
+        Some(verdict) if verdict.leader.committed < copy.last.index.get() => {
+            "the group has fewer entries than the copy"
+        }
+        Some(_) => return Ok(()),
+    };
+    Err(rejected(&format!(
+        "copy {} may have the last data of group {}: {reason}",
+        copy.number, copy.group
+    )))
+}
+
+/// Fails if a group that commits would stop doing so without the voters that leave. The leader itself only checks that the
+/// others answer, and not that their disks work.
+pub(super) async fn check_removal(api: &Api, change: &ChangeRequest) -> Result<(), Problem> {
+    let leaving = [change.remove.as_slice(), &change.demote].concat();
+    // A new voter has caught up before any other one leaves.
+    if leaving.is_empty() || !change.add.is_empty() || !change.promote.is_empty() {
+        return Ok(());
+    }
+    let cluster = survey(api).await;
+    match Verdict::of(&cluster.nodes).and_then(|it| harm_of_removal(&it, &leaving)) {
+        Some(harm) => Err(rejected(&harm)),
+        None => Ok(()),
+    }
+}
+
+fn harm_of_removal(verdict: &Verdict<'_>, leaving: &[u64]) -> Option<String> {
+    // The leader rejects a membership without voters, with a better explanation.
+    let any_stays = verdict
+        .leader
+        .voter_sets
+        .concat()
+        .iter()
+        .any(|id| !leaving.contains(id));
+    let stops = any_stays && verdict.commits(&[]) && !verdict.commits(leaving);
+    let faults = verdict.other_faults(*leaving.first()?);
+    stops.then(|| {
+        format!("the remaining voters do not form a quorum{faults}. Fix or remove those first")
+    })
+}
+
+/// Asks every known node, because a stopped or outdated replica cannot tell the members.
+async fn survey_of_group(api: &HostShared, group: GroupId) -> ClusterReport {
+    let mut others = api.directory.nodes();
+    others.retain(|id| *id != api.id.get());
+    let mut views = join_all(others.into_iter().map(|id| view_of(api, group, id))).await;
+    let own = match api.replica(group).await {
+        Ok(replica) => own_view(&replica).await,
+        Err(_) => silent_view(api, group, api.id.get()),
+    };
+    views.push(own.clone());
+    let mut cluster = ClusterReport::new(views);
+    // The report leaves out a stopped node that is not a member.
+    if cluster.nodes.iter().all(|it| it.id != own.id) {
+        cluster.nodes.push(own);
+    }
+    cluster
+}
+
+async fn view_of(api: &HostShared, group: GroupId, id: u64) -> NodeView {
+    let silent = silent_view(api, group, id);
+    let Some(node) = silent.url.clone().map(Location::from) else {
+        return silent;
+    };
+    let asked = api.ask::<NodeView>(&node, (Method::GET, "/node"), &(), ANSWER_WITHIN);
+    // A lone node answers for its own group, and a different program may have taken over the URL.
+    let is_expected = |it: &NodeReport| {
+        it.id == id && it.group == group.get() && it.cluster == api.cluster.to_string()
+    };
+    match asked.await {
+        Ok(view) if view.report.as_ref().is_some_and(is_expected) => view,
+        Ok(_) | Err(_) => silent,
+    }
+}
+
+fn silent_view(api: &HostShared, group: GroupId, id: u64) -> NodeView {
+    NodeView {
+        id,
+        url: api.directory.url_of_group(id, group.get()),
+        ..NodeView::default()
+    }
+}
+
+fn rejected(reason: &str) -> Problem {
+    let text = format!(
+        "nothing was done: {reason}. To go on anyway, add --accept-loss, or accept_loss=true to the request's query"
+    );
+    Problem::new(StatusCode::CONFLICT, "refused", &text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::samples::{follower, leader, views_without_third};
+
+    #[test]
+    fn a_removal_is_harmful_if_the_quorum_would_then_need_a_full_disk() {
+        let mut full = follower(2);
+        full.disk_is_full = true;
+        let nodes = views_without_third(&[leader([0, 0]), full]);
+        let verdict = Verdict::of(&nodes).unwrap();
+        let harm = harm_of_removal(&verdict, &[3]).unwrap();
+        assert!(harm.contains("node 2 has a nearly full disk"), "{harm}");
+        assert_eq!(harm_of_removal(&verdict, &[2]), None);
+        assert_eq!(harm_of_removal(&verdict, &[2, 3]), None);
+    }
+}

@@ -1,0 +1,134 @@
+//! The parameters of the routes that change something. Such a route rejects a parameter that it would ignore, because the
+//! caller may have meant a different node, or a condition.
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+use axum::body::Bytes;
+use axum::extract::{FromRequest as _, Request};
+use axum::http::{Method, StatusCode, Uri};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use percent_encoding::percent_decode_str;
+use serde_json::{Map, Value};
+
+use crate::api::Problem;
+
+const NODE: &str = "node";
+pub(super) const ACCEPT_LOSS: &str = "accept_loss";
+pub(super) const COPY: &str = "copy";
+pub(super) const ERASE: &str = "erase";
+pub(super) const IF_ABSENT: &str = "if_absent";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Body {
+    /// The handler reads it, and rejects unknown fields.
+    Read,
+    Unused,
+}
+
+/// The query parameters and the body of a route, by the last segment of its path. A route that is not listed takes neither.
+fn taken_by(route: &str) -> (&'static [&'static str], Body) {
+    match route {
+        "members" => (&[ACCEPT_LOSS], Body::Read),
+        "transfer" | "restore" | "nodes" => (&[], Body::Read),
+        "settings" => (&[NODE], Body::Read),
+        "groups" => (&[NODE, IF_ABSENT], Body::Read),
+        "snapshot" | "drain" | "resume" | "rebalance" | "restart" | "destroy" => {
+            (&[NODE], Body::Unused)
+        }
+        "discard" => (&[NODE, ACCEPT_LOSS, ERASE], Body::Unused),
+        "bring-back" => (&[NODE, COPY], Body::Unused),
+        "drop-copy" => (&[NODE, COPY, ACCEPT_LOSS], Body::Unused),
+        _ => (&[], Body::Unused),
+    }
+}
+
+/// Runs before a request is passed on, because the next node may be of a release that checks nothing.
+pub(super) async fn reject_unused(request: Request, next: Next) -> Result<Response, Problem> {
+    if request.method() != Method::POST {
+        return Ok(next.run(request).await);
+    }
+    let route = request.uri().path().rsplit('/').next();
+    let (names, body) = taken_by(route.unwrap_or_default());
+    check_query(request.uri(), names)?;
+    if body == Body::Read {
+        return Ok(next.run(request).await);
+    }
+    let (head, body) = request.into_parts();
+    let body = match Bytes::from_request(Request::from_parts(head.clone(), body), &()).await {
+        Ok(body) => body,
+        Err(rejection) => return Ok(rejection.into_response()),
+    };
+    // Clients send `null` or `{}` for no body.
+    let fields = serde_json::from_slice::<Option<Map<String, Value>>>(&body);
+    if !body.trim_ascii().is_empty() && !fields.is_ok_and(|it| it.unwrap_or_default().is_empty()) {
+        return Err(rejected("this route takes no body", names));
+    }
+    Ok(next.run(Request::from_parts(head, body.into())).await)
+}
+
+/// Fails unless each parameter is one of `names`, and is given once.
+pub(super) fn check_query(uri: &Uri, names: &[&str]) -> Result<(), Problem> {
+    let mut seen = BTreeSet::new();
+    for (name, _) in pairs(uri) {
+        if !names.contains(&name) {
+            return Err(rejected(
+                &format!("this route has no parameter {name:?}"),
+                names,
+            ));
+        }
+        if !seen.insert(name) {
+            return Err(invalid(&format!(
+                "nothing was done: {name} is given twice. Send one request for each value"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn rejected(reason: &str, names: &[&str]) -> Problem {
+    let advice = match names {
+        [] => "Leave it out".to_owned(),
+        names => format!("Its query parameters are: {}", names.join(", ")),
+    };
+    invalid(&format!("nothing was done: {reason}. {advice}"))
+}
+
+/// The names and the decoded values in the query. A name alone has the value `true`.
+pub(super) fn pairs(uri: &Uri) -> impl Iterator<Item = (&str, String)> {
+    let pairs = uri.query().unwrap_or_default().split('&');
+    pairs.filter(|pair| !pair.is_empty()).map(|pair| {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, "true"));
+        let value = value.replace('+', " ");
+        (
+            name,
+            percent_decode_str(&value).decode_utf8_lossy().into_owned(),
+        )
+    })
+}
+
+/// `None` if the query lacks the parameter. `expected` describes its values.
+pub(super) fn value<T: FromStr>(
+    uri: &Uri,
+    name: &str,
+    expected: &str,
+) -> Result<Option<T>, Problem> {
+    let found = pairs(uri).find(|(found, _)| *found == name);
+    found
+        .map(|(_, value)| parse(name, &value, expected))
+        .transpose()
+}
+
+pub(super) fn is_set(uri: &Uri, name: &str) -> Result<bool, Problem> {
+    Ok(value(uri, name, "true or false")?.unwrap_or(false))
+}
+
+pub(super) fn parse<T: FromStr>(name: &str, value: &str, expected: &str) -> Result<T, Problem> {
+    let parsed = value.parse();
+    parsed.map_err(|_| invalid(&format!("{name} is {value:?}, and must be {expected}")))
+}
+
+pub(super) fn invalid(text: &str) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, "refused", &text)
+}

@@ -1,0 +1,186 @@
+//! The checks of the routes that delete something, and the commands for the replicas that were set aside.
+
+use raft_admin::http::HttpClient;
+use raft_admin::server::Access;
+use raft_core::id::GroupId;
+use raft_core::node::ProposeOptions;
+use serde_json::{Value, json};
+
+use crate::common::{post_json, says, text_of, until};
+use crate::group::Group;
+use crate::host_commands::{comes_to, json_of, run};
+use crate::hosts::Hosts;
+
+const GROUP: GroupId = GroupId::new(7);
+
+#[track_caller]
+fn assert_rejected((status, problem): (u16, Value), expected: u16, words: &str) {
+    assert!(
+        status == expected && problem.to_string().contains(words),
+        "{status} {problem}"
+    );
+}
+
+async fn write(hosts: &Hosts) {
+    let node = hosts.host(1).node(GROUP).unwrap();
+    let write = async || {
+        node.propose_with("kept", ProposeOptions::new().forward())
+            .await
+    };
+    until(write, Result::is_ok).await.unwrap();
+}
+
+async fn stop_replica(hosts: &Hosts, id: usize) {
+    hosts
+        .host(id)
+        .node(GROUP)
+        .unwrap()
+        .shutdown()
+        .await
+        .unwrap();
+    hosts.await_ids(id, "state=stopped", &[7]).await;
+}
+
+#[tokio::test]
+async fn the_last_replica_is_discarded_only_with_the_override_and_can_be_brought_back() {
+    let hosts = &Hosts::start(2).await;
+    let run = async |words| run(hosts, 2, words).await;
+    hosts.create([7], 1).await;
+    stop_replica(hosts, 1).await;
+    says(
+        &run("discard-group 7 --host 1 --yes").await,
+        1,
+        "--accept-loss",
+    );
+    says(&run("destroy-group 7 --yes --erase").await, 2, "--erase");
+    says(&run("bring-back 7 --host 1").await, 1, "no such copy");
+    says(
+        &run("discard-group 7 --host 1 --yes --accept-loss").await,
+        0,
+        "deleted",
+    );
+    says(&run("copies").await, 0, "shard 7");
+    assert_eq!(json_of(&run("copies 8 --json").await), json!([]));
+    says(&run("drop-copy 7 --host 1").await, 1, "add --yes");
+    says(&run("drop-copy 7 --host 1 --yes").await, 1, "last data");
+    says(
+        &run("bring-back 7 --host 1").await,
+        0,
+        "brought back copy 1",
+    );
+    write(hosts).await;
+    says(
+        &run("discard-group 7 --host 1 --yes --accept-loss --erase").await,
+        0,
+        "deleted",
+    );
+    assert_eq!(json_of(&run("copies --json").await), json!([]));
+}
+
+#[tokio::test]
+async fn a_replica_is_discarded_only_if_the_others_form_a_quorum() {
+    let hosts = &Hosts::start(3).await;
+    hosts.create([7], 3).await;
+    comes_to(hosts, 1, "can-stop 2 --group 7", 0, "can be stopped").await;
+    stop_replica(hosts, 3).await;
+    assert_rejected(
+        hosts.post(1, "/groups/7/discard?node=2", "").await,
+        409,
+        "may need",
+    );
+    comes_to(hosts, 1, "discard-group 7 --host 3 --yes", 0, "deleted").await;
+}
+
+#[tokio::test]
+async fn members_that_have_lost_their_data_do_not_count_as_copies() {
+    let hosts = &Hosts::start(3).await;
+    hosts.create([7], 3).await;
+    write(hosts).await;
+    for id in [2, 3] {
+        stop_replica(hosts, id).await;
+    }
+    for id in [2, 3] {
+        hosts.host(id).erase(GROUP).await.unwrap();
+    }
+    assert_rejected(
+        hosts.post(1, "/groups/7/discard", "").await,
+        409,
+        "may need",
+    );
+}
+
+#[tokio::test]
+async fn a_copy_of_a_healthy_group_is_dropped_without_an_override() {
+    let hosts = &Hosts::start(3).await;
+    hosts.create([7], 3).await;
+    comes_to(hosts, 1, "discard-group 7 --host 1 --yes", 0, "deleted").await;
+    comes_to(hosts, 1, "drop-copy 7 --host 1 --yes", 0, "erased copy 1").await;
+    assert_eq!(hosts.get(2, "/copies?node=1").await.1["copies"], json!([]));
+}
+
+#[tokio::test]
+async fn a_route_of_a_host_rejects_what_it_would_ignore() {
+    let hosts = Hosts::start(2).await;
+    hosts.create([7], 1).await;
+    let of_group = ["discard", "destroy", "restart", "bring-back", "drop-copy"]
+        .map(|it| format!("/groups/7/{it}"));
+    for route in of_group
+        .iter()
+        .map(String::as_str)
+        .chain(["/drain", "/resume", "/rebalance"])
+    {
+        for (query, body, words) in [
+            ("?host=2", "", "no parameter"),
+            ("?node=1&node=2", "", "twice"),
+            ("?node", "", "id of a node"),
+            ("", r#"{"node": 2}"#, "no body"),
+            ("", "node=2", "no body"),
+        ] {
+            assert_rejected(
+                hosts.post(1, &format!("{route}{query}"), body).await,
+                400,
+                words,
+            );
+        }
+    }
+    assert_rejected(
+        hosts.post(1, "/groups/7/discard?accept_loss=no", "").await,
+        400,
+        "true or false",
+    );
+    assert_rejected(
+        hosts
+            .post(1, "/groups/7/discard?accept_loss=false", "{}")
+            .await,
+        409,
+        "only voter",
+    );
+    assert_eq!(hosts.ids(1, "").await, [7]);
+}
+
+#[tokio::test]
+async fn a_route_of_a_group_rejects_what_it_would_ignore() {
+    let lone = Group::start(1, 0, &Access::Loopback).await;
+    let hosts = Hosts::start(1).await;
+    hosts.create([7], 1).await;
+    for url in [lone.urls[0].clone(), format!("{}/groups/7", hosts.urls[0])] {
+        for (route, body) in [
+            ("members?dry_run=true", r#"{"set_priority": [[1, 7]]}"#),
+            ("members", r#"{"abort": true, "remove": [1]}"#),
+            ("transfer?node=2", "{}"),
+            ("restore?group=8", ""),
+            ("found?node=2", ""),
+            ("snapshot", r#"{"node": 2}"#),
+            ("settings?host=2", "{}"),
+        ] {
+            let request = post_json(&format!("{url}/{route}"), body);
+            let answer = HttpClient::new().send(request).await.unwrap();
+            let status = answer.status().as_u16();
+            assert_rejected(
+                (status, text_of(answer).await.into()),
+                400,
+                "nothing was done",
+            );
+        }
+    }
+}
