@@ -16,6 +16,7 @@ mod group;
 mod host_api;
 mod host_commands;
 mod host_directories;
+mod host_space;
 mod host_services;
 mod hosts;
 mod http;
