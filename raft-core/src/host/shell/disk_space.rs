@@ -4,17 +4,20 @@
 //! again. It has this task alone, because the disk may not answer. Without a reserve it sleeps. The log thread asks for
 //! further measurements, because it can fill the rest of a disk in less than a second.
 //!
-//! The space that an unfinished restore still needs counts as taken. So a follower that lacks it reports a full disk, and
-//! its leader ends the restore before the state changes.
+//! The thread also tells each replica whether the disk has room for its [claim](super::claims).
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
+use super::claims::Claims;
 use super::threads::Threads;
 use crate::host::work::Report;
+use crate::node::requests::request::ReplicaKey;
+use crate::node::workers::completion::Completion;
 use crate::store::StoreError;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -29,7 +32,7 @@ const UNKNOWN: u64 = u64::MAX;
 #[derive(Debug)]
 pub(super) struct DiskSpace {
     free_bytes: Arc<AtomicU64>,
-    claimed_bytes: Arc<AtomicU64>,
+    claims: Claims,
     /// Asks for a measurement, and may give a new reserve.
     reserve: Sender<Option<u64>>,
 }
@@ -66,24 +69,38 @@ impl DiskSpace {
         }
         let free_bytes = Arc::new(AtomicU64::new(UNKNOWN));
         let (reserve, changes) = channel();
-        let claimed_bytes = Arc::new(AtomicU64::new(0));
-        let (measured, claimed) = (Arc::clone(&free_bytes), Arc::clone(&claimed_bytes));
+        let claims = Claims::default();
+        let claimed = claims.clone();
+        let measured = Arc::clone(&free_bytes);
         threads.start("disk", move |events| {
-            let (mut reserve_bytes, mut was_full, mut is_low) = (reserve_bytes, false, false);
+            let mut reserve_bytes = reserve_bytes;
+            let mut was_full = false;
+            let mut were_lacking = BTreeSet::new();
             loop {
                 if let Ok(Some(free)) = measure() {
                     // Without a reserve, nothing measures again.
                     let shown = if reserve_bytes == 0 { UNKNOWN } else { free };
                     measured.store(shown, Ordering::Relaxed);
-                    is_low = is_full(free, reserve_bytes, is_low);
+                    let is_full = is_full(free, reserve_bytes, was_full);
                     // A claim ends at once, so it needs no margin.
-                    let needed = reserve_bytes.saturating_add(claimed.load(Ordering::Relaxed));
-                    let is_full = is_low || free < needed;
+                    let lacking = claimed.beyond(free.saturating_sub(reserve_bytes));
+                    let tell = |key, is_lacking| {
+                        let completion = Completion::RestoreSpaceChanged { is_lacking, free };
+                        let _ = events.send(Report::Completed(key, completion));
+                    };
+                    // In this order, no replica seems to have room between two reasons for a lack.
+                    for key in lacking.difference(&were_lacking) {
+                        tell(*key, true);
+                    }
                     if is_full != was_full {
                         // If the event loop has ended, this thread ends as well.
                         let _ = events.send(Report::DiskSpaceChanged { is_full, free });
                     }
+                    for key in were_lacking.difference(&lacking) {
+                        tell(*key, false);
+                    }
                     was_full = is_full;
+                    were_lacking = lacking;
                 }
                 match next_reserve(reserve_bytes, &changes) {
                     Some(bytes) => reserve_bytes = bytes,
@@ -93,7 +110,7 @@ impl DiskSpace {
         })?;
         Ok(Some(Self {
             free_bytes,
-            claimed_bytes,
+            claims,
             reserve,
         }))
     }
@@ -104,10 +121,9 @@ impl DiskSpace {
         let _ = self.reserve.send(Some(bytes));
     }
 
-    /// Counts this many bytes as taken, and lets the thread measure if that is a change.
-    pub(super) fn claim(&self, bytes: u64) {
-        if self.claimed_bytes.load(Ordering::Relaxed) != bytes {
-            self.claimed_bytes.store(bytes, Ordering::Relaxed);
+    /// Notes the bytes that a replica's restore still needs, and lets the thread measure if that is a change.
+    pub(super) fn claim(&self, key: ReplicaKey, bytes: u64) {
+        if self.claims.set(key, bytes) {
             // Fails if the thread has ended with the node.
             let _ = self.reserve.send(None);
         }

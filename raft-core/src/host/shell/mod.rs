@@ -5,6 +5,7 @@
 
 mod blocking_sync;
 pub(super) mod callers;
+mod claims;
 pub(super) mod common;
 mod disk_space;
 pub(super) mod event_loop;

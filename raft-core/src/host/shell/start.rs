@@ -235,7 +235,6 @@ fn assemble(
         machines,
         session_meter,
         disk,
-        claimed_bytes: 0,
         spin: Spin::new(launch.config.spin_timeout),
         done: Vec::new(),
         callers: Callers::default(),

@@ -53,8 +53,6 @@ pub(in crate::host) struct Shell {
     pub(super) session_meter: Option<SessionMeter>,
     /// `None` if the free space of the disk is not watched.
     pub(super) disk: Option<DiskSpace>,
-    /// The disk space that unfinished restores still need, in bytes.
-    pub(super) claimed_bytes: u64,
     pub(super) spin: Spin,
     /// The reports of the work that the event loop has done itself.
     pub(super) done: Vec<Report>,
@@ -83,7 +81,6 @@ pub(in crate::host) struct Workers {
     jobs: Vec<Job>,
     machine: Place,
     snapshots: Arc<Mailbox<SnapshotWorker>>,
-    claimed_bytes: u64,
 }
 
 /// The place where a state machine works.
@@ -160,7 +157,6 @@ impl Driver for Shell {
             applier: Mailbox::new(parts.applier, &context),
             jobs: Vec::new(),
             snapshots: Mailbox::new(snapshots, &context),
-            claimed_bytes: 0,
         }
     }
 
@@ -233,10 +229,10 @@ impl Driver for Shell {
         workers.inbox.set_term_and_commit(term, committed);
     }
 
-    fn release(&mut self, mut workers: Workers) {
+    fn release(&mut self, workers: Workers) {
         workers.shared.is_closed.store(true, Ordering::Relaxed);
         self.inbox.remove_group(workers.shared.identity.group);
-        self.claim(&mut workers, 0);
+        self.claim(&workers, 0);
         let pools = &mut self.pools;
         let appliers = pools
             .appliers
@@ -346,14 +342,9 @@ impl Shell {
         status.disk_free = self.disk.as_ref().and_then(DiskSpace::free_bytes);
     }
 
-    fn claim(&mut self, workers: &mut Workers, bytes: u64) {
-        let former = std::mem::replace(&mut workers.claimed_bytes, bytes);
-        self.claimed_bytes = self
-            .claimed_bytes
-            .saturating_sub(former)
-            .saturating_add(bytes);
+    fn claim(&self, workers: &Workers, bytes: u64) {
         if let Some(disk) = &self.disk {
-            disk.claim(self.claimed_bytes);
+            disk.claim(workers.shared.key, bytes);
         }
     }
 

@@ -134,8 +134,27 @@ impl Replica {
                 self.publish(NodeEvent::SnapshotUnreadable { to, detail });
                 self.push_event(Event::SnapshotUnreadable { to, term });
             }
-            Completion::DiskSpaceChanged { is_full, free } => self.on_disk_space(is_full, free),
+            Completion::DiskSpaceChanged { is_full, free } => {
+                self.shortage.of_disk = is_full;
+                if !self.shortage.for_restore {
+                    self.on_disk_space(is_full, free);
+                }
+            }
+            Completion::RestoreSpaceChanged { is_lacking, free } => {
+                self.on_restore_space(is_lacking, free)
+            }
             Completion::Failed(reason) => self.stop_for(reason),
+        }
+    }
+
+    fn on_restore_space(&mut self, is_lacking: bool, free: u64) {
+        if is_lacking {
+            let group = self.identity.group;
+            tracing::warn!(%group, free, "the disk has no room for the backup that is being restored: free some space");
+        }
+        self.shortage.for_restore = is_lacking;
+        if !self.shortage.of_disk {
+            self.on_disk_space(is_lacking, free);
         }
     }
 

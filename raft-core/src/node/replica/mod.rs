@@ -103,6 +103,7 @@ pub struct Replica {
     /// The last index of the last snapshot that has replaced the log since the start, or zero.
     installed: LogIndex,
     retention: Retention,
+    shortage: Shortage,
     /// The reads of subscriptions that wait for an entry to be applied.
     log_reads: Vec<LogRead>,
     status_waiters: Vec<StatusWaiter>,
@@ -122,6 +123,15 @@ pub struct Replica {
     stop: Option<Box<StopReason>>,
     /// Whether it shares its host with other groups.
     is_hosted: bool,
+}
+
+/// The reasons for which the disk counts as full.
+#[derive(Default)]
+struct Shortage {
+    /// It has less than the reserve.
+    of_disk: bool,
+    /// It has no room for the rest of this replica's restore.
+    for_restore: bool,
 }
 
 /// The queues that are empty between two inputs.
@@ -169,6 +179,7 @@ impl Replica {
             last_write: Sequence::default(),
             installed: LogIndex::ZERO,
             retention: Retention::new(status.snapshot.map_or(LogIndex::ZERO, |last| last.index)),
+            shortage: Shortage::default(),
             log_reads: Vec::new(),
             status_waiters: Vec::new(),
             bootstrapping: None,

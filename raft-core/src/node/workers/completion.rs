@@ -45,6 +45,13 @@ pub enum Completion {
         /// The free space in bytes.
         free: u64,
     },
+    /// The disk lacks the space that this replica's unfinished restore needs, or no longer does.
+    RestoreSpaceChanged {
+        /// Whether the restore would leave less than the reserve.
+        is_lacking: bool,
+        /// The free space in bytes.
+        free: u64,
+    },
     /// The node cannot continue.
     Failed(StopReason),
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use raft_core::id::LogIndex;
-use raft_core::node::{Node, RestoreError, Restored, SubscriptionError};
+use raft_core::node::{BackupDescription, Node, RestoreError, Restored, SubscriptionError};
 use raft_test_support::{
     Cluster, assert_matches, cluster_test, fails, in_memory, lines, snapshot_of, soon, succeeds,
 };
@@ -51,6 +51,15 @@ impl Stalled {
     /// Begins to restore the node's current state.
     async fn begin(node: &Node, deadline: Duration) -> Self {
         let (backup, bytes) = in_memory(succeeds(node.create_backup()).await);
+        Self::with(node, backup, bytes, deadline).await
+    }
+
+    async fn with(
+        node: &Node,
+        backup: BackupDescription,
+        bytes: Vec<u8>,
+        deadline: Duration,
+    ) -> Self {
         let (release, released) = mpsc::channel();
         let reached = Arc::new(Notify::new());
         let data = Stalling {
@@ -150,4 +159,27 @@ async fn the_log_is_purged_when_a_subscription_is_dropped() {
     tokio::time::sleep(Duration::from_secs(3)).await;
     let error = fails(node.subscribe(LogIndex::FIRST, u64::MAX).next()).await;
     assert_matches!(error, SubscriptionError::Purged { .. });
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_backup_that_does_not_fit_fills_the_disk_only_for_its_own_group() {
+    let mut cluster = Cluster::unstarted(3);
+    for id in 1..=3 {
+        cluster.disks[&id].set_free_bytes(1 << 40);
+        cluster.start_node(id).await;
+    }
+    let leader = cluster.write_at_leader(0..3).await;
+    cluster.all_have(3).await;
+    let follower = cluster.other_than(leader);
+    let node = cluster.node(leader);
+    cluster.disks[&leader].set_free_bytes(1 << 62);
+    let (mut backup, bytes) = in_memory(succeeds(node.create_backup()).await);
+    backup.snapshot.size = 1 << 60;
+    let stalled = Stalled::with(node, backup, bytes, Duration::MAX).await;
+    succeeds(cluster.node(follower).wait_for(|it| it.raft.disk_is_full)).await;
+    if let Some(host) = cluster.host_of(follower) {
+        assert!(!succeeds(host.status()).await.disk_is_full);
+    }
+    stalled.call.abort();
+    succeeds(cluster.node(follower).wait_for(|it| !it.raft.disk_is_full)).await;
 }

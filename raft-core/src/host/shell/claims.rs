@@ -1,0 +1,63 @@
+//! The disk space that unfinished restores still need.
+//!
+//! A follower that lacks it reports a full disk, and its leader ends the restore before the state changes. The other replicas of
+//! its host have room meanwhile.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use crate::node::requests::request::ReplicaKey;
+
+/// The bytes that each replica needs. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Claims(Arc<Mutex<BTreeMap<ReplicaKey, u64>>>);
+
+impl Claims {
+    /// Zero ends the claim. Returns whether it has changed.
+    pub(super) fn set(&self, key: ReplicaKey, bytes: u64) -> bool {
+        let mut claims = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let former = match bytes {
+            0 => claims.remove(&key),
+            _ => claims.insert(key, bytes),
+        };
+        former.unwrap_or(0) != bytes
+    }
+
+    /// The replicas whose claims do not fit. Small ones are served first, so that a huge one fails alone.
+    pub(super) fn beyond(&self, mut room_bytes: u64) -> BTreeSet<ReplicaKey> {
+        let claims = self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        let mut claims = Vec::from_iter(claims);
+        claims.sort_by_key(|(_, bytes)| *bytes);
+        let mut lacking = BTreeSet::new();
+        for (key, bytes) in claims {
+            if bytes <= room_bytes {
+                room_bytes -= bytes;
+            } else {
+                lacking.insert(key);
+            }
+        }
+        lacking
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn claims_share_the_room_and_the_largest_fail_first() {
+        let [huge, medium, small] = [0, 1, 2].map(ReplicaKey::first_at);
+        let claims = Claims::default();
+        claims.set(huge, u64::MAX);
+        claims.set(medium, 60);
+        claims.set(small, 40);
+        assert_eq!(claims.beyond(100), [huge].into());
+        assert_eq!(claims.beyond(99), [huge, medium].into());
+        claims.set(small, 0);
+        assert_eq!(claims.beyond(99), [huge].into());
+    }
+}
