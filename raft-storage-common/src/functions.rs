@@ -30,7 +30,7 @@ macro_rules! rebuild_functions {
         /// again without an operator, provided that the others form a quorum without it. It never bootstraps a group:
         /// an initial membership is ignored. So do not call this if no other node has the data.
         ///
-        /// Stop the node and drop every handle to it first, because a handle keeps the snapshots open.
+        /// Stop the node first.
         ///
         /// After a crash at any moment the next opening completes the rebuild, whichever function it calls.
         ///

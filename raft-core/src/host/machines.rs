@@ -11,7 +11,8 @@ use crate::state_machine::{StateMachine, StateMachineError};
 ///
 /// Any `Fn(&GroupInfo) -> Result<M, StateMachineError>` implements it, for machines that keep nothing on disk.
 ///
-/// **Thread.** Up to four threads call it at once, never for the same group. Calls may block, unless
+/// **Thread.** Four threads call it at once, or up to 512 if calls are slow,
+/// never for the same group. Calls may block, unless
 /// [`StateMachines::may_block`] says otherwise.
 pub trait StateMachines: Send + Sync + 'static {
     /// The machine of a group: a new one, or the one that it has stored. Called whenever a replica starts, after the group's

@@ -54,13 +54,14 @@
 //! | `raft-1` | runs the event loop and the transport's tasks, joins the other threads | always. With [`HostBuilder::runtime`] it ends after it has opened the store |
 //! | `raft-1-log` | stages the writes of all groups, and commits them | the store [may block](crate::store::HostStore::may_block) |
 //! | `raft-1-reader` | reads entries for subscriptions, and for followers that lag | as `log`; up to 4 |
-//! | `raft-1-apply` | calls the state machines that [may block](crate::state_machine::StateMachine::may_block) | up to 64 |
-//! | `raft-1-snapshots` | writes, opens and removes snapshots | up to 2 |
-//! | `raft-1-open` | starts and deletes replicas | up to 4 |
+//! | `raft-1-apply` | calls the state machines that [may block](crate::state_machine::StateMachine::may_block) | usually up to 64 |
+//! | `raft-1-snapshots` | writes, opens and removes snapshots | usually up to 2 |
+//! | `raft-1-open` | starts and deletes replicas | usually up to 4 |
 //! | `raft-1-disk` | checks the free disk space | the store has a disk |
 //! | `raft-1-restore` | reads a backup | during [`Node::restore_backup`](crate::node::Node::restore_backup) |
 //!
-//! A pool begins with one thread, and uses a further one when a job has waited for 2 ms. A lone node has at most one of each,
+//! A pool begins with one thread, and uses a further one when a job has waited for 2 ms. Beyond the usual number it adds one
+//! whenever no job has begun for 10 ms, up to 512, and these end after a second without work. A lone node has at most one of each,
 //! and no `open`. Calls that never block are made on the event loop itself, so a write to stores in memory needs no other
 //! thread. A thread takes all queued work at once, and is woken once for it. Nothing waits for a batch to fill. With
 //! [`blocking_sync_timeout`](crate::config::Config::blocking_sync_timeout), the log thread also runs the event loop as long as

@@ -109,7 +109,7 @@ impl Replicas {
         Some(replica)
     }
 
-    /// Drops the handles of replicas as they stop, because a handle keeps a replica's files in use. Ends with the host.
+    /// Drops the handles of replicas as they stop, with their sessions. Ends with the host.
     pub(crate) async fn forget_stopped(&self) {
         let (mut events, mut missed) = (self.host().events(), 0);
         while let Some(event) = events.next().await {
