@@ -43,6 +43,11 @@ impl World {
                 store.forget(group);
             } else {
                 store.rebuild(group, &mut self.chance);
+                // A lone node has no label to tell.
+                if !self.has_lone_nodes(group) && !self.is_lone(id) && self.chance.coin() {
+                    self.announce(Some(id), "records lost", group);
+                    store.lose_record(group);
+                }
             }
         }
     }
@@ -84,7 +89,8 @@ impl World {
     pub(super) fn discard_if_forsaken(&mut self, id: NodeId, group: GroupId) -> Held {
         let is_forsaken = self.state_of(id, group) == Some(GroupState::Stopped) && {
             let mut books = self.books();
-            let is_corrupt = books.store(id).is_corrupt(group);
+            let store = books.store(id);
+            let is_corrupt = store.is_corrupt(group) || store.has_lost_record(group);
             let ledger = books.ledger(group);
             let is_removed = ledger.is_settled() && !ledger.membership().contains(id);
             is_corrupt && (is_removed || ledger.doom.is_some())

@@ -22,6 +22,9 @@ impl World {
         if self.is_time_for(CREATIONS) {
             self.create()?;
             self.bootstrap_sole_node()?;
+            if self.plan.variant.has_stale_destructions {
+                self.destroy_on_former_member()?;
+            }
         }
         let Some((id, group)) = self.pick_replica() else {
             return Ok(());
@@ -107,7 +110,8 @@ impl World {
             && let Some((founder, membership)) = self.initial_membership()
         {
             let group = GroupId::new(used + 1);
-            (self.books().ledgers).insert(group, Ledger::new(founder, membership));
+            (self.books().ledgers).insert(group, Ledger::new(founder, membership.clone()));
+            self.create_rival(group, membership)?;
             alive.push(group);
         }
         for group in alive {
@@ -133,6 +137,22 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Creates a new group on any of its voters, with a label that may come before or after that of its founder.
+    fn create_rival(&mut self, group: GroupId, membership: Membership) -> Held {
+        if !self.plan.variant.has_rival_creations {
+            return Ok(());
+        }
+        let mut voters = self.awake();
+        voters.retain(|id| membership.is_voter(*id));
+        let Some(&rival) = self.chance.pick(&voters) else {
+            return Ok(());
+        };
+        let label = if self.chance.coin() { "rival" } else { "twin" };
+        self.announce(Some(rival), "rival creations", group);
+        let info = GroupInfo::new(group, label);
+        self.turn(rival, |groups| drop(groups.create(info, membership)))
     }
 
     fn initial_membership(&mut self) -> Option<(NodeId, Membership)> {
@@ -207,6 +227,29 @@ impl World {
         }
         self.announce(Some(id), "replicas discarded", group);
         self.turn(id, |groups| drop(groups.discard(group)))
+    }
+
+    /// Calls `destroy` on a host whose removal every member knows. The group must survive that, and the host's return.
+    fn destroy_on_former_member(&mut self) -> Held {
+        for group in self.group_ids() {
+            let membership = self.books().ledger(group).membership();
+            let is_former = |id: &NodeId| {
+                !membership.contains(*id)
+                    && !self.is_lone(*id)
+                    && self.replica(*id, group).is_some()
+            };
+            let Some(id) = self.awake().into_iter().find(is_former) else {
+                continue;
+            };
+            let is_doomed = self.books().ledger(group).doom.is_some();
+            if !is_doomed && self.flaw_of(group).is_none() {
+                let own = self.books().store(id).incarnation(group);
+                self.books().ledger(group).lose(id, own);
+                self.announce(Some(id), "destructions by former members", group);
+                self.turn(id, |groups| drop(groups.destroy(group)))?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn destroy(&mut self, id: NodeId, group: GroupId) -> Held {

@@ -57,6 +57,7 @@ impl World {
         self.note_repairs();
         let id = NodeId::new(self.chance.between(1, self.plan.common.nodes));
         self.check_sums(id)?;
+        self.check_labels()?;
         self.check_delegations()
     }
 

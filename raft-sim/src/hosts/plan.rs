@@ -55,6 +55,10 @@ pub(super) struct Variant {
     pub(super) groups_max: Option<usize>,
     /// Whether the lasting fault is that the state machines of one group hang.
     pub(super) hangs: bool,
+    /// Whether a second caller creates each group at the same time, with a different label.
+    pub(super) has_rival_creations: bool,
+    /// Whether the operator clears the replicas of former members with `destroy`.
+    pub(super) has_stale_destructions: bool,
 }
 
 impl Variant {
@@ -82,6 +86,8 @@ impl Variant {
         if seed % 5 == 4 {
             variant.replica_corruption = 250 << chance.below(5);
         }
+        variant.has_rival_creations = chance.coin();
+        variant.has_stale_destructions = chance.coin();
         variant
     }
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, GroupId, Incarnation, LogId, LogIndex};
+use raft_core::internal::LOST_RECORD;
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::{
     HostStore, LogBounds, LogReader, LogStore, SnapshotRead, SnapshotSink, SnapshotStore,
@@ -149,9 +150,19 @@ impl Store {
         lost
     }
 
-    /// Corruption has taken the record of a group, so the rebuilt store lacks the group.
+    /// Corruption has taken every trace of a group, so the rebuilt store lacks the group.
     pub(super) fn forget(&self, group: GroupId) {
         self.lose(group);
+    }
+
+    /// Corruption has taken the record of a group, and the rebuilt store still lists the group.
+    pub(super) fn lose_record(&self, group: GroupId) {
+        self.contents().groups.entry(group).or_default().record = Some(LOST_RECORD.into());
+    }
+
+    pub(super) fn has_lost_record(&self, group: GroupId) -> bool {
+        (self.contents().groups.get(&group))
+            .is_some_and(|it| it.record.as_deref() == Some(LOST_RECORD))
     }
 
     pub(super) fn corrupt(&self, group: GroupId) {

@@ -236,6 +236,7 @@ impl World {
             {
                 return Ok(());
             }
+            GroupError::Exists(_) if self.plan.variant.has_rival_creations => return Ok(()),
             GroupError::NotDeleted { .. } | GroupError::NotSetAside { .. } => {}
             GroupError::NotStarted { source, .. }
                 if matches!(**source, StartError::MachineNotOpened(_)) =>

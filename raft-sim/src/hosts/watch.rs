@@ -1,6 +1,6 @@
 //! The checks that compare the replicas of a group, or a host's sums with its replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_core::host::GroupState;
@@ -55,6 +55,24 @@ impl World {
             }
         }
         self.stale_delegations = stale;
+        Ok(())
+    }
+
+    /// All replicas that have committed entries of a group have the same label.
+    pub(super) fn check_labels(&self) -> Held {
+        for group in self.group_ids() {
+            let summaries = self
+                .processes()
+                .filter_map(|(_, it)| it.groups.summary(group));
+            let members = summaries.filter(|it| it.committed.get() > 1);
+            let labels: BTreeSet<_> = members.map(|it| it.info.label).collect();
+            if labels.len() > 1 {
+                return broken(
+                    "a group has one label",
+                    format!("group {group} has {labels:?}"),
+                );
+            }
+        }
         Ok(())
     }
 

@@ -53,6 +53,9 @@ fn no_seed_breaks_a_promise() {
         "disks corrupt in some groups",
         "disks corrupt in all groups",
         "replicas corrupt",
+        "records lost",
+        "rival creations",
+        "destructions by former members",
     ] {
         assert!(total.counts.contains_key(what), "there were no {what}");
     }

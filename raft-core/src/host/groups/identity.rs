@@ -164,7 +164,7 @@ impl<D: Driver> Groups<D> {
                 return Some(held);
             }
             let former = std::mem::replace(&mut meeting.outcome, Match::Different);
-            if !groups.give_way(hosted, &own, &theirs) && former != Match::Different {
+            if !groups.give_way(hosted, from, &own, &theirs) && former != Match::Different {
                 tracing::warn!(
                     %group,
                     peer = %from,
@@ -183,10 +183,19 @@ impl<D: Driver> Groups<D> {
     }
 
     /// Of two creations of one id, every host lets the same one win. Returns whether this replica has lost.
-    fn give_way(&mut self, hosted: &mut Hosted<D::Workers>, own: &Origin, theirs: &Origin) -> bool {
+    fn give_way(
+        &mut self,
+        hosted: &mut Hosted<D::Workers>,
+        from: NodeId,
+        own: &Origin,
+        theirs: &Origin,
+    ) -> bool {
         // A vote may have elected a leader already.
         let has_voted = hosted.replica.raft().leadership().term > INITIAL.term;
+        // A creation that does not need the vote of `from` can still succeed.
+        let is_blocked = hosted.replica.raft().membership_in_force().1.is_voter(from);
         let gives_way = !has_voted
+            && (is_blocked || theirs.founding().is_some())
             && theirs.names(self.id())
             && theirs.precedes(own)
             && self.delete_running_on(hosted, &Evidence::RivalCreation);
