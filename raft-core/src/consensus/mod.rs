@@ -35,7 +35,6 @@ mod effect;
 mod election;
 mod event;
 pub(crate) mod health;
-pub(crate) mod history;
 pub(crate) mod hosted;
 mod invariants;
 mod membership;

@@ -258,6 +258,40 @@ mod tests {
     }
 
     #[test]
+    fn the_bytes_of_flags_and_of_the_evidence_of_a_destruction_are_those_of_version_2() {
+        let flagged = Origin {
+            may_bootstrap_alone: true,
+            is_revived: true,
+            ..Origin::default()
+        };
+        let voters = origin().membership.unwrap().with_incarnations([(1, 9)]);
+        let entries = [
+            Entry::Replica(flagged.encode().unwrap()),
+            Entry::Deleted(tombstone(Cause::destroyed_in_log(log_id(4, 5), &voters))),
+            Entry::Deleted(tombstone(Cause::DestroyedBy {
+                node: NodeId::new(6),
+                incarnation: Incarnation::new(7),
+                membership_at: log_id(4, 5),
+            })),
+        ];
+        let stored = entries.each_ref().map(|entry| entry.encode(GROUP, owner()));
+        let expected = [
+            "02020100000000000000000000000000000300000000000000000000002200000000000000000000\
+             0000000000000000000000000000000000000000000000000000000000000373f940cc",
+            "02020100000000000000000000000000000300000000000000020000000111000000000000000100\
+             0000000000000300000004000000000000000500000000000000e9ee7bbb14d6225a",
+            "02020100000000000000000000000000000300000000000000020000000111000000000000000100\
+             00000000000004000000060000000000000007000000000000000400000000000000050000000000\
+             0000f553468f",
+        ];
+        assert_eq!(stored.each_ref().map(|it| hex(it)), expected);
+        for (stored, entry) in stored.iter().zip(entries) {
+            assert_eq!(Record::decode(GROUP, stored).unwrap().entry, entry);
+        }
+        assert_eq!(Origin::decode(&flagged.encode().unwrap()), Some(flagged));
+    }
+
+    #[test]
     fn a_record_that_is_changed_cut_short_or_of_a_different_group_is_corrupt() {
         let is_corrupt = |group, bytes: &[u8]| {
             matches!(

@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use crate::consensus::history::History;
+use crate::consensus::hosted::history::History;
 use crate::host::catalog::{Cause, Tombstone};
 use crate::host::link::notice::Removal;
 use crate::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch};
@@ -249,6 +249,139 @@ impl ReplicaFacts {
         Deletion {
             tombstone,
             disposal,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::memory::fixtures::{link, log_id};
+
+    const OWN: Option<FoundingId> = Some(FoundingId::new(5));
+    const FOREIGN: Option<FoundingId> = Some(FoundingId::new(6));
+    const EPOCH: RecoveryEpoch = RecoveryEpoch::new(3);
+
+    /// Node 1, beside the voter 2 and the learner 3.
+    fn replica() -> ReplicaFacts {
+        let membership = Membership::new([(1, "a"), (2, "b")], [(3, "c")]).unwrap();
+        ReplicaFacts {
+            node: NodeId::new(1),
+            founding: OWN,
+            epoch: EPOCH,
+            is_revived: false,
+            membership: Some(membership.with_incarnations([(1, 11), (2, 22)]).into()),
+            membership_at: log_id(4, 5),
+            leader: None,
+            contents: Contents::Log(History {
+                incarnation: Incarnation::new(11),
+                last: link(4, 9, 1),
+                committed: link(4, 8, 1),
+                committed_membership: LogIndex::new(5),
+            }),
+        }
+    }
+
+    fn disposal(replica: &ReplicaFacts, evidence: Evidence) -> Option<Disposal> {
+        decide(replica, &evidence).map(|it| it.disposal)
+    }
+
+    fn tombstone(holder: u64, founding: Option<FoundingId>, cause: Cause) -> Evidence {
+        Evidence::Tombstone {
+            holder: NodeId::new(holder),
+            tombstone: Tombstone {
+                founding,
+                epoch: EPOCH,
+                cause,
+            },
+        }
+    }
+
+    #[test]
+    fn a_repair_needs_a_leader_of_the_same_group_and_keeps_the_data_that_it_may_lack() {
+        let repair = |founding, epoch| Evidence::QuorumElsewhere {
+            founding,
+            epoch: RecoveryEpoch::new(epoch),
+        };
+        assert_eq!(
+            disposal(&replica(), repair(OWN, 3)),
+            Some(Disposal::SetAsideIfPossible)
+        );
+        assert_eq!(
+            disposal(&replica(), repair(OWN, 4)),
+            Some(Disposal::SetAside)
+        );
+        for evidence in [repair(OWN, 2), repair(FOREIGN, 3), repair(None, 3)] {
+            assert_eq!(disposal(&replica(), evidence), None, "{evidence:?}");
+        }
+        let unknown = ReplicaFacts {
+            founding: None,
+            ..replica()
+        };
+        assert_eq!(disposal(&unknown, repair(OWN, 3)), Some(Disposal::SetAside));
+    }
+
+    #[test]
+    fn an_unknown_or_different_bootstrap_id_deletes_no_data() {
+        let logged = Cause::destroyed_in_log(log_id(4, 10), &replica().membership.unwrap());
+        for (own, theirs) in [
+            (OWN, OWN),
+            (OWN, FOREIGN),
+            (OWN, None),
+            (None, OWN),
+            (None, None),
+        ] {
+            let replica = ReplicaFacts {
+                founding: own,
+                ..replica()
+            };
+            let removal = Removal {
+                founding: theirs,
+                epoch: EPOCH,
+                as_of: log_id(4, 10),
+            };
+            let source = RemovalSource::Member {
+                membership: LogIndex::new(10),
+                holds: Some(link(4, 9, 1)),
+            };
+            let expected = (own == OWN && theirs == OWN).then_some(Disposal::Erase);
+            assert_eq!(
+                disposal(&replica, Evidence::Removal(removal, source)),
+                expected
+            );
+            assert_eq!(disposal(&replica, tombstone(2, theirs, logged)), expected);
+        }
+    }
+
+    #[test]
+    fn the_word_of_one_host_counts_only_if_it_has_been_a_member_since() {
+        let by = |node, incarnation, index| Cause::DestroyedBy {
+            node: NodeId::new(node),
+            incarnation: Incarnation::new(incarnation),
+            membership_at: log_id(4, index),
+        };
+        let by_other_voters = Cause::DestroyedInLog {
+            at: log_id(4, 10),
+            voters: 0,
+        };
+        for (holder, cause, counts) in [
+            (2, by(2, 22, 2), true),
+            (2, by(2, 21, 2), false),
+            (3, by(3, 33, 5), true),
+            (3, by(3, 33, 4), false),
+            (2, by(4, 44, 9), false),
+            (2, Cause::Destroyed, true),
+            (3, Cause::Destroyed, false),
+            (2, by_other_voters, true),
+            (3, by_other_voters, false),
+            (2, Cause::Discarded, false),
+        ] {
+            let found = disposal(&replica(), tombstone(holder, OWN, cause));
+            assert_eq!(
+                found,
+                counts.then_some(Disposal::SetAside),
+                "{holder}: {cause:?}"
+            );
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Creates replicas: for a caller, and as the memberships of their groups change.
 //!
 //! There is one way to a new replica. A host answers a message for a group that it lacks with `Unknown`. Only a leader, or
-//! an initial voter that has nothing else, then sends `Create`. Votes and snapshots create nothing (rule 197). So a host
-//! that has lost its disk gets all its groups back from their leaders.
+//! a voter before the first election of a new or recovered group, then sends `Create`. Votes and snapshots create nothing
+//! (rule 197). So a host that has lost its disk gets all its groups back from their leaders.
 
 use bytes::Bytes;
 
@@ -144,7 +144,7 @@ impl<D: Driver> Groups<D> {
     pub(super) fn may_invite(hosted: &Hosted<D::Workers>) -> bool {
         let raft = hosted.replica.raft();
         raft.leadership().role == RoleName::Leader
-            || (raft.bootstraps() && raft.membership_in_force().0.max(hosted.since) == INITIAL)
+            || (raft.needs_every_vote() && raft.membership_in_force().0 >= hosted.since)
     }
 
     /// Asks a member to create its replica, and sends it nothing else until it has.

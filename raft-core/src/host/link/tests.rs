@@ -7,7 +7,7 @@ use bytes::Bytes;
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 
-use super::notice::{HostHeartbeat, Notice};
+use super::notice::{self, HostHeartbeat, Notice};
 use super::{Link, LinkLimits, NOTICE_BYTES_MAX};
 use crate::id::{FoundingId, GroupId, RecoveryEpoch, Term};
 use crate::memory::fixtures::{hex, log_id};
@@ -339,13 +339,19 @@ fn every_notice() -> HostHeartbeat {
         is_needed: false,
         is_draining: true,
         revision: 1,
+        condition: Some(notice::HostCondition {
+            shared_groups: 18,
+            is_electing: true,
+            disk_is_full: false,
+            disk_is_stalled: true,
+        }),
     }
 }
 
 #[test]
 fn the_bytes_of_a_heartbeat_are_those_of_protocol_4() {
     let encoded = every_notice().encode();
-    // Two lines of numbers, a line for each notice, and the flags.
+    // Two lines of numbers, a line for each notice, the flags, and the fields of revision 1.
     let expected = [
         "010203040506070802000000000000002c01000000000000",
         "010400000000000000050000000000000006000000000000000900000000000000",
@@ -359,7 +365,7 @@ fn the_bytes_of_a_heartbeat_are_those_of_protocol_4() {
         "2800000000000000070000000108090a0b0c0d0e0f1000000000000000",
         "290000000000000007000000001100000000000000",
         "010001",
-        "01",
+        "010112000000010001",
     ];
     assert_eq!(hex(&encoded), expected.concat());
     assert_eq!(HostHeartbeat::decode(&encoded), Some(every_notice()));
@@ -371,6 +377,8 @@ fn a_heartbeat_may_grow_at_its_end() {
     let grown = [&encoded[..], b"a later field"].concat();
     assert_eq!(HostHeartbeat::decode(&grown), Some(every_notice()));
     assert_eq!(HostHeartbeat::decode(&encoded[..100]), None);
+    let earlier = HostHeartbeat::decode(&encoded[..encoded.len() - 9]).unwrap();
+    assert_eq!((earlier.revision, earlier.condition), (0, None));
 }
 
 #[test]
@@ -386,4 +394,77 @@ fn no_notice_is_larger_than_its_estimate() {
         heartbeat.notices.push((GroupId::new(u64::MAX), notice));
         assert!(heartbeat.encode().len() - before <= estimate);
     }
+}
+
+#[test]
+fn the_bytes_of_the_later_notices_are_those_of_revision_1() {
+    use crate::host::catalog::{Cause, Tombstone};
+    use crate::id::{Incarnation, LogIndex, NodeId};
+
+    let founding = Some(FoundingId::new(1));
+    let epoch = RecoveryEpoch::new(2);
+    let last = crate::memory::fixtures::link(3, 4, 5);
+    let incarnation = Incarnation::new(6);
+    let introduction = notice::Introduction {
+        incarnation,
+        origin: Bytes::from_static(b"origin"),
+    };
+    let cause = Cause::DestroyedBy {
+        node: NodeId::new(7),
+        incarnation,
+        membership_at: last.id,
+    };
+    let notices = [
+        Notice::FollowsAs {
+            term: Term::new(8),
+            label: 9,
+        },
+        Notice::Identify(Some(introduction.clone())),
+        Notice::Identity(introduction),
+        Notice::AskAfter {
+            committed: crate::memory::fixtures::link(1, 2, 3),
+            last,
+        },
+        Notice::RemovedAfter {
+            removal: notice::Removal {
+                founding,
+                epoch,
+                as_of: log_id(10, 11),
+            },
+            membership: LogIndex::new(12),
+            holds: Some(last),
+        },
+        Notice::Destroy { founding, epoch },
+        Notice::Tombstone(Tombstone {
+            founding,
+            epoch,
+            cause,
+        }),
+        Notice::Corrupt { serial: 13 },
+        Notice::Replaceable {
+            serial: 14,
+            founding,
+            epoch,
+        },
+    ];
+    let encoded = notices.map(|notice| {
+        let bytes = crate::codec::encode("notice", &notice).unwrap();
+        assert!(notice.revision() == 1 && size_of::<GroupId>() + bytes.len() <= notice.bytes());
+        hex(&bytes)
+    });
+    let expected = [
+        "08000000080000000000000009000000",
+        "0900000001060000000000000006000000000000006f726967696e",
+        "0a000000060000000000000006000000000000006f726967696e",
+        "0b000000010000000000000002000000000000000300000003000000000000000400000000000000\
+         05000000",
+        "0c00000001010000000000000002000000000000000a000000000000000b000000000000000c0000\
+         0000000000010300000000000000040000000000000005000000",
+        "0d0000000101000000000000000200000000000000",
+        "0e000000010100000000000000020000000000000004000000070000000000000006000000000000\
+         0003000000000000000400000000000000",
+        "0f0000000d000000",
+        "100000000e0000000101000000000000000200000000000000",
+    ];
+    assert_eq!(encoded, expected);
 }

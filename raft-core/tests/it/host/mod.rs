@@ -3,14 +3,17 @@
 
 mod addresses;
 mod creation;
+mod deletion;
 mod failures;
 mod handover;
+mod identity;
 mod idle;
 mod isolation;
 mod limits;
 mod pacing;
 mod queries;
 mod removal;
+mod repair;
 mod set_aside;
 mod start;
 mod threads;

@@ -1,6 +1,6 @@
 //! The facts about a core's log by which a host decides about its replica's data.
 
-use super::Raft;
+use crate::consensus::Raft;
 use crate::id::{ChainLink, Incarnation, LogId, LogIndex, NodeId};
 
 /// The extent of a replica's log.
@@ -41,6 +41,11 @@ impl Raft {
     /// Whether the stores were rebuilt and have no membership yet. The state machine may still have its state.
     pub(crate) fn has_lost_its_log(&self) -> bool {
         self.state.refuses_foundings()
+    }
+
+    /// Whether this node is a voter, and its next election is the first one after a bootstrap or a recovery.
+    pub(crate) fn needs_every_vote(&self) -> bool {
+        self.state.is_founding() && self.state.has_vote_in(self.state.membership())
     }
 
     /// Whether the membership in force is committed and durable, so that neither a leader nor a crash can undo it.

@@ -6,6 +6,8 @@
 //! Safety depends on none of this (rule 195). These inputs have no effects: they only move timers, withhold messages, and
 //! make a follower reject votes for longer. Commits, read rounds and leases count only the group's own messages.
 
+pub(crate) mod history;
+
 use std::sync::Arc;
 
 use super::Raft;
