@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 use bytes::Bytes;
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogId, LogIndex};
-use raft_core::store::{StoreError, StoredRange};
+use raft_core::store::{LogBounds, StoreError, StoredRange};
 
 use super::state::{GroupState, State};
 use crate::format::frame::{self, HEADER_BYTES, Kind};
@@ -82,9 +82,38 @@ impl Files {
             let read = self.collect(group, range.start, read);
             // If entries were purged, replaced or copied meanwhile, their file may be gone. That is no corruption.
             if self.look(group, |it| it.changes) == changes {
-                return read;
+                return read.and_then(|entries| self.fitting(group, bounds, entries));
             }
         }
+    }
+
+    /// Rejects entries that contradict the bounds of their log. Opening the store does not read them for each group.
+    fn fitting(
+        &self,
+        group: GroupId,
+        bounds: LogBounds,
+        entries: Vec<Entry>,
+    ) -> Result<Vec<Entry>, StoreError> {
+        let first = entries
+            .first()
+            .filter(|it| it.index() == bounds.range().start);
+        let last = entries
+            .last()
+            .filter(|it| it.index() == bounds.last.id.index);
+        if first.is_none_or(|it| it.follows(bounds.purged))
+            && last.is_none_or(|it| it.link() == bounds.last)
+        {
+            return Ok(entries);
+        }
+        let detail = format!(
+            "its entries are not those after {} through {}",
+            bounds.purged, bounds.last
+        );
+        Err(StoreError::damaged(
+            &self.place,
+            format!("group {group}"),
+            &detail,
+        ))
     }
 
     fn collect(

@@ -51,6 +51,9 @@ fn check(directory: &Path) -> Result<bool, StoreError> {
         // A host decodes these only when the group needs them.
         stores.has_state()?;
         let mut found = contents(&stores);
+        if found.entries.is_none() {
+            return Ok(false); // Its replica would not start.
+        }
         write_more(&mut stores, &mut found)?;
         expected.push((group, found));
     }

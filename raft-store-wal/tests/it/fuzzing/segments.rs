@@ -30,7 +30,7 @@ const MAGIC: &[u8] = b"raftwal";
 #[derive(Debug, PartialEq)]
 pub(crate) struct Contents {
     bounds: LogBounds,
-    entries: Option<Vec<Entry>>,
+    pub(crate) entries: Option<Vec<Entry>>,
     stable: Vec<Option<Vec<u8>>>,
 }
 
