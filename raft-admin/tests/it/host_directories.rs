@@ -530,3 +530,21 @@ async fn a_destroyed_group_in_an_earlier_rebuild_is_not_joined_with_its_namesake
     place.run("recover 1 --group 7 --yes", 0, "done");
     assert_eq!(place.commands(1), 1);
 }
+
+#[tokio::test]
+async fn the_copy_of_a_discarded_replica_supplies_a_corrupt_entry() {
+    let place = Place::with_commands(StoreKind::Wal, &[1, 2, 3]).await;
+    let hosts = place.start(&[1, 2, 3]).await;
+    write(&hosts[1], 7, "last".into()).await;
+    write(&hosts[0], 7, "last".into()).await;
+    let discard = async || hosts[1].discard(GroupId::new(7)).await;
+    until(discard, Result::is_ok).await.unwrap();
+    stop(hosts).await;
+    place.corrupt_text(1, "<7/2>");
+    place.run(
+        "recover 1 --group 7 --from 2/set-aside/7-1 --yes",
+        0,
+        "done",
+    );
+    assert_eq!(place.commands(1), 4);
+}

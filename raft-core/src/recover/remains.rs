@@ -9,7 +9,7 @@ use super::snapshots::Snapshots;
 use super::strays::{extend_end, fill_gaps};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
-use crate::id::GroupId;
+use crate::id::{GroupId, LogIndex};
 use crate::store::salvage::unless_corrupt;
 use crate::store::walk::for_each_entry;
 use crate::store::{
@@ -95,6 +95,36 @@ impl Remains {
             records,
             is_corrupt: is_listed || host.damage().is_some(),
             lost: former.filter(FormerIncarnations::is_rebuilding),
+        })
+    }
+
+    /// Reads the [copy](crate::host::ReplicaCopy) that a host has kept of a deleted replica, and changes nothing. `stores`
+    /// were opened from `directory`. Corrupt entries are left out.
+    ///
+    /// # Errors
+    /// [`StoreError::Damaged`] for a corrupt identity or vote, [`StoreError::Format`], [`StoreError::Io`].
+    pub fn read_copy(
+        directory: impl Into<PathBuf>,
+        mut stores: ReadOnlyStores,
+    ) -> Result<Self, StoreError> {
+        let directory = directory.into();
+        let mut records = Records {
+            entries: Vec::new(),
+            bounds: stores.bounds(),
+            identity: stores.record()?,
+            hard_state: stores.record()?,
+        };
+        let range = records.bounds.range();
+        for index in (range.start.get()..range.end.get()).map(LogIndex::new) {
+            let read = unless_corrupt(stores.read(index..index.next(), 1))?;
+            records.entries.extend(read.unwrap_or_default());
+        }
+        Ok(Self {
+            snapshots: Snapshots::of_host(directory.clone(), stores.snapshot_store()),
+            directory,
+            records,
+            is_corrupt: false,
+            lost: None,
         })
     }
 

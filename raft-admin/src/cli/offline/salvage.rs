@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use raft_backends::StoreConfig;
 use raft_core::FormerIncarnations;
+use raft_core::host::ReplicaCopy;
 use raft_core::id::GroupId;
 use raft_core::internal::LOST_RECORD;
 use raft_core::recover::{JoinedLog, RecoverError, Remains, plan_read_only};
@@ -54,6 +55,11 @@ pub(crate) fn join(own: Vec<Remains>, others: &[PathBuf]) -> Result<JoinedLog, F
         match StoreConfig::detect(directory) {
             Some(store) if hosted::is_of_host(&store) => {
                 remains.extend(read_hosted(&store, owner.group)?.remains);
+            }
+            None if ReplicaCopy::is_in(directory) => {
+                let copy = ReplicaCopy::open(directory)
+                    .and_then(|(_, stores)| Remains::read_copy(directory, stores));
+                remains.push(copy.or_fail(|| cannot_read(directory))?);
             }
             None if !directory.join("snapshots").exists() => {
                 return Err(Failure::new(format!(
