@@ -92,12 +92,13 @@ async fn entries_for_a_follower_that_lags_leave_the_memory_at_the_limit() {
 #[tokio::test(start_paused = true)]
 async fn an_idle_follower_that_holds_the_oldest_entries_is_compacted_without_its_leader() {
     let mut hosts = Hosts::unstarted(3);
-    hosts.limits.log_bytes_max = 16;
+    // The entries stay below the limit, and the later writes exceed the sixteenth of it that causes a check.
+    hosts.limits.log_bytes_max = 8 << 10;
     let hosts = hosts.and_groups(2).await;
     hosts.write(1..=1, 0..5).await;
     hosts.become_idle().await;
     hosts.disks[&2].state().oldest = vec![group(1), group(99)];
-    hosts.write(2..=2, 0..1).await;
+    hosts.write(2..=2, 0..12).await;
     let status = async |id| hosts.node(id, 1).status().await.unwrap().raft;
     let last = status(2).await.last.index;
     hosts.until(async || status(2).await.purged == last).await;
