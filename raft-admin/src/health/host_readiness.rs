@@ -96,7 +96,8 @@ impl HostReadiness {
         let lost = verdict.missing.max(verdict.count(Finding::Unrepaired))
             + verdict.count(Finding::OldDisk);
         let opening = host.groups.starting;
-        let electing = verdict.count(Finding::Electing).min(host.groups.leaderless);
+        let with_data = (host.groups.leaderless).saturating_sub(verdict.count(Finding::Unrepaired));
+        let electing = verdict.count(Finding::Electing).min(with_data);
         let awaited = lost + opening + electing;
         let is_under_way = catching_up > 0 || (lost > 0 && host.peers_are_electing);
         if is_under_way || awaited < self.least_awaited || awaited == 0 {

@@ -23,6 +23,7 @@ impl<D: Driver> Groups<D> {
     pub(super) fn judge(&mut self, hosted: &Hosted<D::Workers>, leader: Option<NodeId>) -> Judged {
         let raft = hosted.replica.raft();
         let mut judged = Judged::default();
+        judged.is_known = true;
         judged.has_caught_up = hosted.counted.judged.has_caught_up
             || (leader.is_some() && raft.has_caught_up(hosted.since));
         let mut own = raft.own_evidence();
@@ -171,9 +172,11 @@ impl<D: Driver> Groups<D> {
     }
 
     pub(super) fn health_sums(&self) -> HealthSums {
+        let counts = &self.slots.counts;
+        let running = counts.leader + counts.follower + counts.leaderless;
         HealthSums {
             disk_waits: self.disk_waits(),
-            ..self.verdicts.sums()
+            ..self.verdicts.sums(running)
         }
     }
 

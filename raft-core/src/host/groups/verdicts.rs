@@ -10,6 +10,8 @@ use crate::id::{GroupId, NodeId};
 /// The part of a verdict that every running replica has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Judged {
+    /// `false` until the end of the turn in which the replica has started.
+    pub(super) is_known: bool,
     /// A bit for each [`Finding`].
     findings: u16,
     /// `None` unless the replica leads.
@@ -21,6 +23,7 @@ pub(super) struct Judged {
 /// The sums, and the details of the groups that have a problem. A healthy group needs no memory here.
 #[derive(Debug, Default)]
 pub(super) struct Verdicts {
+    known: usize,
     findings: BTreeMap<Finding, usize>,
     tolerances: BTreeMap<u8, usize>,
     fault_sums: BTreeMap<(NodeId, &'static str), usize>,
@@ -53,6 +56,7 @@ impl Judged {
 impl Verdicts {
     /// Replaces a replica's share of the sums. A replica that stops has the default verdict.
     pub(super) fn replace(&mut self, group: GroupId, former: Judged, now: Judged) {
+        self.known = self.known + usize::from(now.is_known) - usize::from(former.is_known);
         recount(&mut self.findings, former.findings(), now.findings());
         recount(&mut self.tolerances, former.tolerance, now.tolerance);
         if !now.has(Finding::Degraded) {
@@ -94,12 +98,19 @@ impl Verdicts {
         }
     }
 
-    /// The sums, without the state of the disk.
-    pub(super) fn sums(&self) -> HealthSums {
+    /// The sums for this many running replicas, without the state of the disk.
+    pub(super) fn sums(&self, running: usize) -> HealthSums {
+        let mut findings = self.findings.clone();
+        // A replica that has started in this turn may be empty, and must not pass for one without findings.
+        let unknown = running.saturating_sub(self.known);
+        if unknown > 0 {
+            *findings.entry(Finding::Unready).or_default() += unknown;
+            *findings.entry(Finding::CatchingUp).or_default() += unknown;
+        }
         let expected = self.peers.iter();
         let expected = expected.map(|(peer, it)| (*peer, it.shared_groups as usize));
         HealthSums {
-            findings: self.findings.clone(),
+            findings,
             tolerance: self.tolerances.keys().next().copied().map(u64::from),
             faults: self.fault_sums.clone(),
             expected: expected.collect(),
@@ -127,5 +138,23 @@ fn recount<K: Ord>(
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(counts.remove(&key)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_without_a_verdict_is_not_ready() {
+        let mut verdicts = Verdicts::default();
+        assert_eq!(verdicts.sums(1).findings[&Finding::CatchingUp], 1);
+        let healthy = Judged {
+            is_known: true,
+            ..Judged::default()
+        };
+        verdicts.replace(GroupId::new(7), Judged::default(), healthy);
+        assert_eq!(verdicts.sums(1).findings, BTreeMap::new());
+        assert_eq!(verdicts.sums(3).findings[&Finding::Unready], 2);
     }
 }
