@@ -155,7 +155,7 @@ groups:
         annotations:
           summary: Host {{ $labels.node }} of {{ $labels.job }} leads {{ $value }} groups that lose their quorum if one more voter fails.
       - alert: RaftHostIsUnreliable
-        expr: sum by (job, member, fault) (raft_host_member_faults) > 0
+        expr: sum by (job, member, fault) (raft_host_member_faults > 0)
         for: 10m
         labels: { severity: warning }
         annotations:
