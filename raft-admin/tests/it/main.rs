@@ -17,6 +17,7 @@ mod host_api;
 mod host_commands;
 mod host_directories;
 mod host_space;
+mod host_health;
 mod host_services;
 mod hosts;
 mod http;

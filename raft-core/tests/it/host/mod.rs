@@ -6,6 +6,7 @@ mod creation;
 mod deletion;
 mod failures;
 mod handover;
+mod health;
 mod identity;
 mod idle;
 mod isolation;

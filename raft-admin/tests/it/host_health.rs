@@ -1,0 +1,321 @@
+//! The probes, `raftctl` and the metrics show one verdict on hosts.
+
+use std::collections::BTreeMap;
+use std::process::Output;
+
+use raft_admin::backup::BackupConfig;
+use raft_admin::host_router;
+use raft_admin::http::HttpClient;
+use raft_admin::server::{Access, AdminOptions};
+use raft_core::message::Body;
+use raft_test_support::{Disk, Hosts, group, id, members, succeeds};
+use serde_json::json;
+use tokio_util::sync::DropGuard;
+
+use crate::common::{
+    PATIENCE, fetch, listen, output_of, post_json, raftctl, said, says, unhurried, until,
+};
+use crate::hosts::serve;
+
+/// Three hosts with their admin APIs. Each API gets the URLs of those that were started before it.
+struct Served {
+    hosts: Hosts,
+    apis: BTreeMap<u64, (String, DropGuard)>,
+}
+
+impl Served {
+    /// Healthy hosts with three groups, which host 1 has created.
+    async fn start(adjust: impl FnOnce(&mut Hosts)) -> Self {
+        let mut hosts = Hosts::unstarted(3);
+        hosts.config = unhurried();
+        adjust(&mut hosts);
+        hosts.start_all().await;
+        let apis = BTreeMap::new();
+        let mut served = Self { hosts, apis };
+        for host in 1..=3 {
+            served.serve(host, BackupConfig::default()).await;
+        }
+        served.probe_says(3, 200, "ready").await;
+        for number in 1..=3 {
+            let create = served.hosts.host(1).create(group(number), members(3));
+            create.within(PATIENCE).await.unwrap();
+        }
+        served.becomes_healthy().await;
+        served
+    }
+
+    async fn serve(&mut self, host: u64, backups: BackupConfig) {
+        self.apis.remove(&host);
+        let (listener, url) = listen("http", "/raft").await;
+        let options = AdminOptions::new(Access::Loopback)
+            .url(&url)
+            .backups(backups);
+        let options = options.others(self.apis.values().map(|(url, _)| url));
+        let api = host_router(self.hosts.host(host).clone(), options);
+        self.apis.insert(host, (url, serve(listener, api)));
+    }
+
+    async fn lose_disk(&mut self, host: u64) {
+        self.apis.remove(&host);
+        self.hosts.crash(host).await;
+        self.hosts.disks.insert(host, Disk::default());
+    }
+
+    async fn restart(&mut self, host: u64) {
+        self.hosts.start(host).await;
+        self.serve(host, BackupConfig::default()).await;
+    }
+
+    async fn get(&self, host: u64, path: &str) -> (u16, String) {
+        fetch(&HttpClient::new(), &format!("{}{path}", self.apis[&host].0)).await
+    }
+
+    async fn probe_says(&self, host: u64, status: u16, words: &str) {
+        let probe = async || self.get(host, "/readyz").await;
+        until(probe, |it| it.0 == status && it.1.contains(words)).await;
+    }
+
+    async fn run(&self, words: &str) -> Output {
+        let mut command = raftctl(words);
+        command.env("RAFT_NODES", &self.apis[&1].0);
+        output_of(command).await
+    }
+
+    async fn status_says(&self, code: i32, words: &str) {
+        let is_wanted = |it: &Output| it.status.code() == Some(code) && said(it).contains(words);
+        until(async || self.run("status").await, is_wanted).await;
+    }
+
+    async fn becomes_healthy(&self) {
+        let waited = self.run("wait --tolerance 1 --node 3 --within 60s").await;
+        says(&waited, 0, "every group can lose 1 more host");
+    }
+}
+
+#[tokio::test]
+async fn an_emptied_host_is_neither_ready_nor_healthy_until_every_group_can_rely_on_it() {
+    let mut served = Served::start(|_| {}).await;
+    served.lose_disk(3).await;
+    served.hosts.network.isolate(3);
+    served.restart(3).await;
+    assert_eq!(served.get(3, "/readyz").await.0, 503);
+    served.status_says(0, "host 3 lacks 3 replicas").await;
+    served.probe_says(3, 503, "its peers expect").await;
+
+    served.hosts.network.heal();
+    served.hosts.network.lose_when(|it| {
+        it.to == id(3) && it.group == group(2) && matches!(it.body, Body::Append { .. })
+    });
+    served.probe_says(3, 503, "of 1 replica").await;
+    served.status_says(0, "its vote in 1 group").await;
+    says(&served.run("can-stop 2").await, 1, "do not stop host 2");
+    says(
+        &served.run("wait available --node 3 --within 1ms").await,
+        1,
+        "waited",
+    );
+
+    served.hosts.network.heal();
+    served.probe_says(3, 200, "ready").await;
+    served.lose_disk(2).await;
+    served.restart(2).await;
+    served.becomes_healthy().await;
+}
+
+#[tokio::test]
+async fn a_replica_without_a_vote_counts_nowhere() {
+    let mut served = Served::start(|it| it.config.rejoin_with_empty_stores = false).await;
+    served.lose_disk(3).await;
+    served.restart(3).await;
+    served
+        .status_says(0, "host 3 has no vote in 3 groups")
+        .await;
+    served.status_says(0, "not every group can lose").await;
+    says(&served.run("can-stop 2").await, 1, "1, 2, 3");
+    says(
+        &served.run("can-stop 3 --within 60s").await,
+        0,
+        "keeps its quorum",
+    );
+    says(
+        &served.run("drain 2").await,
+        0,
+        "warning: do not stop host 2",
+    );
+    says(
+        &served.run("groups --finding old_disk").await,
+        0,
+        "follower",
+    );
+    let (_, metrics) = served.get(3, "/metrics").await;
+    assert!(
+        metrics.contains("raft_host_is_ready{node=\"3\"} 0"),
+        "{metrics}"
+    );
+}
+
+#[tokio::test]
+async fn after_two_lost_disks_the_status_advises_a_recovery() {
+    let mut served = Served::start(|_| {}).await;
+    served.lose_disk(2).await;
+    served.lose_disk(3).await;
+    served.status_says(1, "3 replicas without a leader").await;
+    served.restart(2).await;
+    served.restart(3).await;
+    served.status_says(1, "use `recover DIRECTORY").await;
+    assert_eq!(served.get(3, "/readyz").await.0, 503);
+}
+
+#[tokio::test]
+async fn full_disks_of_idle_followers_are_an_outage() {
+    let set_free = |hosts: &Hosts, bytes| {
+        hosts.disks[&2].set_free_bytes(bytes);
+        hosts.disks[&3].set_free_bytes(bytes);
+    };
+    let served = Served::start(|hosts| set_free(hosts, 1 << 40)).await;
+    set_free(&served.hosts, 0);
+    served.status_says(1, "no quorum can store a write").await;
+    served.probe_says(2, 503, "full").await;
+    set_free(&served.hosts, 1 << 40);
+    served.becomes_healthy().await;
+}
+
+#[tokio::test]
+async fn a_failed_group_fails_the_status_but_no_host_and_its_probes_hide_the_reason() {
+    let mut served = Served::start(|_| {}).await;
+    let create = served.hosts.host(1).create(group(7), members(1));
+    let node = succeeds(create.into_future()).await;
+    node.propose("panic").await.unwrap_err();
+    served.status_says(1, "1 stopped replica").await;
+    assert!(
+        served
+            .get(1, "/groups/7/status")
+            .await
+            .1
+            .contains("told to panic")
+    );
+    let of_node = crate::common::serve(raft_admin::server::router(node, Access::Loopback)).await;
+    for url in [of_node, format!("{}/groups/7", served.apis[&1].0)] {
+        for probe in ["healthz", "readyz"] {
+            let (status, text) = fetch(&HttpClient::new(), &format!("{url}/{probe}")).await;
+            assert_eq!(status, 503);
+            assert!(
+                text.contains("has stopped") && !text.contains("panic"),
+                "{text}"
+            );
+        }
+    }
+    served.serve(1, BackupConfig::default()).await;
+    served.probe_says(1, 200, "ready").await;
+}
+
+#[tokio::test]
+async fn a_host_whose_groups_were_recovered_without_it_is_not_ready() {
+    let served = Served::start(|_| {}).await;
+    let cluster = served.hosts.host(1).identity().cluster.to_string();
+    let announce = async |epochs| {
+        let news = json!({ "from": 9, "cluster": cluster, "known": {}, "recovered": epochs });
+        let request = post_json(&format!("{}/nodes", served.apis[&2].0), &news.to_string());
+        assert_eq!(HttpClient::new().send(request).await.unwrap().status(), 200);
+    };
+    announce(json!({ "1": 5 })).await;
+    served
+        .status_says(0, "1 replica that a recovery has given up")
+        .await;
+    served.probe_says(2, 200, "ready").await;
+    announce(json!({ "1": 5, "2": 5, "3": 5 })).await;
+    served.probe_says(2, 503, "a recovery").await;
+}
+
+#[tokio::test]
+async fn groups_without_backups_are_reported_until_they_have_one() {
+    let mut served = Served::start(|_| {}).await;
+    let place = tempfile::tempdir().unwrap();
+    let mut backups = BackupConfig::default();
+    backups.directory = Some(place.path().into());
+    backups.every = raft_core::units::HumanDuration::from_millis(1_000);
+    let obstacle = place.path().join("g2");
+    std::fs::write(&obstacle, "not a folder").unwrap();
+    served.serve(3, backups.clone()).await;
+    served.status_says(0, "without scheduled backups").await;
+    served.serve(2, backups.clone()).await;
+    served.serve(1, backups).await;
+    served
+        .status_says(0, "1 group without a recent backup")
+        .await;
+    std::fs::remove_file(obstacle).unwrap();
+    served.becomes_healthy().await;
+}
+
+#[cfg(feature = "certs")]
+#[tokio::test]
+async fn rejected_tls_files_are_reported_until_they_are_fixed() {
+    use raft_admin::certs::{make, section};
+    use raft_admin::http::Credentials;
+    use raft_admin::server::router;
+
+    let place = tempfile::tempdir().unwrap();
+    make("orders", &[1], place.path(), 365).unwrap();
+    let files = section(place.path(), 1);
+    let credentials = Credentials::load(files.clone()).unwrap();
+    let options = AdminOptions::new(Access::Loopback).credentials(credentials.clone());
+    let mut hosts = Hosts::unstarted(1);
+    hosts.start_all().await;
+    let node = succeeds(hosts.host(1).create(group(1), members(1)).into_future()).await;
+    let of_node = crate::common::serve(router(node, options.clone())).await;
+    let of_host = crate::common::serve(host_router(hosts.host(1).clone(), options)).await;
+    let both_say = async |words: &str| {
+        for url in [format!("{of_node}/cluster"), format!("{of_host}/hosts")] {
+            until(
+                async || fetch(&HttpClient::new(), &url).await.1,
+                |it| it.contains(words),
+            )
+            .await;
+        }
+    };
+    let key = std::fs::read(&files.key).unwrap();
+    std::fs::write(&files.key, "not a key").unwrap();
+    credentials.reload().unwrap_err();
+    both_say("1 rejects its changed TLS files").await;
+    std::fs::write(&files.key, key).unwrap();
+    credentials.reload().unwrap();
+    both_say(r#""state":"healthy""#).await;
+}
+
+#[tokio::test]
+async fn a_disk_that_stalls_in_one_group_counts_in_the_idle_ones_too() {
+    let served = Served::start(|hosts| hosts.disks[&3].state().may_block = true).await;
+    served.hosts.disks[&3].gate.close();
+    served.hosts.write(1..=1, 0..1).await;
+    served
+        .status_says(0, "3 groups cannot rely on host 3 (disk_stalled)")
+        .await;
+    served.probe_says(3, 503, "stalled").await;
+    served.hosts.disks[&3].gate.open();
+    served.becomes_healthy().await;
+}
+
+#[cfg(feature = "wal")]
+#[tokio::test]
+async fn a_loss_of_unknown_groups_is_reported_until_an_operator_deletes_its_record() {
+    use raft_backends::{StoreConfig, StoreKind};
+    use raft_core::host::Host;
+    use raft_core::memory::Network;
+    use raft_test_support::Books;
+
+    let place = tempfile::tempdir().unwrap();
+    let store = StoreConfig::new(StoreKind::Wal, place.path())
+        .open_host()
+        .unwrap();
+    let record = place.path().join("damaged-1/lost-groups");
+    std::fs::create_dir(record.parent().unwrap()).unwrap();
+    std::fs::write(&record, "").unwrap();
+    let transport = Box::new(Network::new().transport(1));
+    let host = Host::builder_boxed(1, store, transport, Box::new(Books::default()));
+    let host = succeeds(host.start()).await;
+    let url = crate::common::serve(host_router(host, Access::Loopback)).await + "/hosts";
+    let status = async || fetch(&HttpClient::new(), &url).await.1;
+    assert!(status().await.contains("may have lost whole groups"));
+    std::fs::remove_file(record).unwrap();
+    until(status, |it| it.contains(r#""state":"healthy""#)).await;
+}
