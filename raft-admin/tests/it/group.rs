@@ -85,27 +85,32 @@ impl Group {
     /// Node 1 leads until a transfer, however slow the machine is. A lone node that is the only voter waits to be bootstrapped.
     pub(crate) async fn start(voters: u64, spares: u64, access: &Access) -> Self {
         let mut group = Self::unstarted(voters);
-        group.config.election_timeout = Duration::from_secs(600);
-        group.config.disk_stall_timeout = group.config.election_timeout;
+        group.launch(spares, access).await;
+        group
+    }
+
+    /// As [`Group::start`], on disks that the test has prepared.
+    pub(crate) async fn launch(&mut self, spares: u64, access: &Access) {
+        self.config.election_timeout = Duration::from_secs(600);
+        self.config.disk_stall_timeout = self.config.election_timeout;
         let mut listeners = Vec::new();
-        for id in 1..=voters + spares {
-            group.start_replica(id, Last::default()).await;
+        for id in 1..=self.voters + spares {
+            self.start_replica(id, Last::default()).await;
             let (listener, url) = listen("http", "/raft").await;
             listeners.push((id, listener, url.clone()));
-            group.urls.push(url);
+            self.urls.push(url);
         }
         for (id, listener, url) in listeners {
             let options = AdminOptions::new(access.clone())
                 .cluster_name("orders")
                 .version(format!("v{id}"))
                 .url(url)
-                .others(&group.urls);
-            group.serve(id, HttpServer::new(listener), options);
+                .others(&self.urls);
+            self.serve(id, HttpServer::new(listener), options);
         }
-        if voters > 1 {
-            group.elect().await;
+        if self.voters > 1 {
+            self.elect().await;
         }
-        group
     }
 
     /// Starts an initial voter, or a node that waits to be added. A node that starts again has no initial membership.

@@ -2,12 +2,14 @@
 
 use raft_admin::http::HttpClient;
 use raft_admin::server::Access;
+use raft_core::host::HostLimits;
 use raft_core::id::GroupId;
 use raft_core::node::ProposeOptions;
+use raft_test_support::cluster_test;
 use serde_json::{Value, json};
 
-use crate::common::{post_json, says, text_of, until};
-use crate::group::Group;
+use crate::common::{fetch, post_json, says, text_of, until};
+use crate::group::{Group, route};
 use crate::host_commands::{comes_to, json_of, run};
 use crate::hosts::Hosts;
 
@@ -41,7 +43,7 @@ async fn stop_replica(hosts: &Hosts, id: usize) {
     hosts.await_ids(id, "state=stopped", &[7]).await;
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host deletes replicas")]
 async fn the_last_replica_is_discarded_only_with_the_override_and_can_be_brought_back() {
     let hosts = &Hosts::start(2).await;
     let run = async |words| run(hosts, 2, words).await;
@@ -77,7 +79,7 @@ async fn the_last_replica_is_discarded_only_with_the_override_and_can_be_brought
     assert_eq!(json_of(&run("copies --json").await), json!([]));
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host deletes replicas")]
 async fn a_replica_is_discarded_only_if_the_others_form_a_quorum() {
     let hosts = &Hosts::start(3).await;
     hosts.create([7], 3).await;
@@ -91,7 +93,7 @@ async fn a_replica_is_discarded_only_if_the_others_form_a_quorum() {
     comes_to(hosts, 1, "discard-group 7 --host 3 --yes", 0, "deleted").await;
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host deletes replicas")]
 async fn members_that_have_lost_their_data_do_not_count_as_copies() {
     let hosts = &Hosts::start(3).await;
     hosts.create([7], 3).await;
@@ -109,7 +111,7 @@ async fn members_that_have_lost_their_data_do_not_count_as_copies() {
     );
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host deletes replicas")]
 async fn a_copy_of_a_healthy_group_is_dropped_without_an_override() {
     let hosts = &Hosts::start(3).await;
     hosts.create([7], 3).await;
@@ -118,7 +120,23 @@ async fn a_copy_of_a_healthy_group_is_dropped_without_an_override() {
     assert_eq!(hosts.get(2, "/copies?node=1").await.1["copies"], json!([]));
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host deletes replicas")]
+async fn a_replica_that_cannot_be_copied_is_erased_only_if_its_group_has_the_data() {
+    let mut limits = HostLimits::default();
+    limits.set_aside_bytes_max = 1;
+    let hosts = &Hosts::with_limits(3, limits).await;
+    hosts.create([7], 3).await;
+    hosts.create([8], 1).await;
+    comes_to(hosts, 1, "discard-group 7 --host 1 --yes", 0, "deleted").await;
+    assert_rejected(
+        hosts.post(1, "/groups/8/discard?accept_loss", "").await,
+        409,
+        "--erase",
+    );
+    assert_eq!(hosts.post(1, "/groups/8/restart", "").await.0, 200);
+}
+
+#[cluster_test(host = "only a host deletes replicas")]
 async fn a_route_of_a_host_rejects_what_it_would_ignore() {
     let hosts = Hosts::start(2).await;
     hosts.create([7], 1).await;
@@ -158,29 +176,47 @@ async fn a_route_of_a_host_rejects_what_it_would_ignore() {
     assert_eq!(hosts.ids(1, "").await, [7]);
 }
 
-#[tokio::test]
+async fn post(group: &Group, id: usize, path: &str, body: &str) -> (u16, Value) {
+    let request = post_json(&route(&group.urls[id - 1], &format!("/{path}")), body);
+    let answer = HttpClient::new().send(request).await.unwrap();
+    (answer.status().as_u16(), text_of(answer).await.into())
+}
+
+#[cluster_test]
 async fn a_route_of_a_group_rejects_what_it_would_ignore() {
-    let lone = Group::start(1, 0, &Access::Loopback).await;
-    let hosts = Hosts::start(1).await;
-    hosts.create([7], 1).await;
-    for url in [lone.urls[0].clone(), format!("{}/groups/7", hosts.urls[0])] {
-        for (route, body) in [
-            ("members?dry_run=true", r#"{"set_priority": [[1, 7]]}"#),
-            ("members", r#"{"abort": true, "remove": [1]}"#),
-            ("transfer?node=2", "{}"),
-            ("restore?group=8", ""),
-            ("found?node=2", ""),
-            ("snapshot", r#"{"node": 2}"#),
-            ("settings?host=2", "{}"),
-        ] {
-            let request = post_json(&format!("{url}/{route}"), body);
-            let answer = HttpClient::new().send(request).await.unwrap();
-            let status = answer.status().as_u16();
-            assert_rejected(
-                (status, text_of(answer).await.into()),
-                400,
-                "nothing was done",
-            );
-        }
+    let group = Group::start(1, 0, &Access::Loopback).await;
+    for (path, body) in [
+        ("members?dry_run=true", r#"{"set_priority": [[1, 7]]}"#),
+        ("members", r#"{"abort": true, "remove": [1]}"#),
+        ("transfer?node=2", "{}"),
+        ("restore?group=8", ""),
+        ("found?node=2", ""),
+        ("snapshot", r#"{"node": 2}"#),
+        ("settings?host=2", "{}"),
+    ] {
+        assert_rejected(post(&group, 1, path, body).await, 400, "nothing was done");
     }
+}
+
+#[cluster_test]
+async fn a_removal_that_leaves_a_full_disk_in_the_quorum_needs_the_override() {
+    let mut group = Group::unstarted(3);
+    group.disks[&2].set_free_bytes(u64::MAX);
+    group.launch(0, &Access::Loopback).await;
+    group.disks[&2].set_free_bytes(0);
+    let cluster = route(&group.urls[0], "/cluster");
+    let look = async || fetch(&HttpClient::new(), &cluster).await.1;
+    until(look, |it| {
+        it.contains("nearly full") && it.matches(r#""condition":"up""#).count() == 2
+    })
+    .await;
+    let removal = r#"{"remove": [3]}"#;
+    assert_rejected(
+        post(&group, 1, "members", removal).await,
+        409,
+        "--accept-loss",
+    );
+    // A follower passes the override on.
+    let remove = async || post(&group, 2, "members?accept_loss=true", removal).await;
+    until(remove, |(status, _)| *status == 200).await;
 }

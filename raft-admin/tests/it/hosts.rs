@@ -6,7 +6,7 @@ use raft_admin::host_router;
 use raft_admin::http::{HttpClient, HttpServer};
 use raft_admin::server::{Access, AdminOptions};
 use raft_core::config::Config;
-use raft_core::host::{GroupInfo, Host};
+use raft_core::host::{GroupInfo, Host, HostLimits};
 use raft_core::id::GroupId;
 use raft_core::membership::Membership;
 use raft_core::memory::Network;
@@ -29,7 +29,11 @@ pub(crate) struct Hosts {
 
 impl Hosts {
     pub(crate) async fn start(count: usize) -> Self {
-        Self::acquainted(count, unhurried()).await
+        Self::with_limits(count, HostLimits::default()).await
+    }
+
+    pub(crate) async fn with_limits(count: usize, limits: HostLimits) -> Self {
+        Self::acquainted(count, unhurried(), limits).await
     }
 
     /// Hosts whose leaders and links outlast any stall of the machine, for tests that wait for no election timeout. A host
@@ -37,12 +41,12 @@ impl Hosts {
     pub(crate) async fn steady(count: usize) -> Self {
         let mut config = Config::default();
         (config.election_timeout, config.disk_stall_timeout) = (PATIENCE / 2, PATIENCE);
-        Self::acquainted(count, config).await
+        Self::acquainted(count, config, HostLimits::default()).await
     }
 
     /// Waits until each host knows the APIs of all others.
-    async fn acquainted(count: usize, config: Config) -> Self {
-        let hosts = Self::launch(count, &Access::Loopback, config).await;
+    async fn acquainted(count: usize, config: Config, limits: HostLimits) -> Self {
+        let hosts = Self::launch(count, &Access::Loopback, config, limits).await;
         for id in 1..=count {
             let knows_all = |all: &Value| all["hosts"].as_array().unwrap().len() == count;
             until(async || hosts.get(id, "/hosts").await.1, knows_all).await;
@@ -51,14 +55,15 @@ impl Hosts {
     }
 
     pub(crate) async fn with_access(count: usize, access: &Access) -> Self {
-        Self::launch(count, access, unhurried()).await
+        Self::launch(count, access, unhurried(), HostLimits::default()).await
     }
 
-    async fn launch(count: usize, access: &Access, config: Config) -> Self {
+    async fn launch(count: usize, access: &Access, config: Config, limits: HostLimits) -> Self {
         let listening = (0..count).map(|_| listen("http", "/raft"));
         let (listeners, urls): (Vec<_>, Vec<_>) = join_all(listening).await.into_iter().unzip();
         let mut cluster = orders(count as u64);
         cluster.config = config;
+        cluster.limits = limits;
         let mut hosts = Vec::new();
         let mut servers = Vec::new();
         for ((id, listener), url) in (1..).zip(listeners).zip(&urls) {
