@@ -9,5 +9,7 @@ mod faults;
 #[cfg(all(feature = "wal", feature = "tcp"))]
 pub(crate) mod processes;
 mod range;
+#[cfg(all(feature = "wal", feature = "tcp"))]
+mod restore;
 #[path = "../../../src/bin/shards/store/mod.rs"]
 mod store;

@@ -1,0 +1,52 @@
+//! `raftctl restore` on hosts whose groups are idle.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::processes::{HostProcesses, SHARDS};
+use crate::common::{Killed, succeeds};
+
+const STATUS: &str = "/raft/groups/0/status";
+
+#[tokio::test]
+async fn a_restore_needs_no_traffic_and_an_interrupted_one_erases_no_later_write() {
+    let hosts = HostProcesses::running(3, Path::new(SHARDS)).await;
+    let post = async |path: &str, body: Value| {
+        hosts
+            .repeat(async || hosts.send(1, path, Some(&body)).await)
+            .await
+    };
+    let raftctl = |id: u64, words: &[&str]| {
+        let mut command = Command::new(Path::new(SHARDS).with_file_name("raftctl"));
+        command.env("RAFT_NODES", hosts.url(id) + "/raft");
+        command.args(words).args(["--group", "0"]);
+        command.arg(hosts.data_directory(1).with_extension("backup"));
+        command
+    };
+    let get = json!({ "get": { "key": 1 } });
+    post("/raft/groups", hosts.new_group(0, &[1, 2, 3])).await;
+    let activate = json!({ "range": 0, "command": { "Activate": { "last": 9 } } });
+    post("/request", json!({ "propose": activate })).await;
+    let is_healthy = |report: &Value| report["health"]["state"] == "healthy";
+    hosts.until(2, "/raft/groups/0/cluster", is_healthy).await;
+    succeeds(&raftctl(1, &["backup"]).output().unwrap());
+
+    for id in [1, 2] {
+        let before = hosts.send(1, STATUS, None).await.unwrap();
+        let chunk = before["last"].as_u64().unwrap() + 2;
+        let restore = Killed(raftctl(id, &["restore", "--yes"]).spawn().unwrap());
+        hosts
+            .until(1, STATUS, |now| now["last"].as_u64() >= Some(chunk))
+            .await;
+        drop(restore);
+        post("/request", json!({ "put": { "key": 1, "value": "later" } })).await;
+        // A snapshot is rejected until the restore is over.
+        post("/raft/groups/0/snapshot", json!({})).await;
+        assert_eq!(post("/request", get.clone()).await["Ok"]["value"], "later");
+    }
+
+    succeeds(&raftctl(1, &["restore", "--yes"]).output().unwrap());
+    assert_eq!(post("/request", get).await["Ok"], json!({ "value": null }));
+}
