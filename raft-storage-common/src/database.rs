@@ -112,8 +112,10 @@ pub trait KeyedDatabase: fmt::Debug + Send + Sync + 'static {
     }
 
     /// Gives the space of removed entries back to a full disk, which has `free_bytes` left. The logs have about `entry_bytes`.
-    /// Returns false if the disk has no room for that work.
-    fn shrink(&self, entry_bytes: u64, free_bytes: u64) -> Result<bool, StoreError>;
+    /// Returns false if the disk has no room for that work. By default there is nothing to give back.
+    fn shrink(&self, _entry_bytes: u64, _free_bytes: u64) -> Result<bool, StoreError> {
+        Ok(true)
+    }
 
     /// Makes one transaction durable, and raises the watermark. After an error, every later one fails.
     fn write(&self, operation: &'static str, commit: &Commit<'_>) -> Result<(), StoreError>;

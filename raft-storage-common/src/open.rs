@@ -17,7 +17,8 @@ use crate::engine::stores;
 use crate::host::salvage::{CorruptHost, SalvagedDatabase};
 use crate::host::{HostDatabase, rebuild};
 
-/// A [`Format`] whose directory holds one [`KeyedDatabase`]. A store implements the first two functions.
+/// A [`Format`] whose directory holds one [`KeyedDatabase`]. A store implements `open`, and one of the next two
+/// functions.
 pub trait DatabaseFormat: Format {
     /// The open database.
     type Database: KeyedDatabase;
@@ -33,11 +34,21 @@ pub trait DatabaseFormat: Format {
         layout: Layout,
     ) -> Result<Self::Database, StoreError>;
 
-    /// Reads what is still readable in the corrupt database of a host, without changing it.
+    /// Reads the records that are still readable in a corrupt database, without changing it. By default there are none.
+    ///
+    /// # Errors
+    /// [`StoreError`] if they are unreadable.
+    fn salvage_records(&self, _paths: &Paths) -> Result<Records, StoreError> {
+        Ok(Records::new())
+    }
+
+    /// As [`Self::salvage_records`], for a database that can also read its entries.
     ///
     /// # Errors
     /// [`StoreError::Damaged`] if nothing is readable, [`StoreError::Io`].
-    fn salvage_database(&self, paths: &Paths) -> Result<SalvagedDatabase, StoreError>;
+    fn salvage_database(&self, paths: &Paths) -> Result<SalvagedDatabase, StoreError> {
+        self.salvage_records(paths).map(SalvagedDatabase::new)
+    }
 
     /// Opens the directory of a host for reading, after its ordinary opening has failed with `error`.
     ///
