@@ -236,6 +236,11 @@ async fn no_command_waits_for_a_frozen_node_for_ever() {
     let backup = "backup file";
     let (backup, change) = tokio::join!(group.raftctl(backup), group.raftctl("remove 3"));
     says(&backup, 0, "wrote");
+    if is_hosted() {
+        // The command first looks for a host that has the group, so it never sends the change there.
+        says(&change, 0, "node 3 is removed");
+        return;
+    }
     says(&change, 1, "has not responded to health checks");
     says(&change, 1, "may still be carried out");
 }

@@ -79,7 +79,8 @@ async fn the_leader_takes_one_backup_that_a_restart_finds_and_a_successor_contin
         newest(&serve_admin(&group, 1, section("1")).await).await,
         time
     );
-    let files: Vec<_> = place.path().join("1").read_dir().unwrap().collect();
+    let directory = if is_hosted() { "1/g0" } else { "1" };
+    let files: Vec<_> = place.path().join(directory).read_dir().unwrap().collect();
     let [Ok(file)] = files.as_slice() else {
         unreachable!("{files:?}");
     };

@@ -2,7 +2,7 @@
 
 #![cfg(all(feature = "redb", feature = "wal", feature = "certs"))]
 
-use raft_test_support::cluster_test;
+use raft_test_support::{cluster_test, is_hosted};
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Output, Stdio};
@@ -69,7 +69,11 @@ async fn a_watch_follows_the_group_until_its_output_is_closed() {
 
 #[cluster_test(worker_threads = 1)]
 async fn a_bundle_has_every_node_and_no_secret_and_needs_no_leader() {
-    let group = group(1, 1).await;
+    // A host is in the bundle of a group only if it has a replica.
+    let group = match is_hosted() {
+        true => group(2, 0).await,
+        false => group(1, 1).await,
+    };
     let url = &group.urls[0];
     let bundle = async || {
         let output = prints(url, "debug -", "raftctl_version").await;
@@ -96,7 +100,10 @@ async fn a_bundle_has_every_node_and_no_secret_and_needs_no_leader() {
     says(&prints(url, &debug, "cannot write").await, 1, "bundle.json");
 }
 
-#[cluster_test(worker_threads = 1)]
+#[cluster_test(
+    worker_threads = 1,
+    lone = "`--group` is an error if no host has the group"
+)]
 async fn a_url_of_no_member_says_nothing_about_the_group() {
     let group = group(0, 1).await;
     // A socket that is bound and does not listen keeps its port, and refuses connections.

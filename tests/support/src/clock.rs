@@ -52,7 +52,7 @@ pub fn block_while_threads_work() {
     let began = Instant::now();
     // One look can miss a thread that a later one in the list wakes.
     while (0..2).any(|_| others_work()) && began.elapsed() < WAIT_MAX {
-        std::thread::park_timeout(LOOK_INTERVAL);
+        std::thread::park_timeout(LOOK_INTERVAL + began.elapsed() / 2);
     }
 }
 

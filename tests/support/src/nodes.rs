@@ -31,6 +31,14 @@ pub async fn write(node: &Node, numbers: Range<usize>) {
     }
 }
 
+/// Proposes lines together, which needs few fsyncs.
+pub async fn write_at_once(node: &Node, numbers: Range<usize>) {
+    let commands = Vec::from_iter(lines(numbers).into_iter().map(Into::into));
+    for result in soon(node.propose_many(commands)).await {
+        result.unwrap();
+    }
+}
+
 /// A lone node on these stores and a network of its own, without an initial membership.
 pub fn lone(id: u64, stores: Stores, machine: impl StateMachine) -> NodeBuilder {
     Node::builder(id, stores, Network::new().transport(id), machine)

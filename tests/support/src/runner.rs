@@ -90,7 +90,10 @@ impl ClusterTest {
     }
 
     fn possible(&self) -> Vec<Variant> {
+        // Only on Linux does the paused clock wait for the threads of a real store.
+        let may_block = !self.start_paused || cfg!(target_os = "linux");
         Variant::all()
+            .filter(|it| may_block || it.backend == Backend::Memory)
             .filter(|it| self.kind.is_none_or(|kind| kind == it.kind))
             .filter(|it| self.backend.is_none_or(|backend| backend == it.backend))
             .collect()

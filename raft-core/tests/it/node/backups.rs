@@ -11,12 +11,13 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{SnapshotSink, StoreError};
 use raft_test_support::{
     Book, Cluster, ReplicaBuilder, assert_matches, assert_says, cluster_test, fails, found_if_new,
-    in_memory, known_leader, lines, on_snapshot_create, soon, succeeds,
+    in_memory, known_leader, lines, on_snapshot_create, soon, succeeds, write_at_once,
 };
 
 /// A backup of a group of three after `lines` lines.
 async fn backup_of(lines: usize) -> (BackupMeta, Vec<u8>) {
-    let (cluster, leader) = Cluster::with_lines(3, 0..lines).await;
+    let (cluster, leader) = Cluster::with_lines(3, 0..0).await;
+    write_at_once(cluster.node(leader), 0..lines).await;
     let (meta, bytes) = in_memory(succeeds(cluster.node(leader).backup()).await);
     assert_eq!(bytes.len() as u64, meta.snapshot.size);
     (meta, bytes)

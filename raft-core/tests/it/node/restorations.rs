@@ -16,7 +16,7 @@ use raft_core::node::{
 use raft_core::snapshot::SnapshotMeta;
 use raft_test_support::{
     BOOKS, Book, Cluster, Ledger, Unreadable, assert_matches, cluster_test, fails, happens, id,
-    in_memory, known_leader, lines, snapshot_of, soon, succeeds, time_of,
+    in_memory, known_leader, lines, snapshot_of, soon, succeeds, time_of, write_at_once,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -45,7 +45,8 @@ async fn backup_of(node: &Node) -> (BackupMeta, Vec<u8>) {
 
 /// A backup of a group after these lines.
 async fn backup_with(numbers: Range<usize>) -> (BackupMeta, Vec<u8>) {
-    let (cluster, _) = Cluster::with_lines(1, numbers).await;
+    let cluster = Cluster::start(1).await;
+    write_at_once(cluster.node(1), numbers).await;
     backup_of(cluster.node(1)).await
 }
 
@@ -427,7 +428,9 @@ async fn a_backup_larger_than_every_limit_of_the_log_is_restored() {
             cluster.write(leader, written..written + 1).await;
             written += 1;
             // On a real store the restore waits for the members to report their free space.
-            tokio::time::sleep(Duration::from_millis(1)).await;
+            if written % 30 == 0 {
+                tokio::time::sleep(config.heartbeat_interval).await;
+            }
         }
         restoring.await.unwrap().unwrap();
         for member in cluster.members.values() {

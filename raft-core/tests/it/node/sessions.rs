@@ -38,6 +38,9 @@ async fn cluster(size: u64) -> (Cluster, BTreeMap<u64, Arc<AtomicU64>>) {
     for id in 1..=size {
         committed.insert(id, start(&mut cluster, id).await);
     }
+    if size > 1 {
+        cluster.bootstrapped().await;
+    }
     (cluster, committed)
 }
 

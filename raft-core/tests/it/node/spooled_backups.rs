@@ -293,11 +293,12 @@ async fn a_member_that_is_repaired_does_not_rely_on_its_spool() {
     succeeds(group.node(1).shutdown()).await;
     let member = group.ids[1];
     let kept = group.cluster.disks[&member].open_replica().snapshots;
-    let (meta, mut stub) = kept.open(kept.list().unwrap()[0].id()).unwrap();
+    let (meta, stub) = in_memory(kept.open(kept.list().unwrap()[0].id()).unwrap());
+    drop(kept);
     rebuild(&mut group.cluster, member);
     let rebuilt = group.cluster.disks[&member].open_replica().snapshots;
     let mut sink = rebuilt.create(&meta.header).unwrap();
-    io::copy(&mut stub, &mut sink).unwrap();
+    io::copy(&mut stub.as_slice(), &mut sink).unwrap();
     sink.finish().unwrap();
     drop(rebuilt);
     group.start_node(1).await;
