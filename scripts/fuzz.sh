@@ -68,7 +68,7 @@ for target in "$@"; do
   failed+=("$target")
   grep -av -e "^#" -e NEW_FUNC "$log" | tail -n 20 | cut -c 1-1000
   input="$(sed -n 's/.*Test unit written to //p' "$log")"
-  case "$target" in wal | host_wal) crate=raft-store-wal ;; backup) crate=raft-admin ;; *) crate=raft-core ;; esac
+  case "$target" in wal | host_wal) crate=raft-test-backends ;; backup) crate=raft-admin ;; *) crate=raft-core ;; esac
   echo "replay the input alone:  RUST_BACKTRACE=1 $program -timeout=30 $input"
   echo "or with the others:      cargo test -p $crate fuzzing"
   echo "Fix the fault, name the input for what it shows, and commit both."

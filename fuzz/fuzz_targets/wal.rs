@@ -1,6 +1,6 @@
 #![no_main]
 
-#[path = "../../raft-store-wal/tests/it/fuzzing/segments.rs"]
+#[path = "../../tests/backends/tests/wal/fuzzing/segments.rs"]
 mod body;
 #[path = "../../raft-core/tests/it/fuzzing/harness.rs"]
 mod harness;

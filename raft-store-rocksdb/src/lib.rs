@@ -101,7 +101,7 @@
 //! RocksDB writes several records to its manifest with one sync. If the power fails at that moment,
 //! the disk may keep a later record and lose an earlier one. The store reports this as corruption, because it
 //! looks the same. No data is lost, and the node repairs itself as after any corruption. After any other loss
-//! of power the database opens. `tests/it/conformance.rs` tests a power failure and a failure at every system
+//! of power the database opens. The conformance suite tests a power failure and a failure at every system
 //! call (see `raft_conformance::disk`).
 //!
 //! The store assumes that the medium keeps what it has synced, and that writing a sector of one slot of the
@@ -135,7 +135,7 @@
 //! | 4 MiB | 256 to 512 KiB | 132: the write-ahead log, and the entries that were not purged yet when a buffer was full |
 //! | 2 MiB | 8 to 16 MiB | 310: the write-ahead log, a table for each buffer, and some merges; it would be 395 if purged tables were not dropped |
 //!
-//! `cargo test -p raft-store-rocksdb --test it written:: -- --nocapture` measures the last two again, and fails
+//! `cargo test -p raft-test-backends --test rocksdb --features rocksdb written:: -- --nocapture` measures the last two again, and fails
 //! above 150 and 350.
 //!
 //! Purged entries take room until their table is dropped or merged. A test appends and purges 4 MiB at a

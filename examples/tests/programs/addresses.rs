@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use raft_admin::server::NodeReport;
 use raft_examples::config::NodeName;
+use raft_test_support::sampled;
 
 use crate::cluster::Cluster;
 use crate::common::{mentions, unhurried};
-use crate::sampled::sampled;
 
 /// Only the configuration of the node that moves is edited. A node that was away meanwhile finds it too.
 #[tokio::test]

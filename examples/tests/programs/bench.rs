@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::sampled::sampled;
+use raft_test_support::sampled;
 
 /// Runs the benchmark once with `words` and `more` as its arguments, and returns its report.
 fn report(words: &str, more: &[&str]) -> Value {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use raft_examples::config::{Address, ServerConfig};
 use raft_examples::local::{NodeProcess, free_ports};
+pub(crate) use raft_test_support::PATIENCE;
 use tokio::time::Instant;
 
 /// The real `kv` binary.
@@ -161,9 +162,6 @@ pub(crate) fn texts(output: &Output) -> (String, String) {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     (text(&output.stdout), text(&output.stderr))
 }
-
-/// Much longer than any test takes, even on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Prepares a script that finds the programs of this build.
 pub(crate) fn bash(place: &Path, script: &str) -> Command {

@@ -1,7 +1,7 @@
 //! The demonstration through the real binary, with fewer entries.
 
 use crate::common::{fails, kv, mentions, succeeds};
-use crate::sampled::sampled;
+use raft_test_support::sampled;
 
 /// Runs the demonstration with these options. Checks the number of values that it has read back, and that its three
 /// digests are equal. Returns its output.

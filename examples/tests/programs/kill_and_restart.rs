@@ -18,12 +18,11 @@ use futures_util::future::{join, join_all};
 use raft_examples::client::Client;
 use raft_examples::config::{StoreKind, TransportKind};
 use raft_examples::local::LocalCluster;
+use raft_test_support::sampled;
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
 use tokio::sync::watch;
 use tokio::time::timeout;
-
-use crate::sampled::sampled;
 
 /// Random choices from a seed.
 struct Dice(Pcg64);

@@ -5,11 +5,11 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream::iter};
 use raft_examples::config::TransportKind;
 use raft_examples::local::RemoteServer;
+use raft_test_support::sampled;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::cluster::Cluster;
 use crate::common::{PATIENCE, unhurried};
-use crate::sampled::sampled;
 
 const MB: u64 = 1_000_000;
 const VALUE: &[u8] = &[7; 100_000];

@@ -39,6 +39,8 @@ mod newcomers;
 #[cfg(all(feature = "wal", feature = "tls"))]
 mod operating;
 mod own_backends;
+#[cfg(all(feature = "wal", feature = "tcp"))]
+mod processes;
 mod readme;
 mod recovery;
 #[cfg(all(feature = "wal", feature = "tls"))]
@@ -49,13 +51,9 @@ mod reload;
 #[cfg(all(feature = "rocksdb", unix))]
 mod rocksdb_machine;
 mod rolling;
-#[path = "../../../raft-conformance/tests/it/sampled.rs"]
-mod sampled;
 #[cfg(all(feature = "wal", feature = "tcp"))]
 mod service;
 mod shards;
-#[path = "../../../raft-conformance/tests/it/short_log.rs"]
-mod short_log;
 #[cfg(all(feature = "sqlite", feature = "wal", feature = "tcp"))]
 mod sqlite;
 #[cfg(feature = "tcp")]

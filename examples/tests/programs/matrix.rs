@@ -3,7 +3,7 @@
 
 use crate::common::{fails, kv};
 use crate::demo::demonstrate;
-use crate::sampled::sampled;
+use raft_test_support::sampled;
 
 macro_rules! pairs {
     ($($(#[$built:meta])* $name:ident: $store:literal, $transport:literal;)*) => {$(

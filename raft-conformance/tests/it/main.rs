@@ -7,8 +7,6 @@ mod broken_transports;
 #[cfg(test)]
 mod host_stores;
 mod quiet;
-mod sampled;
-mod short_log;
 mod state_machines;
 mod stores;
 mod transports;

@@ -16,9 +16,9 @@ use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Record
 use raft_core::{
     EntryMeta, SnapshotView, StateMachineError, TypedAdapter, TypedStateMachine, codec,
 };
+use raft_test_support::sampled;
 
 use crate::quiet::quietly;
-use crate::sampled::sampled;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Bug {

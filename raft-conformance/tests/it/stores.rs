@@ -50,13 +50,13 @@ fn open_snapshots(directory: &Path) -> Result<Stores, StoreError> {
 }
 
 mod memory {
-    raft_conformance::log_conformance!(crate::short_log::ShortLog(super::Memory::default()));
+    raft_conformance::log_conformance!(raft_test_backends::ShortLog(super::Memory::default()));
     raft_conformance::stable_conformance!(super::Memory::default());
     raft_conformance::snapshot_conformance!(super::Memory::default());
 }
 
 mod memory_that_crashes {
-    raft_conformance::log_conformance!(crate::short_log::ShortLog(
+    raft_conformance::log_conformance!(raft_test_backends::ShortLog(
         super::MemoryThatCrashes::default()
     ));
     raft_conformance::stable_conformance!(super::MemoryThatCrashes::default());
@@ -70,6 +70,6 @@ mod files {
     raft_conformance::snapshot_kill_conformance!(
         super::directory(),
         |directory: &super::Path| super::open_snapshots(directory).expect("open the directory"),
-        crate::sampled::sampled(8, 60)
+        raft_test_support::sampled(8, 60)
     );
 }

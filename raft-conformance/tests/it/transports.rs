@@ -6,10 +6,9 @@ use raft_conformance::transport::{Delivery, Endpoint, Heal, TransportBackend};
 use raft_core::Identity;
 use raft_core::id::NodeId;
 use raft_core::memory::Network;
+use raft_test_support::sampled;
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg32;
-
-use crate::sampled::sampled;
 
 #[derive(Default)]
 struct Memory(Network);

@@ -15,8 +15,7 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records};
 use raft_core::{SnapshotView, StateMachine as _, codec};
 use raft_sim::{Chance, Operation, Plan, Workload};
-
-use crate::sampled::sampled;
+use raft_test_support::sampled;
 
 /// A sum in a file.
 struct Till {

@@ -5,8 +5,8 @@
 use std::env;
 
 use raft_sim::Report;
+use raft_test_support::sampled;
 
-use crate::sampled::sampled;
 use crate::simulation::seeds_or;
 
 /// Seeds that once found a bug, with its description.

@@ -18,10 +18,10 @@ use raft_core::state_machine::StateMachineError;
 use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records};
 use raft_core::{SnapshotView, codec};
 use raft_sim::{Chance, Observed, Operation, Plan, Report, Situation, Violation, Workload};
+use raft_test_support::sampled;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::sampled::sampled;
 use crate::simulation::seeds_or;
 
 /// A list of numbers. Each full page of it is an immutable file, and the rest is in the file `head`.

@@ -5,6 +5,4 @@ mod faults;
 mod hosts;
 mod large_state;
 mod model;
-#[path = "../../../raft-conformance/tests/it/sampled.rs"]
-mod sampled;
 mod simulation;

@@ -1,8 +1,7 @@
 //! The bounded model check: every order of events of three nodes within small bounds.
 
 use raft_sim::model::{self, Bounds, End, Report, Start};
-
-use crate::sampled::sampled;
+use raft_test_support::sampled;
 
 /// Checks a search that is not cut off.
 #[expect(clippy::print_stdout, reason = "a test shows the size of its search")]

@@ -7,8 +7,7 @@ use std::env;
 use std::ops::Range;
 
 use raft_sim::{Report, Situation};
-
-use crate::sampled::sampled;
+use raft_test_support::sampled;
 
 /// Seeds that once found a fault, with its description.
 const PAST: &str = include_str!("../seeds.txt");

@@ -2,8 +2,6 @@
 
 mod medium;
 mod power;
-#[path = "../../../raft-conformance/tests/databases/script.rs"]
-mod script;
 
 use std::sync::Arc;
 
@@ -13,10 +11,10 @@ use raft_core::store::records::StableRecords;
 use raft_core::store::{DirectoryLock, StoreError, Stores, Watermark};
 use raft_core::units::ByteSize;
 use raft_storage_common::Layout;
+use raft_test_backends::script::{State, Step};
 use tempfile::TempDir;
 
 use self::medium::OnMedium;
-use self::script::{State, Step};
 use crate::config::RedbConfig;
 use crate::database::{self, Database};
 

@@ -2,10 +2,6 @@
 
 mod medium;
 mod power;
-#[path = "../../../raft-conformance/tests/it/sampled.rs"]
-mod sampled;
-#[path = "../../../raft-conformance/tests/databases/script.rs"]
-mod script;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,9 +11,9 @@ use raft_core::store::records::StableRecords;
 use raft_core::store::{DirectoryLock, StoreError, Stores, Watermark};
 use raft_core::units::ByteSize;
 use raft_storage_common::Layout;
+use raft_test_backends::script::{State, Step};
 use tempfile::TempDir;
 
-use self::script::{State, Step};
 use crate::config::RocksdbConfig;
 use crate::database::{self, Database};
 

@@ -6,8 +6,8 @@ use rand_core::SeedableRng;
 use rand_pcg::Pcg64;
 
 use super::medium::{Tear, copy, flipped, newest_log, torn, with_watermark};
-use super::sampled::sampled;
 use super::*;
+use raft_test_support::sampled;
 
 /// One step of the script, with copies of the store before and after it.
 struct Commit {

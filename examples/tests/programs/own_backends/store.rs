@@ -15,7 +15,7 @@ fn directory() -> TempDir {
 }
 
 mod log {
-    raft_conformance::log_conformance!(crate::short_log::ShortLog(super::backend()));
+    raft_conformance::log_conformance!(raft_test_backends::ShortLog(super::backend()));
 }
 
 mod stable {

@@ -6,10 +6,9 @@ use raft_conformance::transport::{Endpoint, TransportBackend};
 use raft_core::Identity;
 use raft_core::units::{ByteSize, HumanDuration};
 use raft_examples::own::unix_transport;
+use raft_test_support::sampled;
 use raft_transport_stream::TransportConfig;
 use tempfile::TempDir;
-
-use crate::sampled::sampled;
 
 struct Unix {
     directory: TempDir,

@@ -13,9 +13,9 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{ReadOnlyStores, StoreError};
 use raft_core::units::ByteSize;
 use raft_core::{HardState, Identity};
+use raft_test_support::sampled;
 
 use super::{FIRST, SECOND, THIRD, assert_keys, catch_up, start, unpack};
-use crate::sampled::sampled;
 
 /// A quorum. Node 2 becomes the leader, and sends node 3 the released entries that it lacks.
 const NODES: [u64; 2] = [2, 3];

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::common::{fails, mentions, succeeds, texts};
-use crate::sampled::sampled;
+use raft_test_support::sampled;
 
 /// The program, with its temporary files in `place`.
 fn shards(place: &Path, arguments: &[&str]) -> Command {

@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use raft_core::NodeId;
+use raft_test_support::sampled;
 
 use super::check::{history::History, load::Load};
 use super::cluster::{Cluster, Moment};
@@ -9,7 +10,6 @@ use super::store::api::{Error, Request, SCAN_VALUES_MAX, VALUE_BYTES_MAX};
 use super::store::balancer::Balancer;
 use super::store::client::Client;
 use super::store::range::{Key, Stage};
-use crate::sampled::sampled;
 
 /// A store of three hosts, which begins with one range.
 struct Store<'a> {

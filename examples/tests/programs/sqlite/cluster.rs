@@ -1,24 +1,21 @@
 //! Clusters of `sqlite` processes.
 
-use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use raft_conformance::directory;
-use raft_examples::local::free_ports;
+use raft_test_support::sampled;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{interval, timeout};
 
 use crate::common::{PATIENCE, free_decades, texts};
-use crate::sampled::sampled;
+use crate::processes::Processes;
 
 const SQLITE: &str = env!("CARGO_BIN_EXE_sqlite");
 
@@ -33,59 +30,29 @@ impl Drop for Process {
     }
 }
 
-/// Three initial members, and a fourth node that joins. A node's number is its id minus one.
-struct Cluster {
-    running: BTreeMap<usize, Process>,
-    place: TempDir,
-}
-
-impl Cluster {
-    /// Returns the HTTP ports too.
-    fn configure() -> (Self, Vec<u16>) {
-        let (place, mut http) = (directory(), free_ports(8).unwrap());
-        let raft = http.split_off(4);
-        let peer = |at: usize| {
-            let (id, raft, http) = (at + 1, raft[at], http[at]);
-            format!("peers.{id} = {{ raft = '127.0.0.1:{raft}', http = '127.0.0.1:{http}' }}\n")
+/// Nodes 1 to 3 are the initial members, and node 4 joins.
+fn start(cluster: &Processes, ids: impl IntoIterator<Item = u64>) {
+    let http = |id| format!("127.0.0.1:{}", cluster.http_ports[&id]);
+    let peer = |id| {
+        let raft = cluster.raft_address(id);
+        format!(
+            "peers.{id} = {{ raft = '{raft}', http = '{}' }}\n",
+            http(id)
+        )
+    };
+    for id in ids {
+        let members = match id {
+            4 => format!("join = ['{}']", http(1)),
+            _ => (1..=3).map(peer).collect(),
         };
-        for at in 0..4 {
-            let members = match at {
-                3 => format!("join = ['127.0.0.1:{}']", http[0]),
-                _ => (0..3).map(peer).collect(),
-            };
-            let (id, raft, http) = (at + 1, raft[at], http[at]);
-            let file = format!(
-                "cluster = 'test'\nid = {id}\nhttp = '127.0.0.1:{http}'\n{members}\n\
-                 [raft]\ndirectory = 'data-{id}'\ntransport = 'tcp'\nlisten = '127.0.0.1:{raft}'\n\
-                 tuning = {{ snapshot_entries = 20, trailing_entries = 0, disk_reserve = '1MiB' }}"
-            );
-            fs::write(place.path().join(format!("{at}.toml")), file).unwrap();
-        }
-        let running = BTreeMap::new();
-        (Self { running, place }, http)
-    }
-
-    fn start(&mut self, nodes: impl IntoIterator<Item = usize>) {
-        for at in nodes {
-            let file = self.place.path().join(format!("{at}.toml"));
-            let log = OpenOptions::new()
-                .create(true)
-                .append(true)
-                .open(file.with_extension("log"));
-            let mut command = Command::new(SQLITE);
-            command.arg(file).stdout(Stdio::null()).stderr(log.unwrap());
-            self.running
-                .insert(at, Process(command.spawn().unwrap(), Signal::KILL));
-        }
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for at in 0..4 {
-            let log = fs::read_to_string(self.place.path().join(format!("{at}.log")));
-            println!("node {}:\n{}", at + 1, log.unwrap_or_default());
-        }
+        let http = http(id);
+        let raft = cluster.raft_address(id);
+        let config = format!(
+            "cluster = 'test'\nid = {id}\nhttp = '{http}'\n{members}\n\
+             [raft]\ndirectory = '{id}'\ntransport = 'tcp'\nlisten = '{raft}'\n\
+             tuning = {{ snapshot_entries = 20, trailing_entries = 0, disk_reserve = '1MiB' }}"
+        );
+        cluster.spawn(id, Command::new(SQLITE), &config);
     }
 }
 
@@ -179,8 +146,9 @@ async fn all_have(ports: &[u16], paid: &[Value]) {
 
 #[tokio::test]
 async fn every_acknowledged_transaction_is_there_exactly_once() {
-    let (mut cluster, ports) = Cluster::configure();
-    cluster.start(0..3);
+    let cluster = Processes::unstarted(4);
+    let ports = Vec::from_iter(cluster.http_ports.values().copied());
+    start(&cluster, 1..=3);
     all_ready(&ports[..3]).await;
     let schema = json!([
         "CREATE TABLE payments(key, n)",
@@ -226,15 +194,15 @@ async fn every_acknowledged_transaction_is_there_exactly_once() {
             });
             let leader = usize::try_from(leader.await).unwrap() - 1;
             progress().await;
-            cluster.running.remove(&leader);
+            cluster.kill(leader as u64 + 1);
             progress().await;
-            cluster.start([leader]);
+            start(&cluster, [leader as u64 + 1]);
             progress().await;
-            cluster.running.clear();
-            cluster.start(0..3);
+            cluster.kill_all();
+            start(&cluster, 1..=3);
             progress().await;
         }
-        cluster.start([3]);
+        start(&cluster, [4]);
         progress().await;
         all_ready(&ports).await;
         wanted.send_replace(None);
@@ -247,8 +215,8 @@ async fn every_acknowledged_transaction_is_there_exactly_once() {
     pay(&ports, "after the backup").await;
     succeed(&ports, "POST /raft/restore", &backup).await;
     all_have(&ports, &paid).await;
-    cluster.running.clear();
-    cluster.start(0..4);
+    cluster.kill_all();
+    start(&cluster, 1..=4);
     let last = paid.last().unwrap();
     assert_eq!(pay(&ports[3..], last[0].as_str().unwrap()).await, *last);
     paid.push(pay(&ports, "after the backup").await);

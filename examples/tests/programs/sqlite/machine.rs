@@ -12,10 +12,10 @@ use raft_core::time::ClusterTime;
 use raft_core::typed::Durable;
 use raft_core::{Committed, StateMachine as _, StateMachineError, codec};
 use raft_sim::{Chance, Operation, Plan, Workload};
+use raft_test_support::sampled;
 use serde_json::{Value, json};
 
 use super::program::{Database, open};
-use crate::sampled::sampled;
 
 type Machine = Sessions<Durable<Database>>;
 

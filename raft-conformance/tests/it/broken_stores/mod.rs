@@ -210,7 +210,7 @@ fn every_broken_host_store_is_found() {
 }
 
 mod healthy {
-    raft_conformance::log_conformance!(crate::short_log::ShortLog(super::Journal::new(None)));
+    raft_conformance::log_conformance!(raft_test_backends::ShortLog(super::Journal::new(None)));
     raft_conformance::stable_conformance!(super::Journal::new(None));
     raft_conformance::kill_conformance!(
         super::directory(),

@@ -18,7 +18,11 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// Every seed must be valid and need no repair. Otherwise the body does not know the present format, and
 /// fuzzing ends at the first checksum.
 pub(crate) fn replay(target: &str, body: fn(&[u8]) -> bool, seeds: &Seeds) {
-    let inputs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/inputs");
+    let above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    let inputs = above
+        .map(|it| it.join("fuzz/inputs"))
+        .find(|it| it.is_dir())
+        .expect("the workspace has inputs");
     let directory = inputs.join(target);
     for (name, seed) in seeds {
         let path = directory.join(format!("{SEED}{name}"));

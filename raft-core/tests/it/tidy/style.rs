@@ -47,6 +47,16 @@ fn forbidden<'a>(path: &str, line: &Line, is_paused: bool) -> impl Iterator<Item
             "a test waits for the event, never for a while",
         ),
         (
+            code.contains("#[tokio::test") && path.starts_with("raft-core/tests/it/node/"),
+            "use #[cluster_test], so that the test runs on hosts and real stores too",
+        ),
+        (
+            code.contains("#[path")
+                && line.text.contains("../raft-")
+                && !line.text.contains("/fuzzing/"),
+            "include no file of a different crate: move it to tests/support",
+        ),
+        (
             code.contains("_ => {}") && path.starts_with("raft-core/src/consensus/"),
             "name what is ignored here, and say why",
         ),

@@ -142,8 +142,8 @@ fn compile(sources: &Path, target: &Path) -> BTreeMap<(String, String), PathBuf>
     cargo.args(["test", "--locked", "--offline", "--no-run"]);
     cargo.args(["--message-format", "json", "--no-default-features"]);
     cargo.args(["--package", "raft-core", "--package", "raft-sim"]);
-    cargo.args(["--package", "raft-store-wal"]);
-    cargo.args(["--lib", "--test", "it"]);
+    cargo.args(["--package", "raft-test-backends"]);
+    cargo.args(["--lib", "--test", "it", "--test", "wal"]);
     cargo.current_dir(sources).arg("--target-dir").arg(target);
     let output = cargo.stderr(Stdio::inherit()).output();
     let output = output.expect("cargo can be run");

@@ -121,7 +121,7 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
             command
         }
         Finder::Wal(name) => {
-            let mut command = copy.test("raft-store-wal", "it");
+            let mut command = copy.test("backends", "wal");
             command.args(["--exact", name]);
             command
         }

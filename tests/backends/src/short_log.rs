@@ -1,0 +1,19 @@
+//! Shortens the test of a long log.
+
+use raft_conformance::Backend;
+use raft_core::store::Stores;
+use raft_test_support::sampled;
+
+/// A backend whose long log has its full length only in the long tier.
+pub struct ShortLog<B>(pub B);
+
+impl<B: Backend> Backend for ShortLog<B> {
+    fn open(&mut self) -> Stores {
+        self.0.open()
+    }
+
+    /// The sample still has more entries than sixteen bits can count.
+    fn long_log_entries(&self) -> usize {
+        sampled(80_000, self.0.long_log_entries())
+    }
+}

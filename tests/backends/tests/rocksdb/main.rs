@@ -1,0 +1,14 @@
+//! The integration tests of `raft-store-rocksdb`. They are one program, because each program is compiled and linked separately.
+
+#![expect(clippy::indexing_slicing, reason = "a test that fails panics")]
+
+mod conformance;
+mod damage;
+#[path = "../databases/mod.rs"]
+mod databases;
+mod refusals;
+mod repair;
+#[path = "../shared/mod.rs"]
+mod shared;
+mod store;
+mod written;

@@ -1,0 +1,36 @@
+//! The transports of this crate keep the contract.
+
+mod backend;
+mod chance;
+mod relay;
+mod rough;
+
+use self::backend::Carried;
+use self::relay::relay;
+use self::rough::Rough;
+use crate::loopback::kind::Carrier;
+use crate::loopback::unhurried;
+
+mod plaintext {
+    use super::*;
+    use crate::loopback::kind::bind;
+
+    raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind, relay));
+    raft_conformance::host_transport_conformance!(Carried(|at, config, local| bind(
+        at,
+        unhurried(config),
+        local
+    )));
+}
+
+mod tls {
+    use super::*;
+    use crate::secure::kind::bind;
+
+    raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind, relay));
+    raft_conformance::host_transport_conformance!(Carried(|at, config, local| bind(
+        at,
+        unhurried(config),
+        local
+    )));
+}

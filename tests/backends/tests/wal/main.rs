@@ -1,0 +1,26 @@
+//! Tests for this store alone: its files, the effect of crashes and damage on them, and their size.
+
+#![expect(clippy::indexing_slicing, reason = "a test that fails panics")]
+
+mod conformance;
+mod crashes;
+mod damage;
+mod fuzzing;
+mod groups;
+mod growth;
+mod host;
+#[cfg(target_os = "linux")]
+mod io;
+mod nodes;
+mod on_disk;
+mod read_only;
+mod reading;
+mod refusals;
+#[path = "../shared/mod.rs"]
+mod shared;
+mod shared_log;
+mod small_segments;
+mod store;
+mod used;
+#[cfg(target_os = "linux")]
+mod written;
