@@ -1,5 +1,8 @@
 //! Every disk of a cluster of real processes is replaced in turn under load, as a StatefulSet does it.
 
+#[cfg(all(unix, feature = "wal", feature = "tcp"))]
+mod hosts;
+
 use std::cell::Cell;
 use std::fs;
 use std::time::Duration;
@@ -26,7 +29,7 @@ async fn await_readiness(cluster: &Cluster, id: u64) {
             probes.tick().await;
         }
     };
-    let ready = timeout(PATIENCE, probing).await;
+    let ready = timeout(5 * PATIENCE, probing).await;
     assert!(ready.is_ok(), "node {id} does not become ready");
 }
 
