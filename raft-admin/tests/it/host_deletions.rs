@@ -137,16 +137,20 @@ async fn a_replica_that_cannot_be_copied_is_erased_only_if_its_group_has_the_dat
 }
 
 #[cluster_test(host = "only a host deletes replicas")]
-async fn a_route_of_a_host_rejects_what_it_would_ignore() {
+async fn a_destructive_route_of_a_host_rejects_what_it_would_ignore() {
     let hosts = Hosts::start(2).await;
     hosts.create([7], 1).await;
-    let of_group = ["discard", "destroy", "restart", "bring-back", "drop-copy"]
-        .map(|it| format!("/groups/7/{it}"));
-    for route in of_group
-        .iter()
-        .map(String::as_str)
-        .chain(["/drain", "/resume", "/rebalance"])
-    {
+    assert_rejected(
+        hosts.post(1, "/drain?host=2", "").await,
+        400,
+        "no parameter",
+    );
+    let resumed = hosts
+        .post(1, "/resume?trace=1", r#"{"reason": "test"}"#)
+        .await;
+    assert_eq!(resumed.0, 200);
+    for action in ["discard", "destroy", "bring-back", "drop-copy"] {
+        let route = format!("/groups/7/{action}");
         for (query, body, words) in [
             ("?host=2", "", "no parameter"),
             ("?node=1&node=2", "", "twice"),
@@ -183,15 +187,13 @@ async fn post(group: &Group, id: usize, path: &str, body: &str) -> (u16, Value) 
 }
 
 #[cluster_test]
-async fn a_route_of_a_group_rejects_what_it_would_ignore() {
+async fn a_destructive_route_of_a_group_rejects_what_it_would_ignore() {
     let group = Group::start(1, 0, &Access::Loopback).await;
     for (path, body) in [
         ("members?dry_run=true", r#"{"set_priority": [[1, 7]]}"#),
         ("members", r#"{"abort": true, "remove": [1]}"#),
-        ("transfer?node=2", "{}"),
         ("restore?group=8", ""),
         ("found?node=2", ""),
-        ("snapshot", r#"{"node": 2}"#),
         ("settings?host=2", "{}"),
     ] {
         assert_rejected(post(&group, 1, path, body).await, 400, "nothing was done");

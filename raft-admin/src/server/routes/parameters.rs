@@ -1,4 +1,4 @@
-//! The parameters of the routes that change something. Such a route rejects a parameter that it would ignore, because the
+//! The parameters of the routes that change something. A destructive route rejects a parameter that it would ignore, because the
 //! caller may have meant a different node, or a condition.
 
 use std::collections::BTreeSet;
@@ -27,20 +27,17 @@ enum Body {
     Unused,
 }
 
-/// The query parameters and the body of a route, by the last segment of its path. A route that is not listed takes neither.
-fn taken_by(route: &str) -> (&'static [&'static str], Body) {
+/// The query parameters and the body of a destructive route, by the last segment of its path. `None` for any other route.
+fn taken_by(route: &str) -> Option<(&'static [&'static str], Body)> {
     match route {
-        "members" => (&[ACCEPT_LOSS], Body::Read),
-        "transfer" | "restore" | "nodes" => (&[], Body::Read),
-        "settings" => (&[NODE], Body::Read),
-        "groups" => (&[NODE, IF_ABSENT], Body::Read),
-        "snapshot" | "drain" | "resume" | "rebalance" | "restart" | "destroy" => {
-            (&[NODE], Body::Unused)
-        }
-        "discard" => (&[NODE, ACCEPT_LOSS, ERASE], Body::Unused),
-        "bring-back" => (&[NODE, COPY], Body::Unused),
-        "drop-copy" => (&[NODE, COPY, ACCEPT_LOSS], Body::Unused),
-        _ => (&[], Body::Unused),
+        "members" => Some((&[ACCEPT_LOSS], Body::Read)),
+        "restore" => Some((&[], Body::Read)),
+        "found" => Some((&[], Body::Unused)),
+        "destroy" => Some((&[NODE], Body::Unused)),
+        "discard" => Some((&[NODE, ACCEPT_LOSS, ERASE], Body::Unused)),
+        "bring-back" => Some((&[NODE, COPY], Body::Unused)),
+        "drop-copy" => Some((&[NODE, COPY, ACCEPT_LOSS], Body::Unused)),
+        _ => None,
     }
 }
 
@@ -50,7 +47,15 @@ pub(super) async fn reject_unused(request: Request, next: Next) -> Result<Respon
         return Ok(next.run(request).await);
     }
     let route = request.uri().path().rsplit('/').next();
-    let (names, body) = taken_by(route.unwrap_or_default());
+    let Some((names, body)) = route.and_then(taken_by) else {
+        // Released programs may send anything here. But with the word of `raftctl --host`, the wrong node would act.
+        if value::<u64>(request.uri(), "host", "a number").is_ok_and(|it| it.is_some()) {
+            return Err(invalid(
+                "nothing was done: this route has no parameter \"host\". Name a node with `node`",
+            ));
+        }
+        return Ok(next.run(request).await);
+    };
     check_query(request.uri(), names)?;
     if body == Body::Read {
         return Ok(next.run(request).await);
