@@ -13,6 +13,7 @@ use crate::change::MembershipChange;
 use crate::consensus::RoleName;
 use crate::host::catalog::{Cause, Origin, Tombstone};
 use crate::host::error::GroupError;
+use crate::host::health::Finding;
 use crate::host::link::notice::Notice;
 use crate::host::status::HostEvent;
 use crate::id::{FoundingId, GroupId, NodeId, RecoveryEpoch};
@@ -96,7 +97,8 @@ impl<D: Driver> Groups<D> {
     /// Asks the leader to append the destruction. Returns whether that is worth waiting for.
     fn ask_leader(&mut self, hosted: &mut Hosted<D::Workers>, attempt: u32) -> bool {
         let raft = hosted.replica.raft();
-        let may_commit = raft.reaches_quorum() || attempt < UNREACHABLE_ATTEMPTS_MAX;
+        let has_quorum = raft.reaches_quorum() && !hosted.counted.judged.has(Finding::QuorumLost);
+        let may_commit = has_quorum || attempt < UNREACHABLE_ATTEMPTS_MAX;
         match raft.leadership().leader {
             Some(leader) if leader == self.id() => {
                 request_change(hosted, MembershipChange::destroy())
