@@ -147,11 +147,14 @@ impl Endpoint {
         &self,
         measure: impl FnOnce() -> Result<Option<u64>, StoreError> + Send + 'static,
     ) -> Option<u64> {
-        let turn = Arc::clone(&self.measuring).try_lock_owned().ok()?;
-        let measured = spawn_blocking(move || {
-            let _turn = turn;
-            measure()
-        });
+        let measured = async {
+            let turn = Arc::clone(&self.measuring).lock_owned().await;
+            let in_turn = move || {
+                let _turn = turn;
+                measure()
+            };
+            spawn_blocking(in_turn).await
+        };
         let measured = timeout(MEASURED_WITHIN, measured).await;
         measured.ok()?.ok()?.ok()?
     }
