@@ -18,5 +18,3 @@ mod wire;
 
 // The fixtures find these in `crate`, as they do in the library.
 use raft_core::{Identity, entry, id, membership, snapshot, time};
-use raft_test_support as assertions;
-use raft_test_support as hooks;

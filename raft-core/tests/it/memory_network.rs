@@ -11,8 +11,8 @@ use raft_core::memory::{MemoryStores, Network, NetworkTransport};
 use raft_core::message::{Body, Message, Round};
 use raft_core::store::SnapshotStore;
 use raft_core::transport::{Inbound, Inbox, InboxReceiver, OutboundSnapshot, Transport};
+use raft_test_support::assert_matches;
 
-use crate::assertions::assert_matches;
 use crate::fixtures::{identity, link, meta_of};
 
 struct End {

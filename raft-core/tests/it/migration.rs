@@ -14,11 +14,9 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{LogBounds, MigrationMarker, StableRecord, Stores};
 use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
+use raft_test_support::{Book, assert_matches, assert_says, failing_after, lone, on_log_read};
 
-use crate::assertions::{assert_matches, assert_says};
 use crate::fixtures::{commands, header, identity, link};
-use crate::hooks::{failing_after, on_log_read};
-use crate::node::support::{Book, lone};
 
 const PLACES: MigrationPaths<'static> = MigrationPaths {
     from: "the old disk",

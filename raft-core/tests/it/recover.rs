@@ -15,10 +15,9 @@ use raft_core::recover::{
 use raft_core::store::{ProtectiveStop, StableKey, StableRecord, StoreError, Stores};
 use raft_core::time::ClusterTime;
 use raft_core::{HardState, Identity};
+use raft_test_support::{assert_matches, assert_says, failing_after};
 
-use crate::assertions::{assert_matches, assert_says};
 use crate::fixtures::{chained, header, identity, link, log_id};
-use crate::hooks::failing_after;
 
 fn voters(ids: &[u64]) -> Membership {
     Membership::of_voters(ids.iter().map(|id| (*id, format!("memory:{id}")))).unwrap()

@@ -19,8 +19,8 @@ use raft_core::wire::{
     FRAME_HEADER_BYTES, Frame, FrameError, FrameLimits, HANDSHAKE_LIMITS, Hello, Lane, OutBuffer,
     PROTOCOL_MAX, Refusal, RefusalReason, SnapshotChunk,
 };
+use raft_test_support::assert_matches;
 
-use crate::assertions::assert_matches;
 use crate::fixtures::{chained, identity};
 use crate::golden::bytes_of;
 

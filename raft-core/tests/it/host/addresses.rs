@@ -7,12 +7,9 @@ use raft_core::consensus::TransferTarget;
 use raft_core::host::Host;
 use raft_core::id::NodeId;
 use raft_core::transport::Inbox;
+use raft_test_support::{AlteredTransport, Hosts, TIMEOUT, group, members, succeeds};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
-
-use super::support::{Hosts, TIMEOUT, group};
-use crate::node::altered::AlteredTransport;
-use crate::node::support::{members, succeeds};
 
 async fn start_stating(hosts: &mut Hosts, id: u64) -> Inbox {
     let mut transport = AlteredTransport::new(hosts.network.transport(id));

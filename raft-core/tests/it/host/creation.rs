@@ -8,12 +8,11 @@ use raft_core::memory::{MemoryHostStores, Network};
 use raft_core::message::Body;
 use raft_core::state_machine::{SnapshotView, StateMachineError};
 use raft_core::typed::{EntryMeta, TypedAdapter, TypedHost, TypedStateMachine};
+use raft_test_support::{
+    Disk, Hosts, TIMEOUT, add_learner, add_voter, assert_matches, assert_says, fails, group, id,
+    members, remove, snapshot_of, succeeds, write,
+};
 use tokio::runtime::Handle;
-
-use super::parts::Disk;
-use super::support::{Hosts, TIMEOUT, add_learner, add_voter, group, remove};
-use crate::assertions::{assert_matches, assert_says};
-use crate::node::support::{fails, id, members, snapshot_of, succeeds, write};
 
 #[tokio::test(start_paused = true)]
 async fn a_group_that_is_created_on_one_host_runs_on_all_its_members() {

@@ -2,11 +2,10 @@
 
 use raft_core::host::{GroupError, GroupState};
 use raft_core::node::StopReason;
+use raft_test_support::{
+    Hosts, TIMEOUT, assert_matches, assert_says, fails, group, members, soon, succeeds,
+};
 use tokio::time::sleep;
-
-use super::support::{Hosts, TIMEOUT, group};
-use crate::assertions::{assert_matches, assert_says};
-use crate::node::support::{fails, members, soon, succeeds};
 
 #[tokio::test(start_paused = true)]
 async fn a_machine_that_fails_or_panics_stops_only_its_replica() {

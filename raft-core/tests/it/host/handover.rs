@@ -4,11 +4,8 @@ use raft_core::MembershipChange;
 use raft_core::host::{GroupError, GroupState};
 use raft_core::membership::Priority;
 use raft_core::node::StopReason;
+use raft_test_support::{Hosts, TIMEOUT, assert_matches, fails, group, members, soon, succeeds};
 use tokio::time::{Instant, sleep};
-
-use super::support::{Hosts, TIMEOUT, group};
-use crate::assertions::assert_matches;
-use crate::node::support::{fails, members, soon, succeeds};
 
 #[tokio::test(start_paused = true)]
 async fn a_rebalance_spreads_the_leaders_and_a_second_one_moves_none() {

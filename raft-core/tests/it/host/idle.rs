@@ -5,10 +5,8 @@ use raft_core::consensus::{RoleName, TransferTarget};
 use raft_core::host::{GroupState, LinkState};
 use raft_core::message::Body;
 use raft_core::node::{ProposeOptions, ReadMode};
+use raft_test_support::{Hosts, POLL, TIMEOUT, fails, group, id, members, soon, succeeds, write};
 use tokio::time::{Instant, sleep};
-
-use super::support::{Hosts, POLL, TIMEOUT, group};
-use crate::node::support::{fails, id, members, soon, succeeds, write};
 
 #[tokio::test(start_paused = true)]
 async fn idle_groups_cost_only_the_heartbeats_of_their_hosts() {

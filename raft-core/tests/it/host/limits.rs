@@ -4,11 +4,11 @@ use raft_core::host::{GroupError, GroupState};
 use raft_core::id::LogIndex;
 use raft_core::message::Body;
 use raft_core::node::ProposeError;
+use raft_test_support::{
+    Hosts, POLL, TIMEOUT, add_learner, assert_matches, assert_says, fails, group, id, members,
+    succeeds,
+};
 use tokio::time::sleep;
-
-use super::support::{Hosts, POLL, TIMEOUT, add_learner, group};
-use crate::assertions::{assert_matches, assert_says};
-use crate::node::support::{fails, id, members, succeeds};
 
 #[tokio::test(start_paused = true)]
 async fn a_full_host_declines_replicas_until_it_has_room() {

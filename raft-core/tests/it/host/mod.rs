@@ -18,6 +18,3 @@ mod repair;
 mod set_aside;
 mod start;
 mod threads;
-
-use raft_test_support as parts;
-use raft_test_support as support;

@@ -7,10 +7,8 @@ use std::time::Duration;
 use raft_core::consensus::RoleName;
 use raft_core::host::{GroupState, HostEvent};
 use raft_core::message::{Body, Message};
+use raft_test_support::{Hosts, TIMEOUT, group, id, members, soon, succeeds};
 use tokio::time::{Instant, sleep};
-
-use super::support::{Hosts, TIMEOUT, group};
-use crate::node::support::{id, members, soon, succeeds};
 
 #[tokio::test(start_paused = true)]
 async fn a_cut_between_the_leader_and_one_follower_costs_only_the_rate_of_retries() {

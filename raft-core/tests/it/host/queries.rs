@@ -4,11 +4,8 @@ use raft_core::consensus::RoleName;
 use raft_core::host::{GroupQuery, GroupState, Host, HostEvent, LinkState};
 use raft_core::id::GroupId;
 use raft_core::node::StopReason;
+use raft_test_support::{Hosts, TIMEOUT, assert_matches, group, id, members, soon, succeeds};
 use tokio::time::sleep;
-
-use super::support::{Hosts, TIMEOUT, group};
-use crate::assertions::assert_matches;
-use crate::node::support::{id, members, soon, succeeds};
 
 /// The groups on a page, and the value for the next one.
 async fn page(host: &Host, set: impl FnOnce(&mut GroupQuery)) -> (Vec<u64>, Option<u64>) {

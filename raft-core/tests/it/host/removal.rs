@@ -4,11 +4,11 @@ use raft_core::Identity;
 use raft_core::host::{GroupError, GroupState};
 use raft_core::node::{ProposeError, StopReason};
 use raft_core::store::{HostStore as _, StableRecord as _};
+use raft_test_support::{
+    Hosts, TIMEOUT, add_learner, add_voter, assert_matches, assert_says, fails, group, members,
+    remove, soon, succeeds,
+};
 use tokio::time::sleep;
-
-use super::support::{Hosts, TIMEOUT, add_learner, add_voter, group, remove};
-use crate::assertions::{assert_matches, assert_says};
-use crate::node::support::{fails, members, soon, succeeds};
 
 /// Whether the stores of a group are empty, on a host that has stopped.
 fn is_erased(hosts: &Hosts, id: u64, number: u64) -> bool {

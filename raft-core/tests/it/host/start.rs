@@ -5,13 +5,12 @@ use raft_core::host::{GroupState, Host, LinkState};
 use raft_core::id::ClusterId;
 use raft_core::node::{Node, StartError};
 use raft_core::store::HostStore as _;
+use raft_test_support::{
+    Book, Books, Disk, Hosts, TIMEOUT, assert_matches, assert_says, fails, group, known_leader,
+    lines, members, succeeds, write,
+};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
-
-use super::parts::{Books, Disk};
-use super::support::{Hosts, TIMEOUT, group};
-use crate::assertions::{assert_matches, assert_says};
-use crate::node::support::{Book, fails, known_leader, lines, members, succeeds, write};
 
 #[tokio::test(start_paused = true)]
 async fn a_start_returns_when_every_stored_replica_runs() {

@@ -1,8 +1,5 @@
 //! Hosts with all their threads, in real time.
 
-use super::support::{Hosts, group};
-use crate::node::support::{leads, lines, members, succeeds, write};
-
 #[tokio::test]
 async fn a_machine_that_hangs_delays_no_other_group() {
     let mut hosts = Hosts::unstarted(1);
@@ -32,3 +29,4 @@ async fn a_machine_that_hangs_delays_no_other_group() {
     succeeds(written).await;
     hosts.shut_down(1).await;
 }
+use raft_test_support::{Hosts, group, leads, lines, members, succeeds, write};

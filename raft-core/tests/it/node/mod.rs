@@ -41,6 +41,3 @@ mod threads;
 mod typed;
 mod versions;
 mod waits;
-
-pub(crate) use raft_test_support as altered;
-pub(crate) use raft_test_support as support;
