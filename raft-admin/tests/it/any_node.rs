@@ -122,10 +122,6 @@ async fn every_node_answers_for_all() {
     for at in 0..3 {
         let report = survey(&group, at, three_are_healthy).await;
         assert_eq!(report.nodes[1].address, "b:1");
-        let events = report.nodes.iter().flat_map(|node| &node.events);
-        let mut kinds = events.map(|event| event.kind.as_str());
-        // A host keeps no past events of a group.
-        assert_eq!(kinds.any(|kind| kind == "leadership_changed"), !is_hosted());
     }
 
     // Any node finds the leader, and hands over even if it has to leave itself.
@@ -133,6 +129,15 @@ async fn every_node_answers_for_all() {
         let request = post_json("/transfer", &format!("{{\"to\": {leader}}}"));
         let (status, done) = ask::<Transferred>(&group, 0, request).await;
         assert_eq!((status, done.leader), (StatusCode::OK, leader));
+    }
+    for at in 0..3 {
+        let report = survey(&group, at, three_are_healthy).await;
+        let mut events = report.nodes.iter().flat_map(|node| &node.events);
+        // A host keeps no past events of a group.
+        assert_eq!(
+            events.any(|event| event.kind == "leadership_changed"),
+            !is_hosted()
+        );
     }
     start_spare(&mut group, |options| options).await;
     let joins = r#"{"add": [{"id": 4, "address": "d:1"}], "remove": [1]}"#;

@@ -5,6 +5,7 @@ use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions, router};
 use raft_core::change::MembershipChange;
 use raft_core::id::{ClusterId, GroupId};
+use raft_test_support::cluster_test;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
@@ -17,7 +18,7 @@ fn fails((status, problem): (u16, Value), expected: u16, words: &str) {
     assert!(status == expected && has_words, "{status} {problem}");
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn groups_are_listed_in_pages_and_by_filters() {
     let mut hosts = Hosts::steady(3).await;
     hosts.create(1..=3, 3).await;
@@ -55,7 +56,7 @@ async fn groups_are_listed_in_pages_and_by_filters() {
     fails(hosts.get(2, "/healthz").await, 503, "has stopped");
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn a_group_is_created_restarted_discarded_and_destroyed() {
     let hosts = Hosts::start(3).await;
     let voters = [(1, "a:1"), (2, "b:1"), (3, "c:1")];
@@ -100,7 +101,7 @@ async fn a_group_is_created_restarted_discarded_and_destroyed() {
     );
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn every_member_answers_for_a_group_and_a_host_is_drained() {
     let hosts = Hosts::steady(4).await;
     hosts.create(1..=6, 3).await;
@@ -135,7 +136,7 @@ async fn every_member_answers_for_a_group_and_a_host_is_drained() {
     assert_eq!(hosts.post(2, "/rebalance", "").await.1["node"], 2);
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn only_operators_change_a_host_and_strangers_learn_nothing() {
     let hosts = Hosts::with_access(1, &tokens("look", "change")).await;
     hosts.create([7], 1).await;
@@ -163,7 +164,7 @@ async fn only_operators_change_a_host_and_strangers_learn_nothing() {
     assert_eq!(hosts.get(1, "/readyz").await.0, 200);
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn the_metrics_of_a_host_do_not_grow_with_its_groups() {
     let hosts = Hosts::start(1).await;
     let scrape = async || {
@@ -214,7 +215,7 @@ async fn the_metrics_of_a_host_do_not_grow_with_its_groups() {
     );
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn a_request_to_a_group_leaves_no_task() {
     let hosts = Hosts::start(1).await;
     hosts.create(1..=40, 1).await;
@@ -229,7 +230,7 @@ async fn a_request_to_a_group_leaves_no_task() {
     until(tasks, |now| *now < before + 20).await;
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn a_lone_node_and_hosts_of_one_group_find_each_others_apis() {
     let hosts = Hosts::steady(2).await;
     hosts.create([7], 2).await;

@@ -3,6 +3,7 @@
 use std::process::Output;
 
 use raft_core::membership::Membership;
+use raft_test_support::cluster_test;
 use serde_json::{Value, json};
 
 use crate::common::{output_of, raftctl, said, says, until};
@@ -25,7 +26,7 @@ pub(crate) fn json_of(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|_| unreachable!("{output:?}"))
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn an_operator_creates_a_group_changes_it_through_any_host_and_destroys_it() {
     let hosts = &Hosts::start(3).await;
     let run = async |words| run(hosts, 3, words).await;
@@ -71,7 +72,7 @@ async fn an_operator_creates_a_group_changes_it_through_any_host_and_destroys_it
     hosts.await_ids(3, "", &[]).await;
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn all_pages_of_all_hosts_are_listed() {
     let hosts = Hosts::start(2).await;
     hosts.create(0..1_001, 1).await;
@@ -87,7 +88,7 @@ async fn all_pages_of_all_hosts_are_listed() {
     assert_eq!(own[0]["id"], u64::MAX);
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn a_host_is_drained_and_stopped_and_the_status_shows_what_is_missing() {
     let mut hosts = Hosts::start(3).await;
     hosts.create(1..=9, 3).await;
@@ -122,7 +123,7 @@ async fn a_host_is_drained_and_stopped_and_the_status_shows_what_is_missing() {
     comes_to(&hosts, 1, "status", 1, "9 replicas without a leader").await;
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn a_running_host_is_replaced_in_every_role() {
     let hosts = Hosts::start(4).await;
     hosts.create(1..=12, 3).await;
@@ -151,7 +152,7 @@ async fn a_running_host_is_replaced_in_every_role() {
     );
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn the_replacement_of_a_dead_host_goes_on_where_it_was_interrupted() {
     let mut hosts = Hosts::start(4).await;
     hosts.create(1..=6, 3).await;
@@ -190,7 +191,7 @@ async fn the_replacement_of_a_dead_host_goes_on_where_it_was_interrupted() {
     says(&run(&hosts, 2, "wait").await, 0, "healthy: 3 of 3 hosts");
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn a_replacement_finds_the_leader_of_a_group_that_only_a_lagging_replica_lists() {
     let hosts = Hosts::start(4).await;
     let members = Membership::new([(2, "b:1")], [(1, "a:1"), (3, "c:1")]).unwrap();

@@ -11,6 +11,7 @@ use raft_admin::http::{HttpClient, HttpServer};
 use raft_admin::server::{Access, AdminOptions, HostAdmin, Tokens, host_router, router};
 use raft_core::change::MembershipChange;
 use raft_core::id::{ClusterId, GroupId};
+use raft_test_support::cluster_test;
 use serde_json::{Value, json};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -60,7 +61,7 @@ async fn echo(url: &str, headers: &[(&str, &str)]) -> Value {
     serde_json::from_str(&text_of(answer.unwrap()).await).unwrap()
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn a_forwarded_request_keeps_its_path_body_and_token_and_never_gets_the_token_of_a_host() {
     let hosts = Hosts::with_access(2, &Access::Loopback).await;
     let (urls, _servers) = echo_servers(&hosts).await;
@@ -88,7 +89,7 @@ async fn a_forwarded_request_keeps_its_path_body_and_token_and_never_gets_the_to
     assert_eq!(echo(&urls[1], &[("raft-hops", "2")]).await["host"], 2);
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn requests_follow_a_group_to_a_host_that_still_runs_it() {
     let hosts = Hosts::with_access(3, &Access::Loopback).await;
     let (urls, _servers) = echo_servers(&hosts).await;
@@ -100,7 +101,7 @@ async fn requests_follow_a_group_to_a_host_that_still_runs_it() {
     until(host, |id| *id == Some(3 - first)).await;
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn a_host_announces_itself_to_a_lone_node_that_knows_no_url() {
     let hosts = Hosts::start(1).await;
     hosts.create([7], 1).await;
@@ -140,7 +141,7 @@ async fn announce(hosts: &Hosts, url: &str, node: u64) {
     assert_eq!(HttpClient::new().send(request).await.unwrap().status(), 200);
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn a_recovered_copy_of_a_member_leaves_the_group_ready_while_all_voters_run() {
     let hosts = Hosts::start(2).await;
     hosts.create([7], 2).await;
@@ -153,7 +154,7 @@ async fn a_recovered_copy_of_a_member_leaves_the_group_ready_while_all_voters_ru
     .await;
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn a_recovered_copy_of_a_host_does_not_replace_its_url() {
     let hosts = Hosts::start(2).await;
     hosts.create([7], 2).await;
@@ -172,7 +173,7 @@ async fn a_recovered_copy_of_a_host_does_not_replace_its_url() {
     .await;
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn a_fenced_replica_takes_no_scheduled_backup() {
     let (hosts, place) = (Hosts::start(1).await, tempfile::tempdir().unwrap());
     hosts.create([7], 1).await;
@@ -197,7 +198,7 @@ async fn a_fenced_replica_takes_no_scheduled_backup() {
     assert!(admin.fence(GroupId::new(8)).check().is_ok());
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn the_backup_of_a_hosted_group_names_its_id_and_label() {
     let (hosts, place) = (Hosts::start(1).await, tempfile::tempdir().unwrap());
     hosts.create([7, 8], 1).await;
@@ -227,7 +228,7 @@ async fn the_backup_of_a_hosted_group_names_its_id_and_label() {
     );
 }
 
-#[tokio::test]
+#[cluster_test(host = "only a host has many groups")]
 async fn the_dashboard_of_hosts_uses_only_metrics_that_a_host_has() {
     let hosts = Hosts::start(2).await;
     hosts.create([7], 2).await;

@@ -11,8 +11,10 @@ use raft_admin::server::{Access, AdminOptions, router};
 use raft_backends::{StoreConfig, StoreKind};
 use raft_core::memory::Network;
 use raft_core::node::{Node, ReadMode};
+use raft_test_support::cluster_test;
 
 use crate::common::{Last, fetch, leader_of, serve, unhurried, until, voters};
+use crate::group::{Group, route};
 
 const ALERTS: &str = include_str!("../../alerts.yml");
 const DASHBOARD: &str = include_str!("../../grafana/raft.json");
@@ -118,9 +120,9 @@ fn the_page_has_every_alert_and_no_other_with_its_severity_and_advice() {
     assert_eq!(PAGE.matches("| `Raft").count(), rules.len());
 }
 
-#[tokio::test]
+#[cluster_test]
 async fn the_commit_latency_includes_forwarded_proposals() {
-    let group = crate::group::Group::start(2, 0, &Access::Loopback).await;
+    let group = Group::start(2, 0, &Access::Loopback).await;
     let forward = async || {
         let options = raft_core::node::ProposeOptions::new().forward();
         group.node(2).propose_with("a command", options).await
@@ -131,10 +133,10 @@ async fn the_commit_latency_includes_forwarded_proposals() {
 }
 
 /// The leader's own report lacks this fault, as it lacks a full or stalled disk of a follower.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cluster_test(worker_threads = 2)]
 async fn the_tolerance_counts_the_faults_that_the_status_counts() {
-    let mut group = crate::group::Group::start(3, 0, &Access::Loopback).await;
-    let [url, cluster] = ["metrics", "cluster"].map(|path| format!("{}/{path}", group.urls[0]));
+    let mut group = Group::start(3, 0, &Access::Loopback).await;
+    let [url, cluster] = ["/metrics", "/cluster"].map(|path| route(&group.urls[0], path));
     let reaches = async |voters: u64| {
         let line = format!("raft_failure_tolerance{{node=\"1\",group=\"0\"}} {voters}\n");
         let look = async || {

@@ -151,6 +151,7 @@ async fn settings_of_running_nodes_are_shown_and_changed() {
 #[cluster_test(worker_threads = 2, lone = "a host keeps no past events of a group")]
 async fn events_are_printed_as_they_happen() {
     let group = three(&Access::Loopback).await;
+    group.done("transfer 2", "leads").await;
     let mut command = group.command("events --follow");
     let mut events = command.stdout(Stdio::piped()).spawn().unwrap();
     let lines = BufReader::new(events.stdout.take().unwrap()).lines();
