@@ -69,9 +69,16 @@ pub struct Chore {
 
 pub(super) enum ChoreKind {
     OpenMachine(GroupInfo),
-    Recover(Box<(Who, Result<Stores, StartError>, Box<dyn StateMachine>)>),
+    Recover(Box<Opened>),
     DeleteMachine(GroupInfo),
     Copy(Box<CopyJob>),
+}
+
+/// The parts of a replica before its recovery.
+pub(super) struct Opened {
+    pub(super) who: Who,
+    pub(super) stores: Result<Stores, StartError>,
+    pub(super) machine: Box<dyn StateMachine>,
 }
 
 /// Work is done.
@@ -119,7 +126,11 @@ impl Chore {
                 Report::MachineOpened(self.key, opened.map_err(StartError::MachineNotOpened))
             }
             ChoreKind::Recover(parts) => {
-                let (who, stores, machine) = *parts;
+                let Opened {
+                    who,
+                    stores,
+                    machine,
+                } = *parts;
                 let recovered = guarded(move || {
                     let recovered = recover(&who, config, stores?, machine, None, true)?;
                     let fence = Fence::around(Arc::clone(&recovered.snapshots) as _);

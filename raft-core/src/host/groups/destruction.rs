@@ -101,7 +101,7 @@ impl<D: Driver> Groups<D> {
         let may_commit = has_quorum || attempt < UNREACHABLE_ATTEMPTS_MAX;
         match raft.leadership().leader {
             Some(leader) if leader == self.id() => {
-                request_change(hosted, MembershipChange::destroy())
+                request_change(hosted, MembershipChange::destroy());
             }
             Some(leader) if self.is_lone_node(leader) || self.is_of_first_revision(leader) => {
                 return false;
@@ -137,7 +137,7 @@ impl<D: Driver> Groups<D> {
             founding.is_some() && founding == hosted.founding() && epoch == hosted.epoch;
         if is_same_group && hosted.replica.raft().membership_in_force().1.contains(from) {
             self.visit(hosted.key, |_, hosted| {
-                request_change(hosted, MembershipChange::destroy())
+                request_change(hosted, MembershipChange::destroy());
             });
         }
     }

@@ -22,7 +22,7 @@ use crate::host::fence::Fence;
 use crate::host::link::notice::Notice;
 use crate::host::machines::GroupInfo;
 use crate::host::status::HostEvent;
-use crate::host::work::{Chore, ChoreKind, LogJob, Opening};
+use crate::host::work::{Chore, ChoreKind, LogJob, Opened, Opening};
 use crate::id::{GroupId, Incarnation};
 use crate::membership::Peer;
 use crate::node::replica::Replica;
@@ -125,7 +125,11 @@ impl<D: Driver> Groups<D> {
         self.note_start_step();
         // After an error too, because dropping the machine may block or panic.
         if let Some((who, machine)) = self.who(key).zip(machine) {
-            let kind = ChoreKind::Recover(Box::new((who, opened, machine)));
+            let kind = ChoreKind::Recover(Box::new(Opened {
+                who,
+                stores: opened,
+                machine,
+            }));
             self.driver.run(Chore { key, kind });
         }
     }

@@ -64,7 +64,7 @@ impl Shell {
             Request::Restoration(part) => replica.restore_part(part),
             Request::Read(mode, reply) => replica.read(mode, reply),
             Request::StatusAfter(steps, within, reply) => {
-                replica.status_after(steps, within, reply)
+                replica.status_after(steps, within, reply);
             }
             Request::Hold(hold) => replica.hold(hold),
             Request::ReadLog(read) => replica.read_log(read),

@@ -141,7 +141,7 @@ impl Replica {
                 }
             }
             Completion::RestoreSpaceChanged { is_lacking, free } => {
-                self.on_restore_space(is_lacking, free)
+                self.on_restore_space(is_lacking, free);
             }
             Completion::Failed(reason) => self.stop_for(reason),
         }
