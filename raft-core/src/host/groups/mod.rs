@@ -18,13 +18,8 @@
 //! | `inputs` | the replica that an input belongs to |
 //! | `links` | when hosts send heartbeats, and which links exist |
 //! | `ties` | when a follower delegates its election timer to the link |
-//! | `lifecycle` | how a replica is started and stopped |
-//! | `opening` | how long the host's start waits for a replica, and when a failed start is repeated |
-//! | `membership` | when a replica is created |
-//! | `identity` | whether two replicas belong to the same group |
-//! | `deletion` | whether a replica is deleted, by its `facts` and the evidence from `removal`, `destruction` and `repair` |
-//! | `erasure` | how a replica is deleted |
-//! | `copies` | when a replica that was set aside comes back, or expires |
+//! | `lifecycle/` | how a replica is created, started, stopped, repaired and deleted |
+//! | `deletion` | whether a replica is deleted, and what becomes of its data |
 //! | `pacing` | when an election, a creation or a retry has its turn |
 //! | `handover` | which host should lead a group |
 //! | `health` | the health verdict of each replica |
@@ -33,27 +28,18 @@
 
 mod agenda;
 mod budget;
-mod copies;
 mod copy_index;
 mod deletion;
-mod destruction;
 mod driver;
-mod erasure;
-mod facts;
 mod handover;
 mod health;
-mod identity;
 mod inputs;
 mod lifecycle;
 mod links;
-mod membership;
 mod neighbor;
-mod opening;
 mod pacing;
 mod permits;
 mod queries;
-mod removal;
-mod repair;
 mod slots;
 mod space;
 mod state;

@@ -1,4 +1,4 @@
-//! Copies of deleted replicas, which a host keeps for a limited time. `groups/copies.rs` decides when the work here is done.
+//! Copies of deleted replicas, which a host keeps for a limited time. `groups/lifecycle/copies.rs` decides when the work here is done.
 //!
 //! ```text
 //! set-aside/7-3/          copy 3 of this host, a replica of group 7

@@ -4,15 +4,15 @@
 
 use tokio::sync::oneshot;
 
-use super::agenda::Task;
-use super::deletion::{Evidence, decide};
-use super::driver::Driver;
-use super::slots::{Hosted, Stage};
-use super::state::Groups;
 use crate::change::MembershipChange;
 use crate::consensus::RoleName;
 use crate::host::catalog::{Cause, Origin, Tombstone};
 use crate::host::error::GroupError;
+use crate::host::groups::agenda::Task;
+use crate::host::groups::deletion::{Evidence, decide};
+use crate::host::groups::driver::Driver;
+use crate::host::groups::slots::{Hosted, Stage};
+use crate::host::groups::state::Groups;
 use crate::host::health::Finding;
 use crate::host::link::notice::Notice;
 use crate::host::status::HostEvent;
@@ -123,7 +123,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// `from` asks this replica, which it takes for the leader, to destroy the group.
-    pub(super) fn on_destroy(
+    pub(in crate::host::groups) fn on_destroy(
         &mut self,
         from: NodeId,
         group: GroupId,
@@ -143,7 +143,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// At the end of a turn: deletes the replica if its own log has the destruction.
-    pub(super) fn review_destruction(&mut self, hosted: &mut Hosted<D::Workers>) {
+    pub(in crate::host::groups) fn review_destruction(&mut self, hosted: &mut Hosted<D::Workers>) {
         let raft = hosted.replica.raft();
         let Some(at) = raft.committed_destruction() else {
             return;
@@ -191,7 +191,12 @@ impl<D: Driver> Groups<D> {
         applies.then_some(Notice::Destroyed(tombstone.founding, tombstone.epoch))
     }
 
-    pub(super) fn on_tombstone(&mut self, from: NodeId, group: GroupId, tombstone: Tombstone) {
+    pub(in crate::host::groups) fn on_tombstone(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        tombstone: Tombstone,
+    ) {
         let Some(slot) = self.slots.key_of(group).and_then(|key| self.slots.get(key)) else {
             return;
         };

@@ -11,12 +11,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::deletion::{Disposal, Evidence};
-use super::driver::Driver;
-use super::slots::{Hosted, Stage};
-use super::state::Groups;
 use crate::host::catalog::{Cause, Entry, Tombstone};
 use crate::host::error::GroupError;
+use crate::host::groups::deletion::{Disposal, Evidence};
+use crate::host::groups::driver::Driver;
+use crate::host::groups::slots::{Hosted, Stage};
+use crate::host::groups::state::Groups;
 use crate::host::set_aside::job::{Save, Step};
 use crate::host::set_aside::listing::ReplicaCopy;
 use crate::host::set_aside::storage::Name;
@@ -206,7 +206,7 @@ impl<D: Driver> Groups<D> {
         self.slots.set_stage(key, stage);
     }
 
-    pub(super) fn on_recorded(&mut self, key: ReplicaKey) {
+    pub(in crate::host::groups) fn on_recorded(&mut self, key: ReplicaKey) {
         let Some(slot) = self.slots.get_mut(key) else {
             return;
         };
@@ -253,7 +253,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    pub(super) fn on_machine_deleted(
+    pub(in crate::host::groups) fn on_machine_deleted(
         &mut self,
         key: ReplicaKey,
         done: Result<(), StateMachineError>,

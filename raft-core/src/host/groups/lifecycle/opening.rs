@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::agenda::Task;
-use super::driver::Driver;
-use super::slots::Stage;
-use super::state::Groups;
 use crate::host::catalog::{Catalog, Entry, Origin};
+use crate::host::groups::agenda::Task;
+use crate::host::groups::driver::Driver;
+use crate::host::groups::slots::Stage;
+use crate::host::groups::state::Groups;
 use crate::host::machines::GroupInfo;
 use crate::node::StartError;
 use crate::node::requests::request::ReplicaKey;
@@ -113,7 +113,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// Does a slice of the tasks that are due.
-    pub(super) fn wake_agenda(&mut self) {
+    pub(in crate::host::groups) fn wake_agenda(&mut self) {
         if self.opening > 0 && self.agenda.opens_at <= self.now {
             tracing::warn!(
                 replicas = self.opening,
@@ -134,7 +134,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    pub(super) fn agenda_deadline(&self) -> Option<Timestamp> {
+    pub(in crate::host::groups) fn agenda_deadline(&self) -> Option<Timestamp> {
         let task = self.agenda.tasks.first().map(|(at, _)| *at);
         let opening = (self.opening > 0).then_some(self.agenda.opens_at);
         task.into_iter().chain(opening).min()

@@ -6,13 +6,13 @@
 
 use bytes::Bytes;
 
-use super::driver::Driver;
-use super::slots::{Bond, Hosted, Slot, Stage};
-use super::state::{Groups, MEMBERS_MAX, Queue};
 use crate::consensus::RoleName;
 use crate::consensus::hosted::Contact;
 use crate::host::catalog::{Cause, INITIAL, Origin, Tombstone};
 use crate::host::error::GroupError;
+use crate::host::groups::driver::Driver;
+use crate::host::groups::slots::{Bond, Hosted, Slot, Stage};
+use crate::host::groups::state::{Groups, MEMBERS_MAX, Queue};
 use crate::host::link::notice::Notice;
 use crate::host::machines::{GroupInfo, is_valid_label};
 use crate::id::{GroupId, NodeId, RecoveryEpoch};
@@ -106,7 +106,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// Answers `peer`, which has sent something for a group that does not run here.
-    pub(super) fn say_unknown(&mut self, peer: NodeId, group: GroupId) {
+    pub(in crate::host::groups) fn say_unknown(&mut self, peer: NodeId, group: GroupId) {
         let slot = self.slots.key_of(group).and_then(|key| self.slots.get(key));
         let destruction = self.destruction_notice(peer, group, None);
         // An invitation would be dropped now, and repeated only much later. The next message asks again.
@@ -129,7 +129,7 @@ impl<D: Driver> Groups<D> {
         self.notify(peer, group, destruction.unwrap_or(Notice::Unknown));
     }
 
-    pub(super) fn on_unknown(&mut self, from: NodeId, group: GroupId) {
+    pub(in crate::host::groups) fn on_unknown(&mut self, from: NodeId, group: GroupId) {
         let Some(key) = self.slots.key_of(group) else {
             return;
         };
@@ -141,14 +141,18 @@ impl<D: Driver> Groups<D> {
         });
     }
 
-    pub(super) fn may_invite(hosted: &Hosted<D::Workers>) -> bool {
+    pub(in crate::host::groups) fn may_invite(hosted: &Hosted<D::Workers>) -> bool {
         let raft = hosted.replica.raft();
         raft.leadership().role == RoleName::Leader
             || (raft.needs_every_vote() && raft.membership_in_force().0 >= hosted.since)
     }
 
     /// Asks a member to create its replica, and sends it nothing else until it has.
-    pub(super) fn invite(&mut self, hosted: &mut Hosted<D::Workers>, peer: NodeId) {
+    pub(in crate::host::groups) fn invite(
+        &mut self,
+        hosted: &mut Hosted<D::Workers>,
+        peer: NodeId,
+    ) {
         if !Self::may_invite(hosted) {
             return;
         }
@@ -169,7 +173,12 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    pub(super) fn on_create(&mut self, from: NodeId, group: GroupId, encoded: Bytes) {
+    pub(in crate::host::groups) fn on_create(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        encoded: Bytes,
+    ) {
         let id = self.id();
         let is_valid =
             |it: &Origin| it.names(id) && it.has_valid_label() && !it.may_bootstrap_alone;
@@ -201,7 +210,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    pub(super) fn on_present(&mut self, from: NodeId, group: GroupId) {
+    pub(in crate::host::groups) fn on_present(&mut self, from: NodeId, group: GroupId) {
         // Most of these notices are for replicas that have invited nobody.
         let hosted = self.slots.running(group);
         let is_awaited = |hosted: &&Hosted<_>| hosted.ties.iter().any(|it| it.bond == Bond::Absent);

@@ -3,22 +3,26 @@
 //! A member's word is not enough, because its host may have returned on an old disk and made a history of its own. So the
 //! question names entries of the replica's log, and the member compares them with its own (rule 198).
 
-use super::deletion::{Evidence, RemovalSource};
-use super::driver::Driver;
-use super::slots::Hosted;
-use super::state::Groups;
+use crate::host::groups::deletion::{Evidence, RemovalSource};
+use crate::host::groups::driver::Driver;
+use crate::host::groups::slots::Hosted;
+use crate::host::groups::state::Groups;
 use crate::host::link::notice::{Notice, Removal};
 use crate::id::{ChainLink, GroupId, LogIndex, NodeId};
 
 impl<D: Driver> Groups<D> {
     /// Asks the members whether this replica is still one of them.
-    pub(super) fn ask_members(&mut self, hosted: &Hosted<D::Workers>) {
+    pub(in crate::host::groups) fn ask_members(&mut self, hosted: &Hosted<D::Workers>) {
         for tie in &hosted.ties {
             self.ask_member(hosted, tie.peer);
         }
     }
 
-    pub(super) fn ask_member(&mut self, hosted: &Hosted<D::Workers>, peer: NodeId) {
+    pub(in crate::host::groups) fn ask_member(
+        &mut self,
+        hosted: &Hosted<D::Workers>,
+        peer: NodeId,
+    ) {
         let history = hosted.replica.raft().history();
         let question = match self.is_of_first_revision(peer) {
             true => Notice::Ask,
@@ -30,7 +34,7 @@ impl<D: Driver> Groups<D> {
         self.notify(peer, hosted.group, question);
     }
 
-    pub(super) fn on_ask_after(
+    pub(in crate::host::groups) fn on_ask_after(
         &mut self,
         from: NodeId,
         group: GroupId,
@@ -56,7 +60,7 @@ impl<D: Driver> Groups<D> {
 
     /// Answers a host of the first revision, which erases its replica unless it knows a later membership than the answer
     /// names. So the answer names the membership's own entry: on an old disk that is an old one.
-    pub(super) fn on_ask(&mut self, from: NodeId, group: GroupId) {
+    pub(in crate::host::groups) fn on_ask(&mut self, from: NodeId, group: GroupId) {
         let removal = self.slots.running(group).and_then(|hosted| {
             Some(Notice::Removed(Removal {
                 founding: hosted.founding(),
@@ -74,7 +78,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// A host of the first revision does not name the entry of its membership. A voter learns that from its pre-votes.
-    pub(super) fn on_removed(&mut self, group: GroupId, removal: Removal) {
+    pub(in crate::host::groups) fn on_removed(&mut self, group: GroupId, removal: Removal) {
         let Some(raft) = self.slots.running(group).map(|it| it.replica.raft()) else {
             return;
         };
@@ -87,7 +91,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    pub(super) fn on_removed_after(
+    pub(in crate::host::groups) fn on_removed_after(
         &mut self,
         group: GroupId,
         removal: Removal,
@@ -101,7 +105,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// At the end of a turn: deletes the replica if its own log has its removal. It first answers its callers.
-    pub(super) fn review_removal(&mut self, hosted: &mut Hosted<D::Workers>) {
+    pub(in crate::host::groups) fn review_removal(&mut self, hosted: &mut Hosted<D::Workers>) {
         let raft = hosted.replica.raft();
         if !hosted.is_member
             && let Some(as_of) = raft.absent_as_of(self.id())

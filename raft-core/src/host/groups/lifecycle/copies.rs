@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::copy_index::{DropReply, Return, copy_failed};
-use super::deletion::Disposal;
-use super::driver::Driver;
-use super::state::Groups;
 use crate::host::catalog::{Entry, LOST_RECORD};
 use crate::host::error::GroupError;
+use crate::host::groups::copy_index::{DropReply, Return, copy_failed};
+use crate::host::groups::deletion::Disposal;
+use crate::host::groups::driver::Driver;
+use crate::host::groups::state::Groups;
 use crate::host::machines::GroupInfo;
 use crate::host::set_aside::job::{CopyDone, CopyJob, Fill, Outcome, Step};
 use crate::host::set_aside::listing::{ReplicaCopy, StoredCopies};
@@ -121,7 +121,11 @@ impl<D: Driver> Groups<D> {
     }
 
     /// The stores of a group that does not run are open: to be copied, or to be filled after they were erased.
-    pub(super) fn on_stores_lent(&mut self, key: ReplicaKey, stores: Result<Stores, StoreError>) {
+    pub(in crate::host::groups) fn on_stores_lent(
+        &mut self,
+        key: ReplicaKey,
+        stores: Result<Stores, StoreError>,
+    ) {
         let Some(group) = self.slots.get(key).map(|it| it.info.id) else {
             return;
         };
@@ -149,7 +153,7 @@ impl<D: Driver> Groups<D> {
         self.driver.run(Chore { key, kind });
     }
 
-    pub(super) fn on_copy_done(&mut self, key: ReplicaKey, done: CopyDone) {
+    pub(in crate::host::groups) fn on_copy_done(&mut self, key: ReplicaKey, done: CopyDone) {
         let CopyDone { name, outcome } = done;
         match outcome {
             _ if self.stop.is_some() => {}
@@ -270,7 +274,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// Drops one copy that has expired, and repeats one that has failed. The next turn comes at once if more are due.
-    pub(super) fn wake_copies(&mut self) {
+    pub(in crate::host::groups) fn wake_copies(&mut self) {
         if let Some(&(_, number)) = self
             .copies
             .expiries

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::deletion::{Contents, Deletion, Evidence, ReplicaFacts, decide};
-use super::driver::Driver;
-use super::slots::Hosted;
-use super::state::Groups;
 use crate::host::catalog::{Cause, Origin};
 use crate::host::error::GroupError;
+use crate::host::groups::deletion::{Contents, Deletion, Evidence, ReplicaFacts, decide};
+use crate::host::groups::driver::Driver;
+use crate::host::groups::slots::Hosted;
+use crate::host::groups::state::Groups;
 use crate::id::GroupId;
 use crate::node::requests::request::ReplicaKey;
 

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rand_core::Rng;
 
-use super::deletion::ReplicaFacts;
-use super::driver::{Driver, Parts};
-use super::slots::{Counted, Hosted, Pace, Stage};
-use super::state::Groups;
 use crate::host::catalog::{Entry, Origin, Tombstone};
 use crate::host::error::GroupError;
 use crate::host::fence::Fence;
+use crate::host::groups::deletion::ReplicaFacts;
+use crate::host::groups::driver::{Driver, Parts};
+use crate::host::groups::slots::{Counted, Hosted, Pace, Stage};
+use crate::host::groups::state::Groups;
 use crate::host::link::notice::Notice;
 use crate::host::machines::GroupInfo;
 use crate::host::status::HostEvent;
@@ -70,7 +70,7 @@ impl<D: Driver> Groups<D> {
         self.stop.as_ref()
     }
 
-    pub(super) fn start(&mut self, key: ReplicaKey) {
+    pub(in crate::host::groups) fn start(&mut self, key: ReplicaKey) {
         self.slots.set_stage(key, Stage::Starting(None));
         if let Some(slot) = self.slots.get(key) {
             let kind = ChoreKind::OpenMachine(slot.info.clone());
@@ -90,7 +90,7 @@ impl<D: Driver> Groups<D> {
         })
     }
 
-    pub(super) fn on_machine_opened(
+    pub(in crate::host::groups) fn on_machine_opened(
         &mut self,
         key: ReplicaKey,
         opened: Result<Box<dyn StateMachine>, StartError>,
@@ -117,7 +117,11 @@ impl<D: Driver> Groups<D> {
         self.driver.log(LogJob::Open(key, Box::new(opening)));
     }
 
-    pub(super) fn on_stores_opened(&mut self, key: ReplicaKey, opened: Result<Stores, StartError>) {
+    pub(in crate::host::groups) fn on_stores_opened(
+        &mut self,
+        key: ReplicaKey,
+        opened: Result<Stores, StartError>,
+    ) {
         let machine = match self.slots.get_mut(key).map(|slot| &mut slot.stage) {
             Some(Stage::Starting(machine)) => machine.take(),
             _ => None,
@@ -134,7 +138,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    pub(super) fn on_recovered(
+    pub(in crate::host::groups) fn on_recovered(
         &mut self,
         key: ReplicaKey,
         recovered: Result<Box<(Recovered, Arc<Fence>)>, StartError>,
@@ -268,7 +272,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// Answers the callers of a replica that has resigned, and gives up its parts.
-    pub(super) fn close(&mut self, key: ReplicaKey) {
+    pub(in crate::host::groups) fn close(&mut self, key: ReplicaKey) {
         let Some(mut hosted) = self.slots.take(key) else {
             return;
         };
@@ -306,7 +310,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// Stops every replica at once. This is the only work that visits all of them in one turn.
-    pub(super) fn stop_all(&mut self, reason: &StopReason) {
+    pub(in crate::host::groups) fn stop_all(&mut self, reason: &StopReason) {
         if self.stop.is_some() {
             return;
         }
@@ -331,7 +335,7 @@ impl<D: Driver> Groups<D> {
         self.stop.get_or_insert_with(|| reason.clone());
     }
 
-    pub(super) fn on_released(&mut self, key: ReplicaKey) {
+    pub(in crate::host::groups) fn on_released(&mut self, key: ReplicaKey) {
         let Some(slot) = self.slots.get_mut(key) else {
             return;
         };

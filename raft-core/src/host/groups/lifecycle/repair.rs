@@ -7,11 +7,11 @@
 
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use super::deletion::Evidence;
-use super::driver::Driver;
-use super::slots::{Hosted, QuorumCheck};
-use super::state::Groups;
 use crate::consensus::RoleName;
+use crate::host::groups::deletion::Evidence;
+use crate::host::groups::driver::Driver;
+use crate::host::groups::slots::{Hosted, QuorumCheck};
+use crate::host::groups::state::Groups;
 use crate::host::link::notice::Notice;
 use crate::id::{FoundingId, GroupId, NodeId, RecoveryEpoch};
 use crate::node::ReadMode;
@@ -42,7 +42,12 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    pub(super) fn on_corrupt(&mut self, from: NodeId, group: GroupId, serial: u32) {
+    pub(in crate::host::groups) fn on_corrupt(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        serial: u32,
+    ) {
         let Some(key) = self.slots.key_of(group) else {
             return;
         };
@@ -65,7 +70,10 @@ impl<D: Driver> Groups<D> {
     }
 
     /// At the end of a turn: answers the corrupt members whose read has succeeded. The others ask again.
-    pub(super) fn review_quorum_checks(&mut self, hosted: &mut Hosted<D::Workers>) {
+    pub(in crate::host::groups) fn review_quorum_checks(
+        &mut self,
+        hosted: &mut Hosted<D::Workers>,
+    ) {
         for mut check in std::mem::take(&mut hosted.quorum_checks) {
             match check.outcome.try_recv() {
                 Ok(Ok(_)) => {
@@ -82,7 +90,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    pub(super) fn on_replaceable(
+    pub(in crate::host::groups) fn on_replaceable(
         &mut self,
         group: GroupId,
         serial: u32,

@@ -8,12 +8,12 @@
 
 use bytes::Bytes;
 
-use super::deletion::Evidence;
-use super::driver::Driver;
-use super::slots::{Hosted, Match, Meeting, Stage};
-use super::state::{Groups, MEMBERS_MAX};
 use crate::host::catalog::{Entry, INITIAL, Origin};
 use crate::host::error::GroupError;
+use crate::host::groups::deletion::Evidence;
+use crate::host::groups::driver::Driver;
+use crate::host::groups::slots::{Hosted, Match, Meeting, Stage};
+use crate::host::groups::state::{Groups, MEMBERS_MAX};
 use crate::host::link::notice::{Introduction, Notice};
 use crate::host::machines::GroupInfo;
 use crate::host::status::HostEvent;
@@ -28,7 +28,7 @@ const HELD_MAX: usize = 4;
 impl<D: Driver> Groups<D> {
     /// Returns the message if the replica may have it now.
     #[inline]
-    pub(super) fn screen(
+    pub(in crate::host::groups) fn screen(
         &mut self,
         hosted: &mut Hosted<D::Workers>,
         epoch: RecoveryEpoch,
@@ -104,12 +104,18 @@ impl<D: Driver> Groups<D> {
     }
 
     /// The checksum of the label of this host's replica.
-    pub(super) fn label_checksum(&self, key: ReplicaKey) -> u32 {
+    pub(in crate::host::groups) fn label_checksum(&self, key: ReplicaKey) -> u32 {
         let slot = self.slots.get(key);
         slot.map_or(0, |it| crc32c::crc32c(it.info.label.as_bytes()))
     }
 
-    pub(super) fn on_follows_as(&mut self, from: NodeId, group: GroupId, term: Term, label: u32) {
+    pub(in crate::host::groups) fn on_follows_as(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        term: Term,
+        label: u32,
+    ) {
         let hosted = self.slots.running(group);
         let differing = hosted.filter(|it| self.label_checksum(it.key) != label);
         match differing.map(|it| self.introduction(it)) {
@@ -121,7 +127,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    pub(super) fn on_identify(
+    pub(in crate::host::groups) fn on_identify(
         &mut self,
         from: NodeId,
         group: GroupId,
@@ -139,7 +145,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    pub(super) fn on_identity(
+    pub(in crate::host::groups) fn on_identity(
         &mut self,
         from: NodeId,
         group: GroupId,
@@ -209,7 +215,7 @@ impl<D: Driver> Groups<D> {
 
     /// At the end of a turn: stores the bootstrap id in the catalog once it is final. That ends the right to bootstrap, even if
     /// the replica's data is lost later (rule 204).
-    pub(super) fn review_identity(&mut self, hosted: &mut Hosted<D::Workers>) {
+    pub(in crate::host::groups) fn review_identity(&mut self, hosted: &mut Hosted<D::Workers>) {
         let raft = hosted.replica.raft();
         let Some(founding) = raft.founding() else {
             return;
@@ -233,7 +239,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// Restarts a replica without data in the later recovery epoch that it has heard of, as the service does for a lone node.
-    pub(super) fn join_later_epoch(
+    pub(in crate::host::groups) fn join_later_epoch(
         &mut self,
         hosted: &mut Hosted<D::Workers>,
         epoch: RecoveryEpoch,

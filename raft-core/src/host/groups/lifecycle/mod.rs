@@ -1,0 +1,23 @@
+//! A replica from its creation to its deletion.
+//!
+//! | file | job |
+//! |---|---|
+//! | `creation` | creates a replica, for a caller or on an invitation |
+//! | `stages` | starts and stops it |
+//! | `opening` | starts the stored replicas, and repeats a failed start |
+//! | `identity` | compares its label and bootstrap id with those of the members |
+//! | `removal`, `destruction`, `repair` | gather the evidence for its deletion |
+//! | `facts` | gives that evidence to `deletion`, which decides |
+//! | `erasure` | carries the deletion out |
+//! | `copies` | lists, brings back and drops the replicas that were set aside |
+
+mod copies;
+mod creation;
+mod destruction;
+mod erasure;
+mod facts;
+mod identity;
+mod opening;
+mod removal;
+mod repair;
+mod stages;
