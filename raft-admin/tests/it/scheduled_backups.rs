@@ -49,6 +49,15 @@ async fn newest(api: &str) -> u64 {
     line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
 }
 
+/// A restarted lone node reports the time of the backup that it finds, and a host that of its own pass over all groups.
+async fn assert_is_found(api: &str, taken_at: u64) {
+    let reported = newest(api).await;
+    match is_hosted() {
+        true => assert!(reported >= taken_at),
+        false => assert_eq!(reported, taken_at),
+    }
+}
+
 /// Waits until the node has reported this many events of a kind, and returns all its events.
 async fn events(api: &str, kind: &str, count: usize) -> String {
     let report = if is_hosted() { "host" } else { "node" };
@@ -75,10 +84,7 @@ async fn the_leader_takes_one_backup_that_a_restart_finds_and_a_successor_contin
     let written = first.propose("a command").await.unwrap().id.index.get();
 
     let time = newest(&serve_admin(&group, 1, section("1")).await).await;
-    assert_eq!(
-        newest(&serve_admin(&group, 1, section("1")).await).await,
-        time
-    );
+    assert_is_found(&serve_admin(&group, 1, section("1")).await, time).await;
     let directory = if is_hosted() { "1/g0" } else { "1" };
     let files: Vec<_> = place.path().join(directory).read_dir().unwrap().collect();
     let [Ok(file)] = files.as_slice() else {
@@ -174,14 +180,14 @@ mod s3_server {
         keys.collect()
     }
 
-    #[cluster_test]
+    #[cluster_test(lone = "one bucket serves one run", memory = "the same")]
     #[ignore = "needs an S3 server: scripts/long.sh s3"]
     async fn a_backup_of_several_parts_arrives_intact_and_a_restart_finds_it() {
         let place = tempfile::tempdir().unwrap();
         let group = start(20 << 20).await;
         let time = newest(&serve_admin(&group, 1, section("large/a", ONCE)).await).await;
         let restarted = serve_admin(&group, 1, section("large/a", ONCE)).await;
-        assert_eq!(newest(&restarted).await, time);
+        assert_is_found(&restarted, time).await;
         let keys = keys("large");
         let [key] = keys.as_slice() else {
             unreachable!("{keys:?}");
@@ -191,7 +197,7 @@ mod s3_server {
         assert_eq!(inspect(&file)["snapshot"]["size"], 20 << 20);
     }
 
-    #[cluster_test]
+    #[cluster_test(lone = "one bucket serves one run", memory = "the same")]
     #[ignore = "needs an S3 server: scripts/long.sh s3"]
     async fn retention_deletes_old_backups_and_no_other_object() {
         let foreign = "small/orders_g0_2020-01-01T00-00-00Z_n1_e0_i1.backup";
@@ -211,7 +217,7 @@ mod s3_server {
         assert!(matches!(keys.len() - 1, 2 | 3), "{keys:?}");
     }
 
-    #[cluster_test]
+    #[cluster_test(lone = "one bucket serves one run", memory = "the same")]
     #[ignore = "needs an S3 server: scripts/long.sh s3"]
     async fn a_wrong_secret_is_reported_without_being_shown() {
         let mut section = section("denied", ONCE);
