@@ -13,6 +13,7 @@ mod migration;
 mod node;
 mod recover;
 mod round_trips;
+mod snapshot_files;
 mod tidy;
 mod wire;
 

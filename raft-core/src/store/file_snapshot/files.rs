@@ -71,10 +71,21 @@ impl Files {
 
     /// The description of every finished snapshot, the newest first.
     pub(super) fn describe_all(&self) -> Result<Vec<Result<SnapshotMeta, StoreError>>, StoreError> {
-        let mut names = self.names()?;
-        names.retain(|name| name.ends_with(FINISHED));
-        names.sort_by(|one, other| other.cmp(one));
-        Ok(names.iter().map(|name| self.describe(name)).collect())
+        let is_gone = |name: &String| {
+            let found = self.path.join(name).symlink_metadata();
+            found.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+        };
+        loop {
+            let mut names = self.names()?;
+            names.retain(|name| name.ends_with(FINISHED));
+            names.sort_by(|one, other| other.cmp(one));
+            let described = Vec::from_iter(names.iter().map(|name| self.describe(name)));
+            // A different thread may have removed a snapshot meanwhile, for a newer one that these names lack.
+            let mut results = names.iter().zip(&described);
+            if !results.any(|(name, result)| result.is_err() && is_gone(name)) {
+                return Ok(described);
+            }
+        }
     }
 
     pub(super) fn describe(&self, name: &str) -> Result<SnapshotMeta, StoreError> {
