@@ -7,7 +7,7 @@ use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions};
 use raft_core::change::MembershipChange;
 use raft_core::node::ChangeMembershipError::Refused;
-use raft_test_support::{cluster_test, found_if_new, is_hosted};
+use raft_test_support::{cluster_test, found_if_new, is_hosted, leads};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -80,7 +80,7 @@ async fn the_leader_takes_one_backup_that_a_restart_finds_and_a_successor_contin
     let first = group.node(1);
     let add = MembershipChange::new().add_learner(2, "b:1");
     first.change_membership(add).await.unwrap();
-    let successor = serve_admin(&group, 2, section("2")).await;
+    let mut successor = serve_admin(&group, 2, section("2")).await;
     let written = first.propose("a command").await.unwrap().id.index.get();
 
     let time = newest(&serve_admin(&group, 1, section("1")).await).await;
@@ -102,6 +102,11 @@ async fn the_leader_takes_one_backup_that_a_restart_finds_and_a_successor_contin
         while let Err(Refused(_)) = first.change_membership(replace.clone()).await {}
     });
     begun.await.unwrap();
+    if is_hosted() {
+        // The host's next pass is a minute away, and a start makes one at once. The directory is new, because the first API still runs.
+        leads(group.node(2)).await;
+        successor = serve_admin(&group, 2, section("restarted")).await;
+    }
     events(&successor, "backup_written", 1).await;
 }
 
