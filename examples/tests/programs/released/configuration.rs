@@ -26,9 +26,8 @@ fn every_released_key_is_read() {
 
 fn assert_read<T: DeserializeOwned>(lines: &[&str]) {
     let file = lines.join("\n");
-    if let Err(error) = from_toml::<T>(&file) {
-        panic!("a released key is refused; keep it: {error}");
-    }
+    let error = from_toml::<T>(&file).err().map(|it| it.to_string());
+    assert_eq!(error, None, "a released key is refused; keep it");
     // A removed key would go unnoticed in a section that ignores unknown keys.
     for line in lines {
         let unknown = line.replacen(" = ", "_unknown = ", 1);

@@ -149,7 +149,7 @@ async fn a_replica_that_does_not_fit_is_kept_until_there_is_room_or_it_is_erased
     succeeds(host.drop_copy(group(1), 1)).await;
     sleep(MINUTE).await;
     let summary = succeeds(host.group(group(2))).await.unwrap();
-    assert_says(&summary.problem.unwrap(), "set aside");
+    assert_says(summary.problem.unwrap(), "set aside");
     succeeds(host.restart(group(2))).await;
     succeeds(host.discard(group(2))).await;
     assert_eq!(site.names(), ["2-4"]);
@@ -218,7 +218,7 @@ async fn a_corrupt_replica_leaves_every_intact_entry_and_comes_back_without_its_
     site.corrupt.store(0, SeqCst);
 
     let (copy, mut stores) = ReplicaCopy::open(&site.path("1-1")).unwrap();
-    assert_says(&copy.problem.unwrap(), "a bit has flipped");
+    assert_says(copy.problem.unwrap(), "a bit has flipped");
     assert!(stores.read(corrupt..last, 1).unwrap_err().is_damage());
     assert_eq!(stores.read(last..last.next(), 1).unwrap()[0].index(), last);
     let node = succeeds(host.bring_back(group(1), 1)).await;

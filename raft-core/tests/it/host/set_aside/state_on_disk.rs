@@ -120,6 +120,6 @@ async fn a_state_that_the_log_no_longer_leads_to_is_kept_in_a_file() {
     site.corrupt.store(last.get(), SeqCst);
     succeeds(host.discard(group(1))).await;
     let (copy, _) = ReplicaCopy::open(&site.path("1-1")).unwrap();
-    assert_says(&copy.problem.unwrap(), &format!("state at index {last}"));
+    assert_says(copy.problem.unwrap(), &format!("state at index {last}"));
     assert_says(&fails(host.bring_back(group(1), 1)).await, "too little");
 }
