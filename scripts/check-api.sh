@@ -62,7 +62,7 @@ describe_release() {
 
 # Release ffeac9a has the key-value store, its runtime and the benchmark in raft-examples, which re-exports them from their
 # own crates. The tool does not follow re-exports, so each part is compared with the crate that defines it.
-# examples/tests/programs/released/paths.rs tests the re-exports, and `cli::LogFormat`, which has moved alone.
+# tests/e2e/released/paths.rs tests the re-exports, and `cli::LogFormat`, which has moved alone.
 split_examples() {
   local whole="$released/raft_examples.json" crate
   # shellcheck disable=SC2016 # The variables are those of jq.

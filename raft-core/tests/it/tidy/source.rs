@@ -27,7 +27,9 @@ impl Source {
     pub(crate) fn new(path: &str, text: &str) -> Self {
         let (code, comments) = split(text);
         let comments = comments.lines().chain(std::iter::repeat(""));
-        let whole_file = path.contains("/tests/") || path.ends_with("/tests.rs");
+        let whole_file = path.starts_with("tests/e2e/")
+            || path.contains("/tests/")
+            || path.ends_with("/tests.rs");
         let mut lines: Vec<Line> = text
             .lines()
             .zip(code.lines().chain(std::iter::repeat("")))

@@ -20,7 +20,7 @@ pub(super) struct Release {
 
 impl Release {
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        let commits = include_str!("../../../../scripts/released").lines();
+        let commits = include_str!("../../../scripts/released").lines();
         commits.map(|commit| Self { commit })
     }
 

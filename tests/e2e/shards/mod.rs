@@ -1,6 +1,6 @@
 //! The example `shards`: its store in this process, and its demo.
 
-#[path = "../../../src/bin/shards/check/mod.rs"]
+#[path = "../../../examples/src/bin/shards/check/mod.rs"]
 mod check;
 mod cluster;
 #[cfg(all(feature = "wal", feature = "tcp"))]
@@ -11,5 +11,5 @@ pub(crate) mod processes;
 mod range;
 #[cfg(all(feature = "wal", feature = "tcp"))]
 mod restore;
-#[path = "../../../src/bin/shards/store/mod.rs"]
+#[path = "../../../examples/src/bin/shards/store/mod.rs"]
 mod store;

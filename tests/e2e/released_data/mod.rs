@@ -215,7 +215,7 @@ impl Fixture {
 }
 
 fn unpack(release: &str, store: StoreKind, directory: &Path) {
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures");
     let mut tar = process::Command::new("tar");
     tar.arg("-xzf")
         .arg(fixtures.join(format!("{release}-{store}.tar.gz")));

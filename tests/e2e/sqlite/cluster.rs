@@ -238,7 +238,7 @@ async fn every_acknowledged_transaction_is_there_exactly_once() {
 
 #[tokio::test]
 async fn the_documented_commands_run_three_nodes() {
-    let page = include_str!("../../../../docs/state-on-disk.md");
+    let page = include_str!("../../../docs/state-on-disk.md");
     let mut blocks = page
         .split("```sh\n")
         .map(|rest| rest.split("\n```").next().unwrap());

@@ -50,7 +50,7 @@ impl Offered {
     /// Fails with every line of this list that is not offered.
     #[track_caller]
     fn includes(mut self, list: &str) {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/programs/released");
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/e2e/released");
         let path = folder.join(list);
         let released = fs::read_to_string(&path).unwrap();
         if std::env::var_os("RECORD_RELEASE").is_some() {

@@ -2,11 +2,16 @@
 
 mod cluster;
 mod machine;
-#[path = "../../../src/bin/sqlite.rs"]
+#[path = "../../../examples/src/bin/sqlite.rs"]
 #[expect(dead_code, reason = "only the state machine is used here")]
 mod program;
 
 #[test]
 fn the_example_stays_short() {
-    assert!(include_str!("../../../src/bin/sqlite.rs").lines().count() <= 200);
+    assert!(
+        include_str!("../../../examples/src/bin/sqlite.rs")
+            .lines()
+            .count()
+            <= 200
+    );
 }

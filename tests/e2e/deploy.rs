@@ -123,13 +123,13 @@ fn names_after<'a>(file: &'a str, word: &str) -> Vec<&'a str> {
 
 #[test]
 fn the_files_name_the_nodes_as_their_containers_are_named() {
-    let kubernetes = include_str!("../../../raft-kv/deploy/kubernetes.yaml");
+    let kubernetes = include_str!("../../raft-kv/deploy/kubernetes.yaml");
     assert!(kubernetes.contains("replicas: 3") && kubernetes.contains("serviceName: kv"));
     assert!(kubernetes.contains("imagePullPolicy: IfNotPresent"));
     let pods = (0..3).map(|at| format!("kv-{at}.kv"));
     let listed = names_after(kubernetes, "name: NODES, value: ");
     assert_eq!(listed, pods.collect::<Vec<_>>());
-    let compose = include_str!("../../../raft-kv/deploy/compose.yaml");
+    let compose = include_str!("../../raft-kv/deploy/compose.yaml");
     let hosts = compose
         .lines()
         .filter_map(|line| line.split_once("hostname: "));

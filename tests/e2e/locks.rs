@@ -12,7 +12,7 @@ use crate::common::{
     Killed, bash, free_address, http, mentions, on_free_ports, repeat, succeeds, texts,
 };
 
-const GUIDE: &str = include_str!("../../../docs/getting-started.md");
+const GUIDE: &str = include_str!("../../docs/getting-started.md");
 
 /// One process, which ends with the test.
 struct Server {
@@ -141,7 +141,12 @@ fn the_guide_runs_three_nodes_with_a_dashboard_and_kills_one() {
 #[test]
 fn the_examples_stay_short() {
     assert!(block("fn main").lines().count() < 80);
-    assert!(include_str!("../../src/bin/locks.rs").lines().count() <= 140);
+    assert!(
+        include_str!("../../examples/src/bin/locks.rs")
+            .lines()
+            .count()
+            <= 140
+    );
 }
 
 #[test]

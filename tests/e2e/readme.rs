@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-const README: &str = include_str!("../../../README.md");
+const README: &str = include_str!("../../README.md");
 
 #[test]
 fn the_first_two_blocks_are_the_demo_and_the_tests() {
