@@ -98,7 +98,7 @@ mod workspace {
         let is_ours = |path: &PathBuf| {
             let name = relative(root, path);
             name.starts_with("raft-")
-                || ["benches", "docs", "examples", "tests"].contains(&name.as_str())
+                || ["benches", "docs", "examples", "internal", "tests"].contains(&name.as_str())
         };
         let mut folders: Vec<PathBuf> = entries.filter(is_ours).collect();
         folders.sort();
