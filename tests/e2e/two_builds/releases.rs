@@ -91,8 +91,9 @@ impl Release {
         }
         let manifest = sources.join("Cargo.toml");
         let text = fs::read_to_string(&manifest).unwrap();
-        let version = concat!("\"", env!("CARGO_PKG_VERSION"), "\"");
-        assert!(text.contains(version));
+        let mut lines = text.lines();
+        let version = lines.find_map(|line| line.strip_prefix("version = "));
+        let version = version.expect("the workspace has a version");
         let own_version = format!("\"0.0.0-r{}\"", self.commit);
         fs::write(manifest, text.replace(version, &own_version)).unwrap();
     }
