@@ -87,7 +87,7 @@ pub(crate) mod typed {
 
     // A type alias is no constructor and no pattern. This import adds both, and the alias shadows its type.
     mod constructors {
-        #[doc(hidden)]
+        #[cfg_attr(not(api_check), doc(hidden))]
         pub use crate::typed::TypedAdapter as Typed;
     }
     pub use constructors::*;
@@ -103,9 +103,9 @@ pub(crate) mod typed {
 pub(crate) mod units {
     // A type alias is no constructor and no pattern. This import adds both, and the alias shadows its type.
     mod constructors {
-        #[doc(hidden)]
+        #[cfg_attr(not(api_check), doc(hidden))]
         pub use crate::units::ByteSize as Size;
-        #[doc(hidden)]
+        #[cfg_attr(not(api_check), doc(hidden))]
         pub use crate::units::HumanDuration as Period;
     }
     pub use constructors::*;

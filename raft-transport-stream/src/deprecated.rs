@@ -2,7 +2,7 @@
 
 // A type alias is no constructor and no pattern. This import adds both, and the alias shadows its type.
 mod constructors {
-    #[doc(hidden)]
+    #[cfg_attr(not(api_check), doc(hidden))]
     pub use crate::LimitReached as Full;
 }
 pub use constructors::*;
