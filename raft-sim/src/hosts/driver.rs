@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use raft_core::Identity;
 use raft_core::config::Config;
@@ -109,7 +109,10 @@ impl Driver for Io {
 
     fn attach(&mut self, key: ReplicaKey, _: &Replica, parts: Parts) -> Worker {
         let identity = parts.identity;
-        let snapshots = parts.fence.clone().expect("the replica of a host has one");
+        let snapshots = match &parts.fence {
+            Some(fence) => Arc::clone(fence) as _,
+            None => Arc::clone(&parts.snapshots) as _,
+        };
         (self.books.borrow_mut().machines).insert((self.id, identity.group));
         let opened = self.machines.opened.get_mut();
         let opened = opened.unwrap_or_else(PoisonError::into_inner);

@@ -171,7 +171,9 @@ fn function_around(lines: &[&str], at: usize) -> Option<Function> {
     let begins = |line: &str| {
         let words = line.split_whitespace();
         let mut words = words.skip_while(|word| {
-            word.starts_with("pub") || ["const", "async", "unsafe"].contains(word)
+            // The visibility `pub(in path)` has two words.
+            let is_visibility = word.starts_with("pub") || word.starts_with("crate::");
+            is_visibility || ["const", "async", "unsafe"].contains(word)
         });
         words.next() == Some("fn")
     };
