@@ -24,5 +24,5 @@ pub use engine::{Engine, StableUpdate, by_key, stores, upgrade};
 pub use host::HostDatabase;
 pub use host::read_only::read_only_host;
 pub use host::salvage::{FoundEntry, SalvagedDatabase};
-pub use loss::{Loss, affected_group, copy_watermark};
+pub use loss::{Loss, affected_group, copy_watermark, is_tombstone};
 pub use open::DatabaseFormat;

@@ -67,7 +67,8 @@ impl Loss {
     }
 }
 
-fn is_tombstone(group: GroupId, record: &[u8]) -> bool {
+/// Whether a catalog record says that the replica is deleted.
+pub fn is_tombstone(group: GroupId, record: &[u8]) -> bool {
     StoredGroup::decode(group, record).is_ok_and(|it| it.state != StoredState::Replica)
 }
 

@@ -11,7 +11,7 @@ use raft_core::internal::{
 };
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{StableKey, StableRecord, StoreError};
-use raft_storage_common::copy_watermark;
+use raft_storage_common::{copy_watermark, is_tombstone};
 
 use super::files::Files;
 use super::frames::{Restatement, decode_snapshot};
@@ -55,6 +55,8 @@ pub(super) fn rebuild(
         let is_current = found.losses.is_current(&rebuild.old, *group);
         if is_current && is_intact(&rebuild.old, *group)? {
             rebuild.copy(*group)?;
+        } else if is_tombstone(*group, record) {
+            rebuild.keep_erased(*group, record)?;
         } else {
             tracing::debug!(%group, "the group has lost data, and begins a new incarnation");
             let record = found
@@ -102,6 +104,15 @@ impl Rebuild<'_> {
             self.old.entries(group, range, bytes_max)
         })?;
         self.copy_snapshots(group, |_| true)
+    }
+
+    /// Keeps only the tombstone. The next rebuild would take anything beside it for a new replica.
+    fn keep_erased(&mut self, group: GroupId, record: &[u8]) -> Result<(), StoreError> {
+        let state = Restatement {
+            record,
+            ..Restatement::default()
+        };
+        self.new.add(|frames| frames.restate(group, &state))
     }
 
     /// Gives a group empty stores that record its former incarnations. `is_current` tells whether its stable records are the

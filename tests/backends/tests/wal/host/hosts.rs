@@ -89,6 +89,29 @@ async fn hosts_keep_their_groups_through_a_restart_and_repair_a_corrupt_one() {
     assert!(directories[2].path().join("damaged-1").exists());
 }
 
+#[tokio::test]
+async fn a_tombstone_outlasts_repeated_rebuilds() {
+    let directory = raft_conformance::directory();
+    let host = start(1, directory.path(), &Network::new()).await;
+    let group = GroupId::new(1);
+    let members = Membership::of_voters([(1, "a")]).expect("a voter");
+    soon(host.create(group, members).into_future())
+        .await
+        .expect("created");
+    soon(host.destroy(group)).await.expect("destroyed");
+    soon(host.shutdown()).await.expect("an orderly end");
+    let catalog = || {
+        let store = open_host_or_rebuild(directory.path(), &small()).expect("open");
+        store.catalog().expect("the catalog")
+    };
+    let before = catalog();
+    for aside in ["damaged-1", "damaged-2"] {
+        std::fs::remove_file(directory.path().join("floor")).expect("remove");
+        assert_eq!(catalog(), before);
+        assert!(directory.path().join(aside).exists());
+    }
+}
+
 /// Proposes until this host's replica has applied the command, and has a snapshot of it.
 async fn apply_and_snapshot(host: &Host, group: u64, command: &'static str) {
     propose(host, group, command).await;
