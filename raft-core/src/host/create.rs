@@ -86,6 +86,8 @@ impl<H> Create<H> {
     /// Makes the creation idempotent: if this host has a replica of the group with the same label, returns that replica as
     /// soon as it knows a leader. The members are not compared, because they may have changed since. A different label fails
     /// with [`GroupError::DifferentLabel`].
+    ///
+    /// A replica that has [lost its label](GroupError::LabelLost) takes this one only if the membership names this host alone.
     #[doc(alias("get_or_create", "if_not_exists"))]
     pub fn if_absent(mut self) -> Self {
         self.accepts_existing = true;
@@ -108,9 +110,12 @@ impl<H: 'static> IntoFuture for Create<H> {
         Box::pin(async move {
             let info = self.info.clone();
             let membership = self.membership;
-            let created = self
-                .host
-                .change(group, awaited, |groups| groups.create(info, membership));
+            let created = self.host.change(group, awaited, move |groups| {
+                if self.accepts_existing {
+                    groups.offer_label(&info, &membership);
+                }
+                groups.create(info, membership)
+            });
             match created.await {
                 Err(GroupError::Exists(_)) if self.accepts_existing => {
                     self.host.await_existing(self.info, self.within).await?;

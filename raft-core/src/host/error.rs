@@ -119,7 +119,7 @@ pub enum GroupError {
     /// Corruption has taken the group's label from this host, so the host cannot choose its state machine.
     #[error(
         "the record of group {0} was lost to corruption, and its replica starts when a member tells its label. If no \
-         other member is left, create the group again with its label and `if_absent`, which keeps its data"
+         member knows it, create the group again with its label, `if_absent` and only this host, which keeps its data"
     )]
     LabelLost(GroupId),
 }

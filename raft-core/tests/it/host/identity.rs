@@ -164,6 +164,19 @@ async fn an_idempotent_creation_gives_a_sole_replica_its_lost_label() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_idempotent_creation_leaves_a_lost_label_to_the_other_members() {
+    let mut hosts = with_orders(3).await;
+    hosts.network.partition([3], [1, 2]);
+    restart_with_record(&mut hosts, 3, LOST_RECORD).await;
+    let create = hosts.host(3).create(group(1), members(3)).label("users");
+    fails(create.if_absent().within(TIMEOUT).into_future()).await;
+    hosts.network.heal();
+    hosts.write(1..=1, 3..4).await;
+    hosts.holds(3, 1, 0..4).await;
+    assert_eq!(label_on(&hosts, 3).await, "orders");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replica_that_was_adopted_without_a_label_learns_that_of_its_group() {
     let mut hosts = with_orders(3).await;
     restart_with_record(&mut hosts, 3, &[]).await;
@@ -180,7 +193,8 @@ async fn a_replica_that_has_stored_a_different_label_takes_no_part_until_it_is_d
     let mut hosts = with_orders(3).await;
     hosts.network.partition([3], [1, 2]);
     restart_with_record(&mut hosts, 3, LOST_RECORD).await;
-    let create = hosts.host(3).create(group(1), members(3)).label("users");
+    let alone = Membership::of_voters([(3, "memory:3")]).unwrap();
+    let create = hosts.host(3).create(group(1), alone).label("users");
     fails(create.if_absent().within(TIMEOUT).into_future()).await;
     hosts.network.heal();
     sleep(10 * TIMEOUT).await;

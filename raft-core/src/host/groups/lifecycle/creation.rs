@@ -67,8 +67,26 @@ impl<D: Driver> Groups<D> {
         Ok(())
     }
 
+    /// Starts a replica that has lost its label with the caller's, if the caller names no member that could tell the label.
+    pub(in crate::host) fn offer_label(&mut self, info: &GroupInfo, membership: &Membership) {
+        let is_alone = membership.members().keys().eq([&self.id()]);
+        let slot = self
+            .slots
+            .key_of(info.id)
+            .and_then(|key| self.slots.get(key));
+        if let Some(slot) = slot.filter(|it| it.has_lost_record())
+            && is_alone
+            && is_valid_label(&info.label)
+        {
+            let origin = Origin {
+                label: info.label.to_string(),
+                ..Origin::default()
+            };
+            self.restart_with(slot.key, &origin);
+        }
+    }
+
     /// Checks that the group which a caller has found in place of its own has the same label. Returns whether it has a leader.
-    /// A replica that has lost its label starts with this one.
     pub(in crate::host) fn confirm(&mut self, info: &GroupInfo) -> Result<bool, GroupError> {
         let group = info.id;
         if self.destruction(group).is_some() {
@@ -80,11 +98,6 @@ impl<D: Driver> Groups<D> {
             return Ok(false);
         };
         if slot.has_lost_record() {
-            let origin = Origin {
-                label: info.label.to_string(),
-                ..Origin::default()
-            };
-            self.restart_with(slot.key, &origin);
             return Ok(false);
         }
         if slot.info.label != info.label {
