@@ -143,6 +143,7 @@ impl Host {
     /// The group commits its destruction like a membership change. If it cannot do so within 16 election timeouts, or this
     /// replica is stopped, the host acts alone. The destruction then reaches only the replicas whose own latest membership has
     /// this host, and they set their data aside. So a host that was removed without knowing it deletes only its own replica.
+    /// So does a host without a vote whose replica has not started.
     ///
     /// To delete only one replica, remove its host from the group.
     ///

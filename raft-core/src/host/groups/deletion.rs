@@ -16,7 +16,7 @@ use std::sync::Arc;
 use crate::consensus::hosted::history::History;
 use crate::host::catalog::{Cause, Tombstone};
 use crate::host::link::notice::Removal;
-use crate::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch};
+use crate::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::membership::Membership;
 
 /// The host's knowledge of one of its replicas.
@@ -48,10 +48,10 @@ pub(super) enum Contents {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Evidence {
     Removal(Removal, RemovalSource),
-    /// The replica's own log has a committed destruction. `is_own` if it has appended that in the term that it leads.
+    /// The replica's own log has a committed destruction.
     LoggedDestruction {
         at: LogId,
-        is_own: bool,
+        current_term: Term,
     },
     /// A different host has this tombstone.
     Tombstone {
@@ -104,14 +104,13 @@ pub(super) enum Disposal {
 pub(super) fn decide(replica: &ReplicaFacts, evidence: &Evidence) -> Option<Deletion> {
     let mut deletion = match *evidence {
         Evidence::Removal(removal, source) => after_removal(replica, removal, source)?,
-        Evidence::LoggedDestruction { at, is_own } => {
-            // A replica that catches up may pass a destruction that an operator has overruled.
-            let is_in_force = at == replica.membership_at && (is_own || !replica.is_revived);
+        Evidence::LoggedDestruction { at, current_term } => {
+            let is_in_force = is_final(replica, at, current_term);
             let membership = replica.membership.as_deref().filter(|_| is_in_force)?;
             replica.deletion(Cause::destroyed_in_log(at, membership), Disposal::Erase)
         }
         Evidence::Tombstone { holder, tombstone } => Deletion {
-            tombstone,
+            tombstone: attributed(replica, holder, tombstone),
             disposal: after_destruction(replica, holder, &tombstone)?,
         },
         Evidence::QuorumElsewhere { founding, epoch } => {
@@ -167,6 +166,35 @@ fn after_removal(
         tombstone,
         disposal,
     })
+}
+
+/// Whether no leader can overrule the committed destruction `at`. A later leader does so if an operator has brought it back.
+fn is_final(replica: &ReplicaFacts, at: LogId, current_term: Term) -> bool {
+    let is_of_current_term = at.term == current_term;
+    match replica.leader {
+        // A replica that catches up may pass a destruction that is overruled already.
+        _ if at != replica.membership_at => false,
+        Some(_) if is_of_current_term => true,
+        // The followers of a later leader wait for its tombstone.
+        Some(leader) => leader == replica.node && !replica.is_revived,
+        None => is_of_current_term && !replica.is_revived,
+    }
+}
+
+/// The tombstone that this host keeps and passes on. It names the host that vouches for the destruction. Otherwise a lagging
+/// voter would lend its own vote to the word of a former member.
+fn attributed(replica: &ReplicaFacts, holder: NodeId, tombstone: Tombstone) -> Tombstone {
+    if tombstone.cause != Cause::Destroyed {
+        return tombstone;
+    }
+    let membership = replica.membership.as_deref();
+    let incarnation = membership.and_then(|it| it.incarnation(holder));
+    let cause = Cause::DestroyedBy {
+        node: holder,
+        incarnation: incarnation.unwrap_or_default(),
+        membership_at: replica.membership_at,
+    };
+    Tombstone { cause, ..tombstone }
 }
 
 /// A destruction counts only if it comes from the replica's own latest membership (rule 202).
@@ -350,6 +378,52 @@ mod tests {
                 expected
             );
             assert_eq!(disposal(&replica, tombstone(2, theirs, logged)), expected);
+        }
+    }
+
+    #[test]
+    fn a_lagging_voter_does_not_vouch_for_the_word_of_a_former_member() {
+        let kept = decide(&replica(), &tombstone(2, OWN, Cause::Destroyed)).unwrap();
+        let relayed = tombstone(1, OWN, kept.tombstone.cause);
+        let lagging = ReplicaFacts {
+            node: NodeId::new(3),
+            ..replica()
+        };
+        assert_eq!(disposal(&lagging, relayed), Some(Disposal::SetAside));
+        let later = Membership::of_voters([(1, "a"), (3, "c")]).unwrap();
+        let current = ReplicaFacts {
+            membership: Some(later.with_incarnations([(1, 11), (3, 33)]).into()),
+            membership_at: log_id(4, 8),
+            ..lagging
+        };
+        assert_eq!(disposal(&current, relayed), None);
+    }
+
+    #[test]
+    fn a_logged_destruction_erases_nothing_while_a_leader_may_overrule_it() {
+        for (leader, term, is_revived, erases) in [
+            (Some(2), 4, true, true),
+            (Some(2), 5, false, false),
+            (Some(1), 5, false, true),
+            (Some(1), 5, true, false),
+            (None, 4, false, true),
+            (None, 4, true, false),
+            (None, 5, false, false),
+        ] {
+            let replica = ReplicaFacts {
+                leader: leader.map(NodeId::new),
+                is_revived,
+                ..replica()
+            };
+            let evidence = Evidence::LoggedDestruction {
+                at: replica.membership_at,
+                current_term: Term::new(term),
+            };
+            assert_eq!(
+                disposal(&replica, evidence),
+                erases.then_some(Disposal::Erase),
+                "leader {leader:?} in term {term}, brought back: {is_revived}"
+            );
         }
     }
 

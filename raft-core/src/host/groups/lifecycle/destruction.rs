@@ -152,7 +152,7 @@ impl<D: Driver> Groups<D> {
         let leads = leadership.role == RoleName::Leader;
         let evidence = Evidence::LoggedDestruction {
             at,
-            is_own: leads && leadership.term == at.term,
+            current_term: leadership.term,
         };
         if !self.delete_running_on(hosted, &evidence) && leads {
             // The operator has brought the group back since this entry was appended.
