@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -10,7 +11,9 @@ use raft_admin::http::Retry;
 use raft_admin::server::{Fence, Problem};
 use raft_core::TypedStateMachine;
 use raft_core::codec::{self, CodecError};
-use raft_core::node::{Applied, Node, Outcome, ProposeError, ReadError, ReadMode, ReadPoint};
+use raft_core::node::{
+    Applied, Node, Outcome, ProposeError, ReadError, ReadMode, ReadPoint, StopReason,
+};
 use raft_core::sessions::{Proposer, SessionError, SessionLimits, plain};
 use tokio::time::{Instant, timeout_at};
 
@@ -26,6 +29,8 @@ pub struct Replica {
     session: Arc<LazySession<Local>>,
     timeout: Duration,
     fence: Fence,
+    /// The latest command version that was seen in the node's log.
+    log_version: Arc<AtomicU16>,
 }
 
 impl Replica {
@@ -40,6 +45,7 @@ impl Replica {
             session: Arc::new(LazySession::with_limits(Local(node), limits)),
             timeout: Retry::TIMEOUT,
             fence: Fence::default(),
+            log_version: Arc::default(),
         }
     }
 
@@ -95,6 +101,18 @@ impl Replica {
             .execute(encode(command, M::LARGE_COMMANDS_SINCE.is_some())?)
             .await?;
         decode(&response)
+    }
+
+    /// Whether the node's log has had a command of this version or a later one. A leader appends such a command only if
+    /// every member knows the version, and no member may go back afterwards.
+    pub(crate) async fn log_has_version(&self, version: u16) -> Result<bool, StopReason> {
+        // A status takes a turn of the event loop, which not every command should pay for.
+        if self.log_version.load(Ordering::Relaxed) >= version {
+            return Ok(true);
+        }
+        let latest = self.node().status().await?.raft.command_version;
+        self.log_version.fetch_max(latest, Ordering::Relaxed);
+        Ok(latest >= version)
     }
 
     /// Applies a command at least once, without a session.

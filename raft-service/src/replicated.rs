@@ -39,6 +39,13 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// without a session, so members need no [`Sessions`](raft_core::sessions::Sessions).
     const IDEMPOTENT: bool = false;
 
+    /// The first [command version](Replicated::COMMAND_VERSION) whose programs have
+    /// [`Sessions`](raft_core::sessions::Sessions), for a rolling upgrade from a program without them.
+    ///
+    /// A session would stop such a member. So a node treats commands as [idempotent](Replicated::IDEMPOTENT) until its log
+    /// has a command of this version, and applies later ones exactly once. With the default, it always uses a session.
+    const SESSIONS_SINCE: u16 = 0;
+
     /// Whether snapshots are written as JSON, for a group with members that read nothing else. Both formats are always
     /// read. JSON needs strings or integers as the keys of maps, and does not keep floating-point numbers exactly.
     const JSON_SNAPSHOTS: bool = false;
@@ -72,7 +79,8 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     }
 }
 
-/// The state machine of a [`Replicated`] state. A service makes its own; this one is for tests and the simulator.
+/// The state machine of a [`Replicated`] state. A service makes its own; this one is for tests, the simulator, and
+/// [a node that you start yourself](TypedReplica::new).
 #[derive(Debug)]
 pub struct InMemory<S>(Arc<RwLock<S>>);
 
@@ -88,7 +96,9 @@ impl<S> InMemory<S> {
         Self(Arc::new(RwLock::new(state)))
     }
 
-    pub(crate) fn share(&self) -> Self {
+    /// A second handle to the same state, not a copy. Give one to the node, and the other to [`TypedReplica::new`].
+    #[must_use]
+    pub fn share(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
 
@@ -174,16 +184,20 @@ const MARK: u8 = 0xc1;
 const FORMAT: u8 = 1;
 
 impl<S: Replicated> TypedReplica<S> {
-    pub(crate) fn new(replica: Replica, state: InMemory<S>) -> Self {
+    /// A handle to a node that you have started yourself. Its machine must be
+    /// `Sessions::new(TypedAdapter(state.share()))`: reads of any other `state` would see no command.
+    pub fn new(replica: Replica, state: InMemory<S>) -> Self {
         Self { replica, state }
     }
 
-    /// Applies a command exactly once, or at least once if the commands are [idempotent](Replicated::IDEMPOTENT). See
-    /// [`Replica::execute`].
+    /// Applies a command exactly once, or at least once if the commands are [idempotent](Replicated::IDEMPOTENT) or
+    /// [a member may lack sessions](Replicated::SESSIONS_SINCE). See [`Replica::execute`].
     ///
     /// # Errors
     /// A [`Problem`] with the code `unknown` if the command may have been applied. With any other code it was not.
     pub async fn execute(&self, mut command: S::Command) -> Result<S::Response, Problem> {
+        let uses_session =
+            !S::IDEMPOTENT && self.replica.log_has_version(S::SESSIONS_SINCE).await?;
         let mut unknown = None;
         loop {
             let encoded = encode(&command, S::LARGE_COMMANDS_SINCE.is_some())?;
@@ -191,9 +205,9 @@ impl<S: Replicated> TypedReplica<S> {
             // The version falls in each round, so the loop ends.
             let older = S::fallback(command).filter(|older| S::version_of(older) < version);
             let call = async {
-                match S::IDEMPOTENT {
-                    true => self.replica.execute_idempotent(encoded).await,
-                    false => self.replica.execute(encoded).await,
+                match uses_session {
+                    true => self.replica.execute(encoded).await,
+                    false => self.replica.execute_idempotent(encoded).await,
                 }
             };
             let executed = match older.is_some() {
@@ -214,7 +228,7 @@ impl<S: Replicated> TypedReplica<S> {
             // An earlier attempt may have been applied. Then no later error may deny that.
             unknown =
                 unknown.or_else(|| (error.outcome() == Outcome::Unknown).then(|| error.clone()));
-            let may_repeat = S::IDEMPOTENT || unknown.is_none();
+            let may_repeat = !uses_session || unknown.is_none();
             let older = older.filter(|_| is_too_new && may_repeat);
             command = older.ok_or_else(|| unknown.take().unwrap_or(error))?;
         }

@@ -27,13 +27,16 @@ use super::common::{PATIENCE, http};
 
 /// The commands that were applied. A command is its own version.
 #[derive(Default, Serialize, Deserialize)]
-struct Applied<const VERSION: u16, const IDEMPOTENT: bool>(Vec<u16>);
+struct Applied<const VERSION: u16, const IDEMPOTENT: bool, const SESSIONS_SINCE: u16 = 0>(Vec<u16>);
 
-impl<const VERSION: u16, const IDEMPOTENT: bool> Replicated for Applied<VERSION, IDEMPOTENT> {
+impl<const VERSION: u16, const IDEMPOTENT: bool, const SESSIONS_SINCE: u16> Replicated
+    for Applied<VERSION, IDEMPOTENT, SESSIONS_SINCE>
+{
     type Command = u16;
     type Response = Vec<u16>;
     const COMMAND_VERSION: u16 = VERSION;
     const IDEMPOTENT: bool = IDEMPOTENT;
+    const SESSIONS_SINCE: u16 = SESSIONS_SINCE;
 
     fn apply(&mut self, _: EntryMeta, command: u16) -> Vec<u16> {
         self.0.push(command);
@@ -131,12 +134,12 @@ async fn commands_and_reads_wait_for_a_leader() {
     );
 }
 
-/// Node 2 knows only version 0. It has no sessions if the commands are idempotent.
-async fn falls_back_for_an_older_member<const IDEMPOTENT: bool>() {
+/// Node 2 knows only version 0. It has no sessions if the commands are idempotent, or if sessions came later.
+async fn falls_back_for_an_older_member<const IDEMPOTENT: bool, const SESSIONS_SINCE: u16>() {
     let (place, network) = (tempfile::tempdir().unwrap(), Network::new());
     let (file, _) = configure(place.path(), "'a:1', 'b:1'");
     let machine = TypedAdapter(InMemory::new(Applied::<0, IDEMPOTENT>::default()));
-    let machine: Box<dyn StateMachine> = match IDEMPOTENT {
+    let machine: Box<dyn StateMachine> = match IDEMPOTENT || SESSIONS_SINCE > 0 {
         true => Box::new(machine),
         false => Box::new(Sessions::new(machine)),
     };
@@ -149,7 +152,7 @@ async fn falls_back_for_an_older_member<const IDEMPOTENT: bool>() {
     .cluster(ClusterId::from_name("test"))
     .initial_membership(Membership::of_voters([(1, "a:1"), (2, "b:1")]).unwrap());
     let older = Replica::new(older.start().await.unwrap()).with_timeout(PATIENCE);
-    let test = async |replica: TypedReplica<Applied<1, IDEMPOTENT>>| {
+    let test = async |replica: TypedReplica<Applied<1, IDEMPOTENT, SESSIONS_SINCE>>| {
         // The fallback does not wait for the timeout.
         let unhurried = replica.with_timeout(Duration::MAX);
         let applied = loop {
@@ -167,9 +170,14 @@ async fn falls_back_for_an_older_member<const IDEMPOTENT: bool>() {
 #[tokio::test]
 async fn a_command_that_an_older_member_does_not_know_is_replaced_by_its_fallback() {
     tokio::join!(
-        Box::pin(falls_back_for_an_older_member::<false>()),
-        Box::pin(falls_back_for_an_older_member::<true>())
+        Box::pin(falls_back_for_an_older_member::<false, 0>()),
+        Box::pin(falls_back_for_an_older_member::<true, 0>())
     );
+}
+
+#[tokio::test]
+async fn no_session_is_opened_while_a_member_may_lack_sessions() {
+    Box::pin(falls_back_for_an_older_member::<false, 1>()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
