@@ -3,7 +3,8 @@
 //! | example | shows |
 //! |---|---|
 //! | `src/bin/hello.rs` | three nodes in one process |
-//! | `src/bin/locks.rs` | a lock service on [`raft_service`], with a configuration file, mTLS and the admin API |
+//! | `src/bin/counter.rs` | the template for a service on [`raft_service`], with a configuration file, mTLS and the admin API |
+//! | `src/bin/locks/` | a lock service with leases and fencing tokens, and a rolling upgrade of its commands |
 //! | `src/bin/sqlite.rs` | a replicated SQLite database, with its state on disk; needs the feature `sqlite` |
 //! | `src/bin/shards/` | a range-sharded key-value store, with many groups on a [`raft_core::Host`] |
 //! | `src/rocks.rs` | a state machine on RocksDB, with checkpoints; needs the feature `rocksdb` |

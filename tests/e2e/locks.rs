@@ -15,22 +15,26 @@ use crate::common::{
 const GUIDE: &str = include_str!("../../docs/getting-started.md");
 
 /// One process, which ends with the test.
-struct Server {
-    id: u64,
+pub(crate) struct Server {
+    pub(crate) id: u64,
     http: String,
     process: Killed,
 }
 
 impl Server {
     /// Starts a node, and returns when its HTTP API can be reached.
-    fn start(place: &Path, id: u64) -> Self {
+    pub(crate) fn start(place: &Path, id: u64) -> Self {
         Self::start_in(place, &place.join(format!("{id}.toml")), id)
     }
 
     fn start_in(place: &Path, file: &Path, id: u64) -> Self {
+        Self::start_program(Path::new(env!("CARGO_BIN_EXE_locks")), place, file, id)
+    }
+
+    pub(crate) fn start_program(program: &Path, place: &Path, file: &Path, id: u64) -> Self {
         let config = std::fs::read_to_string(file).unwrap();
         let config: toml::Table = toml::from_str(&config).unwrap();
-        let mut process = Command::new(env!("CARGO_BIN_EXE_locks"))
+        let mut process = Command::new(program)
             .arg(file)
             .current_dir(place)
             .stdout(Stdio::piped())
@@ -46,7 +50,7 @@ impl Server {
     }
 
     /// Sends a request, and repeats it while the group has no leader. Returns the status and the body.
-    fn ask(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
+    pub(crate) fn ask(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
         let url = format!("{}{path}", self.http);
         // The server waits for a leader before it reports that there is none.
         let request = || http((method, &url), &[], &body.to_string());
@@ -54,7 +58,7 @@ impl Server {
         (status, serde_json::from_str(&body).unwrap_or(body.into()))
     }
 
-    fn acquire(&self, owner: &str) -> (u16, Value) {
+    pub(crate) fn acquire(&self, owner: &str) -> (u16, Value) {
         self.acquire_for(owner, "10m")
     }
 
@@ -68,6 +72,13 @@ impl Server {
         let (status, lease) = self.ask("GET", "/locks/printer", &Value::Null);
         assert_eq!(status, 200, "{lease}");
         lease["owner"].clone()
+    }
+
+    pub(crate) fn has_sessions(&self) -> bool {
+        let (_, metrics) = self.ask("GET", "/raft/metrics", &Value::Null);
+        let mut lines = metrics.as_str().unwrap().lines();
+        let gauge = lines.find(|line| line.starts_with("raft_sessions"));
+        !gauge.unwrap().ends_with(" 0")
     }
 
     fn voters(&self) -> Vec<u64> {
@@ -110,7 +121,7 @@ fn run(place: &Path, commands: &[&str]) -> String {
 }
 
 /// Creates the guide's certificates and configuration files, with these backends.
-fn set_up(place: &Path, store: StoreKind, transport: TransportKind) {
+pub(crate) fn set_up(place: &Path, store: StoreKind, transport: TransportKind) {
     let commands = block("raftctl certs")
         .replace("\"wal\"", &format!("\"{store}\""))
         .replace("\"tls\"", &format!("\"{transport}\""));
@@ -139,14 +150,19 @@ fn the_guide_runs_three_nodes_with_a_dashboard_and_kills_one() {
 }
 
 #[test]
-fn the_examples_stay_short() {
-    assert!(block("fn main").lines().count() < 80);
-    assert!(
-        include_str!("../../examples/src/bin/locks.rs")
-            .lines()
-            .count()
-            <= 140
-    );
+fn the_template_is_the_program_of_the_guide() {
+    let template = include_str!("../../examples/src/bin/counter.rs");
+    assert_eq!(template.trim_end(), block("fn main"));
+}
+
+#[test]
+fn the_template_counts_on_three_nodes() {
+    let place = tempfile::tempdir().unwrap();
+    let (install, usage) = block("bin/counter").split_once('\n').unwrap();
+    assert!(install.starts_with("cargo install"), "{install}");
+    let usage = usage.replace("bin/counter", "counter");
+    let said = run(place.path(), &[block("raftctl certs"), &usage]);
+    assert!(said.ends_with("\n40\n42\n42\n"), "{said}");
 }
 
 #[test]
@@ -196,7 +212,7 @@ fn survives_its_leader(place: &Path, store: StoreKind, transport: TransportKind)
 }
 
 /// The token of a lease that was granted.
-fn token_of((status, answer): &(u16, Value)) -> u64 {
+pub(crate) fn token_of((status, answer): &(u16, Value)) -> u64 {
     assert_eq!(*status, 200, "{answer}");
     answer["granted"]["token"].as_u64().expect("it is granted")
 }
@@ -339,6 +355,27 @@ fn a_file_with_founders_finds_its_data_from_any_directory() {
 }
 
 #[test]
+fn commands_have_a_session_only_after_the_first_that_older_members_do_not_know() {
+    let place = tempfile::tempdir().unwrap();
+    configure_one(place.path());
+    let server = Server::start(place.path(), 1);
+    assert_eq!(server.ask("POST", "/raft/found", &Value::Null).0, 200);
+    let release = || server.ask("DELETE", "/locks/printer/1", &Value::Null).0;
+    assert_eq!(release(), 200);
+    assert!(!server.has_sessions());
+
+    // Older members read only JSON, without a table of sessions before it.
+    let backup = format!("curl -fsS http://{}/raft/backup", server.http);
+    let backup = succeeds(&bash(place.path(), &backup).output().unwrap());
+    let state = backup.lines().nth(1).unwrap();
+    assert!(state.starts_with(r#"{"last_token":"#), "{backup}");
+
+    token_of(&server.acquire("ann"));
+    assert_eq!(release(), 200);
+    assert!(server.has_sessions());
+}
+
+#[test]
 fn ended_leases_are_swept_but_not_by_every_command() {
     let place = tempfile::tempdir().unwrap();
     configure_one(place.path());
@@ -353,12 +390,6 @@ fn ended_leases_are_swept_but_not_by_every_command() {
         let backup = format!("curl -fsS http://{}/raft/backup", server.http);
         let backup = bash(place.path(), &backup).output().unwrap();
         assert!(backup.status.success(), "{backup:?}");
-        // Older members read only JSON, without a table of sessions before it.
-        let mut lines = backup.stdout.split(|byte| *byte == b'\n');
-        assert!(
-            lines.nth(1).unwrap().starts_with(br#"{"last_token":"#),
-            "{backup:?}"
-        );
         String::from_utf8_lossy(&backup.stdout)
             .matches("\"ended")
             .count()

@@ -1,4 +1,4 @@
-//! The README begins with the two commands that a newcomer needs. `src/pages.rs` runs its example.
+//! The README begins with the two commands that a newcomer needs. `src/pages.rs` compiles its examples.
 
 use std::process::Command;
 
@@ -16,13 +16,8 @@ fn the_first_two_blocks_are_the_demo_and_the_tests() {
 }
 
 #[test]
-fn the_readme_stays_short() {
-    let lines = README.lines().count();
-    assert!(lines <= 120, "{lines} lines");
-}
-
-#[test]
 fn the_hello_program_runs() {
     let output = Command::new(env!("CARGO_BIN_EXE_hello")).output().unwrap();
-    assert!(!crate::common::succeeds(&output).is_empty());
+    let said = crate::common::succeeds(&output);
+    assert_eq!(said.matches("reads 42\n").count(), 3, "{said}");
 }

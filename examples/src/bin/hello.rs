@@ -1,57 +1,65 @@
 //! Three nodes in one process add up numbers.
+//!
+//! This program starts its nodes itself, without files or sockets. `counter.rs` leaves that to a `Service`.
 #![expect(clippy::print_stdout, reason = "this program talks to a person")]
 
-use std::io::Read;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::error::Error;
 
-use raft_core::{
-    EntryMeta, Membership, MemoryStores, Network, ReadMode, SnapshotView, StateMachineError,
-    TypedAdapter, TypedNode, TypedStateMachine,
-};
+use raft_core::sessions::Sessions;
+use raft_core::{Membership, MemoryStores, Network, Node, TypedAdapter};
+use raft_service::{EntryMeta, InMemory, Replica, Replicated, TypedReplica};
+use serde::{Deserialize, Serialize};
 
-/// The sum of all proposed numbers. Each node has one, and the program reads it through another handle.
-struct Sum(Arc<AtomicU64>);
+/// The state. Every node has a copy, and serde writes it to snapshots.
+#[derive(Default, Serialize, Deserialize)]
+struct Counter {
+    value: u64,
+}
 
-impl TypedStateMachine for Sum {
+impl Replicated for Counter {
     type Command = u64;
     type Response = u64;
-    fn apply(&mut self, _: EntryMeta, number: u64) -> u64 {
-        self.0.fetch_add(number, SeqCst) + number
-    }
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        Ok(SnapshotView::of_bytes(self.0.load(SeqCst).to_string()))
-    }
-    fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        let sum = std::io::read_to_string(from)?.parse();
-        self.0.store(sum.map_err(StateMachineError::new)?, SeqCst);
-        Ok(())
+
+    /// Every node applies the same commands in the same order, so this must be deterministic.
+    fn apply(&mut self, _: EntryMeta, amount: u64) -> u64 {
+        self.value = self.value.wrapping_add(amount);
+        self.value
     }
 }
 
+async fn start(id: u64, network: &Network) -> Result<TypedReplica<Counter>, Box<dyn Error>> {
+    // Any other store and transport can take the place of these two.
+    let stores = MemoryStores::new().open();
+    let transport = network.transport(id);
+
+    let state = InMemory::new(Counter::default());
+    // `Sessions` recognises a command that is retried, and does not apply it again.
+    let machine = Sessions::new(TypedAdapter(state.share()));
+    let members = Membership::of_voters([(1, "a"), (2, "b"), (3, "c")])?;
+    let node = Node::builder(id, stores, transport, machine)
+        .initial_membership(members)
+        .start()
+        .await?;
+    Ok(TypedReplica::new(Replica::new(node), state))
+}
+
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let (network, mut nodes) = (Network::new(), Vec::new());
-    for id in [1, 2, 3] {
-        let (replica, stores) = (Arc::new(AtomicU64::new(0)), MemoryStores::new().open());
-        let machine = TypedAdapter(Sum(Arc::clone(&replica)));
-        let node = TypedNode::builder(id, stores, network.transport(id), machine)
-            .initial_membership(Membership::of_voters([(1, "a"), (2, "b"), (3, "c")])?)
-            .start()
-            .await?;
-        nodes.push((node, replica));
+async fn main() -> Result<(), Box<dyn Error>> {
+    let network = Network::new();
+    let one = start(1, &network).await?;
+    let two = start(2, &network).await?;
+    let three = start(3, &network).await?;
+
+    // Any node takes commands: it waits for the election, and forwards them to the leader.
+    for amount in [1, 2, 39] {
+        let sum = one.execute(amount).await?;
+        println!("added {amount}: the sum is {sum}");
     }
-    let mut watch = nodes.first().ok_or("no node")?.0.watch();
-    let leader = watch.wait_for(|now| now.leader.is_some()).await?.leader;
-    for (node, _) in nodes.iter().filter(|(node, _)| Some(node.id()) == leader) {
-        for number in [1, 2, 39] {
-            let (entry, sum) = node.propose(&number).await?; // Committed, and applied on this node.
-            println!("entry {entry}: the sum is {sum}");
-        }
-    }
-    for (node, replica) in &nodes {
-        node.read_barrier(ReadMode::Linearizable).await?; // Then this replica is up to date.
-        println!("node {} reads {}", node.id(), replica.load(SeqCst));
+
+    // Reads are linearizable, so every node sees all three commands.
+    for replica in [&one, &two, &three] {
+        let sum = replica.read(|counter| counter.value).await?;
+        println!("node {} reads {sum}", replica.node().id());
     }
     Ok(())
 }

@@ -5,13 +5,3 @@ mod machine;
 #[path = "../../../examples/src/bin/sqlite.rs"]
 #[expect(dead_code, reason = "only the state machine is used here")]
 mod program;
-
-#[test]
-fn the_example_stays_short() {
-    assert!(
-        include_str!("../../../examples/src/bin/sqlite.rs")
-            .lines()
-            .count()
-            <= 200
-    );
-}

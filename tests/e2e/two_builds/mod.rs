@@ -3,6 +3,8 @@
 
 #[cfg(feature = "wal")]
 mod hosts;
+#[cfg(all(feature = "wal", feature = "tls"))]
+mod locks;
 mod releases;
 #[cfg(all(feature = "wal", unix))]
 mod to_hosts;

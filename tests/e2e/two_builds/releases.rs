@@ -7,9 +7,11 @@ use std::process::{Command, Stdio};
 
 /// Names a directory with programs that are built already, such as `d76ded8/kv`.
 const PREBUILT: &str = "RELEASED_PROGRAMS";
-/// The programs, with their sources in the crate `raft-examples`.
-const PROGRAMS: [(&str, &str); 2] = [
+/// The programs, with their sources in the crate `raft-examples`. A release has at most one source of each.
+const PROGRAMS: [(&str, &str); 4] = [
     ("kv", "src/bin/kv.rs"),
+    ("locks", "src/bin/locks.rs"),
+    ("locks", "src/bin/locks/main.rs"),
     ("shards", "src/bin/shards/main.rs"),
 ];
 

@@ -1,11 +1,8 @@
-//! Checks the Markdown pages: the files and tests that tables name exist, quoted code is the program's code, links
-//! resolve, and the README lists every page.
+//! Checks the Markdown pages: the files and tests that tables name exist, links resolve, and the README lists
+//! every page.
 
 use std::fs;
 use std::path::{Path, PathBuf};
-
-/// The page that quotes a program in blocks marked `ignore`, and that program. The quotes do not compile by themselves.
-const WALK_THROUGH: (&str, &str) = ("docs/getting-started.md", "examples/src/bin/locks.rs");
 
 /// Every row of a table in `text` that names a file, or a test in a file, that is not there.
 ///
@@ -26,32 +23,6 @@ pub(crate) fn check(path: &str, text: &str, read: &dyn Fn(&str) -> Option<String
             if let Some(problem) = problem(name, read) {
                 findings.push(format!("{path}:{}: {problem}", at + 1));
             }
-        }
-    }
-    findings
-}
-
-/// Every line of the walk-through's Rust blocks that the program does not have where the quote has it.
-pub(crate) fn check_quotes(
-    path: &str,
-    text: &str,
-    read: &dyn Fn(&str) -> Option<String>,
-) -> Vec<String> {
-    let (chapter, program) = WALK_THROUGH;
-    if path != chapter {
-        return Vec::new();
-    }
-    let code = read(program).unwrap_or_default();
-    let code: Vec<&str> = code.lines().map(str::trim).collect();
-    let mut findings = Vec::new();
-    let mut lines = text.lines().enumerate();
-    let begins_quote = |line: &str| line.starts_with("```") && line.ends_with("ignore");
-    while let Some((at, _)) = lines.by_ref().find(|(_, line)| begins_quote(line)) {
-        let quote = lines.by_ref().map(|(_, line)| line.trim());
-        let quote: Vec<&str> = quote.take_while(|line| *line != "```").collect();
-        if !code.windows(quote.len()).any(|lines| lines == quote) {
-            let line = at + 1;
-            findings.push(format!("{path}:{line}: this is not the code of {program}"));
         }
     }
     findings

@@ -46,7 +46,6 @@ mod workspace {
                 Some("md") => {
                     let read = |file: &str| fs::read_to_string(root.join(file)).ok();
                     findings.extend(manual::check(&name, &text, &read));
-                    findings.extend(manual::check_quotes(&name, &text, &read));
                     findings.extend(words::check_markdown(&name, &text));
                     if name == RULES {
                         findings.extend(rules::check(&name, &text, &read));

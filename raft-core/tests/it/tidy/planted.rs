@@ -250,16 +250,6 @@ fn a_table_of_rules_with_a_gap_or_an_empty_promise_is_found() {
 }
 
 #[test]
-fn a_quote_that_is_not_the_program_s_code_is_found() {
-    let path = "docs/getting-started.md";
-    let read = |_: &str| Some("fn a() {\n    b();\n    c();\n}\n".to_owned());
-    let check = |text: &str| manual::check_quotes(path, text, &read);
-    assert!(check("```ignore\nb();\nc();\n```\nText.\n```ignore\nfn a() {\n```\n").is_empty());
-    let found = check("Text.\n```ignore\nfn a() {\nc();\n```\n");
-    assert_findings(&found, &["md:2: this is not the code"]);
-}
-
-#[test]
 fn a_private_word_is_found_in_names_comments_and_markdown() {
     let found = |text: &str| words::check(&Source::new("raft-core/src/id.rs", text));
     for (text, word) in [
